@@ -3,6 +3,7 @@
 // Everything goes over HTTP to a node or to `helio gateway`. Requests that fail for now are repeated, at the next address if there are
 // several, for `patience` milliseconds after the first failure. A worker or receiver that runs for ever waits out any outage.
 
+import { Bundles } from "./bundles.js";
 import { Claim } from "./claim.js";
 import { type Details, type Labels, labelQuery } from "./details.js";
 import { Door } from "./door.js";
@@ -16,17 +17,19 @@ import { Outages } from "./outages.js";
 import { isOutcome } from "./outcome.js";
 import { type Rules, poolPath, queryOf } from "./pools.js";
 import { type Replay, type Replaying, replay } from "./replay.js";
-import { type Source, measure } from "./source.js";
-import { type Receipt, Uploader } from "./upload.js";
+import { SendQueue, type SendStream } from "./sending.js";
+import type { Source } from "./source.js";
+import { type Receipt, type Sending, Uploader, uploadOf } from "./upload.js";
 import { Worker, type Working } from "./work.js";
 
 export { HeliographError, SupersededError } from "./errors.js";
 export type { Delivery, Filter, Finding, Retaining, Retention, Sought, State, Trace } from "./history.js";
 export { Image } from "./image.js";
 export { Output, type OutputOptions, PassOn, type PassOnOptions, Result, type ResultOptions } from "./outcome.js";
+export type { Pending } from "./pending.js";
 export { MissingError } from "./replay.js";
 export { RejectedError } from "./work.js";
-export type { Details, Labels, Receipt, Replay, Replaying, Rules, Source, Working };
+export type { Details, Labels, Receipt, Replay, Replaying, Rules, SendStream, Sending, Source, Working };
 
 /** Images are acknowledged together, but none waits for longer than this. */
 const ACKNOWLEDGE_MS = 500;
@@ -38,17 +41,6 @@ export interface Options {
   keyFile?: string;
   /** Milliseconds without progress after which a call fails, unless it runs for ever. */
   patience?: number;
-}
-
-export interface Sending extends Details {
-  /** Who sends, as receivers see it. */
-  from: string;
-  /** Who receives. */
-  to: string | string[];
-  /** File name for the receiver. */
-  name?: string;
-  /** Repeated with the same key, also by another process, the image is sent once. */
-  key?: string;
 }
 
 export interface Listing {
@@ -66,6 +58,7 @@ export interface Receiving {
 /** A cluster. */
 export class Heliograph {
   readonly #uploader = new Uploader();
+  readonly #bundles = new Bundles();
   readonly #door: Door;
 
   constructor(addresses: string | string[] = "http://127.0.0.1:7480", options: Options = {}) {
@@ -102,10 +95,16 @@ export class Heliograph {
 
   /** Sends an image, and returns once it is accepted. */
   async send(image: Source, sending: Sending): Promise<Receipt> {
-    const { from, to, path, modified, contentType, labels, name = path === undefined ? "image" : "", key } = sending;
-    // The caller may change its objects while the picture is being read.
-    const details = { path, modified, contentType, labels: new Map(labels instanceof Map ? labels : Object.entries(labels ?? {})) };
-    return this.#uploader.send(this.#door, await measure(image), { from, to: [to].flat().join(), name }, details, key);
+    return this.#uploader.send(this.#door, await uploadOf(image, sending));
+  }
+
+  /**
+   * Calls `produce` with a stream that has many images under way. They arrive in order, and each once.
+   *
+   * Returns what `produce` returns, once every image has its outcome. Throws the first failure for which nobody has called `result()`.
+   */
+  sending<T>(produce: (stream: SendStream) => T): Promise<Awaited<T>> {
+    return new SendQueue(this.#door, this.#uploader, this.#bundles).run(produce);
   }
 
   /** The first images that wait for a receiver, or those that follow an image. They stay. The list is empty only at the end. */

@@ -3,7 +3,7 @@
 import { type Details, described } from "./details.js";
 import { type Answer, type Door, Retries, isFinal, parsed } from "./door.js";
 import { ForeignError, HeliographError, ours } from "./errors.js";
-import type { Picture } from "./source.js";
+import { type Picture, type Source, measure } from "./source.js";
 
 /** Half of what nginx allows by default. */
 const PIECE_BYTES = 512 << 10;
@@ -13,13 +13,26 @@ const OUT_OF_STEP = [404, 409, 410, 423];
 const OUT_OF_STEP_MAX = 6;
 /** Senders whose keys are remembered. */
 const SENDERS_MAX = 1024;
+/** The cluster may have forgotten an older key. */
+const KEY_IDLE_MS_MAX = 3_600_000;
 const IMAGE_ID = /^s[0-9]+\.[0-9]+$/;
 const TUS = { "Tus-Resumable": "1.0.0" };
 /** In the reason why a route refuses an image. */
 const UNROUTED = "the image cannot be routed";
 /** How an older gateway answers a route that it does not have. */
-const NO_ROUTE = "there is nothing here";
+export const NO_ROUTE = "there is nothing here";
 const NOT_KEPT = "the image is sent without its time and content type: the gateway is too old to keep them";
+
+export interface Sending extends Details {
+  /** Who sends, as receivers see it. */
+  from: string;
+  /** Who receives. */
+  to: string | string[];
+  /** File name for the receiver. */
+  name?: string;
+  /** Repeated with the same key, also by another process, the image is sent once. */
+  key?: string;
+}
 
 /** An image that is safe: it arrives exactly once. */
 export interface Receipt {
@@ -37,36 +50,86 @@ interface Query extends Record<string, string> {
   name: string;
 }
 
+/** A picture, and all that is sent with it. */
+export interface Upload {
+  picture: Picture;
+  query: Query;
+  details: Details;
+  ownKey: string | undefined;
+}
+
+/** The idempotency key of one picture. */
+export interface UploadKey {
+  key: string;
+  /** The last image that was accepted under it. */
+  after?: string;
+  /** An earlier request had this picture. */
+  mayHaveArrived?: boolean;
+}
+
 /**
  * Sends pictures. The cluster remembers each idempotency key for days. So a picture without a key of the user's follows an earlier one
  * under that one's key.
  */
 export class Uploader {
   /** For each sender: keys that no call uses now, each with the last image that was accepted under it. */
-  readonly #idle = new Map<string, { key: string; image: string }[]>();
+  readonly #idle = new Map<string, { key: string; after: string; since: number }[]>();
 
   /** The receipt, once it is known to be for exactly these bytes. */
-  async send(door: Door, picture: Picture, query: Query, details: Details, ownKey: string | undefined): Promise<Receipt> {
-    if (ownKey != null) return uploadFirst(door, picture, query, details, ownKey);
-    const address = `?${new URLSearchParams(query)}${described(picture, details).query}`;
+  async send(door: Door, upload: Upload, taken: UploadKey = this.takeKey(upload)): Promise<Receipt> {
+    const followed = taken.after && (await uploadAfter(door, upload, taken));
+    if (followed) return this.onAccepted(upload, taken.key, followed);
+    const key = taken.after ? crypto.randomUUID() : taken.key;
+    return this.onAccepted(upload, key, await uploadFirst(door, upload, key));
+  }
+
+  takeKey({ ownKey, query }: Upload): UploadKey {
+    if (ownKey !== undefined) return { key: ownKey };
+    const last = this.#idle.get(query.from)?.pop();
+    if (last && Date.now() - last.since < KEY_IDLE_MS_MAX) return { key: last.key, after: last.after };
+    // The others have been idle for longer.
+    this.#idle.delete(query.from);
+    return { key: crypto.randomUUID() };
+  }
+
+  /** Checks the receipt, and keeps the key for another picture. */
+  onAccepted({ picture, query, ownKey }: Upload, key: string, receipt: Receipt): Receipt {
+    checked(picture, receipt);
+    // Only receipts of the first release have no name.
+    if (ownKey !== undefined || !Object.hasOwn(receipt, "name") || !IMAGE_ID.test(receipt.image)) return receipt;
     if (this.#idle.size > SENDERS_MAX) this.#idle.clear();
     const idle = this.#idle.get(query.from) ?? [];
+    idle.push({ key, after: receipt.image, since: Date.now() });
     this.#idle.set(query.from, idle);
-    const last = idle.pop();
-    const followed = last && (await uploadAfter(door, picture, last.image + address, last.key));
-    const key = followed ? last.key : crypto.randomUUID();
-    const receipt = followed ? checked(picture, followed) : await uploadFirst(door, picture, query, details, key);
-    // Only receipts of the first release have no name.
-    if (Object.hasOwn(receipt, "name") && IMAGE_ID.test(receipt.image)) idle.push({ key, image: receipt.image });
     return receipt;
   }
 }
 
+/** The caller may change its buffer and its objects as soon as it has the promise. */
+export async function uploadOf(image: Source, sending: Sending): Promise<Upload> {
+  const { from, to, path, modified, contentType, labels, name = path === undefined ? "image" : "", key } = sending;
+  const details = {
+    path,
+    modified: modified instanceof Date ? new Date(modified) : modified,
+    contentType,
+    labels: new Map(labels instanceof Map ? labels : Object.entries(labels ?? {})),
+  };
+  const query = { from, to: [to].flat().join(), name };
+  return { picture: await measure(image), query, details, ownKey: key == null ? undefined : String(key) };
+}
+
+/** All but the sender, each with its `&`. */
+export function parametersOf({ picture, query: { to, name }, details }: Upload): string {
+  return `&${new URLSearchParams({ to, name })}${described(picture, details).query}`;
+}
+
 /** Nothing if the picture has certainly not arrived, and needs a new key. */
-async function uploadAfter(door: Door, picture: Picture, address: string, key: string): Promise<Receipt | undefined> {
+async function uploadAfter(door: Door, upload: Upload, { key, after, mayHaveArrived }: UploadKey): Promise<Receipt | undefined> {
+  const { picture, query } = upload;
+  const address = `${after}?${new URLSearchParams({ from: query.from })}${parametersOf(upload)}`;
   const asking = { headers: { ...bodyHeaders(picture), "Idempotency-Key": key }, body: picture.body };
   const retries = new Retries(door);
-  for (let isFirst = true; ; isFirst = false) {
+  for (let isFirst = !mayHaveArrived; ; isFirst = false) {
     try {
       return await (await door.once("POST", `/v1/images/after/${address}`, asking)).document<Receipt>();
     } catch (error) {
@@ -74,7 +137,8 @@ async function uploadAfter(door: Door, picture: Picture, address: string, key: s
       if (failure.message.includes(UNROUTED)) throw failure;
       const isRefused = failure.status === 409 && !(failure instanceof ForeignError);
       if (isRefused || (isFirst && isFinal(failure))) return undefined;
-      if (failure.status === 404 || failure.status === 413) {
+      const isUnheard = failure instanceof ForeignError || failure.message.startsWith(NO_ROUTE);
+      if (isUnheard && [404, 413].includes(failure.status)) {
         // An earlier attempt may have been accepted. Only a gateway that takes this request can tell.
         door.leave();
         failure = new HeliographError(0, `no gateway can tell whether the picture has arrived: ${failure.message}`);
@@ -84,7 +148,7 @@ async function uploadAfter(door: Door, picture: Picture, address: string, key: s
   }
 }
 
-async function uploadFirst(door: Door, picture: Picture, query: Query, details: Details, key: string): Promise<Receipt> {
+async function uploadFirst(door: Door, { picture, query, details }: Upload, key: string): Promise<Receipt> {
   const { body, length, checksum } = picture;
   const headers = { ...bodyHeaders(picture), "Idempotency-Key": key };
   const { query: more, isDemanded } = described(picture, details);
@@ -99,15 +163,13 @@ async function uploadFirst(door: Door, picture: Picture, query: Query, details: 
       throw error;
     }
   };
-  let receipt: Receipt;
   try {
-    receipt = await door.jsonOfNewer(post, "keep a path or labels, so it did not take the picture");
+    return await door.jsonOfNewer(post, "keep a path or labels, so it did not take the picture");
   } catch (error) {
     if (!(error instanceof ForeignError) || error.status !== 413 || length <= PIECE_BYTES) throw error;
     const facts = { from: query.from, to: query.to, filename: query.name, key, checksum };
-    receipt = await new Resumable(door, picture, `/v1/uploads${more.replace("&", "?")}`, facts, error).send();
+    return new Resumable(door, picture, `/v1/uploads${more.replace("&", "?")}`, facts, error).send();
   }
-  return checked(picture, receipt);
 }
 
 /** Sends a worker's result or output. It needs no key: the path identifies it. The worker handles a refused key and a full receiver. */
