@@ -13,6 +13,11 @@ export class HeliographError extends Error {
 /** A newer receiver took over the inbox. */
 export class SupersededError extends HeliographError {}
 
+/** A worker's function throws this for an image with which no attempt can succeed. */
+export class RejectedError extends Error {
+  override name = "RejectedError";
+}
+
 /** The answer is not from a gateway: a proxy wrote it, or another server. */
 export class ForeignError extends HeliographError {}
 

@@ -28,7 +28,8 @@ export function isUncalled(value: unknown): boolean {
   return typeof value === "function" || has(value, "subscribe", "pipe") || (has(value, Symbol.asyncIterator) && !has(value, "write"));
 }
 
-async function finishOne(returned: unknown, finishing: Finishing): Promise<unknown> {
+/** As `finish`, but leaves the members of a list or object as they are. */
+export async function finishOne(returned: unknown, finishing: Finishing): Promise<unknown> {
   let value: unknown = await returned;
   // Known by their methods, since compilers and other realms have classes of their own.
   while (has(value, "next", "return")) value = await drain(value as Steps, finishing);

@@ -22,6 +22,10 @@ export class Health {
     return this.#failures;
   }
 
+  get isPauseDue(): boolean {
+    return this.#pauseMs > 0;
+  }
+
   onFailure(attempt: number): void {
     this.#failures++;
     if (attempt > 1) return;
@@ -35,6 +39,7 @@ export class Health {
     if (this.#firstFailures >= SLOW_AFTER_IMAGES) warn(`${this.#who} has recovered`);
     this.#failures = 0;
     this.#firstFailures = 0;
+    this.#pauseMs = 0;
   }
 
   /** The pause that is due before the next lease. */

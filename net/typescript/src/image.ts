@@ -5,12 +5,16 @@ import { type Wanted, download, downloadBlocks } from "./download.js";
 import type { State } from "./history.js";
 import { safeName, safePath } from "./names.js";
 import { Reads } from "./reads.js";
+import { nextTurn } from "./time.js";
 
 /** What knows whether an image could be read. */
 export const readsOf = new WeakMap<Image, Reads>();
 
 /** Images whose bytes the program has asked for. */
 export const requested = new WeakSet<Image>();
+
+/** Bytes that were fetched ahead. Only the first read gets them, since the program may change them. */
+export const prefetched = new WeakMap<Image, Promise<Uint8Array | undefined>>();
 
 /** Images of a list that left others out. */
 export const filtered = new WeakSet<Image>();
@@ -136,13 +140,26 @@ export class Image {
   /** The bytes, a piece at a time, once all have arrived and are right. An image above 64 MiB is fetched twice for that. */
   stream(): AsyncGenerator<Uint8Array> {
     requested.add(this);
-    return readsOf.get(this)!.stream(this.place, this.length, downloadBlocks(this.#door, this.#wanted));
+    return readsOf.get(this)!.stream(this.place, this.length, this.#blocks());
   }
 
   /** All bytes. */
   async bytes(): Promise<Uint8Array> {
     requested.add(this);
-    return readsOf.get(this)!.whole(this.place, download(this.#door, this.#wanted));
+    return readsOf.get(this)!.whole(this.place, this.#whole());
+  }
+
+  async *#blocks(): AsyncGenerator<Uint8Array> {
+    if (prefetched.has(this)) yield await this.#whole();
+    else yield* downloadBlocks(this.#door, this.#wanted);
+  }
+
+  async #whole(): Promise<Uint8Array> {
+    const ahead = prefetched.get(this);
+    prefetched.delete(this);
+    // A read that the function has not awaited must still be running when it returns, or nobody would notice.
+    if (ahead) await nextTurn();
+    return (await ahead) ?? download(this.#door, this.#wanted);
   }
 }
 

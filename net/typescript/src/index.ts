@@ -4,6 +4,7 @@
 // several, for `patience` milliseconds after the first failure. A worker or receiver that runs for ever waits out any outage.
 
 import { Bundles } from "./bundles.js";
+import type { BatchHandler, ImageHandler } from "./calls.js";
 import { Claim } from "./claim.js";
 import { type Details, type Labels, labelQuery } from "./details.js";
 import { Door } from "./door.js";
@@ -20,16 +21,15 @@ import { type Replay, type Replaying, replay } from "./replay.js";
 import { SendQueue, type SendStream } from "./sending.js";
 import type { Source } from "./source.js";
 import { type Receipt, type Sending, Uploader, uploadOf } from "./upload.js";
-import { Worker, type Working } from "./work.js";
+import { type BatchWorking, Worker, type Working } from "./work.js";
 
-export { HeliographError, SupersededError } from "./errors.js";
+export { HeliographError, RejectedError, SupersededError } from "./errors.js";
 export type { Delivery, Filter, Finding, Retaining, Retention, Sought, State, Trace } from "./history.js";
 export { Image } from "./image.js";
 export { Output, type OutputOptions, PassOn, type PassOnOptions, Result, type ResultOptions } from "./outcome.js";
 export type { Pending } from "./pending.js";
 export { MissingError } from "./replay.js";
-export { RejectedError } from "./work.js";
-export type { Details, Labels, Receipt, Replay, Replaying, Rules, SendStream, Sending, Source, Working };
+export type { BatchWorking, Details, Labels, Receipt, Replay, Replaying, Rules, SendStream, Sending, Source, Working };
 
 /** Images are acknowledged together, but none waits for longer than this. */
 const ACKNOWLEDGE_MS = 500;
@@ -77,6 +77,13 @@ export class Heliograph {
   }
 
   /**
+   * Calls `handle` with 1 to `batch` images of a pool at a time. Returns how many images it has finished.
+   *
+   * `handle` returns an array with one outcome for each image, or nothing if all are done. An `Error` or a rejected promise in the array
+   * fails only its image. If a call with several images throws, none loses an attempt, and each is tried alone.
+   */
+  work(name: string, handle: (images: readonly Image[]) => unknown, working: BatchWorking): Promise<number>;
+  /**
    * Calls `handle` for images of a pool, as one of its workers. Returns how many it has finished.
    *
    * Bytes that `handle` returns or yields go to `resultTo`. It may run twice for one image, but only one result arrives. What it throws is a
@@ -85,12 +92,9 @@ export class Heliograph {
    *
    * `handle` may also return a `Result`, which adds a name, labels or outputs, or a `PassOn`, which sends the image itself.
    */
-  work(name: string, handle: (image: Image) => unknown, working: Working = {}): Promise<number> {
-    const jobOf = (door: Door, inbox: string, facts: Facts, signal: AbortSignal) => {
-      const image = new Image(door, { name, inbox }, facts, undefined, signal);
-      return { run: () => handle(image), checkRead: () => checkRead(image), isUnread: () => !readsOf.get(image)!.isClear(image.place) };
-    };
-    return withName(working.worker, (worker) => new Worker(this.#door, name, { ...working, worker }, jobOf).run());
+  work(name: string, handle: (image: Image) => unknown, working?: Working): Promise<number>;
+  work(name: string, handle: ImageHandler | BatchHandler, working: Working = {}): Promise<number> {
+    return withName(working.worker, (worker) => new Worker(this.#door, name, { ...working, worker }, handle).run());
   }
 
   /** Sends an image, and returns once it is accepted. */

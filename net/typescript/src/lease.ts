@@ -1,4 +1,4 @@
-// A lease that has an image: it is renewed beside the worker's function, and knows when that has run for too long.
+// Leases that have images. They are renewed beside the worker's function, and limit how long it may run.
 
 import { type Door, isFinal } from "./door.js";
 import { HeliographError } from "./errors.js";
@@ -27,45 +27,15 @@ export interface LeaseRoutes {
   listing: string;
 }
 
-/** Is renewed until it is closed or over. */
+/** The lease of one image. */
 export class Lease {
-  /** Why a renewal last went unanswered, if one did. */
-  outage: HeliographError | undefined;
   readonly #door: Door;
   readonly #routes: LeaseRoutes;
-  readonly #subject: string;
-  readonly #closed = new AbortController();
-  #attemptMs: number | undefined;
-  /** While the function runs. */
-  #running: { since: number; onHung: (attemptMs: number) => void } | undefined;
-  #deadline: ReturnType<typeof setTimeout> | undefined;
 
-  /** `subject` names the image in the log. */
-  constructor(door: Door, routes: LeaseRoutes, subject: string, leaseMs: number) {
+  constructor(readonly id: string, readonly renewer: Renewer, door: Door, routes: LeaseRoutes) {
     this.#door = door;
     this.#routes = routes;
-    this.#subject = subject;
-    void this.#keep(leaseMs);
-  }
-
-  /** Runs the function. If the time for an attempt ends first, that aborts its signal and throws. */
-  async limit<T>(abort: AbortController, run: () => Promise<T>): Promise<T> {
-    try {
-      return await new Promise<T>((resolve, reject) => {
-        const onHung = (attemptMs: number): void => {
-          const text = `the function did not end within the time for an attempt, ${attemptMs / 1000} s`;
-          const error = new DOMException(text, "TimeoutError");
-          reject(error);
-          abort.abort(error);
-        };
-        this.#running = { since: performance.now(), onHung };
-        this.#setDeadline();
-        run().then(resolve, reject);
-      });
-    } finally {
-      this.#running = undefined;
-      this.#setDeadline();
-    }
+    renewer.add(id);
   }
 
   /** Starts the attempt's time anew. False if the lease is over. */
@@ -79,7 +49,63 @@ export class Lease {
   }
 
   close(): void {
-    this.#closed.abort();
+    this.renewer.remove(this.id);
+  }
+}
+
+/** Renews the leases that one request has got, until all are closed or over. */
+export class Renewer {
+  /** Why a renewal last went unanswered, if one did. */
+  outage: HeliographError | undefined;
+  readonly #door: Door;
+  readonly #routes: LeaseRoutes;
+  readonly #batch: number | undefined;
+  readonly #open = new Set<string>();
+  readonly #closed = new AbortController();
+  #attemptMs: number | undefined;
+  /** While the function runs. */
+  #running: { subject: string; since: number; onHung: (attemptMs: number) => void } | undefined;
+  #deadline: ReturnType<typeof setTimeout> | undefined;
+
+  /** `batch` is the number of consecutive leases, if they are shared. */
+  constructor(door: Door, routes: LeaseRoutes, leaseMs: number, batch?: number) {
+    this.#door = door;
+    this.#routes = routes;
+    this.#batch = batch;
+    void this.#keep(leaseMs);
+  }
+
+  get closed(): AbortSignal {
+    return this.#closed.signal;
+  }
+
+  /** Runs the function. If the time for an attempt ends first, that aborts its signal and throws. */
+  async limit<T>(subject: string, abort: AbortController, run: () => Promise<T>): Promise<T> {
+    try {
+      return await new Promise<T>((resolve, reject) => {
+        const onHung = (attemptMs: number): void => {
+          const text = `the function did not end within the time for an attempt, ${attemptMs / 1000} s`;
+          const error = new DOMException(text, "TimeoutError");
+          reject(error);
+          abort.abort(error);
+        };
+        this.#running = { subject, since: performance.now(), onHung };
+        this.#setDeadline();
+        run().then(resolve, reject);
+      });
+    } finally {
+      this.#running = undefined;
+      this.#setDeadline();
+    }
+  }
+
+  add(id: string): void {
+    this.#open.add(id);
+  }
+
+  remove(id: string): void {
+    this.#open.delete(id);
+    if (!this.#open.size) this.#closed.abort();
   }
 
   async #keep(firstMs: number): Promise<void> {
@@ -96,7 +122,7 @@ export class Lease {
       pauseMs = renewal ? leaseMs / 4 : Math.min(leaseMs / 4, RETRY_MS_MAX);
     }
     if (this.#running && this.#leftMs() > CLOCK_LEAD_MS) {
-      warn(`${this.#subject}: the lease ran out, so another worker may get the image; the function goes on`);
+      warn(`${this.#running.subject}: the lease ran out, so another worker may get the image; the function goes on`);
     }
   }
 
@@ -104,8 +130,10 @@ export class Lease {
   async #renew(silenceMs: number): Promise<Renewal | undefined> {
     const ask = async <T>(method: string, path: string, expects: string): Promise<T> =>
       (await this.#door.once(method, path, { silenceMs, signal: this.#closed.signal })).document<T>(expects);
+    // The cluster cannot know when the attempt of a shared image begins.
+    const query: Query = this.#batch ? { batch: this.#batch, waits: true } : this.#running ? {} : { waits: true };
     try {
-      const renewal = await ask<Renewal>("POST", this.#routes.lease("/renew", this.#running ? {} : { waits: true }), "is_over");
+      const renewal = await ask<Renewal>("POST", this.#routes.lease("/renew", query), "is_over");
       this.#attemptMs = renewal.attempt_ms;
       // An older gateway tells the time only with the pool's rules.
       if (renewal.is_over && this.#attemptMs === undefined) {

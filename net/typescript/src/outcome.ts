@@ -1,7 +1,7 @@
 // What a worker's function gives, and which requests that takes. The gateway adds what is inherited from the input.
 
 import { labelQuery } from "./details.js";
-import { finish } from "./handler.js";
+import { finish, finishOne } from "./handler.js";
 
 /** No cluster takes a larger image. */
 const RESULT_BYTES_MAX = 1 << 30;
@@ -95,6 +95,22 @@ export async function collect(run: () => unknown, signal: AbortSignal, hasReceiv
   if (!pieces.length) return value ?? undefined;
   if (value !== undefined && value !== null) throw new TypeError("a worker's function yields its result or returns it, but not both");
   return new Uint8Array(await new Blob(pieces as BlobPart[]).arrayBuffer());
+}
+
+/** The outcomes in what a function has returned for `count` images. Each member of its list ends or fails by itself. */
+export async function collectEach<T>(
+  returned: unknown,
+  count: number,
+  signal: AbortSignal,
+  outcomeOf: (member: unknown) => Promise<T>,
+): Promise<PromiseSettledResult<T>[]> {
+  const refuse = (): never => {
+    throw new TypeError(`the function must return an array of length ${count}, with one outcome for each image, or nothing`);
+  };
+  const list = (await finishOne(returned, { onYield: refuse, signal })) ?? new Array<undefined>(count);
+  if (!Array.isArray(list)) return refuse();
+  const outcomes = await Promise.allSettled(Array.from(list, outcomeOf));
+  return outcomes.length === count ? outcomes : refuse();
 }
 
 /** The outputs, and then the result. Empty if there is no result. */

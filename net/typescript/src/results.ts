@@ -1,13 +1,13 @@
 // Sends the outcome of a job: its outputs, and then the result that finishes its image.
 
+import { Bundles, type Item } from "./bundles.js";
 import { type Door, isFinal } from "./door.js";
 import { ForeignError, HeliographError, ours } from "./errors.js";
-import type { Lease } from "./lease.js";
+import type { Input } from "./leasing.js";
 import { Reminder, warn } from "./log.js";
 import type { Part } from "./outcome.js";
 import { poolPath } from "./pools.js";
-import type { Shift } from "./shift.js";
-import { measure } from "./source.js";
+import { pictureOf } from "./source.js";
 import { pause } from "./time.js";
 import { uploadResult } from "./upload.js";
 
@@ -21,17 +21,10 @@ const OF_IMAGE = [410, 414, 431];
 /** Refusals of receivers. They concern a single image if its function has chosen them. */
 const OF_RECEIVERS = [400, 403, 404, 409];
 
-/** An image that a worker has leased. */
-export interface Input {
-  inbox: string;
-  place: number;
-  attempt: number;
-  /** Names it in the log. */
-  subject: string;
-  /** For requests about its ending. */
-  door: Door;
-  lease: Lease;
-  shift: Shift;
+/** An image, with its parts if it is to be finished. */
+interface Outcome {
+  input: Input;
+  parts: readonly Part[] | undefined;
 }
 
 /** The results of one worker. */
@@ -40,6 +33,7 @@ export class Results {
   /** Their receivers; empty if there are none. */
   readonly #to: string;
   readonly #from: string | undefined;
+  readonly #bundles = new Bundles();
   #defaultFrom: string | undefined;
   #hasWarned = false;
 
@@ -57,7 +51,7 @@ export class Results {
   async deliver(input: Input, parts: readonly Part[], stop?: AbortSignal): Promise<boolean> {
     if (!parts.length) {
       this.#warnOfNoResult();
-      await input.door.json("POST", poolPath(this.#pool, `/images/${input.place}/done`, { inbox: input.inbox }), { expects: "images" });
+      await input.door.json("POST", poolPath(this.#pool, `/images/${input.facts.place}/done`, { inbox: input.inbox }), { expects: "images" });
     }
     for (const part of parts) {
       try {
@@ -70,13 +64,51 @@ export class Results {
     return true;
   }
 
-  async #send({ door, inbox, place, subject, lease, shift }: Input, part: Part, stop?: AbortSignal): Promise<boolean> {
-    const picture = part.data && (await measure(part.data));
+  /** The fast path, in one try. Tells for the first images, at least one, whether it has finished them. The others need `deliver`. */
+  async deliverTogether(outcomes: readonly Outcome[]): Promise<boolean[]> {
+    const withOutputs = outcomes.findIndex(({ parts = [] }) => parts.length > 1);
+    const plain = withOutputs < 0 ? outcomes : outcomes.slice(0, withOutputs);
+    const first = plain.slice(0, this.#bundles.countFitting(plain.map(({ parts }) => parts?.[0] ?? { query: "", data: undefined })));
+    if (first.length < 2) return [false];
+    const done = first.filter(({ parts }) => parts?.length === 0).map(({ input }) => input);
+    const results = first.flatMap(({ input, parts = [] }) => parts.map((part) => ({ input, part })));
+    const finished = new Set((await Promise.all([this.#finishAll(done), this.#sendAll(results)])).flat());
+    return first.map(({ input }) => finished.has(input));
+  }
+
+  /** Returns those that are finished. */
+  async #finishAll(inputs: Input[]): Promise<Input[]> {
+    if (!inputs[0]) return [];
+    this.#warnOfNoResult();
+    const { door, inbox } = inputs[0];
+    const path = poolPath(this.#pool, "/batch/done", { inbox, places: inputs.map(({ facts }) => facts.place).join() });
+    return door.once("POST", path).then((answer) => answer.document("images")).then(() => inputs, () => []);
+  }
+
+  /** Returns those that are finished. */
+  async #sendAll(results: { input: Input; part: Part }[]): Promise<Input[]> {
+    if (!results[0]) return [];
+    const { door, inbox } = results[0].input;
+    const path = poolPath(this.#pool, "/batch/results", { inbox, from: await this.#sender(door), to: this.#to });
+    const checksums = results.map(({ part }) => part.data && pictureOf(part.data).checksum);
+    const items = results.map(({ input, part }, index): Item => ({ ...part, fields: { place: input.facts.place, checksum: checksums[index] } }));
+    const answers = (await this.#bundles.send(door, path, items)) ?? [];
+    return answers.flatMap(({ status, checksum }, index) =>
+      status === 201 && checksum === (checksums[index] ?? checksum) ? results[index]!.input : [],
+    );
+  }
+
+  async #sender(door: Door): Promise<string> {
+    return this.#from ?? (this.#defaultFrom ??= await allowedSender(door, this.#pool));
+  }
+
+  async #send({ door, inbox, facts, subject, lease, shift }: Input, part: Part, stop?: AbortSignal): Promise<boolean> {
+    const picture = part.data && pictureOf(part.data);
     const full = new Reminder();
     let refusals = 0;
     for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(pauseMs * 2, PAUSE_MS_MAX)) {
-      const from = this.#from ?? (this.#defaultFrom ??= await allowedSender(door, this.#pool));
-      const path = poolPath(this.#pool, `/images/${place}/${part.endpoint}`, { inbox, from, to: part.to ?? this.#to }) + part.query;
+      const from = await this.#sender(door);
+      const path = poolPath(this.#pool, `/images/${facts.place}/${part.endpoint}`, { inbox, from, to: part.to ?? this.#to }) + part.query;
       const failure = await uploadResult(door, picture, path).then(() => undefined, ours);
       if (!failure) break;
       if (failure.status === 404 ? failure instanceof ForeignError : ![403, 507].includes(failure.status)) throw failure;

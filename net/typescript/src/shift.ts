@@ -16,11 +16,16 @@ export function hasSuspect(): boolean {
   return suspect !== undefined;
 }
 
+/** Whether a suspect image has the process to itself, or waits for that. */
+export function isReserved(): boolean {
+  return suspect !== undefined && performance.now() < suspect.aloneUntil;
+}
+
 /** A worker's time from asking for an image until its job has ended, hangs, or only waits. */
 export class Shift {
   /** Waits while a suspect image has the process to itself. */
   async begin(stop?: AbortSignal): Promise<void> {
-    while (suspect && performance.now() < suspect.aloneUntil && !stop?.aborted) await pause(POLL_MS);
+    while (isReserved() && !stop?.aborted) await pause(POLL_MS);
     shifts.add(this);
   }
 

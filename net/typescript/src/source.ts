@@ -46,6 +46,11 @@ export async function measure(source: Source): Promise<Picture> {
   return { body, length, checksum: String(checksum), modified: await timeOf(Object(source)), contentType: typeOf(source) };
 }
 
+/** Bytes that nobody changes any more, without a copy. */
+export function pictureOf(body: Uint8Array): Picture {
+  return { body, length: body.length, checksum: String(new Checksum().add(body)), modified: undefined, contentType: undefined };
+}
+
 async function timeOf(source: object): Promise<Date | undefined> {
   if ("lastModified" in source && typeof source.lastModified === "number") return new Date(source.lastModified);
   const facts = "fd" in source && "stat" in source ? await (source as OpenFile).stat() : undefined;

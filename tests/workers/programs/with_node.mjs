@@ -5,10 +5,14 @@ import { Heliograph, Output, PassOn, RejectedError, Result } from "heliograph";
 
 const { env } = process;
 
-async function handle(image) {
+async function begin(image) {
   const picture = image.name.includes(".lazy") ? null : await image.bytes();
   const [tag, ...steps] = (image.name + env.ALWAYS).split(".");
   appendFileSync(env.CALLS, `${tag} ${image.attempt} ${process.pid}\n`);
+  return { image, picture, tag, steps };
+}
+
+async function handleSteps({ image, picture, tag, steps }) {
   const changes = {};
   const crop = (number) => new Output(Buffer.from(`crop ${number} of attempt ${image.attempt}`), { labels: { kind: "crop" } });
   if (steps.includes("once") && image.attempt > 1) steps.length = 0;
@@ -33,6 +37,22 @@ async function handle(image) {
   return Object.keys(changes).length ? new Result(data, changes) : data;
 }
 
+async function handle(image) {
+  return handleSteps(await begin(image));
+}
+
+async function handleBatch(images) {
+  appendFileSync(env.BATCHES, `${images.map((image) => image.name.split(".")[0]).join(" ")}\n`);
+  const jobs = [];
+  for (const image of images) jobs.push(await begin(image));
+  const outcomes = [];
+  for (const job of jobs) {
+    const outcome = await handleSteps(job).catch((error) => error ?? Promise.reject(error));
+    if (!job.steps.includes("short")) outcomes.push(outcome);
+  }
+  return outcomes;
+}
+
 async function store(image) {
   await handle(image);
   writeFileSync(`received/${image.place}-${image.name}`, await image.bytes());
@@ -44,6 +64,8 @@ const helio = new Heliograph(env.ADDRESSES.split(","), { keyFile: env.HELIO_KEY,
 if (env.ROLE === "receive") {
   await helio.receive(env.INBOX, store, { signal: stop.signal });
 } else {
-  const options = { resultTo: env.RESULTS, worker: env.WORKER, signal: stop.signal };
-  await Promise.all(Array.from({ length: Number(env.JOBS) }, () => helio.work(env.INBOX, handle, options)));
+  const number = (text) => text && Number(text);
+  const pacing = { prefetch: number(env.PREFETCH), batch: number(env.BATCH), batchWaitMs: number(env.BATCH_WAIT_MS) };
+  const options = { resultTo: env.RESULTS, worker: env.WORKER, signal: stop.signal, ...pacing };
+  await Promise.all(Array.from({ length: Number(env.JOBS) }, () => helio.work(env.INBOX, env.BATCH ? handleBatch : handle, options)));
 }

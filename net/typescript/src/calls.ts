@@ -1,0 +1,149 @@
+// Calls a worker's function, and decides whose fault a failure is.
+
+import type { Observer } from "./door.js";
+import type { HeliographError } from "./errors.js";
+import { Image, checkRead, prefetched, readsOf, requested } from "./image.js";
+import type { Input, Setup } from "./leasing.js";
+import { logError, warn } from "./log.js";
+import type { Outages } from "./outages.js";
+import { type Part, collect, collectEach, partsOf } from "./outcome.js";
+import type { Pace } from "./pace.js";
+
+/** Hung functions that ignore their signal keep their memory. With this many, a worker takes no more images. */
+export const ABANDONED_MAX = 32;
+
+export type ImageHandler = (image: Image) => unknown;
+export type BatchHandler = (images: readonly Image[]) => unknown;
+
+/** What is to become of an image. */
+export type Verdict = { kind: "finished"; parts: Part[] } | { kind: "failed"; error: unknown } | { kind: "untouched" };
+
+/** What the function wants sent for one image. The value is missing if it has a result, and the worker has no receivers. */
+type Outcome = PromiseSettledResult<Part[] | undefined>;
+
+interface Job {
+  input: Input;
+  image: Image;
+  reading: Reading;
+}
+
+/** The calls of one worker. It makes one at a time. */
+export class Calls {
+  readonly #setup: Setup;
+  readonly #pace: Pace;
+  readonly #handle: ImageHandler | BatchHandler;
+  readonly #hasReceivers: boolean;
+  /** Calls that have not ended. Between jobs, these are the abandoned ones. */
+  #running = 0;
+  #wantsBytes = false;
+
+  constructor(setup: Setup, pace: Pace, handle: ImageHandler | BatchHandler, hasReceivers: boolean) {
+    this.#setup = setup;
+    this.#pace = pace;
+    this.#handle = handle;
+    this.#hasReceivers = hasReceivers;
+  }
+
+  get hasTooManyHung(): boolean {
+    return this.#running >= ABANDONED_MAX;
+  }
+
+  /** Whether the last call has read an image. */
+  get wantsBytes(): boolean {
+    return this.#wantsBytes;
+  }
+
+  /** A verdict for each image, or how a call with several has failed as a whole. Throws what would fail every image. */
+  run(inputs: readonly [Input]): Promise<[Verdict]>;
+  run(inputs: readonly Input[]): Promise<Verdict[] | "threw" | "hung">;
+  async run(inputs: readonly Input[]): Promise<Verdict[] | "threw" | "hung"> {
+    const abort = new AbortController();
+    const jobs = inputs.map((input) => this.#jobOf(input, abort.signal));
+    const images = jobs.map(({ image }) => image);
+    const { lease, subject } = inputs[0]!;
+    const began = performance.now();
+    let outcomes: Outcome[];
+    try {
+      this.#running++;
+      outcomes = await lease.renewer.limit(subject, abort, () => this.#call(images, abort.signal).finally(() => this.#running--));
+    } catch (error) {
+      return this.#judgeFailure(jobs, error, abort.signal.aborted);
+    } finally {
+      this.#pace.onCall(performance.now() - began);
+      this.#wantsBytes = images.some((image) => requested.has(image));
+    }
+    return Promise.all(jobs.map((job, index) => this.#judge(job, outcomes[index]!)));
+  }
+
+  #jobOf(input: Input, signal: AbortSignal): Job {
+    const { door, pool, outages } = this.#setup;
+    const reading = new Reading(outages);
+    const image = new Image(door.observed(reading), { name: pool, inbox: input.inbox }, input.facts, undefined, signal);
+    if (input.prefetched) prefetched.set(image, input.prefetched);
+    // The function may change the bytes, so a second call fetches them again.
+    input.prefetched = undefined;
+    return { input, image, reading };
+  }
+
+  async #call(images: Image[], signal: AbortSignal): Promise<Outcome[]> {
+    const handle = this.#handle;
+    const partsFrom = async (run: () => unknown): Promise<Part[] | undefined> => {
+      const value = await collect(run, signal, this.#hasReceivers);
+      if (this.#pace.batch && value instanceof Error) throw value;
+      return this.#hasReceivers || value === undefined ? partsOf(value) : undefined;
+    };
+    if (!this.#pace.batch) return Promise.allSettled([partsFrom(() => (handle as ImageHandler)(images[0]!))]);
+    // A list that was sorted in place would give each image the result of another.
+    return collectEach((handle as BatchHandler)(Object.freeze(images)), images.length, signal, (member) => partsFrom(() => member));
+  }
+
+  async #judge({ input, image, reading }: Job, outcome: Outcome): Promise<Verdict> {
+    if (reading.outage) return this.#leaveUnread(input, reading.outage);
+    if (outcome.status === "rejected") return { kind: "failed", error: outcome.reason };
+    await checkRead(image);
+    if (!outcome.value) throw new TypeError("a worker's function returns nothing, or a result if `resultTo` names its receivers");
+    return { kind: "finished", parts: outcome.value };
+  }
+
+  #judgeFailure(jobs: Job[], error: unknown, isHung: boolean): Verdict[] | "threw" | "hung" {
+    const outage = jobs.map((job) => (isHung ? outageOfHang(job) : job.reading.outage)).find(Boolean);
+    if (outage) return jobs.map(({ input }) => this.#leaveUnread(input, outage));
+    const reason = isHung ? String(error) : error;
+    if (jobs.length === 1) return [{ kind: "failed", error: reason }];
+    logError(`${this.#setup.who}: a batch of ${jobs.length} images failed, which costs no attempt; each is tried alone`, reason);
+    return isHung ? "hung" : "threw";
+  }
+
+  #leaveUnread({ subject }: Input, outage: HeliographError): Verdict {
+    if (!this.#setup.isForever) throw outage;
+    warn(`${subject}: the image could not be read, which costs no attempt: ${outage.message}`);
+    return { kind: "untouched" };
+  }
+}
+
+/** An outage that is over may have used up the attempt's time. Renewals notice a silent gateway long before a download does. */
+function outageOfHang({ input, image, reading }: Job): HeliographError | undefined {
+  return reading.lastOutage ?? (readsOf.get(image)!.isClear(image.place) ? undefined : input.lease.renewer.outage);
+}
+
+/** Notes whether an outage kept a function from its image, whatever the function makes of the error. */
+class Reading implements Observer {
+  outage: HeliographError | undefined;
+  /** Stays when the outage is over. */
+  lastOutage: HeliographError | undefined;
+  readonly #outages: Outages;
+
+  constructor(outages: Outages) {
+    this.#outages = outages;
+  }
+
+  onProgress(): void {
+    this.outage = undefined;
+  }
+
+  onFailure(failure: HeliographError): boolean {
+    this.outage = this.#outages.isPassing(failure) ? failure : undefined;
+    this.lastOutage = this.outage ?? this.lastOutage;
+    return false;
+  }
+}

@@ -1,0 +1,167 @@
+// Asks a pool for images, and gives them back.
+//
+// An image is leased alone, or shared with others. If the leases of shared images run out, none is charged, and each is next leased alone.
+
+import type { Door } from "./door.js";
+import type { Health } from "./health.js";
+import { randomHex } from "./identity.js";
+import type { Facts } from "./image.js";
+import { Lease, type LeaseRoutes, type Renewal, Renewer } from "./lease.js";
+import type { Outages } from "./outages.js";
+import { type Query, poolPath } from "./pools.js";
+import { type Shift, hasSuspect } from "./shift.js";
+
+/** How long a request for a lease waits. A worker that is told to end waits for its answer. */
+const WAIT_MS = 1000;
+/** The same for a worker that ends when the pool is drained. */
+const WAIT_FOR_END_MS = 200;
+
+/** What all parts of one worker know. */
+export interface Setup {
+  door: Door;
+  pool: string;
+  name: string;
+  /** Names it in the log. */
+  who: string;
+  isForever: boolean;
+  stop: AbortSignal | undefined;
+  outages: Outages;
+  health: Health;
+}
+
+/** An image that a worker has leased. */
+export interface Input {
+  inbox: string;
+  facts: Facts;
+  attempt: number;
+  /** Names it in the log. */
+  subject: string;
+  /** For requests about its ending. */
+  door: Door;
+  lease: Lease;
+  leasedAt: number;
+  shift: Shift;
+  /** Its checked bytes, if they can be fetched ahead. Never rejects. */
+  prefetched?: Promise<Uint8Array | undefined>;
+}
+
+/** The answer to a request for a lease. */
+interface Offer extends Renewal {
+  inbox: string;
+  image: Facts | null;
+  batch?: (Facts & { lease: string })[];
+}
+
+/** Has an image alone, or shared ones, or neither. */
+interface Leased {
+  alone?: Input;
+  shared: Input[];
+}
+
+/** The requests of one worker. */
+export class Leasing {
+  readonly #setup: Setup;
+  #inbox: string | undefined;
+  #id = randomHex(8);
+
+  constructor(setup: Setup) {
+    this.#setup = setup;
+  }
+
+  /** For a worker with nothing in hand. Waits a while for an image. */
+  async take(shift: Shift, batch: number | undefined): Promise<Leased> {
+    const query = { wait_ms: this.#setup.isForever ? WAIT_MS : WAIT_FOR_END_MS, ...(batch && { batch }) };
+    const id = this.#id;
+    const offer = await this.#ask(id, query);
+    if (offer.image || offer.is_over) this.#id = randomHex(8);
+    return this.#hold(id, offer, shift);
+  }
+
+  /** Shared images that wait now. */
+  async takeAhead(shift: Shift, batch: number): Promise<Input[]> {
+    const id = randomHex(8);
+    const { alone, shared } = this.#hold(id, await this.#ask(id, { wait_ms: 0, batch, ahead: true }), shift);
+    // From an older gateway.
+    await alone?.lease.giveBack("untouched").finally(() => alone.lease.close());
+    return shared;
+  }
+
+  /** Ends the leases of shared images, and charges none. After `failed`, each is next leased alone. */
+  async giveBack(inputs: readonly Input[], how: "untouched" | "failed"): Promise<void> {
+    for (const { lease } of inputs) lease.close();
+    for (const { first, batch } of runsOf(inputs)) {
+      await first.door.json("POST", this.#routes(first.lease.id).lease("/back", { how, batch }), { expects: "images" });
+    }
+  }
+
+  /** Gives images back after an error that ends the worker. One try, since the error may be that the cluster is away. */
+  async abandon(inputs: readonly Input[]): Promise<void> {
+    for (const { lease } of inputs) lease.close();
+    const paths = runsOf(inputs).map(({ first, batch }) =>
+      this.#routes(first.lease.id).lease("/back", { how: "untouched", ...(batch > 1 && { batch }) }),
+    );
+    await Promise.allSettled(paths.map(async (path) => (await this.#setup.door.once("POST", path)).text()));
+  }
+
+  /** Whether only failed images are left. */
+  async isDrained(): Promise<boolean> {
+    const { listing } = this.#routes(this.#id);
+    const page = await this.#setup.door.json<{ waiting: number; pool: { failed: number } }>("GET", listing, { expects: "pool" });
+    return page.waiting === page.pool.failed;
+  }
+
+  async #ask(id: string, query: Query): Promise<Offer> {
+    const { door, outages, isForever } = this.#setup;
+    const path = this.#routes(id).lease("", { ...query, ...(hasSuspect() && { avoid_suspects: true }) });
+    // Without patience, a stop ends the wait for the cluster at once.
+    const offer = await door.observed(outages, isForever ? 0 : door.patience).json<Offer>("PUT", path, { expects: "is_over" });
+    this.#inbox = offer.inbox;
+    return offer;
+  }
+
+  /** Begins to renew the leases. */
+  #hold(id: string, { inbox, image, batch, lease_ms: leaseMs }: Offer, shift: Shift): Leased {
+    if (!image) return { shared: [] };
+    const { who, outages } = this.#setup;
+    const door = this.#setup.door.observed({
+      onProgress: (hadFailed) => outages.onProgress(hadFailed),
+      onFailure: (failure) => {
+        shift.end();
+        return outages.onFailure(failure);
+      },
+    });
+    const span = batch?.length ? Math.max(...batch.map(({ lease }) => distance(id, lease))) + 1 : undefined;
+    const renewer = new Renewer(door, this.#routes(id), leaseMs, span);
+    const inputOf = (facts: Facts, own: string): Input => {
+      const attempt = facts.work?.attempts ?? 1;
+      const subject = `${who}, image ${facts.place} ${JSON.stringify(facts.name)}, attempt ${attempt}`;
+      const lease = new Lease(own, renewer, door, this.#routes(own));
+      return { inbox, facts, attempt, subject, door, lease, leasedAt: performance.now(), shift };
+    };
+    return batch?.length ? { shared: batch.map((facts) => inputOf(facts, facts.lease)) } : { alone: inputOf(image, id), shared: [] };
+  }
+
+  #routes(id: string): LeaseRoutes {
+    const { pool, name, health } = this.#setup;
+    const known: Query = { ...(this.#inbox && { inbox: this.#inbox }), worker: name };
+    return {
+      lease: (rest, query) => poolPath(pool, `/leases/${id}${rest}`, { ...known, failures: health.failures, ...query }),
+      listing: `/v1/inboxes/${encodeURIComponent(pool)}?inbox=${this.#inbox}&limit=1`,
+    };
+  }
+}
+
+/** One request covers leases whose ids follow each other. */
+function runsOf(inputs: readonly Input[]): { first: Input; batch: number }[] {
+  const runs: { first: Input; batch: number }[] = [];
+  for (const input of inputs) {
+    const last = runs.at(-1);
+    if (last && distance(last.first.lease.id, input.lease.id) === last.batch) last.batch++;
+    else runs.push({ first: input, batch: 1 });
+  }
+  return runs;
+}
+
+function distance(firstId: string, id: string): number {
+  return Number(BigInt(`0x${id}`) - BigInt(`0x${firstId}`));
+}

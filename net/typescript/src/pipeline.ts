@@ -1,0 +1,181 @@
+// Works on shared images: leases and bytes come ahead of the function, and results commit behind it.
+//
+// A pipeline lasts while images flow. At anything else it gives back what waits, commits what is finished, and leaves the rest to the worker.
+
+import type { Calls, Verdict } from "./calls.js";
+import type { Commits } from "./commits.js";
+import { RejectedError } from "./errors.js";
+import type { Input, Leasing, Setup } from "./leasing.js";
+import { type Pace, SLOW_CALL_MS } from "./pace.js";
+import { prefetch } from "./prefetch.js";
+import { type Shift, isReserved } from "./shift.js";
+import { nextTurn, pause } from "./time.js";
+
+/** The pause after a request that got no images. */
+const POLL_MS = 10;
+/** Nothing is leased ahead while so much waits. One lease adds at most as much again. */
+const WAITING_BYTES_MAX = 32 << 20;
+/** Images that have waited for longer were leased for a quicker function. */
+const WAITING_MS_MAX = 2000;
+
+/** The parts of one worker. */
+export interface Stages {
+  pace: Pace;
+  leasing: Leasing;
+  calls: Calls;
+  commits: Commits;
+}
+
+/** Runs once. */
+export class Pipeline {
+  readonly #setup: Setup;
+  readonly #stages: Stages;
+  readonly #shift: Shift;
+  /** Leased, and not yet given to the function. */
+  readonly #waiting: Input[] = [];
+  /** Of a batch that threw. They come first, one at a time. */
+  readonly #retries: Input[] = [];
+  /** Requests in the background. They never reject. */
+  readonly #tasks = new Set<Promise<unknown>>();
+  #asking: Promise<void> | undefined;
+  /** When the last request got no images, if it got none. */
+  #emptyAt: number | undefined;
+  /** The function takes no image soon, so those that arrive go back. */
+  #isStalled = false;
+  #fatal: { error: unknown } | undefined;
+
+  constructor(setup: Setup, stages: Stages, shift: Shift) {
+    this.#setup = setup;
+    this.#stages = stages;
+    this.#shift = shift;
+  }
+
+  /** Returns or throws with nothing in hand. */
+  async run(first: Input[]): Promise<void> {
+    try {
+      this.#onLeased(first);
+      for (let inputs; (inputs = await this.#takeNext()).length; ) await this.#step(inputs);
+    } catch (error) {
+      this.#fatal ??= { error };
+    }
+    this.#stall();
+    while (this.#tasks.size) await Promise.all(this.#tasks);
+    await this.#stages.commits.flush();
+    if (this.#fatal) throw this.#fatal.error;
+  }
+
+  /** An outage or a full receiver ends the shift. */
+  get #mustEnd(): boolean {
+    const { stop, health } = this.#setup;
+    const { calls, commits } = this.#stages;
+    if (this.#fatal || commits.isBroken || stop?.aborted) return true;
+    return health.isPauseDue || calls.hasTooManyHung || this.#shift.hasEnded || isReserved();
+  }
+
+  /** The images of the next call. None at the end. */
+  async #takeNext(): Promise<Input[]> {
+    if (!this.#retries.length) await this.#fill();
+    if (this.#mustEnd) return [];
+    return this.#retries.length ? this.#retries.splice(0, 1) : this.#waiting.splice(0, this.#stages.pace.batch ?? 1);
+  }
+
+  /** Leases enough for one call, unless the pool has no more in time. */
+  async #fill(): Promise<void> {
+    const { pace } = this.#stages;
+    const size = pace.batch ?? 1;
+    while (this.#waiting.length < size && !this.#mustEnd) {
+      if (pace.amount) this.#ask(Math.max(size - this.#waiting.length, pace.ahead));
+      if (!this.#asking) return;
+      await this.#asking;
+      if (this.#emptyAt === undefined) continue;
+      const leftMs = (this.#waiting[0]?.leasedAt ?? -Infinity) + pace.batchWaitMs - performance.now();
+      if (leftMs <= 0) return;
+      await pause(Math.min(leftMs, POLL_MS), this.#setup.stop);
+    }
+  }
+
+  async #step(inputs: Input[]): Promise<void> {
+    this.#askAhead();
+    const began = performance.now();
+    const timer = setTimeout(() => this.#stall(), SLOW_CALL_MS);
+    const retries = await this.#call(inputs).finally(() => clearTimeout(timer));
+    // The timer misses a function that blocks the event loop.
+    if (performance.now() - began >= SLOW_CALL_MS || this.#isHoarding()) this.#stall();
+    this.#isStalled = false;
+    this.#retries.push(...retries);
+    await nextTurn();
+  }
+
+  /** Returns the images that are to be tried alone. */
+  async #call(inputs: Input[]): Promise<Input[]> {
+    const { calls, commits, leasing, pace } = this.#stages;
+    const verdicts = await calls.run(inputs).catch(async (error: unknown) => {
+      await leasing.abandon(inputs);
+      throw error;
+    });
+    if (verdicts === "threw") return inputs;
+    if (verdicts === "hung") {
+      await leasing.giveBack(inputs, "failed");
+      return [];
+    }
+    if (verdicts.some(({ kind }) => kind === "untouched")) this.#shift.end();
+    await commits.add(inputs.map((input, index) => ({ input, verdict: verdicts[index]! })));
+    // A failure may slow the worker down, which must be known before the next call.
+    if (!pace.prefetch || verdicts.some(isFailure)) await commits.flush();
+    return [];
+  }
+
+  #isHoarding(): boolean {
+    const waitedMs = performance.now() - (this.#waiting[0]?.leasedAt ?? Infinity);
+    return waitedMs > WAITING_MS_MAX && this.#stages.pace.estimateMs(this.#waiting.length) > SLOW_CALL_MS;
+  }
+
+  #askAhead(): void {
+    const { ahead } = this.#stages.pace;
+    if (this.#waiting.length >= ahead || this.#retries.length || performance.now() - (this.#emptyAt ?? -Infinity) < POLL_MS) return;
+    if (this.#waiting.reduce((sum, { facts }) => sum + facts.bytes, 0) < WAITING_BYTES_MAX) this.#ask(ahead);
+  }
+
+  /** Does nothing while another request is under way. */
+  #ask(amount: number): void {
+    const { leasing, pace } = this.#stages;
+    this.#asking ??= this.#spawn(async () => {
+      const inputs = await leasing.takeAhead(this.#shift, amount);
+      this.#asking = undefined;
+      this.#emptyAt = inputs.length ? undefined : performance.now();
+      if (!inputs.length) return;
+      pace.onLeased(amount);
+      this.#onLeased(inputs);
+    });
+  }
+
+  #onLeased(inputs: Input[]): void {
+    const { calls, pace } = this.#stages;
+    this.#waiting.push(...inputs);
+    if (this.#isStalled) this.#stall();
+    else if (pace.prefetch && calls.wantsBytes) prefetch(this.#setup.door, this.#setup.pool, inputs, inputs[0]!.lease.renewer.closed);
+  }
+
+  /** Gives back all images that wait. */
+  #stall(): void {
+    const { leasing, commits } = this.#stages;
+    this.#isStalled = true;
+    const giveBack = (inputs: Input[], how: "untouched" | "failed"): void =>
+      void this.#spawn(() => (this.#fatal || commits.isBroken ? leasing.abandon(inputs) : leasing.giveBack(inputs, how)));
+    giveBack(this.#waiting.splice(0), "untouched");
+    // Untouched, they would fail another batch.
+    giveBack(this.#retries.splice(0), "failed");
+  }
+
+  #spawn(run: () => Promise<void>): Promise<void> {
+    const task = run()
+      .catch((error: unknown) => void (this.#fatal ??= { error }))
+      .finally(() => this.#tasks.delete(task));
+    this.#tasks.add(task);
+    return task;
+  }
+}
+
+function isFailure(verdict: Verdict): boolean {
+  return verdict.kind === "failed" && !(verdict.error instanceof RejectedError);
+}
