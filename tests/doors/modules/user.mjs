@@ -112,6 +112,70 @@ async function many() {
   assert.deepEqual(receipts.map((receipt) => receipt.bytes), pictures.map((picture) => picture.length));
   const found = await Promise.all((await helio.waiting(job.name)).map((image) => image.bytes()));
   assert.deepEqual(found.map((bytes) => Buffer.from(bytes)).sort((one, other) => one.length - other.length), pictures);
+  await streamWithRefusals();
+  await streamToFullReceiver();
+  await streamWithLostAnswers();
+}
+
+async function registered(ending) {
+  await helio.register(`${job.name}-${ending}`);
+  return `${job.name}-${ending}`;
+}
+
+async function textsOf(name) {
+  return Promise.all((await helio.waiting(name)).map(async (image) => Buffer.from(await image.bytes()).toString()));
+}
+
+/** Its bundles are too large for nginx. */
+async function streamWithRefusals() {
+  const route = { from: "camera", to: await registered("refusals") };
+  const buffer = Buffer.alloc(300_000);
+  const streaming = helio.sending(async (stream) => {
+    const send = (source, options) => stream.send(source, { ...route, ...options });
+    const mislabelled = await send("x", { labels: { "no key": "" } });
+    for (const letter of "abcde") await send(buffer.fill(letter));
+    await send("x", { to: "nobody" });
+    await assert.rejects(send(17), TypeError);
+    const twice = { key: route.to };
+    const [, first, second] = await Promise.all([send(new Blob([Buffer.alloc(1_100_000, "f")])), send("g", twice), send("g", twice)]);
+    assert.equal((await first.result()).image, (await second.result()).image);
+    await assert.rejects(mislabelled.result(), { status: 400 });
+    await send("h");
+  });
+  await assert.rejects(streaming, { status: 404 });
+  assert.equal((await textsOf(route.to)).map((text) => text[0]).join(""), "abcdefgh");
+  await assert.rejects((await helio.sending((stream) => stream)).send("x", route), /has ended/);
+}
+
+async function streamToFullReceiver() {
+  const to = `${job.name}-full`;
+  await helio.registerPool(to, { maxImages: 1 });
+  await helio.sending(async (stream) => {
+    await (await stream.send("a", { from: "camera", to })).result();
+    await stream.send("b", { from: "camera", to });
+    await setTimeout(200);
+    await helio.registerPool(to, { maxImages: 2 });
+  });
+  assert.deepEqual(await textsOf(to), ["a", "b"]);
+}
+
+/** Over HTTPS with a key file the module does not use `fetch`, and loses nothing. */
+async function streamWithLostAnswers() {
+  const route = { from: "camera", to: await registered("lost") };
+  const { fetch } = globalThis;
+  const lies = {
+    lost: (ask) => ask().then((answer) => new Response(answer.body, { status: 502 })),
+    short: async (ask) => Response.json({ answers: (await (await ask()).json()).answers.slice(0, 1) }),
+    older: async () => Response.json({ status: 404, detail: "there is nothing here" }, { status: 404 }),
+  };
+  const texts = [];
+  for (const [name, lie] of Object.entries(lies)) {
+    globalThis.fetch = (url, options) => (url.includes("/batch/") ? lie(() => fetch(url, options)) : fetch(url, options));
+    texts.push(...[1, 2, 3, 4].map((number) => `${name} ${number}`));
+    await helio.sending((stream) => Promise.all(texts.slice(-4).map((text) => stream.send(text, route))));
+  }
+  globalThis.fetch = fetch;
+  assert.deepEqual(await textsOf(route.to), texts);
 }
 
 async function handle(image) {
@@ -212,7 +276,25 @@ async function workKinds() {
     return Buffer.from("good");
   });
   for (const text of kinds.flatMap(() => ["bad", "good"])) await sent(Buffer.from(text));
+  await workKindsInBatches(kinds);
   return workWith((image) => kinds[(image.place - 1) >> 1](image));
+}
+
+/** Each member of a list ends or fails by itself. */
+async function workKindsInBatches(kinds) {
+  const pool = `${job.name}-batches`;
+  const working = { batch: 4, resultTo: await registered("results"), from: "camera", forever: false };
+  const fill = (texts) => helio.sending((stream) => Promise.all(texts.map((text) => stream.send(text, { from: "camera", to: pool }))));
+  await helio.registerPool(pool, { attempts: 1 });
+  await fill(kinds.flatMap(() => ["bad", "good"]));
+  assert.equal(await helio.work(pool, (images) => images.map((image) => kinds[(image.place - 1) >> 1](image)), working), kinds.length);
+  assert.deepEqual(await textsOf(working.resultTo), kinds.map(() => "good"));
+
+  // The bytes of the second batch have come ahead.
+  await fill([..."abcdefgh"]);
+  const handlers = [(images) => images[0].bytes().then(() => {}), (images) => setTimeout(200).then(() => void images[0].bytes())];
+  await assert.rejects(helio.work(pool, (images) => handlers.shift()(images), working), /still being read/);
+  assert.deepEqual(await textsOf(pool), [...kinds.map(() => "bad"), ..."efgh"]);
 }
 
 async function workWarnings() {
