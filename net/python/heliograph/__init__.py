@@ -6,16 +6,18 @@ several, for `patience` seconds after the first failure. `heliograph.aio` has th
 
 from __future__ import annotations
 
+import contextlib
 import os
 import tempfile
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Callable, Iterable, Iterator, Mapping, Optional, Union
+from typing import TYPE_CHECKING, Any, Callable, Iterable, Iterator, Mapping, Optional, Union, overload
 
 from . import _calls, _history, _work
 from ._blocking import Blocking, run
 from ._blocking_handler import BlockingHandler
 from ._calls import Receipt, Source
+from ._dispatch import Entry
 from ._door import Door
 from ._errors import HeliographError, RejectedError, SupersededError
 from ._history import Delivery, Filter, Retention, Trace
@@ -24,6 +26,7 @@ from ._outage import Stop
 from ._outcome import Output, PassOn, Result
 from ._receive import Receiver
 from ._replay import MissingError, Order, Replay, Replayer
+from ._sending import Window
 from ._source import MEMORY_BYTES_MAX, PIECE_BYTES
 from ._upload import Uploader
 
@@ -39,11 +42,13 @@ __all__ = [
     "MissingError",
     "Output",
     "PassOn",
+    "Pending",
     "Receipt",
     "RejectedError",
     "Replay",
     "Result",
     "Retention",
+    "SendStream",
     "SupersededError",
     "Trace",
 ]
@@ -75,6 +80,46 @@ class Image(BaseImage):
         run(self._save(path, keep_time, overwrite))
 
 
+class Pending:
+    """An image that a stream has taken. Keep its source until it has a receipt."""
+
+    def __init__(self, window: Window, entry: Entry) -> None:
+        self._window = window
+        self._entry = entry
+
+    def done(self) -> bool:
+        """Whether `result` needs no wait."""
+        return self._entry.is_done()
+
+    def result(self) -> Receipt:
+        """Waits until the image is accepted, or raises its failure."""
+        return run(self._window.result(self._entry))
+
+
+class SendStream:
+    """Sends images in the order of the calls, many at a time. `Heliograph.sending` makes one."""
+
+    def __init__(self, window: Window) -> None:
+        self._window = window
+
+    def send(
+        self,
+        image: Source,
+        *,
+        sender: str,
+        to: Union[str, Iterable[str]],
+        name: Optional[str] = None,
+        key: Optional[str] = None,
+        path: Union[str, "os.PathLike[str]", None] = None,
+        modified: Union[datetime, float, None] = None,
+        content_type: Optional[str] = None,
+        labels: Optional[Mapping[str, str]] = None,
+    ) -> Pending:
+        """As `Heliograph.send`, but it copies the image, and waits only while the window is full. It waits for one over 1 MiB."""
+        parcel = _calls.Parcel(sender, to, name, key, path, modified, content_type, labels)
+        return Pending(self._window, run(self._window.send(image, parcel)))
+
+
 class Heliograph:
     """A cluster. Many threads may use one object."""
 
@@ -97,6 +142,7 @@ class Heliograph:
         """Makes a new name a pool, whose images are shared by workers. `rules` are those of `PUT /v1/pools/NAME`."""
         run(_calls.register_pool(self._door, name, rules))
 
+    @overload
     def work(
         self,
         name: str,
@@ -107,6 +153,40 @@ class Heliograph:
         forever: bool = True,
         worker: Optional[str] = None,
         stop: Optional[Stop] = None,
+        prefetch: int = 64,
+        batch: None = None,
+        batch_wait: float = 0.05,
+    ) -> int: ...
+
+    @overload
+    def work(
+        self,
+        name: str,
+        handle: Callable[[list[Image]], object],
+        *,
+        result_to: Union[str, Iterable[str], None] = None,
+        sender: Optional[str] = None,
+        forever: bool = True,
+        worker: Optional[str] = None,
+        stop: Optional[Stop] = None,
+        prefetch: int = 64,
+        batch: int,
+        batch_wait: float = 0.05,
+    ) -> int: ...
+
+    def work(
+        self,
+        name: str,
+        handle: Callable[[Any], object],
+        *,
+        result_to: Union[str, Iterable[str], None] = None,
+        sender: Optional[str] = None,
+        forever: bool = True,
+        worker: Optional[str] = None,
+        stop: Optional[Stop] = None,
+        prefetch: int = 64,
+        batch: Optional[int] = None,
+        batch_wait: float = 0.05,
     ) -> int:
         """Calls `handle` for images of a pool, as one of its workers. Returns how many it has finished.
 
@@ -116,13 +196,15 @@ class Heliograph:
         left. Once the event `stop` is set, it finishes its image and returns.
 
         `handle` may also return a `Result`, which adds a name, labels or outputs, or a `PassOn`, which sends the image itself.
+
+        For a quick function, up to `prefetch` images are leased at once, and results are committed behind it; 0 turns that off.
+        With `batch`, `handle` gets a list of up to so many images, and returns a list with an outcome or exception for each, or None.
+        A short batch waits `batch_wait` seconds for more. One that fails is tried image by image.
         """
+        options = _work.Options(result_to, sender, forever, worker, stop, prefetch, batch, batch_wait)
         image_of = partial(Image, self)
         with BlockingHandler(handle, self._door.patience) as handler:
-            working = _work.work(
-                self._door, image_of, name, handler, result_to=result_to, sender=sender, forever=forever, worker=worker, stop=stop
-            )
-            return run(working)
+            return run(_work.work(self._door, image_of, name, handler, options))
 
     def send(
         self,
@@ -144,6 +226,17 @@ class Heliograph:
         """
         parcel = _calls.Parcel(sender, to, name, key, path, modified, content_type, labels)
         return run(_calls.send(self._door.runtime, self._uploader, image, parcel))
+
+    @contextlib.contextmanager
+    def sending(self) -> Iterator[SendStream]:
+        """A stream for many images. Leaving the block waits for all, and raises the first failure that no `result` has raised."""
+        window = Window(self._door, self._uploader)
+        try:
+            yield SendStream(window)
+        except BaseException as error:
+            run(window.close(error))
+            raise
+        run(window.close(None))
 
     def waiting(self, name: str, after: Optional[Image] = None, *, labels: Optional[Mapping[str, str]] = None) -> list[Image]:
         """The first images that wait for a receiver, or those that follow an image. They stay.

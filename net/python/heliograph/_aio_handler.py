@@ -61,6 +61,7 @@ class _TaskCall(Call):
     def __init__(self, image: object, on_yield: OnYield | None, patience: float) -> None:
         super().__init__(on_yield)
         self._image = image
+        self._handed = [image, *image] if isinstance(image, list) else [image]
         self._patience = patience
         self._values: list[object] = []  # one, once the function has succeeded
         self._error: BaseException | None = None
@@ -71,7 +72,7 @@ class _TaskCall(Call):
 
         def own_tasks() -> set[asyncio.Task[Any]]:
             # The loop has the tasks of the whole program. Those that were handed the image are this function's.
-            return {task for task in asyncio.all_tasks() - earlier if _holds(task, self._image)}
+            return {task for task in asyncio.all_tasks() - earlier if _holds(task, self._handed)}
 
         try:
             value = await self.finish(handle(self._image))
@@ -106,8 +107,8 @@ class _TaskCall(Call):
         return await asyncio.to_thread(wait)
 
 
-def _holds(task: asyncio.Task[Any], image: object) -> bool:
-    return any(value is image for frame, _ in frames_of(task.get_coro()) for value in frame.f_locals.values())
+def _holds(task: asyncio.Task[Any], images: list[object]) -> bool:
+    return any(value is image for frame, _ in frames_of(task.get_coro()) for value in frame.f_locals.values() for image in images)
 
 
 @functools.lru_cache(maxsize=1)

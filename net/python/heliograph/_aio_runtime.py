@@ -51,10 +51,15 @@ class OnLoop:
             end.set_result(None)
 
     async def close(self) -> None:
-        for task in [*self._lasting.values(), *self._tasks]:
+        for task in self._lasting.values():
             task.cancel()
-        if ends := [*self._lasting, *self._tasks]:
-            await asyncio.wait(ends)
+        # A worker needs its tasks to commit the results that it has.
+        if self._lasting:
+            await asyncio.wait(list(self._lasting))
+        for task in self._tasks:
+            task.cancel()
+        if self._tasks:
+            await asyncio.wait(list(self._tasks))
         opened = self._opened
         self._opened = None
         self.is_closed = True

@@ -60,16 +60,24 @@ async def register_pool(door: Door, name: str, rules: Mapping[str, int | bool]) 
 
 
 async def send(runtime: Runtime, uploader: Uploader, image: object, parcel: Parcel) -> Receipt:
+    async with runtime.transfer(), picture_of(runtime, image) as picture:
+        query, details = described(image, parcel, picture.modified_ns)
+        return receipt_of(await uploader.send(picture, query, details, uploader.take_ticket(parcel.sender, parcel.key)))
+
+
+def described(image: object, parcel: Parcel, file_modified_ns: int | None) -> tuple[dict[str, str], Details]:
+    """An image's sender, receivers and name, and its details."""
     own_name = os.path.basename(os.fsdecode(image)) if isinstance(image, (str, os.PathLike)) else "image"
     path = os.fsdecode(parcel.path).replace(os.sep, "/") if isinstance(parcel.path, os.PathLike) else parcel.path
     name = parcel.name
     if name is None:
         name = own_name if path is None else ""
     query = {"from": parcel.sender, "to": names_of(parcel.to), "name": text_of(name)}
-    async with runtime.transfer(), picture_of(runtime, image) as picture:
-        modified_ns = picture.modified_ns if parcel.modified is None else ns_of(parcel.modified)
-        details = Details(path, modified_ns, parcel.content_type or type_of(own_name), parcel.labels)
-        answer = await uploader.send(picture, query, details, parcel.key)
+    modified_ns = file_modified_ns if parcel.modified is None else ns_of(parcel.modified)
+    return query, Details(path, modified_ns, parcel.content_type or type_of(own_name), parcel.labels)
+
+
+def receipt_of(answer: Mapping[str, Any]) -> Receipt:
     return Receipt(answer["image"], answer["record"], answer["bytes"], answer["checksum"], tuple(answer.get("notes", ())))
 
 

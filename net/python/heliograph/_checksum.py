@@ -6,9 +6,13 @@ large integers do the work: a loop over single bytes would be ten times slower.
 
 from __future__ import annotations
 
+from ._runtime import LIGHT_BYTES_MAX
+
 #: As in every value here, the lowest bit is the coefficient of the highest power.
 _POLYNOMIAL = 0x9A6C9329AC4BC9B5
 _ONES = (1 << 64) - 1
+#: `awscrt` needs a tenth of a millisecond for these.
+_QUICK_BYTES_MAX = 1 << 20
 
 
 def _table_entry(value: int) -> int:
@@ -64,6 +68,11 @@ try:
     from awscrt.checksums import crc64nvme as _fastest  # type: ignore[import-untyped, import-not-found, unused-ignore]
 except ImportError:
     _fastest = portable_crc64
+
+
+def is_quick(length: int) -> bool:
+    """Whether so many bytes are checked sooner than another thread wakes."""
+    return length <= (LIGHT_BYTES_MAX if _fastest is portable_crc64 else _QUICK_BYTES_MAX)
 
 
 def crc64(data: bytes, before: int = 0) -> int:

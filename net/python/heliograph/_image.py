@@ -29,6 +29,9 @@ class Client(Protocol):
 class BaseImage:
     """An image that waits for its receiver, or is retained."""
 
+    #: Its checked bytes, while a worker has them at hand.
+    _prefetched: builtins.bytes | None = None
+
     def __init__(self, helio: Client, page: Mapping[str, Any], facts: Mapping[str, Any], reads: Reads | None = None) -> None:
         self._door = helio._door
         #: For whom it waits.
@@ -105,6 +108,10 @@ class BaseImage:
             await runtime.offload(lambda: file.seek(0), self._is_light)
 
     async def _read(self) -> builtins.bytes:
+        if (data := self._prefetched) is not None:
+            with self._reads.attempt(self.place):
+                self._is_read = True
+                return data
         file = io.BytesIO()
         await self._spool(file)
         return file.getvalue()
@@ -123,7 +130,10 @@ class BaseImage:
         route = "/history" if self.state else ""
         path = f"{inbox_path(self.receiver)}{route}/{self.place}?inbox={self.inbox}"
         self._progress = Progress()
-        await Download(self._door, path, file, is_light, self._progress).run(self.bytes, self.checksum)
+        if (data := self._prefetched) is not None:
+            await self._door.runtime.offload(lambda: file.write(data), is_light)
+        else:
+            await Download(self._door, path, file, is_light, self._progress).run(self.bytes, self.checksum)
         self._is_read = True
 
     def _trouble(self) -> HeliographError | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
@@ -33,34 +34,64 @@ class Ending(NamedTuple):
 
 
 UNTOUCHED = Ending("untouched")
+#: For a shared image: it costs no attempt, and its next lease is a single one.
+SINGLED_OUT = Ending("failed", "its batch failed")
 
 
 class Lease:
-    """It gets at most one image, so each request may be repeated."""
+    """It gets at most one image, so each request may be repeated. A request for a batch also uses the ids that follow."""
 
-    def __init__(self, pool: Pool, standing: Standing) -> None:
+    def __init__(self, pool: Pool, standing: Standing, number: int | None = None) -> None:
         self.pool = pool
         self.standing = standing
+        self.number = secrets.randbits(63) + 1 if number is None else number
         #: What giving back will say.
         self.ending = UNTOUCHED
         #: The cluster may hold an image for it.
         self.is_open = False
-        self._id = secrets.token_hex(8)
+        self._batch = 0  # how many ids its requests cover, if it stands for a batch
 
-    async def ask(self, door: Door, wait_ms: int, avoids_suspects: bool) -> dict[str, Any]:
+    async def ask(self, door: Door, wait_ms: int, avoids_suspects: bool, batch: int, is_ahead: bool) -> dict[str, Any]:
         self.is_open = True
-        path = self._path("", wait_ms=wait_ms, avoid_suspects=str(avoids_suspects).lower())
+        self._batch = max(self._batch, batch)
+        ahead = {"ahead": "true"} if is_ahead else {}
+        path = self._path("", batch, wait_ms=wait_ms, avoid_suspects=str(avoids_suspects).lower(), **ahead)
         answer = await door.json("PUT", path, expects="is_over")
         self.is_open = bool(answer["image"])
+        if self.is_open and not answer.get("batch"):
+            self._batch = 0
         return answer
 
+    def member(self, lease_id: str) -> Lease:
+        """The own lease of an image in its batch."""
+        lease = Lease(self.pool, self.standing, int(lease_id, 16))
+        lease.is_open = True
+        return lease
+
     async def renew(self, door: Door, is_waiting: bool) -> dict[str, Any]:
-        return await door.json("POST", self._path("/renew", waits=str(is_waiting).lower()), expects="is_over")
+        return await door.json("POST", self._path("/renew", self._batch, waits=str(is_waiting).lower()), expects="is_over")
 
     async def give_back(self, door: Door) -> None:
-        if self.is_open:
-            await door.json("POST", self._path("/back", **self.ending._asdict()), expects="images")
-            self.is_open = False
+        await give_back(door, [self])
 
-    def _path(self, route: str, **query: object) -> str:
-        return self.pool.path(f"leases/{self._id}{route}", **self.standing.query(), **query)
+    def _path(self, route: str, batch: int, **query: object) -> str:
+        if batch:
+            query["batch"] = batch
+        return self.pool.path(f"leases/{self.number:016x}{route}", **self.standing.query(), **query)
+
+
+async def give_back(door: Door, leases: Iterable[Lease]) -> None:
+    """Ends those that are open. Consecutive ones that cost no attempt share a request."""
+    runs: list[list[Lease]] = []
+    for lease in sorted((lease for lease in leases if lease.is_open), key=lambda lease: lease.number):
+        last = runs[-1][-1] if runs else None
+        if last and last.number + 1 == lease.number and last.ending is lease.ending and lease.ending in (UNTOUCHED, SINGLED_OUT):
+            runs[-1].append(lease)
+        else:
+            runs.append([lease])
+    for run in runs:
+        first = run[0]
+        batch = len(run) if len(run) > 1 or first.ending is SINGLED_OUT else first._batch
+        await door.json("POST", first._path("/back", batch, **first.ending._asdict()), expects="images")
+        for lease in run:
+            lease.is_open = False

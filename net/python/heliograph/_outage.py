@@ -31,6 +31,7 @@ class Outages:
             raise TypeError(f"`stop` is an Event, not {type(stop).__name__}")
         self.who = who
         self.forever = forever
+        self.has_ended = False
         self._door = door
         self._stop = stop
         self._is_admitted = False
@@ -38,7 +39,11 @@ class Outages:
         self._reminder = Reminder()
 
     def is_stopped(self) -> bool:
-        return self._stop is not None and self._stop.is_set()
+        return self.has_ended or (self._stop is not None and self._stop.is_set())
+
+    def end(self) -> None:
+        """The call is returning, so its threads repeat no more requests."""
+        self.has_ended = True
 
     def door_for_asking(self) -> Door:
         """For requests that a stop makes needless."""
@@ -95,5 +100,5 @@ class _Retries(Retries):
         self._outages.on_failure(failure)
         if self._outages.is_stopped():
             self._stopped_at = self._stopped_at or time.monotonic()
-            if time.monotonic() - self._stopped_at >= self._grace_seconds:
+            if self._outages.has_ended or time.monotonic() - self._stopped_at >= self._grace_seconds:
                 raise StoppedError(failure.status, str(failure)) from failure

@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 import numbers
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 from urllib.parse import urlencode
@@ -89,6 +89,26 @@ async def collect(handler: Handler, image: object, has_receivers: bool) -> objec
     if has_yielded and value is not None:
         raise TypeError("a worker's function yields its result or returns it, but not both")
     return pieces.getvalue() if has_yielded else value
+
+
+async def collect_batch(handler: Handler, images: list[object]) -> Sequence[object]:
+    """What the function returns for each image."""
+
+    def refuse(_: object) -> None:
+        raise TypeError("a function for batches returns a list, and yields nothing")
+
+    given = images.copy()
+    values = await handler.run(given, refuse)
+    if values is None:
+        return [None] * len(images)
+    if not isinstance(values, (list, tuple)):
+        raise TypeError(f"a function for batches returns a list or None, not {type(values).__name__}")
+    if len(values) != len(images):
+        raise ValueError(f"the function returned {len(values)} outcomes for {len(images)} images: return one for each")
+    # Nobody could tell which result belongs to which image.
+    if given is not values and any(found is not image for found, image in zip(given, images)):
+        raise ValueError("the function changed its list of images: keep their order")
+    return values
 
 
 def parts_of(value: object) -> list[Part]:

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from fnmatch import fnmatchcase
+from itertools import takewhile
 from typing import Any
 
+from ._bundle import Bundles, Item
 from ._door import Door, is_key_refused
 from ._errors import ForeignError, HeliographError, StoppedError
 from ._job import Job
-from ._log import Reminder, warn
+from ._log import Reminder
 from ._outage import Outages
 from ._outcome import Part
 from ._source import Picture, picture_of
@@ -29,30 +31,28 @@ class Results:
     """Of one worker. `receivers` is empty if it sends none."""
 
     def __init__(self, outages: Outages, pool: str, receivers: str, sender: str | None) -> None:
-        self.has_receivers = bool(receivers)
+        self.receivers = receivers
         self._outages = outages
         self._pool = pool
-        self._receivers = receivers
         self._chosen_sender = sender
         self._sender = sender or pool
-        self._has_warned = False
+        self._bundles = Bundles()
         self._full = Reminder()
 
     async def prepare(self, door: Door) -> None:
         """Finds a sender that the key allows."""
-        if self._receivers and not self._chosen_sender and door.keys.token:
+        if self.receivers and not self._chosen_sender and door.keys.token:
             # If this fails, a refused result makes up for it.
             with contextlib.suppress(HeliographError):
-                await self._adopt_rights(door, self._receivers)
+                await self._adopt_rights(door, self.receivers)
 
-    async def deliver(self, door: Door, job: Job, parts: Sequence[Part]) -> bool:
+    async def deliver(self, door: Door, job: Job, parts: Sequence[Part], on_wait: Callable[[], None]) -> bool:
         """Finishes the image. False if it was already gone. Statuses 413 and 422 are the fault of this image alone."""
         if not parts:
-            self._warn_of_no_result()
             await door.json("POST", job.lease.pool.path(f"images/{job.image.place}/done"), expects="images")
         for part in parts:
             try:
-                if not await self._send(door, job, part):
+                if not await self._send(door, job, part, on_wait):
                     return False
             except StoppedError:
                 raise
@@ -62,19 +62,46 @@ class Results:
                 raise
         return True
 
-    async def _send(self, door: Door, job: Job, part: Part) -> bool:
+    def fitting(self, jobs: Sequence[Job]) -> int:
+        """How many of the first jobs can be delivered together."""
+        without_outputs = takewhile(lambda parts: len(parts) <= 1, (job.parts or [] for job in jobs))
+        return self._bundles.fitting((parts[0].query, parts[0].data) if parts else ("", None) for parts in without_outputs)
+
+    async def deliver_together(self, jobs: Sequence[Job]) -> set[Job]:
+        """One attempt. Returns the jobs that it has finished; `deliver` finds out what is wrong with the others."""
+        door = self._outages.door_for_finishing()
+        pool = jobs[0].lease.pool
+        finished: set[Job] = set()
+        without_result = [job for job in jobs if job.parts == []]
+        if len(without_result) > 1:
+            path = pool.path("batch/done", places=",".join(str(job.image.place) for job in without_result))
+            with contextlib.suppress(HeliographError), await door.once("POST", path) as answer:
+                await answer.document("images")
+                finished.update(without_result)
+        items = {job: Item({"place": job.image.place, "query": job.parts[0].query}, job.parts[0].data) for job in jobs if job.parts}
+        if len(items) > 1:
+            path = pool.path("batch/results", **{"from": self._sender, "to": self.receivers})
+            reply = await self._bundles.post(door, path, list(items.values()))
+            for job, receipt in zip(items, reply.answers):
+                if receipt["status"] == 0:
+                    raise HeliographError(0, receipt["detail"])
+                if receipt["status"] == 201:
+                    finished.add(job)
+        return finished
+
+    async def _send(self, door: Door, job: Job, part: Part, on_wait: Callable[[], None]) -> bool:
         if part.data is None:
-            return await self._offer(door, job, part, None) is not None
+            return await self._offer(door, job, part, None, on_wait) is not None
         async with picture_of(door.runtime, part.data) as picture:
-            receipt = await self._offer(door, job, part, picture)
+            receipt = await self._offer(door, job, part, picture, on_wait)
         if receipt and not receipt.get("was_sent"):
             checked(picture, receipt)
         return receipt is not None
 
-    async def _offer(self, door: Door, job: Job, part: Part, picture: Picture | None) -> dict[str, Any] | None:
+    async def _offer(self, door: Door, job: Job, part: Part, picture: Picture | None, on_wait: Callable[[], None]) -> dict[str, Any] | None:
         retries = door.retries()
         pause = _PAUSE_SECONDS_MIN
-        to = self._receivers if part.to is None else part.to
+        to = self.receivers if part.to is None else part.to
         while True:
             route = {"from": self._sender, "to": to}
             path = job.lease.pool.path(f"images/{job.image.place}/{part.endpoint}", **route)
@@ -88,6 +115,7 @@ class Results:
                 if failure.status == 507:
                     retries.on_progress()
                     self._full.warn(f"{self._outages.who} keeps its result while {to} is full: {failure}")
+                    on_wait()
                     await self._wait_for_space(door, job, failure, pause)
                     pause = min(2 * pause, _PAUSE_SECONDS_MAX)
                 # While the image is still leased, it is a receiver that was not found.
@@ -100,7 +128,6 @@ class Results:
                     await retries.after(failure)
 
     async def _wait_for_space(self, door: Door, job: Job, failure: HeliographError, seconds: float) -> None:
-        job.shift.leave()
         await job.lease.renew(door, is_waiting=True)
         await self._outages.pause(seconds)
         if self._outages.is_stopped():
@@ -116,12 +143,6 @@ class Results:
         allowed = [sender for sender in senders if _allows(rights["send_as"], sender)]
         self._sender = (allowed or senders)[0]
         return bool(allowed) and all(_allows(rights["send_to"], name) for name in to.split(","))
-
-    def _warn_of_no_result(self) -> None:
-        """Only once, since a filter returns nothing on purpose."""
-        if self._receivers and not self._has_warned:
-            self._has_warned = True
-            warn(f"the function returned nothing: such images of {self._pool} are deleted, and {self._receivers} gets no result")
 
 
 def _allows(patterns: Iterable[str], name: str) -> bool:

@@ -62,7 +62,8 @@ class Standing:
         if attempt > 1:
             return
         self._first_failures += 1
-        if self._first_failures >= _FAILURES_BEFORE_PAUSE:
+        # The failures of one batch lengthen the pause only once.
+        if self._first_failures >= _FAILURES_BEFORE_PAUSE and not self._is_pause_due:
             self._pause = min(max(2 * self._pause, _PAUSE_SECONDS_MIN), _PAUSE_SECONDS_MAX)
             self._is_pause_due = True
             self._reminder.warn(f"{self._who} failed on {self._first_failures} images in a row, and slows down until one succeeds")
@@ -70,10 +71,12 @@ class Standing:
     def on_success(self) -> None:
         self._failures = self._first_failures = 0
         self._pause = 0.0
+        self._is_pause_due = False
         self._reminder.end(f"{self._who} has recovered, and works at full speed")
 
     def take_pause(self) -> float:
         """The seconds to wait before the next lease."""
-        seconds = self._pause if self._is_pause_due else 0.0
+        if not self._is_pause_due:
+            return 0.0
         self._is_pause_due = False
-        return seconds
+        return self._pause

@@ -5,12 +5,14 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import time
 import uuid
 from base64 import b64encode
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
+from ._bundle import Bundles
 from ._details import Details
 from ._door import Answer, Door, document, is_final
 from ._errors import ForeignError, HeliographError
@@ -24,6 +26,8 @@ _OUT_OF_STEP = (404, 409, 410, 423)
 _OUT_OF_STEP_MAX = 6
 #: Senders whose keys are remembered.
 _SENDERS_MAX = 1024
+#: A key that was idle for longer is dropped, since the cluster may have forgotten it.
+_IDLE_SECONDS_MAX = 3600.0
 _IMAGE_ID = re.compile(r"s[0-9]+\.[0-9]+")
 _TUS = {"Tus-Resumable": "1.0.0"}
 #: In the reason why a route refuses an image.
@@ -31,6 +35,14 @@ _UNROUTED = "the image cannot be routed"
 #: How an older gateway answers a route that it does not have.
 _NO_ROUTE = "there is nothing here"
 _NOT_KEPT = "the image is sent without its time and content type: the gateway is too old to keep them"
+
+
+class Ticket(NamedTuple):
+    """What makes a picture arrive once: an idempotency key, and the last image that was accepted under it."""
+
+    key: str
+    after: str | None = None
+    is_reusable: bool = True
 
 
 class Uploader:
@@ -42,33 +54,45 @@ class Uploader:
 
     def __init__(self, door: Door) -> None:
         self._door = door
-        #: For each process and sender: keys that no thread uses now, each with the last image that was accepted under it.
-        self._idle: dict[tuple[int, str], list[tuple[str, str]]] = {}
+        self.bundles = Bundles()
+        #: For each process and sender: tickets that no thread uses now, each with the time of its last use.
+        self._idle: dict[tuple[int, str], list[tuple[Ticket, float]]] = {}
 
-    async def send(self, picture: Picture, query: Mapping[str, str], details: Details, key: str | None) -> dict[str, Any]:
-        """The receipt, once it is known to be for exactly these bytes."""
+    def take_ticket(self, sender: str, key: str | None) -> Ticket:
+        """For one picture, with the user's key if there is one."""
         if key:
-            return checked(picture, await _send_first(self._door, picture, query, details, key))
+            return Ticket(key, is_reusable=False)
+        idle = self._idle.get((os.getpid(), sender), [])
+        with contextlib.suppress(IndexError):
+            while True:
+                ticket, used_at = idle.pop()
+                if time.time() - used_at < _IDLE_SECONDS_MAX:
+                    return ticket
+        return Ticket(str(uuid.uuid4()))
+
+    def on_accepted(self, sender: str, ticket: Ticket, receipt: Mapping[str, Any]) -> None:
         if len(self._idle) > _SENDERS_MAX:
             self._idle = {}
-        idle, receipt = self._idle.setdefault((os.getpid(), query["from"]), []), None
-        try:
-            key, previous = idle.pop()
-        except IndexError:
-            pass
-        else:
-            receipt = await _send_after(self._door, picture, f"{previous}?{_query(query, details)}", key)
-        if receipt is None or key is None:
-            key = str(uuid.uuid4())
-            receipt = await _send_first(self._door, picture, query, details, key)
-        checked(picture, receipt)
         # Only receipts of the first release have no name.
-        if "name" in receipt and _IMAGE_ID.fullmatch(str(receipt.get("image"))):
-            idle.append((key, receipt["image"]))
+        if ticket.is_reusable and "name" in receipt and _IMAGE_ID.fullmatch(str(receipt.get("image"))):
+            self._idle.setdefault((os.getpid(), sender), []).append((Ticket(ticket.key, receipt["image"]), time.time()))
+
+    async def send(
+        self, picture: Picture, query: Mapping[str, str], details: Details, ticket: Ticket, is_in_doubt: bool = False
+    ) -> dict[str, Any]:
+        """The receipt, once it is known to be for exactly these bytes. `is_in_doubt` if it may have arrived with this ticket before."""
+        receipt = None
+        if ticket.after:
+            receipt = await _send_after(self._door, picture, f"{ticket.after}?{query_of(query, details)}", ticket.key, is_in_doubt)
+            if receipt is None:
+                ticket = Ticket(str(uuid.uuid4()))
+        if receipt is None:
+            receipt = await _send_first(self._door, picture, query, details, ticket.key)
+        self.on_accepted(query["from"], ticket, checked(picture, receipt))
         return receipt
 
 
-def _query(query: Mapping[str, str], details: Details) -> str:
+def query_of(query: Mapping[str, str], details: Details) -> str:
     return f"{urlencode(query)}&{details.query}".rstrip("&")
 
 
@@ -95,9 +119,10 @@ def _headers(picture: Picture, key: str) -> dict[str, str]:
     return {**_body_headers(picture), "Idempotency-Key": key}
 
 
-async def _send_after(door: Door, picture: Picture, address: str, key: str) -> dict[str, Any] | None:
+async def _send_after(door: Door, picture: Picture, address: str, key: str, is_in_doubt: bool) -> dict[str, Any] | None:
     """None if the picture has certainly not arrived, and needs a new key."""
-    retries, attempts = door.retries(), 0
+    retries = door.retries()
+    attempts = int(is_in_doubt)
 
     def pieces() -> Iterator[bytes]:
         nonlocal attempts
@@ -128,7 +153,7 @@ async def _send_first(door: Door, picture: Picture, query: Mapping[str, str], de
 
     async def post() -> dict[str, Any] | None:
         try:
-            receipt = await door.json("POST", f"{route}?{_query(query, details)}", headers=_headers(picture, key), body=body)
+            receipt = await door.json("POST", f"{route}?{query_of(query, details)}", headers=_headers(picture, key), body=body)
         except HeliographError as failure:
             if details.is_demanded and failure.status == 404 and str(failure).startswith(_NO_ROUTE):
                 return None

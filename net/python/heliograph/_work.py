@@ -1,152 +1,187 @@
-"""A worker of a pool: it leases one image at a time, and tells the cluster how each has ended."""
+"""A worker of a pool.
+
+    Supply -> Holdings -> Attempts -> Commits        and a Keeper for the leases
+
+The caller's thread or task runs the function. For an image that is leased alone, it also asks and commits. Shared images are
+leased, fetched and committed in the background, many with one request.
+"""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable
-from typing import Any
+import time
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
+from ._attempt import Attempts
+from ._background import Background
 from ._calls import names_of
+from ._commits import Commits
 from ._door import Door
-from ._errors import HeliographError, StoppedError, UnreadError
-from ._floor import Shift, has_suspect
-from ._folders import ReplacedError
-from ._handler import INTERRUPTS, Handler
+from ._errors import HeliographError, StoppedError
+from ._floor import Shift
+from ._handler import Handler
+from ._holdings import Holdings
 from ._image import BaseImage, ImageOf
 from ._job import Job
-from ._lease import Lease, Pool
-from ._log import LOG, Reminder
+from ._keeper import Keeper
+from ._lease import Lease, Pool, give_back
+from ._log import Reminder
 from ._outage import Outages, Stop
-from ._outcome import collect, parts_of
-from ._reads import Reads, inbox_path
+from ._pace import Pace
+from ._reads import inbox_path
 from ._results import Results
 from ._standing import Standing, named
+from ._supply import Lone, Supply
 
 #: How long a request for a lease waits, and the same for a worker that ends when the pool is drained.
 _WAIT_MS = 2000
 _WAIT_FOR_END_MS = 200
 #: After an image was given back untouched, since the next lease may bring the same one.
 _PAUSE_SECONDS = 0.2
+#: How long a worker that is interrupted waits for its requests in the background.
+_LEAVE_SECONDS = 3.0
 #: Hung functions of one worker that go on although they were cancelled.
 _ABANDONED_MAX = 8
 
 
-async def work(
-    door: Door,
-    image_of: ImageOf[BaseImage],
-    name: str,
-    handler: Handler,
-    *,
-    result_to: str | Iterable[str] | None,
-    sender: str | None,
-    forever: bool,
-    worker: str | None,
-    stop: Stop | None,
-) -> int:
+class Options(NamedTuple):
+    """Those of `work`."""
+
+    result_to: str | Iterable[str] | None
+    sender: str | None
+    forever: bool
+    worker: str | None
+    stop: Stop | None
+    prefetch: int
+    batch: int | None
+    batch_wait: float
+
+
+async def work(door: Door, image_of: ImageOf[BaseImage], name: str, handler: Handler, options: Options) -> int:
     """Returns how many images it has finished."""
-    with named(worker) as own_name:
-        outages = Outages(door, f"worker {own_name} of {name}", forever, stop)
-        results = Results(outages, name, names_of(result_to or ()), sender)
-        running = _Worker(door, image_of, handler, outages, results)
-        with contextlib.suppress(StoppedError):
-            await running.run(name, Standing(own_name, outages.who))
-        return running.count
+    pace = Pace(options.prefetch, options.batch, options.batch_wait)
+    with named(options.worker) as own_name:
+        outages = Outages(door, f"worker {own_name} of {name}", options.forever, options.stop)
+        results = Results(outages, name, names_of(options.result_to or ()), options.sender)
+        try:
+            page = await outages.door_for_asking().json("GET", f"{inbox_path(name)}?limit=1", expects="received_upto")
+        except StoppedError:
+            return 0
+        await results.prepare(door.hurried())
+        lease = Lease(Pool(name, page["inbox"]), Standing(own_name, outages.who))
+        return await _Worker(outages, image_of, handler, results, pace, lease).run()
 
 
 class _Worker:
-    def __init__(self, door: Door, image_of: ImageOf[BaseImage], handler: Handler, outages: Outages, results: Results) -> None:
-        self.count = 0
-        self._door = door
-        self._asking = outages.door_for_asking()
-        self._image_of = image_of
-        self._handler = handler
+    def __init__(self, outages: Outages, image_of: ImageOf[BaseImage], handler: Handler, results: Results, pace: Pace, lease: Lease) -> None:
+        self._door = outages.door_for_asking()
         self._outages = outages
-        self._results = results
+        self._handler = handler
+        self._pace = pace
+        self._pool = lease.pool
+        self._standing = lease.standing
+        self._background = Background(self._door.runtime)
+        self._holdings = Holdings()
+        self._supply = Supply(outages, self._background, self._holdings, pace, image_of, lease)
+        self._attempts = Attempts(outages, handler, pace.batch > 0, results.receivers)
+        self._commits = Commits(outages, self._background, results, pace)
 
-    async def run(self, name: str, standing: Standing) -> None:
-        page = await self._asking.json("GET", f"{inbox_path(name)}?limit=1", expects="received_upto")
-        pool = Pool(name, page["inbox"])
-        await self._results.prepare(self._door.hurried())
-        lease = Lease(pool, standing)
+    async def run(self) -> int:
+        keeper = Keeper(self._door, self._outages, self._holdings, self._attempts, self._pace)
         try:
-            while answer := await self._take_shift(lease):
-                if answer["image"] or answer["is_over"]:
-                    lease = Lease(pool, standing)
-                pause = standing.take_pause()
-                if (pause or not answer["image"]) and not self._outages.forever and await self._is_drained(pool):
-                    return
-                await self._outages.pause(pause)
-                await self._wait_for_abandoned()
+            self._background.serve("leases", lambda: self._holdings.grants, keeper.step)
+            with contextlib.suppress(StoppedError):
+                await self._work()
+            with contextlib.suppress(StoppedError):
+                await self._commits.drain()
         finally:
-            await self._door.runtime.shielded(self._leave(lease))
+            await self._door.runtime.shielded(self._leave())
+        return self._commits.count
 
-    async def _take_shift(self, lease: Lease) -> dict[str, Any] | None:
-        """Asks for an image, and works on it. Returns the cluster's answer; none after a stop."""
+    async def _work(self) -> None:
+        while not self._outages.is_stopped():
+            has_more = await self._supply.has_more()
+            await (self._commits.wait_for_space() if has_more else self._commits.drain())
+            if pause := self._standing.take_pause():
+                await self._background.until(self._supply.is_idle)
+                await give_back(self._door, self._holdings.take_surplus(0))
+            is_idle = pause > 0 or not await self._take_shift(has_more)
+            if is_idle and not self._outages.forever and await self._is_drained():
+                return
+            await self._outages.pause(pause)
+            await self._wait_for_abandoned()
+
+    async def _take_shift(self, has_more: bool) -> bool:
+        """Calls the function at most once. False if the pool had no image."""
         shift = Shift(self._outages)
         try:
             await shift.enter()
             if self._outages.is_stopped():
-                return None
-            answer = await lease.ask(self._asking, _WAIT_MS if self._outages.forever else _WAIT_FOR_END_MS, has_suspect())
-            if answer["image"]:
-                image = self._image_of(answer, answer["image"], Reads(answer))
-                job = Job(self._door, self._outages, self._handler, lease, shift, image)
-                with job.renewed(answer["lease_ms"]):
-                    await self._work_on(job, answer["image"]["work"]["is_suspect"])
-            return answer
+                return True
+            if has_more:
+                await self._work_on_shared(await self._supply.take(), shift)
+            elif lone := await self._supply.ask(_WAIT_MS if self._outages.forever else _WAIT_FOR_END_MS):
+                await self._work_on_lone(lone, shift)
+            else:
+                return self._holdings.waiting() > 0
+            return True
         finally:
             shift.leave()
 
-    async def _work_on(self, job: Job, is_suspect: bool) -> None:
-        door = self._outages.door_for_finishing(job.shift.leave)
-        may_run = not is_suspect or await job.shift.be_alone()
-        if may_run and is_suspect:
-            await job.lease.renew(self._asking, is_waiting=True)
-        try:
-            if may_run and not self._outages.is_stopped():
-                await self._attempt(door, job)
-            await job.lease.give_back(door)
-        except StoppedError as failure:
-            LOG.warning("%s stops, and leaves %r unfinished: %s", self._outages.who, job.image.name, failure)
-            raise
-        job.shift.leave()
-        outage = job.outage()
-        if outage and not self._outages.outlasts(outage):
-            raise outage
-        if outage or not may_run:
+    async def _work_on_lone(self, lone: Lone, shift: Shift) -> None:
+        may_run = not lone.is_suspect or await shift.be_alone()
+        if may_run and lone.is_suspect:
+            await lone.job.lease.renew(self._door, is_waiting=True)
+        if may_run:
+            await self._attempt([lone.job], shift)
+        await self._commits.finish(lone.job, shift.leave)
+        shift.leave()
+        if self._has_met_outage([lone.job]) or not may_run:
             await self._outages.pause(_PAUSE_SECONDS)
 
-    async def _attempt(self, door: Door, job: Job) -> None:
-        """Finishes the image, or notes why not. Raises what would fail every other image, too."""
-        try:
-            with job.timed():
-                value = await collect(self._handler, job.image, self._results.has_receivers)
-                parts = parts_of(value) if self._results.has_receivers else []
-        except (ReplacedError, *INTERRUPTS):
-            raise
-        except BaseException as error:
-            job.on_error(error)
-            # A panic of an extension in Rust is no `Exception`, and has no class that could be imported.
-            if isinstance(error, Exception) or type(error).__name__ == "PanicException":
-                return
-            raise
-        try:
-            await job.image._reads.check(door, job.image.place)
-            if value is not None and not parts:
-                raise TypeError("a worker's function returns None, or a result if `result_to` names its receivers")
-            self.count += await self._results.deliver(door, job, parts)
-        except HeliographError as failure:
-            if not _is_fault_of_image(failure) and not job.outage():
-                raise
-            job.on_error(failure)
-        else:
-            job.lease.is_open = False
-            job.lease.standing.on_success()
+    async def _work_on_shared(self, jobs: Sequence[Job], shift: Shift) -> None:
+        if not jobs or not await self._attempt(jobs, shift):
+            return self._holdings.put_back(jobs)
+        shift.leave()
+        self._commits.add(jobs)
+        # A failure may call for a pause, which must come before the next call.
+        if not self._pace.prefetch or any(job.has_failed for job in jobs):
+            await self._commits.drain()
+        if self._has_met_outage(jobs):
+            await self._outages.pause(_PAUSE_SECONDS)
 
-    async def _leave(self, lease: Lease) -> None:
-        # Otherwise the lease runs out.
+    async def _attempt(self, jobs: Sequence[Job], shift: Shift) -> bool:
+        """False if the jobs still need a call."""
+        # The wait for bytes counts, so that a worker on a slow connection holds few images.
+        began = time.monotonic()
+        await self._background.until(lambda: self._outages.is_stopped() or not any(job.is_fetching for job in jobs))
+        if self._outages.is_stopped() or not await self._attempts.make(jobs, shift):
+            return False
+        self._pace.on_call(len(jobs), time.monotonic() - began)
+        self._supply.wants_bytes = self._pace.prefetch > 0 and any(job.image._is_read for job in jobs)
+        for job in jobs:
+            job.image._prefetched = None
+        return True
+
+    def _has_met_outage(self, jobs: Sequence[Job]) -> bool:
+        """Raises one that this worker does not wait out."""
+        outages = [outage for job in jobs if (outage := job.outage())]
+        for outage in outages:
+            if not self._outages.outlasts(outage):
+                raise outage
+        return bool(outages)
+
+    async def _leave(self) -> None:
+        self._outages.end()
+        try:
+            await self._background.settle(_LEAVE_SECONDS, "ahead", "commits")
+        finally:
+            self._background.end()
+        leases = [job.lease for grant in self._holdings.grants for job in grant.jobs]
+        # Otherwise the leases run out.
         with contextlib.suppress(HeliographError):
-            await lease.give_back(self._door.hurried())
+            await give_back(self._door.hurried(), [*leases, self._supply.lease])
 
     async def _wait_for_abandoned(self) -> None:
         reminder = Reminder()
@@ -154,13 +189,6 @@ class _Worker:
             reminder.warn(f"{self._outages.who} takes no image while {_ABANDONED_MAX} hung calls ignore their cancellation")
             await self._outages.pause(_PAUSE_SECONDS)
 
-    async def _is_drained(self, pool: Pool) -> bool:
-        page = await pool.page(self._asking)
+    async def _is_drained(self) -> bool:
+        page = await self._pool.page(self._door)
         return bool(page["waiting"] == page["pool"]["failed"])
-
-
-def _is_fault_of_image(failure: HeliographError) -> bool:
-    """The function did not read or save it after all, or its result or an output was refused."""
-    if isinstance(failure, UnreadError):
-        return not isinstance(failure.__cause__, (HeliographError, ReplacedError))
-    return failure.status in (413, 422)

@@ -9,12 +9,13 @@ import tempfile
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Coroutine, Iterable, Mapping
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol, Union
+from typing import TYPE_CHECKING, Any, Protocol, Union, overload
 
 from . import _calls, _history, _work
 from ._aio_handler import TaskHandler
 from ._aio_runtime import OnLoop
 from ._calls import Receipt, Source
+from ._dispatch import Entry
 from ._door import Door
 from ._errors import HeliographError
 from ._history import Filter, Retention, Trace
@@ -23,13 +24,14 @@ from ._outage import Stop
 from ._receive import Receiver
 from ._replay import Order, Replay, Replayer
 from ._runtime import Runtime, entered
+from ._sending import Window
 from ._source import IMAGE_BYTES_MAX, MEMORY_BYTES_MAX, PIECE_BYTES, Picture, checked_piece
 from ._upload import Uploader
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
-__all__ = ["AsyncHeliograph", "AsyncImage"]
+__all__ = ["AsyncHeliograph", "AsyncImage", "AsyncPending", "AsyncSendStream"]
 
 
 class _AsyncFile(Protocol):
@@ -66,6 +68,48 @@ class AsyncImage(BaseImage):
         return self._reads.promised(self.place, "image.save", partial(self._save, path, keep_time, overwrite))
 
 
+class AsyncPending:
+    """An image that a stream has taken. Keep its source until it has a receipt."""
+
+    def __init__(self, window: Window, entry: Entry) -> None:
+        self._window = window
+        self._entry = entry
+
+    def done(self) -> bool:
+        """Whether `result` needs no wait."""
+        return self._entry.is_done()
+
+    async def result(self) -> Receipt:
+        """Waits until the image is accepted, or raises its failure."""
+        return await self._window.result(self._entry)
+
+
+class AsyncSendStream:
+    """Sends images in the order of the calls, many at a time. `AsyncHeliograph.sending` makes one."""
+
+    def __init__(self, runtime: Runtime, window: Window) -> None:
+        self._runtime = runtime
+        self._window = window
+
+    async def send(
+        self,
+        image: AsyncSource,
+        *,
+        sender: str,
+        to: str | Iterable[str],
+        name: str | None = None,
+        key: str | None = None,
+        path: str | os.PathLike[str] | None = None,
+        modified: datetime | float | None = None,
+        content_type: str | None = None,
+        labels: Mapping[str, str] | None = None,
+    ) -> AsyncPending:
+        """As `AsyncHeliograph.send`, but it copies the image, and waits only while the window is full. It waits for one over 1 MiB."""
+        parcel = _calls.Parcel(sender, to, name, key, path, modified, content_type, labels)
+        async with _gathered(self._runtime, image) as source:
+            return AsyncPending(self._window, await self._window.send(source, parcel))
+
+
 class AsyncHeliograph:
     """A cluster. Many tasks of one event loop may use one object. Use it with `async with`, or call `aclose`."""
 
@@ -100,6 +144,7 @@ class AsyncHeliograph:
         """Makes a new name a pool, whose images are shared by workers. `rules` are those of `PUT /v1/pools/NAME`."""
         await _calls.register_pool(self._door, name, rules)
 
+    @overload
     async def work(
         self,
         name: str,
@@ -110,17 +155,50 @@ class AsyncHeliograph:
         forever: bool = True,
         worker: str | None = None,
         stop: Stop | None = None,
+        prefetch: int = 64,
+        batch: None = None,
+        batch_wait: float = 0.05,
+    ) -> int: ...
+
+    @overload
+    async def work(
+        self,
+        name: str,
+        handle: Callable[[list[AsyncImage]], object],
+        *,
+        result_to: str | Iterable[str] | None = None,
+        sender: str | None = None,
+        forever: bool = True,
+        worker: str | None = None,
+        stop: Stop | None = None,
+        prefetch: int = 64,
+        batch: int,
+        batch_wait: float = 0.05,
+    ) -> int: ...
+
+    async def work(
+        self,
+        name: str,
+        handle: Callable[[Any], object],
+        *,
+        result_to: str | Iterable[str] | None = None,
+        sender: str | None = None,
+        forever: bool = True,
+        worker: str | None = None,
+        stop: Stop | None = None,
+        prefetch: int = 64,
+        batch: int | None = None,
+        batch_wait: float = 0.05,
     ) -> int:
         """As `Heliograph.work`. `handle` runs on this event loop, and is cancelled if it hangs.
 
         Cancelling this call gives its image back, and costs no attempt.
         """
         handler = TaskHandler(handle, self._door.patience)
+        options = _work.Options(result_to, sender, forever, worker, stop, prefetch, batch, batch_wait)
         image_of = partial(AsyncImage, self)
         with self._runtime.lasting(f"the worker of {name}"):
-            return await _work.work(
-                self._door, image_of, name, handler, result_to=result_to, sender=sender, forever=forever, worker=worker, stop=stop
-            )
+            return await _work.work(self._door, image_of, name, handler, options)
 
     async def send(
         self,
@@ -142,6 +220,17 @@ class AsyncHeliograph:
         parcel = _calls.Parcel(sender, to, name, key, path, modified, content_type, labels)
         async with _gathered(self._runtime, image) as source:
             return await _calls.send(self._runtime, self._uploader, source, parcel)
+
+    @contextlib.asynccontextmanager
+    async def sending(self) -> AsyncIterator[AsyncSendStream]:
+        """A stream for many images. Leaving the block waits for all, and raises the first failure that no `result` has raised."""
+        window = Window(self._door, self._uploader)
+        try:
+            yield AsyncSendStream(self._runtime, window)
+        except BaseException as error:
+            await window.close(error)
+            raise
+        await window.close(None)
 
     async def waiting(self, name: str, after: AsyncImage | None = None, *, labels: Mapping[str, str] | None = None) -> list[AsyncImage]:
         """The first images that wait for a receiver, or those that follow an image. They stay.

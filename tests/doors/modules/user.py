@@ -46,6 +46,29 @@ def send_in_turn():
     return [sent(text.encode()) for text in job["texts"]]
 
 
+def parcels():
+    """For each entry of the job, one reused buffer or file that is filled with its number, and the options of `send`."""
+    buffer = bytearray()
+    file = Path(job["folder"], "reused")
+    for number, (length, options) in enumerate(job["parcels"]):
+        buffer[:] = bytes([number]) * length
+        file.write_bytes(buffer)
+        yield file if number % 3 == 2 else buffer, {"sender": "camera", "to": job["name"], **options}
+
+
+def send_stream():
+    """The statuses of the images at which it looks."""
+    statuses = []
+    with helio.sending() as stream:
+        sent = [stream.send(source, **options) for source, options in parcels()]
+        for pending in sent[: job.get("looks")]:
+            try:
+                statuses.append(pending.result() and 201)
+            except HeliographError as failure:
+                statuses.append(failure.status)
+    return statuses
+
+
 def send_open():
     with open(job["path"], "rb") as file:
         return sent(file)

@@ -257,6 +257,14 @@ async def move_a_large_picture():
 
 
 @on_loop
+async def send_stream():
+    async with helio.sending() as stream:
+        sent = [await stream.send(source, **options) for source, options in user.parcels()]
+        ends = await asyncio.gather(*(pending.result() for pending in sent[: job.get("looks")]), return_exceptions=True)
+    return [end.status if isinstance(end, Exception) else 201 for end in ends]
+
+
+@on_loop
 async def send_all_at_once():
     """Returns the number of threads."""
     resource.setrlimit(resource.RLIMIT_NOFILE, (200, 200))
