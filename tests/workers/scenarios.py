@@ -18,6 +18,8 @@ PYTHON = ("python", "asyncio")
 NATIVE = ("command", "rust")
 #: These cannot end a hung function.
 BLOCKING = ("rust", "python")
+#: These have batch handlers.
+BATCHING = ("rust", *MODULES)
 
 #: A lease, or the time for an attempt, whose end a scenario awaits.
 SHORT_MS = 6000
@@ -44,7 +46,7 @@ def numbered(count, steps=""):
 def make_suspects(stage, *tags):
     """Kills a worker that has these images, and waits until their leases have run out."""
     stage.rules(attempts=2, lease_ms=SHORT_MS)
-    stage.send(*(f"{tag}.wait" for tag in tags))
+    stage.send_alone(*(f"{tag}.wait" for tag in tags))
     victim = stage.start(jobs=len(tags))
     stage.begun(*tags)
     victim.kill()
@@ -61,7 +63,7 @@ def suspects_run_one_at_a_time_and_hold_up_nobody(stage):
     stage.until("a second attempt", lambda: len(stage.calls()) > 2)
     stage.works("good")
     equal([call.attempt for call in stage.calls()].count(2), 1)
-    stage.until("one lease", lambda: stage.cluster.page(stage.pool)["pool"]["leased"] == 1)
+    stage.until("one lease", lambda: stage.leased() == 1)
     stage.release("a", "b")
     stage.done("a", "b")
 
@@ -69,7 +71,7 @@ def suspects_run_one_at_a_time_and_hold_up_nobody(stage):
 @scenario()
 def suspect_does_not_wait_for_a_hung_job(stage):
     stage.rules(attempts=2, lease_ms=SHORT_MS)
-    stage.send("suspect.once.hang")
+    stage.send_alone("suspect.once.hang")
     victim = stage.start()
     stage.begun("suspect")
     stage.send("stuck.hang")
@@ -83,7 +85,7 @@ def suspect_does_not_wait_for_a_hung_job(stage):
 @scenario()
 def crashing_image_costs_its_neighbour_one_attempt(stage):
     stage.rules(attempts=2, lease_ms=SHORT_MS)
-    stage.send("poison.wait.crash", "good.once.hang")
+    stage.send_alone("poison.wait.crash", "good.once.hang")
     first = stage.start(jobs=2)
     stage.begun("poison", "good")
     stage.release("poison")
@@ -91,7 +93,7 @@ def crashing_image_costs_its_neighbour_one_attempt(stage):
     (stage.folder / "go-poison").unlink()
     second = stage.start(jobs=2, worker="second")
     stage.until("a second attempt", lambda: stage.attempts("poison") == [1, 2])
-    stage.until("one lease", lambda: stage.cluster.page(stage.pool)["pool"]["leased"] == 1)
+    stage.until("one lease", lambda: stage.leased() == 1)
     pause(3)
     stage.release("poison")
     equal(second.exit_code(), -signal.SIGKILL)
@@ -155,6 +157,19 @@ def receiver_outlasts_outages_and_stops_in_one(stage):
         pause(1)
         stage.cluster.kill()
     receiver.stop()
+
+
+@scenario(PYTHON, has_own_cluster=True)
+def stream_arrives_once_and_in_order_through_a_kill(stage):
+    site = stage.folder.parent
+    settings = {"ADDRESS": f"https://{stage.cluster.hosts[0]}:7480", "SENDER": stage.client, "RESULTS": stage.receiver}
+    sender = stage.spawn([site / "python/bin/python", site / "programs/sending.py", stage.kind], HELIO_KEY=stage.key, **settings)
+    stage.until("keys that are used again", lambda: stage.cluster.page(stage.receiver, limit=1)["waiting"] > 150)
+    stage.cluster.kill()
+    stage.release("end")
+    stage.cluster.start()
+    equal(sender.exit_code(), 0)
+    equal(stage.results(), [str(number) for number in range(int(sender.output()))])
 
 
 @scenario()
@@ -233,11 +248,11 @@ def slow_job_keeps_its_lease_under_changed_rules(stage):
 @scenario()
 def lease_that_ran_out_is_logged_and_its_job_still_counts(stage):
     stage.rules(attempts=2, lease_ms=SHORT_MS, retry_after_ms=600_000)
-    stage.send("good.wait", "bad.wait.reject")
+    stage.send_alone("good.wait", "bad.wait.reject")
     worker = stage.start(jobs=2, worker="frozen")
     stage.begun("good", "bad")
     worker.signal(signal.SIGSTOP)
-    stage.until("the end of the leases", lambda: all(work["reason"] for work in stage.work().values()))
+    stage.until("the end of the leases", lambda: not stage.leased())
     matches(stage.work()["good"]["reason"], r"lease ran out.*\(worker frozen\)$")
     worker.signal(signal.SIGCONT)
     worker.says("lease ran out")
@@ -253,7 +268,7 @@ def lease_that_ran_out_is_logged_and_its_job_still_counts(stage):
 @scenario()
 def broken_worker_slows_down_and_recovers(stage):
     worker = stage.start()
-    stage.send("first.wait", *numbered(11, ".fail"), "good")
+    stage.send_alone("first.wait", *numbered(11, ".fail"), "good")
     stage.begun("first")
     began = time.monotonic()
     stage.release("first")
@@ -311,14 +326,16 @@ def every_end_of_a_handler_costs_an_attempt_and_has_its_reason(stage):
     stage.send(*(f"bad-{step}.{step}" for step in reasons), "dog.reject", "flaky.once.fail", "good")
     worker = stage.start(worker="gpu 1&é")
     stage.done("flaky", "good")
+    # The images of the batch that panics are tried again.
+    first = [1, 1] if stage.batch else [1]
     for step, pattern in reasons.items():
         reason = stage.failed(f"bad-{step}")
         matches(reason, rf"({pattern}).* \(worker gpu 1&é\)$")
         assert len(reason.encode()) <= 512, reason
-        equal(stage.attempts(f"bad-{step}"), [1, 2])
+        assert stage.attempts(f"bad-{step}") in ([1, 2], [*first, 2])
         worker.says(f"bad-{step}")
     matches(stage.failed("dog"), "not a cat$")
-    equal(stage.attempts("dog"), [1])
+    assert stage.attempts("dog") in ([1], first)
     worker.says("attempt[ =]2")
     worker.says("no model")
     if stage.kind != "command":  # It has only one pool.
@@ -346,7 +363,7 @@ def image_that_does_not_fit_holds_up_no_other(stage):
 
 @scenario(PYTHON)
 def system_exit_costs_an_attempt_and_ctrl_c_none(stage):
-    stage.send("bad.exit", "left.hang")
+    stage.send_alone("bad.exit", "left.hang")
     equal(stage.start().exit_code(), 3)
     matches(stage.failed("bad"), "SystemExit")
     worker = stage.start()
@@ -408,7 +425,7 @@ def refused_key_is_an_error_at_the_start(stage):
 
 @scenario()
 def stop_lets_running_jobs_finish(stage):
-    stage.send("a.wait", "b.lazy.wait", "left")
+    stage.send_alone("a.wait", "b.lazy.wait", "left")
     worker = stage.start(jobs=2)
     stage.begun("a", "b")
     worker.signal(signal.SIGTERM)
@@ -545,3 +562,130 @@ def details_of_a_sealed_image_are_revealed_only_on_request(stage):
         equal(stage.cluster.request("GET", f"inboxes/{stage.receiver}/{count}"), b"seen x-ray")
         known = str(stage.cluster.images(stage.pool) + stage.cluster.images(stage.receiver))
         equal([secret in known for secret in ("patient", "fracture", "no model")], [bool(settings)] * 3)
+
+
+# Pipelines. A few quick images make a worker lease several at once.
+
+
+def send_amid(stage, name):
+    """Returns the tags of the quick images before and after this one."""
+    tag = name.split(".")[0]
+    before = numbered(8, f"-before-{tag}")
+    after = numbered(6, f"-after-{tag}")
+    stage.send(*before, name, *after)
+    return before, after
+
+
+def outside_the_call(stage, tag, tags):
+    return [other for other in tags if not any(tag in batch and other in batch for batch in stage.batches())]
+
+
+@scenario()
+def crash_in_a_pipeline_charges_no_neighbour(stage):
+    stage.rules(lease_ms=SHORT_MS)
+    before, after = send_amid(stage, "poison.wait.crash")
+    stage.release("poison")
+    equal(stage.start().exit_code(), -signal.SIGKILL)
+    (stage.folder / "go-poison").unlink()
+    stage.start(jobs=2)
+    stage.done(*before, *after)
+    equal({call.attempt for call in stage.calls()}, {1})
+
+
+@scenario()
+def slow_job_in_a_pipeline_holds_up_no_image_and_no_result(stage):
+    # On a busy machine a worker may find its handler too slow to lease ahead.
+    for tag in numbered(5):
+        before, after = send_amid(stage, f"{tag}.wait")
+        worker = stage.start()
+        stage.begun(tag)
+        stage.done(*outside_the_call(stage, tag, before))
+        others = outside_the_call(stage, tag, after)
+        stage.until("their return", lambda others=others: len(stage.work()) - stage.leased() == len(others))
+        was_ahead = any("work" in image for image in stage.cluster.images(stage.pool) if image["name"] in after)
+        stage.release(tag)
+        stage.done(tag, *before, *after)
+        equal(len(stage.calls()), len(stage.results()))
+        if was_ahead or stage.batch:
+            return
+        worker.stop()
+    raise AssertionError("it never leased ahead")
+
+
+@scenario()
+def stop_in_a_pipeline_commits_results_and_gives_back_the_rest(stage):
+    _, after = send_amid(stage, "last.wait")
+    worker = stage.start()
+    stage.begun("last")
+    worker.signal(signal.SIGTERM)
+    pause(0.5)
+    stage.release("last")
+    equal(worker.exit_code(), 0)
+    equal(stage.results(), [call.tag for call in stage.calls()])
+    for tag in set(after) - set(stage.results()):
+        stage.untouched(tag)
+
+
+@scenario()
+def full_receiver_halts_a_pipeline_and_keeps_its_order(stage):
+    tags = numbered(36)
+    stage.limit_results(4)
+    stage.send(*tags)
+    worker = stage.start(prefetch=3, **({"batch": 3} if stage.batch else {}))
+    worker.says("full")
+    stage.limit_results(8)
+    stage.done(*tags[:8])
+    pause(1)
+    worker.stop()
+    called = [call.tag for call in stage.calls()]
+    equal(len(called), len(set(called)))
+    assert len(called) < len(tags), "the handler went on"
+    # Results that are under way together may exceed the limit.
+    equal(stage.results(), tags[: len(stage.results())])
+    equal({(work["attempts"], work["stage"] in ("leased", "failed")) for work in stage.work().values()}, {(0, False)})
+
+
+# Batch handlers.
+
+
+@scenario(BATCHING)
+def batches_are_full_unless_the_longest_wait_is_over(stage):
+    tags = numbered(7)
+    stage.send("slow.wait", *tags)
+    stage.start(batch=4, batch_wait_ms=4000)
+    stage.begun("slow")
+    pause(1.5)
+    stage.release("slow")
+    stage.done("slow", *tags)
+    equal(stage.batches(), [["slow", *tags[:3]], tags[3:]])
+    began = time.monotonic()
+    stage.send("a")
+    pause(0.2)
+    stage.send("b")
+    was_in_time = time.monotonic() - began < 2
+    stage.done("a", "b")
+    assert stage.batches()[-1] == ["a", "b"] or not was_in_time, stage.batches()
+
+
+@scenario(BATCHING)
+def failing_batch_is_tried_image_by_image(stage):
+    stage.send("a", "odd.panic", "b", "c", "lost.short", "d", "dog.reject", "bad.fail", "e")
+    worker = stage.start(batch=3, batch_wait_ms=2000, prefetch=0)
+    stage.done(*"abcde")
+    matches(stage.failed("odd"), REASONS[stage.kind]["panic"])
+    stage.failed("lost")
+    matches(stage.failed("dog"), "not a cat$")
+    matches(stage.failed("bad"), "no model")
+    equal(list(map(" ".join, stage.batches())), ["a odd b", "a", "odd", "b", "c lost d", "c", "lost", "d", "dog bad e"])
+    worker.says("alone|image by image|one by one")
+
+
+@scenario(BATCHING)
+def hung_batch_charges_nobody(stage):
+    stage.rules(attempt_time_ms=SHORT_MS)
+    stage.send("good", "stuck.hang")
+    stage.start(batch=2, batch_wait_ms=2000).says("time for an attempt")
+    if stage.kind in BLOCKING:
+        stage.start(batch=2)
+    stage.done("good")
+    stage.until("calls with one image", lambda: stage.batches() == [["good", "stuck"], ["good"], ["stuck"]])

@@ -13,12 +13,16 @@ steps, and returns "seen " and the image's bytes.
     pass     passes the image on; the command does so with all images, if PASS_ON is set
 
 The environment has ROLE (work or receive), INBOX, RESULTS, JOBS, WORKER (its name), ALWAYS (steps for every image), PATIENCE (the
-timeout of ordinary calls), SEAL_KEY and REVEAL. SIGTERM makes the program stop its workers.
+timeout of ordinary calls), PREFETCH, SEAL_KEY and REVEAL. SIGTERM makes the program stop its workers.
+
+With BATCH, and perhaps BATCH_WAIT_MS, the handler takes batches. It appends a line of their tags to $BATCHES, and all their lines to
+$CALLS, before it takes any steps. The errors of fail, ramble and reject are elements of its list. The step "short" leaves one out.
 """
 
 import contextlib
 import os
 import re
+import secrets
 import signal
 import subprocess
 from collections import namedtuple
@@ -95,11 +99,12 @@ class Process:
 
 
 class Stage:
-    def __init__(self, cluster, folder, kind):
+    def __init__(self, cluster, folder, kind, batch=None):
         """The parent of `folder` has the installed modules and the programs."""
         self.cluster = cluster
         self.folder = folder
         self.kind = kind
+        self.batch = batch
         self.pool = f"pool-{folder.name}"
         self.receiver = f"results-{folder.name}"
         self.client = f"gpu-{folder.name}"
@@ -109,6 +114,7 @@ class Stage:
         for name in ("tmp", "received"):
             (folder / name).mkdir()
         (folder / "calls").touch()
+        (folder / "batches").touch()
 
     def __enter__(self):
         # Tests that lose no attempt need only one. A slow machine must not cost it.
@@ -155,8 +161,10 @@ class Stage:
             "always": "",
             "patience": 60,
             "calls": self.folder / "calls",
+            "batches": self.folder / "batches",
             "helio_key": self.key,
             "addresses": ",".join(f"https://{host}:7480" for host in self.cluster.hosts),
+            **({"batch": self.batch} if self.batch else {}),
             **chosen,
         }
         site = self.folder.parent
@@ -181,6 +189,14 @@ class Stage:
             query = {"from": "camera", "to": to or self.pool, "name": name, "label": "line=3"}
             self.cluster.request("POST", "images", picture or name.encode(), **query)
 
+    def send_alone(self, *names):
+        """Fills an idle pool with images that even a batch handler leases alone, since they were in a batch that failed."""
+        self.send(*names)
+        if self.batch:
+            lease = f"pools/{self.pool}/leases/{secrets.token_hex(8)}"
+            self.cluster.request("PUT", lease, batch=len(names))
+            self.cluster.request("POST", f"{lease}/back", inbox=self.cluster.page(self.pool)["inbox"], batch=len(names), how="failed")
+
     def release(self, *tags):
         for tag in tags:
             (self.folder / f"go-{tag}").touch()
@@ -188,6 +204,12 @@ class Stage:
     def calls(self, tag=None):
         lines = [line.split() for line in (self.folder / "calls").read_text().split("\n")[:-1]]
         return [Call(own, int(attempt), int(pid)) for own, attempt, pid in lines if tag in (None, own)]
+
+    def batches(self):
+        return [line.split() for line in (self.folder / "batches").read_text().split("\n")[:-1]]
+
+    def leased(self):
+        return self.cluster.page(self.pool)["pool"]["leased"]
 
     def attempts(self, tag):
         return [call.attempt for call in self.calls(tag)]
@@ -246,5 +268,6 @@ def arguments_of(settings, script):
         return ["inbox", *arguments, "--out=received"]
     flags = {"results": "--result-to={}", "jobs": "--jobs={}", "worker": "--name={}", "seal_key": "--seal-key={}", "reveal": "--reveal-details"}
     flags["pass_on"] = "--pass-on"
+    flags["prefetch"] = "--prefetch={}"
     arguments += [flag.format(settings[name]) for name, flag in flags.items() if name in settings]
     return ["work", *arguments, "--", "sh", script, "{}"]

@@ -11,6 +11,9 @@ from heliograph import Output, PassOn, RejectedError, Result
 ADDRESSES = environ["ADDRESSES"].split(",")
 CLIENT = {"key_file": environ["HELIO_KEY"], "patience": float(environ["PATIENCE"])}
 WORK = {"result_to": environ["RESULTS"], "worker": environ.get("WORKER")}
+WORK.update({name: int(environ[name.upper()]) for name in ("batch", "prefetch") if name.upper() in environ})
+if "BATCH_WAIT_MS" in environ:
+    WORK["batch_wait"] = int(environ["BATCH_WAIT_MS"]) / 1000
 BAD_RESULTS = {"empty": b"", "huge": bytes(2 << 20), "number": 7}
 
 
@@ -20,6 +23,11 @@ def begin(image):
     with open(environ["CALLS"], "a") as calls:
         calls.write(f"{tag} {image.attempt} {os.getpid()}\n")
     return tag, [] if "once" in steps and image.attempt > 1 else steps
+
+
+def note_batch(images):
+    with open(environ["BATCHES"], "a") as batches:
+        batches.write(" ".join(image.name.split(".")[0] for image in images) + "\n")
 
 
 def must_wait(tag, steps):

@@ -6,15 +6,33 @@ from os import environ
 from pathlib import Path
 
 from heliograph.aio import AsyncHeliograph
-from steps import ADDRESSES, CLIENT, WORK, begin, conclude, must_wait
+from steps import ADDRESSES, CLIENT, WORK, begin, conclude, must_wait, note_batch
 
 
-async def handle(image):
-    picture = None if ".lazy" in image.name else await image.read()
-    tag, steps = begin(image)
+async def prepare(image):
+    return None if ".lazy" in image.name else await image.read(), *begin(image)
+
+
+async def handle(image, prepared=None):
+    picture, tag, steps = prepared or await prepare(image)
     while must_wait(tag, steps):
         await asyncio.sleep(0.2)
     return conclude(tag, image.attempt, steps, picture or await image.read())
+
+
+async def handle_batch(images):
+    note_batch(images)
+    outcomes = []
+    for image, prepared in [(image, await prepare(image)) for image in images]:
+        try:
+            if ".short" not in image.name:
+                outcomes.append(await handle(image, prepared))
+        except Exception as error:
+            outcomes.append(error)
+    return outcomes
+
+
+HANDLE = handle_batch if "batch" in WORK else handle
 
 
 async def store(image):
@@ -29,7 +47,7 @@ async def main():
         if environ["ROLE"] == "receive":
             await helio.receive(environ["INBOX"], store, stop=stop)
         else:
-            await asyncio.gather(*(helio.work(environ["INBOX"], handle, stop=stop, **WORK) for _ in range(int(environ["JOBS"]))))
+            await asyncio.gather(*(helio.work(environ["INBOX"], HANDLE, stop=stop, **WORK) for _ in range(int(environ["JOBS"]))))
 
 
 asyncio.run(main())

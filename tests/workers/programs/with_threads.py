@@ -7,15 +7,33 @@ from os import environ
 from pathlib import Path
 
 from heliograph import Heliograph
-from steps import ADDRESSES, CLIENT, WORK, begin, conclude, must_wait
+from steps import ADDRESSES, CLIENT, WORK, begin, conclude, must_wait, note_batch
 
 
-def handle(image):
-    picture = None if ".lazy" in image.name else image.read()
-    tag, steps = begin(image)
+def prepare(image):
+    return None if ".lazy" in image.name else image.read(), *begin(image)
+
+
+def handle(image, prepared=None):
+    picture, tag, steps = prepared or prepare(image)
     while must_wait(tag, steps):
         time.sleep(0.2)
     return conclude(tag, image.attempt, steps, picture or image.read())
+
+
+def handle_batch(images):
+    note_batch(images)
+    outcomes = []
+    for image, prepared in [(image, prepare(image)) for image in images]:
+        try:
+            if ".short" not in image.name:
+                outcomes.append(handle(image, prepared))
+        except Exception as error:
+            outcomes.append(error)
+    return outcomes
+
+
+HANDLE = handle_batch if "batch" in WORK else handle
 
 
 def store(image):
@@ -24,7 +42,7 @@ def store(image):
 
 
 def work():
-    helio.work(environ["INBOX"], handle, stop=stop, **WORK)
+    helio.work(environ["INBOX"], HANDLE, stop=stop, **WORK)
 
 
 stop = threading.Event()
