@@ -45,6 +45,14 @@ impl Runtime {
         }
     }
 
+    /// Lets the other tasks of this thread run.
+    pub async fn yield_now(self) {
+        #[cfg(feature = "tokio")]
+        if self == Runtime::Tokio {
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Until the event, or for `time` at most.
     pub async fn wait(self, event: EventListener, time: Duration) {
         match self {

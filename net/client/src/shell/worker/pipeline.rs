@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use client_macros::blocking;
 use proto::batches::BATCH_MAX;
+use proto::error::Refusal;
 use proto::ids::InboxSeq;
 use proto::pools::{Back, InboxAction};
 
@@ -94,6 +95,7 @@ impl AsyncWorker {
         on_end: OnEnd<'_>,
     ) -> Result<Vec<Job>, SendError> {
         self.fetched.clear();
+        self.runtime.yield_now().await;
         self.confirm(if self.pace.most == 0 { 0 } else { BEHIND_MAX }, on_end).await?;
         self.stock.lock().taken = self.behind.iter().map(|behind| behind.job.lease).collect();
         let mut jobs = self.gather(batching).await;
@@ -203,31 +205,39 @@ impl AsyncWorker {
 
     /// Reports the jobs whose end is committed, oldest first, and waits until at most `left` remain.
     async fn confirm(&mut self, left: usize, on_end: OnEnd<'_>) -> Result<(), SendError> {
-        let mut is_away = false;
+        let mut is_stuck = false; // A stop waits out no trouble twice.
         loop {
             let bytes: u64 = self.behind.iter().map(|behind| behind.outcome.result_bytes()).sum();
             let must_wait = self.behind.len() > left || bytes > BEHIND_BYTES_MAX;
             let Some(Behind { job, result, .. }) = self.behind.front_mut() else { return Ok(()) };
             let is_unsaid = self.stock.lock().done.iter().any(|(place, _)| *place == job.head.seq);
-            let is_done = match result {
-                Some(result) if must_wait => result.await.is_ok(),
-                Some(result) if let Some(outcome) = result.outcome() => outcome.is_ok(),
-                None if !is_unsaid => true,
+            let error = match result {
+                Some(result) if must_wait => result.await.err(),
+                Some(result) if let Some(outcome) = result.outcome() => outcome.err(),
+                None if !is_unsaid => None,
                 None if must_wait => {
-                    is_away = is_away || !self.commit_done().await?;
-                    !is_away
+                    is_stuck = is_stuck || !self.commit_done().await?;
+                    None
                 }
                 _ => return Ok(()),
             };
             let Behind { job, outcome, result } = self.behind.pop_front().expect("it was there a moment ago");
-            if !is_done && self.retrying.is_stopped() {
+            let must_retry = matches!(
+                error,
+                Some(SendError::Unconfirmed { .. } | SendError::Refused { refusal: Refusal::NoSpace, .. })
+            );
+            if must_retry && self.retrying.is_stopped() || is_stuck && (error.is_some() || result.is_none()) {
                 on_end(&job, &Ending::Superseded);
                 continue;
             }
-            if is_done && result.is_some() {
+            let mut ending = Ending::Done;
+            if error.is_some() {
+                self.pace.on_failed();
+                ending = Box::pin(self.finish(&job, outcome)).await?;
+                is_stuck = ending == Ending::Superseded && self.retrying.is_stopped();
+            } else if result.is_some() {
                 self.standing.on_finished();
             }
-            let ending = if is_done { Ending::Done } else { Box::pin(self.finish(&job, outcome)).await? };
             self.stock.lock().taken.retain(|lease| *lease != job.lease);
             on_end(&job, &ending);
         }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use event_listener::Event;
-use proto::batches::BATCH_MAX;
+use proto::batches::{BATCH_BYTES_MAX, BATCH_MAX};
 use proto::ids::InboxSeq;
 
 use super::job::Job;
@@ -56,7 +56,8 @@ impl Stock {
 impl Holdings {
     /// The answer to a request for `asked` images.
     pub fn add(&mut self, jobs: Vec<Job>, asked: u32) {
-        self.is_dry = jobs.len() < asked as usize;
+        let bytes: u64 = jobs.iter().map(|job| job.head.fingerprint.length).sum();
+        self.is_dry = jobs.len() < asked as usize && bytes <= BATCH_BYTES_MAX / 2;
         self.ahead.extend(jobs.into_iter().map(|job| Ahead { job, is_ready: false, bytes: None }));
     }
 
@@ -74,9 +75,14 @@ impl Holdings {
         self.ahead.drain(..).map(|ahead| ahead.job.lease).collect()
     }
 
-    /// The same, if they wait behind a slow job.
+    /// The same, if they wait behind a slow job, or jobs have become much slower.
     pub fn take_hoarded(&mut self) -> Vec<u64> {
-        if self.busy_since.is_some_and(|since| since.elapsed() >= HOARD_MAX) { self.take_ahead() } else { Vec::new() }
+        let is_too_many = self.ahead.len() > 4 * self.wanted as usize;
+        if self.busy_since.is_some_and(|since| is_too_many || since.elapsed() >= HOARD_MAX) {
+            self.take_ahead()
+        } else {
+            Vec::new()
+        }
     }
 }
 
