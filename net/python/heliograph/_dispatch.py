@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import math
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlencode
@@ -14,9 +12,6 @@ from ._door import Door, is_final
 from ._errors import HeliographError
 from ._source import Picture, picture_of
 from ._upload import Ticket, Uploader, query_of
-
-#: Images go singly for so long after a receiver was full, since one in a bundle cannot wait once another has overtaken it.
-_SINGLY_SECONDS = 30.0
 
 
 class Entry:
@@ -48,12 +43,9 @@ class Dispatcher:
         self._uploader = uploader
         #: It falls to 1 after any trouble, since only a single request waits and gives up properly. Then it doubles.
         self._count_max = ITEMS_MAX
-        self._full_at = -math.inf
 
     async def send(self, entries: Sequence[Entry]) -> list[dict[str, Any] | Exception]:
         """The outcomes of the first entries, if any. The others must come again. Raises if the first has timed out."""
-        if time.monotonic() - self._full_at < _SINGLY_SECONDS:
-            self._count_max = 1
         count = self._uploader.bundles.fitting(_alike(entries[: self._count_max]))
         self._count_max = min(2 * self._count_max, ITEMS_MAX)
         outcomes = await self._send_bundle(entries, count) if count > 1 else [await self._send_one(entries[0])]
@@ -77,14 +69,11 @@ class Dispatcher:
         answers, is_rest_in_doubt = await self._uploader.bundles.post(self._door, f"/v1/batch/images?{urlencode({'from': sender})}", items)
         for entry in entries[len(answers) : count]:
             entry.is_in_doubt |= is_rest_in_doubt
-        if any(answer["status"] == 507 for answer in answers):
-            self._full_at = time.monotonic()
-        # A full inbox or a forgotten key deserves another attempt, unless a later image may have overtaken this one.
-        if not any(entry.is_in_doubt for entry in entries[len(answers) :]):
-            while answers and answers[-1]["status"] in (409, 507):
-                answers.pop()
-                entries[len(answers)].ticket = None
-                entries[len(answers)].is_in_doubt = False
+        # A full inbox or a forgotten key ends a bundle, and deserves another attempt under a new key.
+        if answers and answers[-1]["status"] in (409, 507):
+            answers.pop()
+            entries[len(answers)].ticket = None
+            entries[len(answers)].is_in_doubt = False
         if len(answers) < count:
             self._count_max = 1
         for entry, answer in zip(entries, answers):

@@ -13,7 +13,7 @@ import { type Receipt, type Sending, type Upload, type UploadKey, type Uploader,
 /** Two bundles. */
 const WINDOW_IMAGES = 2 * BATCH_MAX;
 const WINDOW_BYTES = 16 << 20;
-/** A forgotten key and a full receiver. The image is sent again under another key, unless a later one may have overtaken it. */
+/** A forgotten key and a full receiver. They end a bundle, and the image is sent again under another key. */
 const PASSING = [409, 507];
 /** Such a key is the same in a header and in JSON. */
 const PLAIN_KEY = /^[!-~]{1,255}$/;
@@ -107,18 +107,12 @@ export class SendQueue {
   async #sendNext(): Promise<void> {
     const items = this.#nextBundle();
     const answers = items.length ? await this.#sendBundle(items) : [];
-    const isRestOpen = this.#entries[answers.length]?.key?.mayHaveArrived;
-    const lastArrived = isRestOpen ? answers.length : answers.map(({ status }) => status).lastIndexOf(201);
-    for (const [index, answer] of answers.entries()) {
-      if (index > lastArrived && PASSING.includes(answer.status)) {
-        this.#entries[0]!.key = undefined;
-        await this.#sendAlone();
-      } else {
-        this.#onAnswer(answer);
-      }
-    }
-    if (answers.length) return;
-    for (let left = items.length || 1; left > 0; left--) await this.#sendAlone();
+    const isHalted = PASSING.includes(answers[answers.length - 1]?.status ?? 0);
+    const decided = isHalted ? answers.slice(0, -1) : answers;
+    for (const answer of decided) this.#onAnswer(answer);
+    if (isHalted) this.#entries[0]!.key = undefined;
+    else if (answers.length) return;
+    for (let left = items.length - decided.length || 1; left > 0; left--) await this.#sendAlone();
   }
 
   /** The first images, as far as they have one sender and different keys. */

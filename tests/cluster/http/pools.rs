@@ -259,3 +259,25 @@ fn many_images_are_sent_leased_read_and_finished_with_one_request_each() {
     let alone = lease(1000, "batch=9").json();
     assert_eq!(json!([alone["image"]["name"], alone["batch"]]), json!(["d", null]));
 }
+
+#[test]
+fn no_image_of_a_request_overtakes_one_whose_receiver_is_full() {
+    let cluster = cluster();
+    let gateway = gateway(&cluster, 1);
+    let any = |line: &str, body: &[u8]| ask(&gateway, line, &[], body).json();
+    any("PUT /v1/pools/small?max_images=1", b"");
+    any("PUT /v1/pools/large", b"");
+    let send = |items: &[Value]| {
+        let items = Vec::from_iter(items.iter().map(|item| (item.clone(), &b"cat"[..])));
+        any("POST /v1/batch/images?from=camera", &bundle(&items))["answers"].clone()
+    };
+    let mut items = ["small", "large"].map(|to| json!({ "key": to, "query": format!("to={to}") }));
+    let first = send(&items);
+    (0..2).for_each(|at| items[at]["after"] = first[at]["image"].clone());
+    assert_eq!(column(&send(&items), "status"), json!([507]));
+    any("PUT /v1/pools/small?max_images=2", b"");
+    items[0] = json!({ "key": "new", "query": "to=small" });
+    let again = send(&items);
+    assert_eq!(column(&again, "status"), json!([201, 201]));
+    assert!(again[0]["record"].as_u64() < again[1]["record"].as_u64(), "{again}");
+}

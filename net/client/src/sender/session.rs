@@ -50,6 +50,8 @@ pub struct SenderSession {
     repeated: Option<Sequence>, // the image that was decided then
     deadline_us: Option<u64>,
     phase: Phase,
+    is_strict: bool, // see `make_strict`
+    is_halted: bool,
     openings: Openings,
     waiting: VecDeque<Waiting>,
     flights: BTreeMap<Turn, Flight>,
@@ -117,6 +119,8 @@ impl SenderSession {
             repeated: None,
             deadline_us: options.deadline_us,
             phase: Phase::Idle,
+            is_strict: false,
+            is_halted: false,
             openings: Openings::default(),
             waiting: VecDeque::new(),
             flights: BTreeMap::new(),
@@ -243,6 +247,11 @@ impl SenderSession {
         self.line.cluster()
     }
 
+    /// See `Sender::halt_at_passing_refusal`.
+    pub(crate) fn make_strict(&mut self) {
+        self.is_strict = true;
+    }
+
     /// The connection, if it is up.
     pub(crate) fn link(&self) -> Option<LinkId> {
         self.line.up().map(|up| up.link)
@@ -273,6 +282,9 @@ impl SenderSession {
     fn fault_of_more(&self) -> Option<(Refusal, String)> {
         if self.phase == Phase::Failed {
             return Some((Refusal::SessionUnknown, "the session has ended: open a new one".to_owned()));
+        }
+        if self.is_halted {
+            return Some((Refusal::Busy, "an earlier image must be sent again first, by a new sender".to_owned()));
         }
         let is_full = self.keys.len().max(self.openings.count()) >= IMAGES_SUBMITTED_MAX;
         is_full.then(|| (Refusal::Busy, format!("{IMAGES_SUBMITTED_MAX} images wait already")))
@@ -447,6 +459,10 @@ impl SenderSession {
             return;
         }
         if !refusal.is_transient() {
+            let may_pass = matches!(refusal, Refusal::NoSpace | Refusal::SessionUnknown | Refusal::Withdrawn);
+            if self.is_strict && may_pass && self.flights[&turn].is_chained() {
+                self.halt_after(turn, actions);
+            }
             let Flight { job, description, keyed, input, is_decided, .. } = self.abandon(now_us, turn);
             if is_decided && keyed.is_none() && refusal != Refusal::DifferentBytes {
                 // An earlier attempt was refused. This one gets an answer of its own.
@@ -750,6 +766,23 @@ impl SenderSession {
         self.sendable.remove(&turn);
         self.keys.remove(&flight.job.key);
         flight
+    }
+
+    /// Gives up all later images. Each names the one before it, so none is accepted until it is announced again.
+    fn halt_after(&mut self, turn: Turn, actions: &mut Actions) {
+        self.is_halted = true;
+        while let Some(&later) = self.flights.keys().next_back().filter(|later| **later > turn) {
+            let key = self.finish(later).job.key;
+            actions.push(Action::Event(SenderEvent::GaveUp { key, begun: true, troubles: self.line.troubles() }));
+        }
+        for Waiting { job, .. } in std::mem::take(&mut self.waiting) {
+            self.keys.remove(&job.key);
+            actions.push(Action::Event(SenderEvent::GaveUp {
+                key: job.key,
+                begun: false,
+                troubles: self.line.troubles(),
+            }));
+        }
     }
 
     /// Finishes an image that was not accepted. The one that names it is announced again.

@@ -238,6 +238,12 @@ impl AsyncSender {
         self.commander.send(Command::LimitRate(bytes_per_second));
     }
 
+    /// Once an image with an idempotency key is refused although a new key may help, as for a full receiver, this sender gives up all
+    /// later ones. So none with a key overtakes it, and a new sender can repeat them in their order.
+    pub fn halt_at_passing_refusal(&self) {
+        self.commander.send(Command::MakeStrict);
+    }
+
     /// Largest image that the cluster accepts.
     pub fn image_bytes_max(&self) -> u64 {
         self.shared.lock().image_bytes_max

@@ -23,6 +23,8 @@ use crate::shared::spool::{InMemory, Spool, Spooled};
 
 /// The bytes after the list.
 pub struct Bundle {
+    /// An image had to go into a file. Leave the others to the next request, or each would take a descriptor.
+    pub has_spilled: bool,
     content: Content,
     rest: Bytes,
     folder: PathBuf,
@@ -68,7 +70,13 @@ impl Bundle {
         bytes_of: fn(&T) -> u64,
     ) -> Result<(Vec<T>, Bundle), Problem> {
         let content = Content::open(request, (BUNDLE_BYTES_MAX, too_large), notes)?;
-        let mut bundle = Bundle { content, rest: Bytes::new(), folder: door.spool.clone(), list: InMemory::default() };
+        let mut bundle = Bundle {
+            has_spilled: false,
+            content,
+            rest: Bytes::new(),
+            folder: door.spool.clone(),
+            list: InMemory::default(),
+        };
         while !bundle.list.as_ref().ends_with(b"\n") {
             bundle.fill().await?;
             let end = bundle.rest.iter().position(|byte| *byte == b'\n').map_or(bundle.rest.len(), |at| at + 1);
@@ -107,6 +115,7 @@ impl Bundle {
         if u64::from_str_radix(checksum, 16) != Ok(image.fingerprint.checksum) {
             return Err(Problem::bad("the bytes do not have this `checksum`, a CRC-64/NVME in hex: send them again"));
         }
+        self.has_spilled |= image.source.in_memory().is_none();
         Ok(image)
     }
 

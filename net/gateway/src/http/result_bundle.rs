@@ -95,6 +95,9 @@ async fn send_results(
             break;
         }
         started.push((start, notes));
+        if bundle.has_spilled {
+            break;
+        }
     }
     let mut answers = Vec::new();
     for (start, notes) in started {

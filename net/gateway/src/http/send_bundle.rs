@@ -88,6 +88,7 @@ async fn send_several(
         return Err(Problem::bad("each item needs a key of its own, in printable ASCII"));
     }
     let known = caller.lend(&from).await?;
+    known.sender.halt_at_passing_refusal();
     let (starts, started) = mpsc::channel(items.len());
     let mut unread = None;
     let mut is_sealed = false;
@@ -98,7 +99,10 @@ async fn send_several(
             let Ok(image) = read.map_err(|problem| unread = Some(problem)) else { break };
             is_sealed |= image.begins_with(seal::MAGIC).await.unwrap_or(true);
             let start = start(&caller, (&known.sender, &from), item, image).await;
-            if start.as_ref().is_err_and(|problem| !is_final(problem)) || starts.send(start).await.is_err() {
+            if start.as_ref().is_err_and(|problem| !is_final(problem))
+                || starts.send(start).await.is_err()
+                || bundle.has_spilled
+            {
                 break;
             }
         }
@@ -107,7 +111,7 @@ async fn send_several(
     };
     let answers = or(collect(started), feed).await;
     // Dropping the sender stops the images that have no answer. It also remembers public keys, which may change.
-    if answers.len() == items.len() && !is_sealed {
+    if matches!(answers.get(items.len() - 1), Some(Answer::Accepted { .. })) && !is_sealed {
         caller.give_back(known);
     }
     unread.filter(|_| answers.is_empty()).map_or(Ok(Json(Answers { answers })), Err)
@@ -145,6 +149,10 @@ async fn collect(mut started: mpsc::Receiver<Result<Started, Problem>>) -> Vec<A
                     StatusCode::UNPROCESSABLE_ENTITY,
                     "a later image was sent under this key, so the outcome of this one is forgotten",
                 )),
+                Ok(Err(error @ SendError::Refused { refusal: Refusal::SessionUnknown | Refusal::Withdrawn, .. })) => {
+                    Err(Problem::new(StatusCode::CONFLICT, error)
+                        .within("the image has not arrived; send it under a new key"))
+                }
                 Ok(Err(error @ SendError::Refused { .. })) => Err(error.into()),
                 _ => break,
             },
@@ -153,7 +161,11 @@ async fn collect(mut started: mpsc::Receiver<Result<Started, Problem>>) -> Vec<A
         if outcome.as_ref().is_err_and(|problem| !problem.status.is_client_error() && !is_final(problem)) {
             break;
         }
+        let is_full = outcome.as_ref().is_err_and(|problem| problem.status == StatusCode::INSUFFICIENT_STORAGE);
         answers.push(outcome.into());
+        if is_full {
+            break;
+        }
     }
     answers
 }

@@ -32,6 +32,7 @@ pub(super) enum Command {
     EndSession(SessionId, u128),
     Enabled(Version),
     LimitRate(u64),
+    MakeStrict,
     Stop,
 }
 
@@ -170,6 +171,7 @@ impl Driver {
                 }
             }
             Told::Command(Command::LimitRate(bytes_per_second)) => self.wire.limit_rate(bytes_per_second),
+            Told::Command(Command::MakeStrict) => self.session.make_strict(),
             Told::Command(Command::Enabled(version)) => self.step(SenderInput::Enabled(version)).await,
             Told::Command(Command::Stop) => {
                 if let Some((link, request)) = self.session.end() {
