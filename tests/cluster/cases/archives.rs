@@ -1,5 +1,6 @@
 //! `helio inbox --layout --sidecar`, and sending such an archive.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::sync::Arc;
@@ -98,9 +99,9 @@ fn no_value_leads_out_of_the_folder_or_replaces_a_file() {
 fn killed_receiver_stores_each_picture_once_with_its_sidecar() {
     let mut ground = Ground::lone();
     let count = 60;
-    send(&ground, "archive", (0..count).map(|number| labelled("a.jpg", &number.to_string())));
     let words = "archive --out in --layout {path}";
     for files in (1..2 * count).step_by(30) {
+        send(&ground, "archive", (files / 2..).take(15).map(|number| labelled("a.jpg", &number.to_string())));
         let mut command = ground.command(&format!("inbox {words} --sidecar json --follow"));
         let receiver = Process::start(&mut command, &ground.path("watcher.txt")).unwrap();
         ground.until("more files", |ground| {
@@ -112,4 +113,9 @@ fn killed_receiver_stores_each_picture_once_with_its_sidecar() {
     let left = ground.left("in");
     assert_eq!(left.len(), 1 + 2 * count, "{left:?}");
     assert!(left[1..].chunks(2).all(|pair| pair[1] == format!("{}.json", pair[0])), "{left:?}");
+    let number_of = |pair: &[String]| {
+        let sidecar: Value = serde_json::from_slice(&fs::read(ground.path("in").join(&pair[1])).unwrap()).unwrap();
+        sidecar["labels"]["k"].as_str().unwrap().parse().unwrap()
+    };
+    assert_eq!(BTreeSet::<usize>::from_iter(left[1..].chunks(2).map(number_of)), (0..count).collect());
 }

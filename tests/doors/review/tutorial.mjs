@@ -117,6 +117,7 @@ async function checkFolders(taken) {
   const path = "camera-1/monday/4712_ok.jpg";
   for (const folder of ["archive", "training"]) {
     for (const each of taken) assert.equal(await readFile(at(folder, each), "utf8"), each);
+    assert.equal((await files(folder, /night\/.*\.jpg$/)).length, taken.length);
     const [sidecar] = await files(folder, /4712.*json$/);
     assert.deepEqual(JSON.parse(await readFile(at(folder, sidecar))).labels, { day: "monday", exposure_ms: "40", serial: "4712", verdict: "ok" });
   }
