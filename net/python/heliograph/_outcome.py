@@ -1,4 +1,7 @@
-"""What a worker's function gives, and which requests that takes. The gateway adds what is inherited from the input."""
+"""What a worker's function gives, and which requests that takes. The gateway adds what is inherited from the input.
+
+Outcomes copy their data and labels: the function may use these again for the next output, or the next image of its batch.
+"""
 
 from __future__ import annotations
 
@@ -31,8 +34,8 @@ class Output:
     to: str | Iterable[str] | None = None
 
     def __post_init__(self) -> None:
-        # The function may use its buffer for the next output.
         self.data = _bytes_of(self.data, "an output")
+        self.labels = _copy_of(self.labels)
 
 
 @dataclass
@@ -45,6 +48,10 @@ class Result:
     content_type: str | None = None
     outputs: Iterable[Output] = ()
 
+    def __post_init__(self) -> None:
+        self.data = bytes(self.data) if isinstance(self.data, BYTES) else self.data
+        self.labels = _copy_of(self.labels)
+
 
 @dataclass
 class PassOn:
@@ -53,6 +60,9 @@ class PassOn:
     labels: Mapping[str, str | float | bool] | None = None
     name: str | None = None
     outputs: Iterable[Output] = ()
+
+    def __post_init__(self) -> None:
+        self.labels = _copy_of(self.labels)
 
 
 OUTCOMES = (Result, PassOn, Output)
@@ -108,6 +118,9 @@ async def collect_batch(handler: Handler, images: list[object]) -> Sequence[obje
     # Nobody could tell which result belongs to which image.
     if given is not values and any(found is not image for found, image in zip(given, images)):
         raise ValueError("the function changed its list of images: keep their order")
+    buffers = [id(value) for value in values if isinstance(value, (bytearray, memoryview))]
+    if len(set(buffers)) < len(buffers):
+        raise ValueError("the function returned one buffer for several images: return bytes(buffer)")
     return values
 
 
@@ -137,6 +150,10 @@ def _part_of(output: object, number: int) -> Part:
     query = _query_of(output.name, output.labels, output.content_type)
     to = None if output.to is None else names_of(output.to)
     return Part(f"outputs/{number}", bytes(output.data), query, to)
+
+
+def _copy_of(labels: Mapping[str, str | float | bool] | None) -> Mapping[str, str | float | bool] | None:
+    return dict(labels) if isinstance(labels, Mapping) else labels
 
 
 def _bytes_of(data: object, what: str) -> bytes:

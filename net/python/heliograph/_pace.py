@@ -25,7 +25,7 @@ class Pace:
             raise ValueError(f"`prefetch` is a number of images from 0 to {ITEMS_MAX}")
         if batch is not None and (type(batch) is not int or not 1 <= batch <= ITEMS_MAX):
             raise ValueError(f"`batch` is a number of images from 1 to {ITEMS_MAX}")
-        if not 0 <= batch_wait < math.inf:
+        if not isinstance(batch_wait, (int, float)) or not 0 <= batch_wait < math.inf:
             raise ValueError("`batch_wait` is a number of seconds, 0 or more")
         self.prefetch = prefetch
         #: 0 if the function takes single images.

@@ -27,7 +27,7 @@ import traceback
 import uuid
 from pathlib import Path
 
-from heliograph import Heliograph, HeliographError
+from heliograph import Heliograph, HeliographError, Result
 from proxy import Proxy
 
 PATIENCE = 60
@@ -785,6 +785,20 @@ def test_python_worker_outlasts_wrong_bytes_and_lost_answers_of_batches(ground):
     pool = ground.pool(*pictures, b"nothing", b"nothing")
     User(ground, "work", ground.proxy(lie), name=pool, to=ground.name).result()
     assert sorted(image.read()[::-1] for image in helio.waiting(ground.name)) == pictures and not helio.waiting(pool)
+
+
+def test_python_batch_may_use_its_buffer_and_labels_again(ground):
+    buffer, labels = bytearray(), {}
+
+    def handle(image):
+        buffer[:] = image.read()
+        labels["seen"] = buffer.decode()
+        return buffer if buffer.isdigit() else Result(buffer, labels=labels)
+
+    pool = ground.pool(b"a", b"b", b"1", b"2")
+    helio.work(pool, lambda images: [handle(image) for image in images], result_to=ground.name, batch=2, forever=False)
+    found = {image.read(): image.labels.get("seen") for image in helio.waiting(ground.name)}
+    assert found == {b"a": "a", b"b": "b", b"1": None, b"2": None}, found
 
 
 def test_blocking_client_shows_nothing_of_its_coroutines(ground):
