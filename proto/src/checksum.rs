@@ -4,6 +4,9 @@
 //! be computed from those of its chunks without reading any bytes again. So a node that restarts in the middle of an
 //! upload goes on from the checksums in its chunk headers.
 
+#[cfg(target_arch = "x86_64")]
+mod wide;
+
 use crc_fast::CrcAlgorithm::Crc64Nvme;
 
 /// CRC-32 (ISO-HDLC, as in gzip) of `bytes`.
@@ -13,7 +16,21 @@ pub fn crc32(bytes: &[u8]) -> u32 {
 
 /// CRC-64/NVME of `bytes`.
 pub fn crc64(bytes: &[u8]) -> u64 {
-    crc_fast::checksum(Crc64Nvme, bytes)
+    crc64_extend(CRC64_EMPTY, bytes)
+}
+
+/// CRC-64/NVME of the bytes of `head`, followed by `bytes`.
+fn crc64_extend(head: u64, bytes: &[u8]) -> u64 {
+    #[cfg(target_arch = "x86_64")]
+    if let Some((folded, tail)) = wide::fold::<POLYNOMIAL>(!head, bytes) {
+        return crc64_extend(crc64_extend(!0, &folded), tail);
+    }
+    if head == CRC64_EMPTY {
+        return crc_fast::checksum(Crc64Nvme, bytes);
+    }
+    let mut digest = crc_fast::Digest::new_with_init_state(Crc64Nvme, !head);
+    digest.update(bytes);
+    digest.finalize()
 }
 
 /// CRC-64/NVME of the bytes of `head` followed by the `tail_length` bytes of `tail`.
@@ -65,7 +82,7 @@ pub const CRC64_EMPTY: u64 = 0;
 /// Computes both checksums of bytes that arrive in pieces. Much cheaper than combining the checksums of small pieces.
 pub struct Sums {
     crc32: crc32fast::Hasher,
-    crc64: crc_fast::Digest,
+    crc64: u64,
 }
 
 impl Default for Sums {
@@ -77,18 +94,18 @@ impl Default for Sums {
 impl Sums {
     /// The checksums of no bytes.
     pub fn new() -> Sums {
-        Sums { crc32: crc32fast::Hasher::new(), crc64: crc_fast::Digest::new(Crc64Nvme) }
+        Sums { crc32: crc32fast::Hasher::new(), crc64: CRC64_EMPTY }
     }
 
     /// Adds the next piece.
     pub fn update(&mut self, piece: &[u8]) {
         self.crc32.update(piece);
-        self.crc64.update(piece);
+        self.crc64 = crc64_extend(self.crc64, piece);
     }
 
     /// CRC-32 and CRC-64 of all pieces.
     pub fn finish(self) -> (u32, u64) {
-        (self.crc32.finalize(), self.crc64.finalize())
+        (self.crc32.finalize(), self.crc64)
     }
 }
 
@@ -104,12 +121,21 @@ mod tests {
     #[test]
     fn checksums_do_not_depend_on_how_the_bytes_are_cut() {
         let bytes: Vec<u8> = (0..10_000u32).map(|i| (i * 31 % 251) as u8).collect();
-        for piece in [1, 15, 512, 9_999, 10_000] {
+        for piece in [1, 15, 512, 2_049, 4_096, 9_999, 10_000] {
             let mut sums = Sums::new();
             bytes.chunks(piece).for_each(|piece| sums.update(piece));
             assert_eq!(sums.finish(), (crc32(&bytes), crc64(&bytes)), "pieces of {piece}");
         }
         assert_eq!(Sums::new().finish(), (crc32(b""), crc64(b"")));
+    }
+
+    #[test]
+    fn checksum_is_that_of_the_library_at_every_length_and_alignment() {
+        let bytes: Vec<u8> = (0..1u32 << 20).map(|i| (i.wrapping_mul(0x9e37_79b9) >> 19) as u8).collect();
+        for length in (0..4_500).chain([65_536, bytes.len() - 33]) {
+            let part = &bytes[length % 33..][..length];
+            assert_eq!(crc64(part), crc_fast::checksum(super::Crc64Nvme, part), "{length} bytes");
+        }
     }
 
     #[test]
