@@ -1,6 +1,6 @@
 """Puts the same load on Heliograph and on another system, turn by turn on this machine, and prints their ratio.
 
-The exit code is 1 if Heliograph delivered an image wrongly or missed a bar, and 2 if the comparison could not run.
+The exit code is 1 if Heliograph delivered an image wrongly or missed a target, and 2 if the comparison could not run.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from pathlib import Path
 
 import results
 import servers
-from machine import CpuTimes, Disk
-from results import BARS, Case, Result, Turn
+from machine import CpuTimes, ceiling
+from results import TARGETS, Case, Result, Turn
 from servers import Failure, Servers
 
 HERE = Path(__file__).resolve().parent
@@ -59,29 +59,30 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="compare", description=__doc__)
     add = parser.add_argument
     add("--against", choices=list(servers.PROGRAMS), default="rabbit", help="the other system (default: rabbit)")
-    add("--bars", action="store_true", help="hold each case to its bar against RabbitMQ")
+    add("--bars", action="store_true", help="hold each case to its target share of the ceiling")
     add("--helio", type=parse_program, metavar="FILE", help="measure this program instead of building one")
     add("--other", type=parse_program, metavar="FILE", help="the second program, for --against helio")
     add("--cases", type=parse_cases, metavar="LIST", help="sizes and images in flight, such as 4Kx64,1Mx1")
     add("--workers", type=int, default=0, metavar="N", help="a pool with N workers, against N consumers of a queue")
+    add("--pools", type=int, default=0, metavar="N", help="first N pools or queues, which label each image and pass it on")
     add("--door", action="store_true", help="with --against s3: Heliograph gets the same requests, at its S3 door")
     add("--rounds", type=int, default=3, metavar="N", help="turns of each system in each case (default: 3)")
     add("--seconds", type=float, default=3, metavar="S", help="sending time of a turn (default: 3)")
     add("--dir", type=Path, default=TARGET, help="a folder on the disk to measure (default: cargo's target folder)")
     arguments = parser.parse_args()
-    arguments.cases = arguments.cases or (ETCD_CASES if arguments.against == "etcd" else list(BARS))
+    arguments.cases = arguments.cases or (ETCD_CASES if arguments.against == "etcd" else list(TARGETS))
     if (arguments.against == "helio") != (arguments.other is not None):
         parser.error("--against helio and --other FILE go together")
-    if arguments.bars and arguments.against != "rabbit":
-        parser.error("the bars are set against RabbitMQ; leave out --bars or --against")
-    if arguments.bars and not set(arguments.cases) <= set(BARS):
-        parser.error(f"only these cases have a bar: {', '.join(map(str, BARS))}")
+    if not 0 <= arguments.pools <= 16 or (arguments.pools and (arguments.bars or arguments.against != "rabbit")):
+        parser.error("--pools takes at most 16, against RabbitMQ and without --bars")
+    if arguments.bars and not set(arguments.cases) <= set(TARGETS):
+        parser.error(f"only these cases have a target: {', '.join(map(str, TARGETS))}")
     if not 0 <= arguments.workers <= 256 or (arguments.workers and (arguments.bars or arguments.against != "rabbit")):
         parser.error("--workers takes at most 256, against RabbitMQ and without --bars")
-    if arguments.door and arguments.against != "s3":
-        parser.error("--door needs --against s3")
+    if arguments.door and (arguments.bars or arguments.against != "s3"):
+        parser.error("--door needs --against s3, without --bars")
     # With workers a turn lasts until the last image is taken, and order does not count.
-    arguments.workers = arguments.workers or int(arguments.door)
+    arguments.workers = arguments.workers or int(arguments.door or arguments.pools > 0)
     if arguments.rounds < 1 or not 0 < arguments.seconds <= 3600:
         parser.error("--rounds must be at least 1, and --seconds above 0 and at most 3600")
     return arguments
@@ -91,11 +92,12 @@ def build(folder: Path, *flags: str) -> None:
     subprocess.run([servers.find("cargo"), "build", "--locked", "--target-dir", TARGET, *flags], cwd=folder, check=True)
 
 
-def run_turn(system: Servers, case: Case, seconds: float, workers: int) -> Turn:
+def run_turn(system: Servers, case: Case, seconds: float, arguments: argparse.Namespace) -> Turn:
     pids = [process.pid for process in system.processes]
+    stages = (arguments.workers, arguments.pools)
     before = CpuTimes.now(pids)
     ended = subprocess.run(
-        [str(part) for part in (GENERATOR, system.system, system.addresses(), *case, seconds, workers)],
+        [str(part) for part in (GENERATOR, system.system, system.addresses(), *case, seconds, *stages)],
         env=servers.environment(),
         capture_output=True,
         text=True,
@@ -120,24 +122,24 @@ def run_turn(system: Servers, case: Case, seconds: float, workers: int) -> Turn:
     )
 
 
-def run_quiet_turn(system: Servers, case: Case, seconds: float, workers: int) -> Turn:
+def run_quiet_turn(system: Servers, case: Case, seconds: float, arguments: argparse.Namespace) -> Turn:
     for _ in range(ATTEMPTS_MAX):
-        turn = run_turn(system, case, seconds, workers)
+        turn = run_turn(system, case, seconds, arguments)
         # Repeating a turn must not hide that Heliograph delivered wrongly.
         if turn.others_share <= OTHERS_SHARE_MAX or (system.system == "helio" and any(results.faults([turn]))):
             break
     return turn
 
 
-def run_case(case: Case, ours: Servers, theirs: Servers, disk: Disk | None, arguments: argparse.Namespace) -> Result:
+def run_case(case: Case, ours: Servers, theirs: Servers, folder: Path, arguments: argparse.Namespace) -> Result:
     result = Result(case, [], [], [])
     order = [(ours, result.ours), (theirs, result.theirs)]
     for _ in range(arguments.rounds):
-        if disk:
-            result.disk_rates.append(disk.bytes_per_second())
+        if arguments.bench.is_file() and not arguments.workers:
+            result.ceilings.append(ceiling(arguments.bench, folder, *case))
             time.sleep(SETTLE_SECONDS)
         for system, turns in order:
-            turns.append(run_quiet_turn(system, case, arguments.seconds, arguments.workers))
+            turns.append(run_quiet_turn(system, case, arguments.seconds, arguments))
         order.reverse()
     return result
 
@@ -153,20 +155,15 @@ def compare(arguments: argparse.Namespace, helio: Path, stack: contextlib.ExitSt
         servers.start_helio(theirs, arguments.other)
     else:
         {"rabbit": servers.start_rabbit, "s3": servers.start_s3, "etcd": servers.start_etcd}[arguments.against](theirs)
-    try:
-        disk = Disk(folder)
-    except OSError as error:
-        disk = None
-        print(f"The disk's limit cannot be measured, so only ratios count: {error}", file=sys.stderr)
     for system in (ours, theirs):
-        turn = run_turn(system, WARM_UP_CASE, 1, arguments.workers)
+        turn = run_turn(system, WARM_UP_CASE, 1, arguments)
         if system.system == "helio" and any(results.faults([turn])):
             raise system.failure(f"lost, duplicated, out of order while warming up: {results.faults([turn])}")
 
     print(results.DETAIL_HEAD, flush=True)
     found = []
     for case in arguments.cases:
-        result = run_case(case, ours, theirs, disk, arguments)
+        result = run_case(case, ours, theirs, folder, arguments)
         print(results.detail(case, "helio", result.ours))
         print(results.detail(case, "other" if arguments.other else arguments.against, result.theirs), flush=True)
         found.append(result)
@@ -181,7 +178,11 @@ def main() -> int:
     for program in servers.PROGRAMS[arguments.against]:
         servers.find(program)
     if arguments.helio is None:
-        build(ROOT, "--profile", "dist")
+        build(ROOT, "--profile", "dist", "-p", "tools", "-p", "bench")
+    arguments.bench = (arguments.helio or TARGET / "dist" / "helio").with_name("bench")
+    if arguments.bars and not arguments.bench.is_file():
+        build(ROOT, "--release", "-p", "bench")
+        arguments.bench = TARGET / "release" / "bench"
     build(HERE, "--release", *(["--features", "etcd"] if arguments.against == "etcd" else []))
     with contextlib.ExitStack() as stack:
         found = compare(arguments, arguments.helio or TARGET / "dist" / "helio", stack)
@@ -190,8 +191,8 @@ def main() -> int:
         print("\nHeliograph lost, duplicated or reordered images")
         return 1
     if arguments.bars:
-        met = sum(result.counts_by() is not None for result in found)
-        print(f"\n{met} of {len(found)} bars met")
+        met = sum(result.meets_target() for result in found)
+        print(f"\n{met} of {len(found)} targets met")
         return 0 if met == len(found) else 1
     return 0
 

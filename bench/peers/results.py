@@ -1,13 +1,10 @@
-"""The bars, the rule by which a case counts, and the tables. `python3 -B -m doctest results.py` checks the rule."""
+"""The targets, the rule by which a case meets one, and the tables. `python3 -B -m doctest results.py` checks the rule."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from statistics import median
 from typing import NamedTuple
-
-COPIES = 2
-DISK_SHARE_ENOUGH = 0.9
 
 
 class Case(NamedTuple):
@@ -21,16 +18,16 @@ class Case(NamedTuple):
         return f"{self.image_bytes} B × {self.in_flight}"
 
 
-# Heliograph's rate as a multiple of that of RabbitMQ 4.2.
-BARS = {
-    Case(4 << 10, 64): 4.5,
-    Case(64 << 10, 1): 2.0,
-    Case(64 << 10, 16): 3.2,
-    Case(64 << 10, 64): 3.5,
-    Case(256 << 10, 1): 2.8,
-    Case(256 << 10, 64): 3.8,
-    Case(1 << 20, 1): 3.3,
-    Case(1 << 20, 64): 3.8,
+# Heliograph's rate as a share of the ceiling. Cases without a target are only measured.
+TARGETS = {
+    Case(4 << 10, 64): 0.35,
+    Case(64 << 10, 1): 0.45,
+    Case(64 << 10, 16): 0,
+    Case(64 << 10, 64): 0.8,
+    Case(256 << 10, 1): 0,
+    Case(256 << 10, 64): 0.8,
+    Case(1 << 20, 1): 0.7,
+    Case(1 << 20, 64): 0.85,
 }
 
 
@@ -45,36 +42,31 @@ class Turn(NamedTuple):
 
 
 class Result(NamedTuple):
-    """All turns of one case. `disk_rates` are bytes a second, and empty if the disk could not be measured."""
+    """All turns of one case. `ceilings` are images a second, and empty if they were not measured."""
 
     case: Case
     ours: list[Turn]
     theirs: list[Turn]
-    disk_rates: list[float]
+    ceilings: list[float]
 
     def ratio(self) -> float:
         return rate(self.ours) / rate(self.theirs)
 
-    def disk_share(self) -> float | None:
-        return COPIES * self.case.image_bytes * rate(self.ours) / median(self.disk_rates) if self.disk_rates else None
+    def share(self) -> float:
+        return rate(self.ours) / median(self.ceilings)
 
-    def counts_by(self) -> str | None:
-        """Why the case meets its bar, if it does.
+    def meets_target(self) -> bool:
+        """The median turn counts, and no image may be wrong.
 
-        >>> case, disk = Case(1 << 20, 64), [1000 << 20]
-        >>> Result(case, [Turn(380)], [Turn(100)], disk).counts_by()
-        'ratio'
-        >>> Result(case, [Turn(450)], [Turn(200)], disk).counts_by()
-        'disk'
-        >>> Result(case, [Turn(449), Turn(449), Turn(900)], [Turn(200)], disk).counts_by()
-        >>> Result(case, [Turn(450)], [Turn(200)], []).counts_by()
-        >>> Result(case, [Turn(900), Turn(900), Turn(900, lost=1)], [Turn(100)], disk).counts_by()
+        >>> case = Case(1 << 20, 64)
+        >>> Result(case, [Turn(850)], [], [1000]).meets_target()
+        True
+        >>> Result(case, [Turn(849), Turn(849), Turn(999)], [], [1000]).meets_target()
+        False
+        >>> Result(case, [Turn(900), Turn(900), Turn(900, lost=1)], [], [1000]).meets_target()
+        False
         """
-        if any(faults(self.ours)):
-            return None
-        if self.ratio() >= BARS[self.case]:
-            return "ratio"
-        return "disk" if (self.disk_share() or 0) >= DISK_SHARE_ENOUGH else None
+        return not any(faults(self.ours)) and self.share() >= TARGETS[self.case]
 
 
 def rate(turns: list[Turn]) -> float:
@@ -119,10 +111,10 @@ def summary(results: list[Result], with_bars: bool) -> str:
         ["---"] * (1 + len(results)),
         ["ratio", *(f"{result.ratio():.2f}" for result in results)],
     ]
-    if all(result.disk_rates for result in results):
-        rows.append(["disk's limit, MB/s", *(f"{median(result.disk_rates) / 1e6:,.0f}" for result in results)])
-        rows.append(["share of the disk", *(f"{(result.disk_share() or 0) * 100:.1f} %" for result in results)])
+    if all(result.ceilings for result in results):
+        rows.append(["ceiling, images/s", *(f"{median(result.ceilings):,.0f}" for result in results)])
+        rows.append(["share of the ceiling", *(f"{result.share() * 100:.0f} %" for result in results)])
     if with_bars:
-        rows.append(["bar", *(f"{BARS[result.case]:g}" for result in results)])
-        rows.append(["counts by", *(result.counts_by() or "missed" for result in results)])
+        rows.append(["target", *(f"{TARGETS[result.case] * 100:.0f} %" for result in results)])
+        rows.append(["met", *("yes" if result.meets_target() else "no" for result in results)])
     return "\n".join(f"| {' | '.join(row)} |" for row in rows)

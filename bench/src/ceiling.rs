@@ -10,15 +10,18 @@ use std::fs::File;
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use ::node::units;
+use clap::Args;
 use cluster::ledger::bytes_of;
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 use rustix::fs::OFlags;
 
+use crate::failure::failed;
 use crate::loopback::pair;
 
 const FILE_BYTES: usize = 64 << 20;
@@ -28,6 +31,31 @@ const BUFFERS_MAX: usize = 64;
 
 /// A buffer, and how many of its bytes are whole images.
 type Filled<'a> = (&'a mut [u8], usize);
+
+/// `bench ceiling`.
+#[derive(Args, Debug)]
+pub struct CeilingArguments {
+    /// Size of each image.
+    #[arg(long, default_value = "64K", value_name = "SIZE", value_parser = units::size::<usize>)]
+    size: usize,
+    /// Images in flight.
+    #[arg(long, default_value_t = 64, value_name = "N")]
+    in_flight: usize,
+    /// How long to measure.
+    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = units::seconds)]
+    seconds: f64,
+    /// A directory on the disk to measure.
+    #[arg(long, default_value = ".", value_name = "DIR")]
+    dir: PathBuf,
+}
+
+/// Measures and prints.
+pub fn run(arguments: &CeilingArguments) -> Result<(), String> {
+    let time = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
+    let rate = rate(&arguments.dir, arguments.size, arguments.in_flight, time).map_err(failed("the ceiling"))?;
+    println!("{rate:.1} images/s");
+    Ok(())
+}
 
 /// Images a second. Those larger than a chunk travel as chunks.
 pub fn rate(dir: &Path, image_bytes: usize, in_flight: usize, time: Duration) -> io::Result<f64> {

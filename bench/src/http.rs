@@ -2,7 +2,7 @@
 //!
 //! Every turn ends with an empty inbox, so that all begin with the same room. The first round only warms up.
 
-mod ground;
+pub mod ground;
 mod line;
 mod receiving;
 mod sending;

@@ -21,7 +21,7 @@ use crate::failure::failed;
 use crate::load::{Load, Snapshot};
 use crate::numbers::{PERCENTILES, at_us, percentiles_json, round, table};
 use crate::stream::{self, Outcome, Plan};
-use crate::{ceiling, loopback, node, pool, routes};
+use crate::{ceiling, loopback, node, pool, routes, system_calls};
 
 /// Durable writes of each baseline.
 const FLOOR_COUNT: usize = 300;
@@ -123,7 +123,8 @@ struct Step {
     outcome: Outcome,
     seconds: f64,
     spent: Counts,
-    ceiling: f64, // images a second
+    system_calls: Option<f64>, // of the nodes, for each image
+    ceiling: f64,              // images a second
     load: Load,
 }
 
@@ -181,6 +182,11 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
         let seconds = outcome.times.last().map_or(begin.elapsed(), |last| *last).as_secs_f64();
         let spent = Counts::now(&processes[1..], &arguments.dir).since(counts);
         let load = before.until(Snapshot::now(&processes));
+        let counted = || stream::run(&options, &Plan { duration: plan.duration / 2, ..plan.clone() });
+        let system_calls = match system_calls::during(&processes[1..], counted) {
+            Some((calls, outcome)) => Some(round(calls as f64 / outcome?.times.len().max(1) as f64)),
+            None => None,
+        };
         let ceiling = ceiling::rate(
             &arguments.dir,
             mean,
@@ -188,7 +194,7 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
             plan.duration.min(CEILING_TIME),
         )
         .map_err(failed("the ceiling"))?;
-        steps.push(Step { in_flight, outcome, seconds, spent, ceiling, load });
+        steps.push(Step { in_flight, outcome, seconds, spent, system_calls, ceiling, load });
     }
     let costs = baseline(&arguments.dir, mean)?;
     let report = Report { arguments, mean, costs, steps };
@@ -384,6 +390,7 @@ impl Report<'_> {
             "disk writes",
             "flushes",
             "packets",
+            "system calls",
             "own CPU",
             "others",
             "audit",
@@ -396,6 +403,7 @@ impl Report<'_> {
                 let costs = step.costs();
                 row.extend(costs.map(|cost| format!("{cost:.1}")));
                 row.insert(2, format!("{:.1}", costs[0] * 1e3 / self.mean as f64));
+                row.push(step.system_calls.map_or_else(|| "-".to_owned(), |calls| format!("{calls:.1}")));
                 row.extend([format!("{:.0}%", step.load.ours * 100.0), step.load.others_percent()]);
                 row.push(if step.outcome.audit.is_good() { "good".into() } else { step.outcome.audit.to_string() });
                 row
@@ -430,7 +438,8 @@ impl Report<'_> {
                 "in_flight": step.in_flight, "images_per_second": round(step.per_second()),
                 "mb_per_second": round(step.megabytes()), "accepted": percentiles_json(&step.outcome.accepted),
                 "delivered": percentiles_json(&step.outcome.delivered), "ratio_to_baseline": round(self.ratio(step)),
-                "each": { "node_cpu_us": cpu, "client_cpu_us": client, "disk_writes": writes, "disk_flushes": flushes, "packets": packets },
+                "each": { "node_cpu_us": cpu, "client_cpu_us": client, "disk_writes": writes, "disk_flushes": flushes, "packets": packets,
+                    "node_system_calls": step.system_calls },
                 "audit": { "good": step.outcome.audit.is_good(), "text": step.outcome.audit.to_string() },
                 "ceiling_per_second": round(step.ceiling), "ceiling_share": (step.per_second() / step.ceiling * 1e3).round() / 1e3,
                 "load": step.load.json(), "disk_share": (self.disk_share(step) * 1e3).round() / 1e3,

@@ -6,13 +6,9 @@
 //! Both clusters run on this machine, and each writes every image, so half of the local rate is the most that can be expected.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, sync_channel};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ::node::units;
 use clap::Args;
@@ -22,9 +18,9 @@ use proto::links::LinkAction;
 use serde_json::json;
 
 use crate::failure::failed;
-use crate::node;
 use crate::numbers::table;
 use crate::stream::{self, Outcome, Plan, There};
+use crate::{delay, node};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const RECEIVERS: usize = 4;
@@ -32,9 +28,6 @@ const RECEIVERS: usize = 4;
 const IN_FLIGHT: usize = 4;
 /// Part of the local rate that a link must reach, without and with a delay.
 const BARS: [f64; 2] = [0.45, 0.35];
-/// Pieces of a delayed connection that are on their way.
-const PIECES_MAX: usize = 1024;
-const PIECE_BYTES: usize = 256 << 10;
 
 /// `bench links`. Starts two clusters of three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of
 /// order.
@@ -168,16 +161,8 @@ fn report(arguments: &LinksArguments, steps: &[Step]) {
 /// Puts a delay in front of each node: the cluster tells its clients these addresses instead of its own.
 fn delay(cluster: &Cluster, by: Duration) -> Result<(), String> {
     let fronts = cluster.numbers().into_iter().map(|number| {
-        let listener = TcpListener::bind("127.0.0.1:0").map_err(failed("listen"))?;
-        let (own, front) = (cluster.address(number).client.clone(), listener.local_addr().map_err(failed("listen"))?);
-        let target = own.clone();
-        thread::spawn(move || {
-            for near in listener.incoming().flatten() {
-                let Ok(far) = TcpStream::connect(&target) else { continue };
-                let _ = pass(&near, &far, by).and_then(|()| pass(&far, &near, by));
-            }
-        });
-        Ok((own, front.to_string()))
+        let own = cluster.address(number).client.clone();
+        Ok((own.clone(), delay::front_of(own, by)?))
     });
     let fronts = fronts.collect::<Result<Vec<_>, String>>()?;
     for number in cluster.numbers() {
@@ -189,30 +174,5 @@ fn delay(cluster: &Cluster, by: Duration) -> Result<(), String> {
         }
         fs::write(&path, format!("{head}[[members]]{members}")).map_err(failed("configuration"))?;
     }
-    Ok(())
-}
-
-/// Passes on what one end says, each byte after `by`. Two threads, until either end closes.
-fn pass(from: &TcpStream, to: &TcpStream, by: Duration) -> std::io::Result<()> {
-    from.set_nodelay(true)?;
-    let (mut from, mut to) = (from.try_clone()?, to.try_clone()?);
-    let (sender, pieces): (_, Receiver<(Instant, Vec<u8>)>) = sync_channel(PIECES_MAX);
-    thread::spawn(move || {
-        let mut buffer = vec![0; PIECE_BYTES];
-        while let Ok(count @ 1..) = from.read(&mut buffer) {
-            if sender.send((Instant::now() + by, buffer[..count].to_vec())).is_err() {
-                break;
-            }
-        }
-    });
-    thread::spawn(move || {
-        for (at, piece) in pieces {
-            thread::sleep(at.saturating_duration_since(Instant::now()));
-            if to.write_all(&piece).is_err() {
-                break;
-            }
-        }
-        let _ = to.shutdown(std::net::Shutdown::Both);
-    });
     Ok(())
 }

@@ -6,6 +6,7 @@ mod commit;
 mod copies;
 mod cores;
 mod crowd;
+mod delay;
 mod disk;
 mod failover;
 mod failure;
@@ -20,11 +21,13 @@ mod loopback;
 mod node;
 mod nodes;
 mod numbers;
+mod pipeline;
 mod placement;
 mod pool;
 mod routes;
 mod state;
 mod stream;
+mod system_calls;
 mod watch;
 
 use std::fs;
@@ -51,6 +54,7 @@ Examples:
   bench links                                 images a second over a link, with a round trip of 0 and of 40 ms
   bench http                                  images a second through HTTP, beside our own client
   bench folders                               files a second of `helio send` and `helio inbox`, beside their limits
+  bench pipeline                              images a second of workers and of a Python sender, beside their limits
   bench watch                                 a watched folder: its rate, its delay, and what files that stay cost
   bench crowd                                 images a second of 500 senders and 500 receivers, beside one sender
   bench backlog --images 1000000              how a million undelivered images affect commits, recovery and starts
@@ -74,6 +78,8 @@ struct Arguments {
 enum Command {
     /// Measure the machine: disk flushes and bandwidth, loopback, checksums, and both ways to flush the log
     Disk(disk::DiskArguments),
+    /// Measure how many images this machine moves with only their transfers and durable writes
+    Ceiling(ceiling::CeilingArguments),
     /// Measure how long the cluster takes to commit a small record, and how many it commits per second
     Commit(commit::CommitArguments),
     /// Measure how fast images are accepted and delivered, and check every one of them
@@ -90,6 +96,8 @@ enum Command {
     Http(http::HttpArguments),
     /// Measure how fast `helio send` and `helio inbox` move folders
     Folders(folders::FoldersArguments),
+    /// Measure workers in Python and Rust, `helio work`, and a Python sender
+    Pipeline(pipeline::PipelineArguments),
     /// Measure `helio send --watch`: its rate, its delay, and what files that stay cost
     Watch(watch::WatchArguments),
     /// Measure how fast many senders and receivers are together, beside one sender
@@ -123,6 +131,7 @@ fn main() -> ExitCode {
     ::disk::memory::keep_huge_pages();
     let outcome = match Arguments::parse().command {
         Command::Disk(arguments) => disk::run(&arguments),
+        Command::Ceiling(arguments) => ceiling::run(&arguments),
         Command::Backlog(arguments) => backlog::run(&arguments),
         Command::History(arguments) => history::run(&arguments),
         Command::State(arguments) => state::run(&arguments),
@@ -136,6 +145,7 @@ fn main() -> ExitCode {
         Command::Links(arguments) => links::run(&arguments),
         Command::Http(arguments) => http::run(&arguments),
         Command::Folders(arguments) => folders::run(&arguments),
+        Command::Pipeline(arguments) => pipeline::run(&arguments),
         Command::Watch(arguments) => watch::run(&arguments),
         Command::Crowd(arguments) => crowd::run(&arguments),
         Command::Node(arguments) => node::run(&arguments),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use client::{Client, Inbox, MemorySource, Options, Rules, Sender, Worker};
+use client::{Client, Inbox, MemorySource, Options, Outcome, Rules, Sender, Worker};
 
 use crate::ledger::{Ledger, RECEIVE_WAIT};
 use crate::load::{Load, Sent};
@@ -27,7 +27,8 @@ pub async fn run(nodes: Vec<String>, load: &Load, ledger: &Arc<Ledger>) -> Resul
     Ok(sent)
 }
 
-pub async fn run_pool(nodes: Vec<String>, workers: u16, load: &Load, ledger: &Arc<Ledger>) -> Result<Sent> {
+/// The images first pass `pools` others, with one worker each.
+pub async fn run_pool(nodes: Vec<String>, workers: u16, pools: u16, load: &Load, ledger: &Arc<Ledger>) -> Result<Sent> {
     let options = Options::new(nodes);
     Client::new(options.clone())?.configure(POOL, true, Rules::default(), "")?;
     let mut threads = Vec::new();
@@ -35,7 +36,15 @@ pub async fn run_pool(nodes: Vec<String>, workers: u16, load: &Load, ledger: &Ar
         let (worker, ledger) = (Worker::open(options.clone(), POOL)?, ledger.clone());
         threads.push(std::thread::spawn(move || work(worker, &ledger)));
     }
-    let sent = send(options, POOL, load, ledger).await?;
+    let mut first = POOL.to_owned();
+    for number in 0..pools {
+        let next = std::mem::replace(&mut first, format!("stage-{number}"));
+        Client::new(options.clone())?.configure(&first, true, Rules::default(), "")?;
+        let worker = Worker::open(options.clone(), &first)?.with_results_to(&first, &[next])?;
+        let ledger = ledger.clone();
+        threads.push(std::thread::spawn(move || pass_on(worker, &ledger)));
+    }
+    let sent = send(options, &first, load, ledger).await?;
     threads
         .into_iter()
         .try_for_each(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))?;
@@ -58,6 +67,13 @@ fn work(mut worker: Worker, ledger: &Ledger) -> Result<()> {
             Ok(()) => Ok(None),
             Err(error) => Err(client::Fault::Rejected(error.to_string())),
         })?;
+    }
+    Ok(())
+}
+
+fn pass_on(mut worker: Worker, ledger: &Ledger) -> Result<()> {
+    while !ledger.is_finished() {
+        worker.process_until_idle(RECEIVE_WAIT, |_, image| Ok(Outcome::pass_on().label("bytes", image.len())))?;
     }
     Ok(())
 }

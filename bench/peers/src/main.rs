@@ -17,20 +17,21 @@ use anyhow::{Context, Result, bail};
 use crate::ledger::Ledger;
 use crate::load::Load;
 
-const USAGE: &str = "usage: peers helio|rabbit|s3|etcd HOST:PORT,... IMAGE_BYTES IN_FLIGHT SECONDS WORKERS";
+const USAGE: &str = "usage: peers helio|rabbit|s3|etcd HOST:PORT,... IMAGE_BYTES IN_FLIGHT SECONDS WORKERS POOLS";
 
 #[tokio::main]
 async fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [system, servers, image_bytes, in_flight, seconds, workers] = &arguments[..] else { bail!(USAGE) };
+    let [system, servers, image_bytes, in_flight, seconds, workers, pools] = &arguments[..] else { bail!(USAGE) };
     let servers: Vec<String> = servers.split(',').map(str::to_owned).collect();
     let load = Load::parse(image_bytes, in_flight, seconds).context(USAGE)?;
     let ledger = Arc::new(Ledger::new(load.image_bytes()));
     let workers: u16 = workers.parse().context(USAGE)?;
+    let pools: u16 = pools.parse().context(USAGE)?;
     let mut sent = match system.as_str() {
-        "helio" if workers > 0 => helio::run_pool(servers, workers, &load, &ledger).await?,
+        "helio" if workers > 0 => helio::run_pool(servers, workers, pools, &load, &ledger).await?,
         "helio" => helio::run(servers, &load, &ledger).await?,
-        "rabbit" => rabbit::run(&servers[0], workers, &load, &ledger).await?,
+        "rabbit" => rabbit::run(&servers[0], workers, pools, &load, &ledger).await?,
         "s3" => s3::run(&servers[0], &load, &ledger).await?,
         #[cfg(feature = "etcd")]
         "etcd" => etcd::run(&servers, &load, &ledger).await?,

@@ -1,0 +1,51 @@
+//! A long line on loopback.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::failure::failed;
+
+/// Pieces of a delayed connection that are on their way.
+const PIECES_MAX: usize = 1024;
+const PIECE_BYTES: usize = 256 << 10;
+
+/// An address that leads to `target` until the process ends. Each byte takes `by` longer, in both directions.
+pub fn front_of(target: String, by: Duration) -> Result<String, String> {
+    let listener = TcpListener::bind("127.0.0.1:0").map_err(failed("listen"))?;
+    let front = listener.local_addr().map_err(failed("listen"))?;
+    thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            let Ok(far) = TcpStream::connect(&target) else { continue };
+            let _ = pass(&near, &far, by).and_then(|()| pass(&far, &near, by));
+        }
+    });
+    Ok(front.to_string())
+}
+
+/// Passes on what one end says, each byte after `by`. Two threads, until either end closes.
+fn pass(from: &TcpStream, to: &TcpStream, by: Duration) -> std::io::Result<()> {
+    from.set_nodelay(true)?;
+    let (mut from, mut to) = (from.try_clone()?, to.try_clone()?);
+    let (sender, pieces): (_, Receiver<(Instant, Vec<u8>)>) = sync_channel(PIECES_MAX);
+    thread::spawn(move || {
+        let mut buffer = vec![0; PIECE_BYTES];
+        while let Ok(count @ 1..) = from.read(&mut buffer) {
+            if sender.send((Instant::now() + by, buffer[..count].to_vec())).is_err() {
+                break;
+            }
+        }
+    });
+    thread::spawn(move || {
+        for (at, piece) in pieces {
+            thread::sleep(at.saturating_duration_since(Instant::now()));
+            if to.write_all(&piece).is_err() {
+                break;
+            }
+        }
+        let _ = to.shutdown(std::net::Shutdown::Both);
+    });
+    Ok(())
+}
