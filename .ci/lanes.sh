@@ -3,7 +3,7 @@
 # order; lanes run side by side. A stage's output is printed in one piece when it ends.
 
 work=$(mktemp -d) || exit 1
-touch "$work/counts" "$work/times"
+touch "$work/counts" "$work/times" "$work/failures"
 declare -A lanes
 trap 'rm -rf "$work"' EXIT
 trap 'interrupt 129' HUP
@@ -40,6 +40,7 @@ run_stage() {
         printf '%-14s %6d %6d %6d\n' "$stage" "$began" "$wall" $((user + system)) >&9
         printf '\n== %s: %d s, CPU %d s\n' "$stage" "$wall" $((user + system))
         cat "$work/$stage.log"
+        grep -aE '^FAILED: |^test .* FAILED$' "$work/$stage.log" | head -n 10 >>"$work/failures"
     } 9>>"$work/times"
     rm "$work/$stage.log"
 }
@@ -109,6 +110,7 @@ interrupt() { # interrupt EXIT-CODE
 summary() {
     printf '\n%-14s %6s %6s %6s\n' seconds start wall CPU
     sort -s -n -k 2,2 "$work/times" | awk -v wall="$SECONDS" '{ print; cpu += $4 } END { printf "%-14s %6d %6d %6d\n\n", "all", 0, wall, cpu }'
+    cat "$work/failures" # With their seeds, for those who see only the end of the output.
     awk '{ passed += $1; failed += $2; skipped += $3 }
         $2 && !named[$4]++ { print "FAILED: " $4 }
         END { printf "%d passed, %d failed%s\n", passed, failed, skipped ? ", " skipped " skipped" : ""; exit (failed > 0) }' "$work/counts"
