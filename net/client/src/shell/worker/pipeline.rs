@@ -82,6 +82,7 @@ impl AsyncWorker {
         }
         let mut leases = std::mem::take(&mut self.stock.lock().taken);
         leases.extend(self.stock.lock().take_ahead());
+        leases.append(&mut self.stock.lock().returning);
         let returned = self.give_back_all(&leases, Back::Untouched).await;
         confirmed.and(returned.map_err(SendError::from))
     }
@@ -96,8 +97,8 @@ impl AsyncWorker {
     ) -> Result<Vec<Job>, SendError> {
         self.fetched.clear();
         self.runtime.yield_now().await;
-        self.confirm(if self.pace.most == 0 { 0 } else { BEHIND_MAX }, on_end).await?;
         self.stock.lock().taken = self.behind.iter().map(|behind| behind.job.lease).collect();
+        self.confirm(if self.pace.most == 0 { 0 } else { BEHIND_MAX }, on_end).await?;
         let mut jobs = self.gather(batching).await;
         if jobs.is_empty() {
             self.settle(on_end).await?;

@@ -159,6 +159,7 @@ impl Renewer {
         let hoarded = self.stock.lock().take_hoarded();
         let untouched = |lease| InboxAction::GiveBack { lease, how: Back::Untouched, reason: String::new() };
         self.change_all(&hoarded, untouched).await;
+        self.stock.lock().returning.clear();
         let now = Instant::now();
         let leases = self.stock.lock().leases();
         let is_due = now - self.renewed >= Duration::from_millis(self.stock.lock().lease_ms / 4);

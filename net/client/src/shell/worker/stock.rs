@@ -29,7 +29,8 @@ pub(super) struct Stock {
 pub(super) struct Holdings {
     pub standing: Option<Arc<Standing>>, // set once there is a feeder
     pub ahead: VecDeque<Ahead>,
-    pub taken: Vec<u64>, // leases of jobs that the function has or had
+    pub taken: Vec<u64>,     // leases of jobs that the function has or had
+    pub returning: Vec<u64>, // being given back in the background, which a process does not wait for
     pub done: Vec<(InboxSeq, Instant)>,
     pub lease_ms: u64,
     pub wanted: u32,                 // how many should be ahead
@@ -79,10 +80,9 @@ impl Holdings {
     pub fn take_hoarded(&mut self) -> Vec<u64> {
         let is_too_many = self.ahead.len() > 4 * self.wanted as usize;
         if self.busy_since.is_some_and(|since| is_too_many || since.elapsed() >= HOARD_MAX) {
-            self.take_ahead()
-        } else {
-            Vec::new()
+            self.returning = self.take_ahead();
         }
+        self.returning.clone()
     }
 }
 
