@@ -267,8 +267,8 @@ def lease_that_ran_out_is_logged_and_its_job_still_counts(stage):
 
 @scenario()
 def broken_worker_slows_down_and_recovers(stage):
-    worker = stage.start()
     stage.send_alone("first.wait", *numbered(11, ".fail"), "good")
+    worker = stage.start()
     stage.begun("first")
     began = time.monotonic()
     stage.release("first")
