@@ -118,7 +118,8 @@ async def collect_batch(handler: Handler, images: list[object]) -> Sequence[obje
     # Nobody could tell which result belongs to which image.
     if given is not values and any(found is not image for found, image in zip(given, images)):
         raise ValueError("the function changed its list of images: keep their order")
-    buffers = [id(value) for value in values if isinstance(value, (bytearray, memoryview))]
+    owners = [memoryview(value).obj for value in values if isinstance(value, BYTES)]
+    buffers = [id(owner) for owner in owners if not isinstance(owner, bytes)]
     if len(set(buffers)) < len(buffers):
         raise ValueError("the function returned one buffer for several images: return bytes(buffer)")
     return values

@@ -110,7 +110,17 @@ export async function collectEach<T>(
   const list = (await finishOne(returned, { onYield: refuse, signal })) ?? new Array<undefined>(count);
   if (!Array.isArray(list)) return refuse();
   const outcomes = await Promise.allSettled(Array.from(list, outcomeOf));
-  return outcomes.length === count ? outcomes : refuse();
+  if (outcomes.length !== count) return refuse();
+  const members = await Promise.allSettled(list as unknown[]);
+  const views = members.flatMap((member) => (member.status === "fulfilled" && member.value instanceof Uint8Array ? [member.value] : []));
+  if (views.some((view, index) => views.slice(0, index).some((earlier) => overlap(view, earlier)))) {
+    throw new TypeError("the function returned one buffer for several images: return new Result(buffer), which copies it");
+  }
+  return outcomes;
+}
+
+function overlap(one: Uint8Array, other: Uint8Array): boolean {
+  return one.buffer === other.buffer && one.byteOffset < other.byteOffset + other.length && other.byteOffset < one.byteOffset + one.length;
 }
 
 /** The outputs, and then the result. Empty if there is no result. */

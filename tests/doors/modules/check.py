@@ -793,7 +793,7 @@ def test_python_batch_may_use_its_buffer_and_labels_again(ground):
     def handle(image):
         buffer[:] = image.read()
         labels["seen"] = buffer.decode()
-        return buffer if buffer.isdigit() else Result(buffer, labels=labels)
+        return memoryview(buffer) if buffer.isdigit() else Result(buffer, labels=labels)
 
     pool = ground.pool(b"a", b"b", b"1", b"2")
     helio.work(pool, lambda images: [handle(image) for image in images], result_to=ground.name, batch=2, forever=False)

@@ -290,6 +290,12 @@ async function workKindsInBatches(kinds) {
   assert.equal(await helio.work(pool, (images) => images.map((image) => kinds[(image.place - 1) >> 1](image)), working), kinds.length);
   assert.deepEqual(await textsOf(working.resultTo), kinds.map(() => "good"));
 
+  const scratch = Buffer.alloc(8);
+  const reuse = async (image) => scratch.subarray(0, Buffer.from(await image.bytes()).copy(scratch));
+  await fill([..."wxyz"]);
+  await helio.work(pool, (images) => Promise.all(images.map(reuse)), working);
+  assert.deepEqual((await textsOf(working.resultTo)).slice(kinds.length).sort(), [..."wxyz"]);
+
   // The bytes of the second batch have come ahead.
   await fill([..."abcdefgh"]);
   const handlers = [(images) => images[0].bytes().then(() => {}), (images) => setTimeout(200).then(() => void images[0].bytes())];
