@@ -112,7 +112,7 @@ export async function trouble() {
     await cause();
     await summary(page, text);
     console.log(`the summary says "${text}" after ${Date.now() - began} ms`);
-    assert(Date.now() - began < 10_000); // Builds share the machine, so this only notices a page that hangs.
+    assert(Date.now() - began < 3000);
   };
   const held = JSON.parse(await helio("status", "--json")).nodes[2].images;
   await turns("n3", () => kill(3));
