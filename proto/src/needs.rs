@@ -20,6 +20,7 @@ impl RecordBody {
             RecordBody::Ready(ready) if ready.routed.is_some() || ready.passes() || ready.output.is_some() => {
                 Version::ROUTES
             }
+            RecordBody::Replacing(..) | RecordBody::Replaced(..) => Version::YIELDING,
             RecordBody::Capacity(_) => Version::PAGES,
             RecordBody::Enable { version, is_new: _ } => *version,
             RecordBody::ChangeInbox(_, None) => Version::POOLS,
@@ -67,6 +68,7 @@ impl LeaderRequest {
             LeaderRequest::ChangeHistory(_) | LeaderRequest::Forward(_) => Version::HISTORY,
             LeaderRequest::ChangeRoute(_) => Version::ROUTES,
             LeaderRequest::Intent(intent) if intent.passes || intent.output > 0 => Version::ROUTES,
+            LeaderRequest::Yielding(_) => Version::YIELDING,
             LeaderRequest::Postpone(_) => Version::EVIDENCE,
             LeaderRequest::Intent(intent) if intent.input.is_some() => Version::POOLS,
             LeaderRequest::Intent(intent) => intent.description.details().needs().max(needs_of_order(intent.after)),

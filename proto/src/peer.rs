@@ -562,6 +562,8 @@ pub enum LeaderRequest {
     Forward(#[wire(name = forwarding)] Forwarding),
     /// See `ClientRequest::ChangeRoute`.
     ChangeRoute(#[wire(name = change)] RouteChange),
+    /// The asking core has no room to repair its copies of these records, and wants to be replaced.
+    Yielding(#[wire(flat(holder, records))] Copies),
 }
 
 /// See `LeaderRequest::Intent`.

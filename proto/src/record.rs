@@ -229,6 +229,10 @@ pub enum RecordBody {
     Forward(Forward),
     /// A route is made, replaced or removed.
     ChangeRoute(#[wire(name = change)] RouteChange),
+    /// As `Copying`, because the second core has no room to repair its copies. That one stays a holder.
+    Replacing(#[wire(flat(holder, records))] Copies, #[wire(name = yielding)] Holder),
+    /// As `Copied`. Where an image lacks no copy, the new holder takes the place of the second core.
+    Replaced(#[wire(flat(holder, records))] Copies, #[wire(name = yielding)] Holder),
 }
 
 impl RecordBody {

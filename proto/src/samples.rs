@@ -896,6 +896,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::ChangeHistory(history::change(crate::history::HistoryAction::Retain { retention: None })),
         LeaderRequest::Forward(history::forwarding()),
         LeaderRequest::ChangeRoute(routes::change()),
+        LeaderRequest::Yielding(copies()),
     ]
 }
 
@@ -1005,6 +1006,8 @@ pub fn records() -> Vec<Record> {
                 input: Some((INBOX, InboxSeq(6))),
                 ..ready()
             }),
+            RecordBody::Replacing(copies(), holders()[1]),
+            RecordBody::Replaced(copies(), holders()[1]),
         ])
         .enumerate()
         .map(with_time)

@@ -42,6 +42,8 @@ impl Version {
     pub const HISTORY: Version = Version(9);
     /// Routes, and results that pass their input on.
     pub const ROUTES: Version = Version(9);
+    /// A holder without room for a repair is replaced.
+    pub const YIELDING: Version = Version(9);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -201,7 +201,9 @@ impl LeaderRequest {
                 address_text("client_address", client_address)?;
                 address_text("peer_address", peer_address)
             }
-            LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies) => copies.check(),
+            LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies) | LeaderRequest::Yielding(copies) => {
+                copies.check()
+            }
             LeaderRequest::ChangeCluster(change) => cluster_change(change),
             LeaderRequest::Drop(drop) => inner_name("name", &drop.name),
             LeaderRequest::ChangeLink(change) => link_change(change),

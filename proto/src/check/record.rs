@@ -60,6 +60,10 @@ impl RecordBody {
             | RecordBody::Copying(copies)
             | RecordBody::Copied(copies)
             | RecordBody::Released(copies) => copies.check(),
+            RecordBody::Replacing(copies, yielding) | RecordBody::Replaced(copies, yielding) => {
+                shard("yielding", yielding.address)?;
+                copies.check()
+            }
             RecordBody::Gone { node: id, incarnation: _ } => node("node", *id),
             RecordBody::Set(wanted) => settings(wanted),
             RecordBody::Grant(wanted) | RecordBody::Restrict(wanted) => grant(wanted),

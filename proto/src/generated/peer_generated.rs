@@ -726,10 +726,10 @@ pub mod ask {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_REQUEST: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_REQUEST: u8 = 20;
+pub const ENUM_MAX_LEADER_REQUEST: u8 = 21;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 21] = [
+pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 22] = [
   LeaderRequest::NONE,
   LeaderRequest::Register,
   LeaderRequest::OpenSession,
@@ -751,6 +751,7 @@ pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 21] = [
   LeaderRequest::ChangeHistory,
   LeaderRequest::Forward,
   LeaderRequest::ChangeRoute,
+  LeaderRequest::Yielding,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -779,9 +780,10 @@ impl LeaderRequest {
   pub const ChangeHistory: Self = Self(18);
   pub const Forward: Self = Self(19);
   pub const ChangeRoute: Self = Self(20);
+  pub const Yielding: Self = Self(21);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 20;
+  pub const ENUM_MAX: u8 = 21;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Register,
@@ -804,6 +806,7 @@ impl LeaderRequest {
     Self::ChangeHistory,
     Self::Forward,
     Self::ChangeRoute,
+    Self::Yielding,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -829,6 +832,7 @@ impl LeaderRequest {
       Self::ChangeHistory => Some("ChangeHistory"),
       Self::Forward => Some("Forward"),
       Self::ChangeRoute => Some("ChangeRoute"),
+      Self::Yielding => Some("Yielding"),
       _ => None,
     }
   }
@@ -3413,6 +3417,121 @@ impl ::core::fmt::Debug for Forward<'_> {
       ds.finish()
   }
 }
+pub enum YieldingOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Yielding<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Yielding<'a> {
+  type Inner = Yielding<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Yielding<'a> {
+  pub const VT_HOLDER: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RECORDS: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Yielding { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args YieldingArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Yielding<'bldr>> {
+    let mut builder = YieldingBuilder::new(_fbb);
+    if let Some(x) = args.records { builder.add_records(x); }
+    if let Some(x) = args.holder { builder.add_holder(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn holder(&self) -> &'a super::ids::Holder {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::Holder>(Yielding::VT_HOLDER, None).unwrap()}
+  }
+  #[inline]
+  pub fn records(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Yielding::VT_RECORDS, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Yielding<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<super::ids::Holder>("holder", Self::VT_HOLDER, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("records", Self::VT_RECORDS, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct YieldingArgs<'a> {
+    pub holder: Option<&'a super::ids::Holder>,
+    pub records: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+}
+impl<'a> Default for YieldingArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    YieldingArgs {
+      holder: None, // required field
+      records: None, // required field
+    }
+  }
+}
+
+pub struct YieldingBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> YieldingBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_holder(&mut self, holder: &super::ids::Holder) {
+    self.fbb_.push_slot_always::<&super::ids::Holder>(Yielding::VT_HOLDER, holder);
+  }
+  #[inline]
+  pub fn add_records(&mut self, records: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Yielding::VT_RECORDS, records);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> YieldingBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    YieldingBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Yielding<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Yielding::VT_HOLDER,"holder");
+    self.fbb_.required(o, Yielding::VT_RECORDS,"records");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Yielding<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Yielding");
+      ds.field("holder", &self.holder());
+      ds.field("records", &self.records());
+      ds.finish()
+  }
+}
 }  // pub mod ask
 
 #[allow(unused_imports, dead_code)]
@@ -5375,6 +5494,20 @@ impl<'a> Request<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_yielding(&self) -> Option<super::ask::Yielding<'a>> {
+    if self.body_type() == super::ask::LeaderRequest::Yielding {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::ask::Yielding::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Request<'_> {
@@ -5408,6 +5541,7 @@ impl ::flatbuffers::Verifiable for Request<'_> {
           super::ask::LeaderRequest::ChangeHistory => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeHistory>>("super::ask::LeaderRequest::ChangeHistory", pos),
           super::ask::LeaderRequest::Forward => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Forward>>("super::ask::LeaderRequest::Forward", pos),
           super::ask::LeaderRequest::ChangeRoute => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeRoute>>("super::ask::LeaderRequest::ChangeRoute", pos),
+          super::ask::LeaderRequest::Yielding => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Yielding>>("super::ask::LeaderRequest::Yielding", pos),
           _ => Ok(()),
         }
      })?
@@ -5620,6 +5754,13 @@ impl ::core::fmt::Debug for Request<'_> {
         },
         super::ask::LeaderRequest::ChangeRoute => {
           if let Some(x) = self.body_as_change_route() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::ask::LeaderRequest::Yielding => {
+          if let Some(x) = self.body_as_yielding() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

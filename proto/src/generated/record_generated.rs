@@ -12,10 +12,10 @@ pub mod record {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_RECORD_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_RECORD_BODY: u8 = 34;
+pub const ENUM_MAX_RECORD_BODY: u8 = 36;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 35] = [
+pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 37] = [
   RecordBody::NONE,
   RecordBody::Genesis,
   RecordBody::Register,
@@ -51,6 +51,8 @@ pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 35] = [
   RecordBody::ChangeHistory,
   RecordBody::Forward,
   RecordBody::ChangeRoute,
+  RecordBody::Replacing,
+  RecordBody::Replaced,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -93,9 +95,11 @@ impl RecordBody {
   pub const ChangeHistory: Self = Self(32);
   pub const Forward: Self = Self(33);
   pub const ChangeRoute: Self = Self(34);
+  pub const Replacing: Self = Self(35);
+  pub const Replaced: Self = Self(36);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 34;
+  pub const ENUM_MAX: u8 = 36;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Genesis,
@@ -132,6 +136,8 @@ impl RecordBody {
     Self::ChangeHistory,
     Self::Forward,
     Self::ChangeRoute,
+    Self::Replacing,
+    Self::Replaced,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -171,6 +177,8 @@ impl RecordBody {
       Self::ChangeHistory => Some("ChangeHistory"),
       Self::Forward => Some("Forward"),
       Self::ChangeRoute => Some("ChangeRoute"),
+      Self::Replacing => Some("Replacing"),
+      Self::Replaced => Some("Replaced"),
       _ => None,
     }
   }
@@ -4511,6 +4519,272 @@ impl ::core::fmt::Debug for Forward<'_> {
       ds.finish()
   }
 }
+pub enum ReplacingOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Replacing<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Replacing<'a> {
+  type Inner = Replacing<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Replacing<'a> {
+  pub const VT_HOLDER: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RECORDS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_YIELDING: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Replacing { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ReplacingArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Replacing<'bldr>> {
+    let mut builder = ReplacingBuilder::new(_fbb);
+    if let Some(x) = args.yielding { builder.add_yielding(x); }
+    if let Some(x) = args.records { builder.add_records(x); }
+    if let Some(x) = args.holder { builder.add_holder(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn holder(&self) -> &'a super::ids::Holder {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::Holder>(Replacing::VT_HOLDER, None).unwrap()}
+  }
+  #[inline]
+  pub fn records(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Replacing::VT_RECORDS, None).unwrap()}
+  }
+  #[inline]
+  pub fn yielding(&self) -> &'a super::ids::Holder {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::Holder>(Replacing::VT_YIELDING, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Replacing<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<super::ids::Holder>("holder", Self::VT_HOLDER, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("records", Self::VT_RECORDS, true)?
+     .visit_field::<super::ids::Holder>("yielding", Self::VT_YIELDING, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ReplacingArgs<'a> {
+    pub holder: Option<&'a super::ids::Holder>,
+    pub records: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub yielding: Option<&'a super::ids::Holder>,
+}
+impl<'a> Default for ReplacingArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ReplacingArgs {
+      holder: None, // required field
+      records: None, // required field
+      yielding: None, // required field
+    }
+  }
+}
+
+pub struct ReplacingBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReplacingBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_holder(&mut self, holder: &super::ids::Holder) {
+    self.fbb_.push_slot_always::<&super::ids::Holder>(Replacing::VT_HOLDER, holder);
+  }
+  #[inline]
+  pub fn add_records(&mut self, records: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Replacing::VT_RECORDS, records);
+  }
+  #[inline]
+  pub fn add_yielding(&mut self, yielding: &super::ids::Holder) {
+    self.fbb_.push_slot_always::<&super::ids::Holder>(Replacing::VT_YIELDING, yielding);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReplacingBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ReplacingBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Replacing<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Replacing::VT_HOLDER,"holder");
+    self.fbb_.required(o, Replacing::VT_RECORDS,"records");
+    self.fbb_.required(o, Replacing::VT_YIELDING,"yielding");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Replacing<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Replacing");
+      ds.field("holder", &self.holder());
+      ds.field("records", &self.records());
+      ds.field("yielding", &self.yielding());
+      ds.finish()
+  }
+}
+pub enum ReplacedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Replaced<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Replaced<'a> {
+  type Inner = Replaced<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Replaced<'a> {
+  pub const VT_HOLDER: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RECORDS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_YIELDING: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Replaced { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ReplacedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Replaced<'bldr>> {
+    let mut builder = ReplacedBuilder::new(_fbb);
+    if let Some(x) = args.yielding { builder.add_yielding(x); }
+    if let Some(x) = args.records { builder.add_records(x); }
+    if let Some(x) = args.holder { builder.add_holder(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn holder(&self) -> &'a super::ids::Holder {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::Holder>(Replaced::VT_HOLDER, None).unwrap()}
+  }
+  #[inline]
+  pub fn records(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Replaced::VT_RECORDS, None).unwrap()}
+  }
+  #[inline]
+  pub fn yielding(&self) -> &'a super::ids::Holder {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::Holder>(Replaced::VT_YIELDING, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Replaced<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<super::ids::Holder>("holder", Self::VT_HOLDER, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("records", Self::VT_RECORDS, true)?
+     .visit_field::<super::ids::Holder>("yielding", Self::VT_YIELDING, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ReplacedArgs<'a> {
+    pub holder: Option<&'a super::ids::Holder>,
+    pub records: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub yielding: Option<&'a super::ids::Holder>,
+}
+impl<'a> Default for ReplacedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ReplacedArgs {
+      holder: None, // required field
+      records: None, // required field
+      yielding: None, // required field
+    }
+  }
+}
+
+pub struct ReplacedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReplacedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_holder(&mut self, holder: &super::ids::Holder) {
+    self.fbb_.push_slot_always::<&super::ids::Holder>(Replaced::VT_HOLDER, holder);
+  }
+  #[inline]
+  pub fn add_records(&mut self, records: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Replaced::VT_RECORDS, records);
+  }
+  #[inline]
+  pub fn add_yielding(&mut self, yielding: &super::ids::Holder) {
+    self.fbb_.push_slot_always::<&super::ids::Holder>(Replaced::VT_YIELDING, yielding);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReplacedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ReplacedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Replaced<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Replaced::VT_HOLDER,"holder");
+    self.fbb_.required(o, Replaced::VT_RECORDS,"records");
+    self.fbb_.required(o, Replaced::VT_YIELDING,"yielding");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Replaced<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Replaced");
+      ds.field("holder", &self.holder());
+      ds.field("records", &self.records());
+      ds.field("yielding", &self.yielding());
+      ds.finish()
+  }
+}
 pub enum RecordOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -5054,6 +5328,34 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_replacing(&self) -> Option<Replacing<'a>> {
+    if self.body_type() == RecordBody::Replacing {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Replacing::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_replaced(&self) -> Option<Replaced<'a>> {
+    if self.body_type() == RecordBody::Replaced {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Replaced::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -5099,6 +5401,8 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           RecordBody::ChangeHistory => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<ChangeHistory>>("RecordBody::ChangeHistory", pos),
           RecordBody::Forward => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Forward>>("RecordBody::Forward", pos),
           RecordBody::ChangeRoute => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<ChangeRoute>>("RecordBody::ChangeRoute", pos),
+          RecordBody::Replacing => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Replacing>>("RecordBody::Replacing", pos),
+          RecordBody::Replaced => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Replaced>>("RecordBody::Replaced", pos),
           _ => Ok(()),
         }
      })?
@@ -5401,6 +5705,20 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         RecordBody::ChangeRoute => {
           if let Some(x) = self.body_as_change_route() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::Replacing => {
+          if let Some(x) = self.body_as_replacing() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::Replaced => {
+          if let Some(x) = self.body_as_replaced() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

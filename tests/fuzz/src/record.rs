@@ -130,7 +130,12 @@ fn body(script: &mut Script<'_>, model: &Model) -> RecordBody {
             let holder = some_holder(script.byte());
             let records = (0..1 + script.below(3)).map(|_| LogIndex(script.number(40))).collect();
             let copies = Copies { holder, records };
-            [RecordBody::Lost, RecordBody::Copying, RecordBody::Copied, RecordBody::Released][script.below(4)](copies)
+            let kinds = [RecordBody::Lost, RecordBody::Copying, RecordBody::Copied, RecordBody::Released];
+            match script.below(6) {
+                4 => RecordBody::Replacing(copies, some_holder(script.byte())),
+                5 => RecordBody::Replaced(copies, some_holder(script.byte())),
+                kind => kinds[kind](copies),
+            }
         }
         12 => {
             let Ready { image, low_water, fingerprint, .. } = ready(script, model);
@@ -316,8 +321,8 @@ impl Model {
                     (&outcome, body),
                     (Outcome::Founded | Outcome::Nothing, RecordBody::Genesis { .. })
                         | (Outcome::RingChanged, RecordBody::RingChange { .. })
-                        | (Outcome::Copying(..), RecordBody::Copying(_))
-                        | (Outcome::Copied(_), RecordBody::Copied(_) | RecordBody::Released(_))
+                        | (Outcome::Copying(..), RecordBody::Copying(_) | RecordBody::Replacing(..))
+                        | (Outcome::Copied(_), RecordBody::Copied(_) | RecordBody::Released(_) | RecordBody::Replaced(..))
                         | (Outcome::Changed, RecordBody::Voters { .. } | RecordBody::Enable { .. })
                         | (Outcome::Changed | Outcome::Ignored, RecordBody::Leave { .. })
                         | (Outcome::Removed(_) | Outcome::Ignored, RecordBody::Removed { .. })

@@ -73,6 +73,8 @@ pub struct Checks {
     pub made: u64,
     /// Copies that records declare lost.
     pub lost: u64,
+    /// Records that replace a holder without room.
+    pub replaced: u64,
     /// What is checked about pools.
     pub pools: PoolChecks,
     pub(crate) history: Model,
@@ -112,9 +114,10 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         | LeaderRequest::SignIn(_)
         | LeaderRequest::ChangeLink(_)
         | LeaderRequest::ChangeCluster(_) => |answer| matches!(answer, LeaderAnswer::Applied { .. }),
-        LeaderRequest::Return { .. } | LeaderRequest::Lost(_) | LeaderRequest::Copied(_) => {
-            |answer| matches!(answer, LeaderAnswer::Noted)
-        }
+        LeaderRequest::Return { .. }
+        | LeaderRequest::Lost(_)
+        | LeaderRequest::Copied(_)
+        | LeaderRequest::Yielding(_) => |answer| matches!(answer, LeaderAnswer::Noted),
         LeaderRequest::Forward(_) => {
             |answer| matches!(answer, LeaderAnswer::SessionOpened { .. } | LeaderAnswer::Forwarded(_))
         }
@@ -140,6 +143,7 @@ impl Checks {
             marked_slow: 0,
             made: 0,
             lost: 0,
+            replaced: 0,
             pools: PoolChecks::default(),
             history: Model::default(),
             routes: RouteModel::default(),
@@ -298,7 +302,7 @@ impl Checks {
             self.state.apply_empty(LogIndex(index));
             return self.state.extend_chain(enabled, payload);
         };
-        if let RecordBody::Copied(copies) = &record.body {
+        if let RecordBody::Copied(copies) | RecordBody::Replaced(copies, _) = &record.body {
             self.check_copied(index, copies, disks);
         }
         let is_whole =
@@ -362,9 +366,15 @@ impl Checks {
                     }
                 }
                 assert!(
-                    !gives_up || disks.is_spoiled(&lost.holder) || self.may_yield(&lost, disks),
+                    !gives_up || disks.is_spoiled(&lost.holder),
                     "record {index} says that {node} lost copies, but its disk was never damaged"
                 );
+            }
+            RecordBody::Replaced(_, yielding) => {
+                self.made += 1;
+                self.replaced += 1;
+                let node = yielding.address.node;
+                assert!(disks.was_full(node), "record {index} replaces {node}, but it always had room");
             }
             RecordBody::Slow { node, slow: true, .. } => {
                 (self.made, self.marked_slow) = (self.made + 1, self.marked_slow + 1);
@@ -373,16 +383,6 @@ impl Checks {
             RecordBody::Voters { .. } => self.elected += 1,
             _ => {}
         }
-    }
-
-    /// Whether a holder lacked room, and has left each of these images to another one.
-    fn may_yield(&self, lost: &Copies, disks: &Disks<'_>) -> bool {
-        let is_held = |&record: &LogIndex| {
-            let Some((image, fingerprint)) = self.state.image_at(record) else { return true };
-            let mut holders = self.state.holders_of(record).into_iter().flatten();
-            holders.any(|holder| disks.is_spoiled(holder) || disks.has(holder.address, image, fingerprint))
-        };
-        disks.was_full(lost.holder.address.node) && lost.records.iter().all(is_held)
     }
 
     /// No directory with which a member takes part, or is about to, has a floor below the enabled version.

@@ -119,7 +119,7 @@ impl Run {
         self.receive_all();
     }
 
-    /// A drive dies, and the node's other one is full. Another node gets the images, but only once a holder has shown all of each.
+    /// A drive dies, and the node's other one is full. Another node gets the images, but it stays their holder until then.
     pub fn full_node_loses_a_drive(&mut self) {
         let holder = self.keep_images(100);
         let disks = self.world.nodes.values_mut().flat_map(|node| &mut node.cores);
@@ -128,12 +128,28 @@ impl Run {
         self.node(holder).drives.away_until_us.insert(DriveId(1), u64::MAX);
         self.world.retire_drive(holder, DriveId(1));
         self.pass(30 * SECOND_US);
-        assert_eq!(self.world.checks.lost, 0, "a copy was left to a holder that cannot read its own");
+        assert_eq!(self.world.checks.replaced, 0, "a copy was left to a holder that cannot read its own");
         self.world.nodes.values_mut().flat_map(|node| &mut node.cores).for_each(|disk| disk.bad_sectors.clear());
         self.eventually("the images have new copies", |run| {
             run.all_copies_are_sound() && !run.world.checks.lacks_copies()
         });
-        assert!(self.world.checks.lost > 0, "the node had room");
+        assert!(self.world.checks.replaced > 0, "the node had room");
+        self.receive_all();
+    }
+
+    /// A drive is away while no node has room, and then all other copies rot. The drive comes back with the last ones.
+    pub fn full_node_has_the_last_copy(&mut self) {
+        let holder = self.keep_images(100);
+        self.world.nodes().into_iter().for_each(|node| self.world.fill(node, true));
+        self.node(holder).drives.away_until_us.insert(DriveId(1), u64::MAX);
+        self.world.retire_drive(holder, DriveId(1));
+        self.pass(30 * SECOND_US);
+        for other in self.world.nodes().into_iter().filter(|node| *node != holder) {
+            self.world.rot_all_chunks(other);
+        }
+        self.pass(30 * SECOND_US);
+        self.node(holder).drives.away_until_us.clear();
+        self.world.nodes().into_iter().for_each(|node| self.world.fill(node, false));
         self.send_away(false);
         assert_eq!(self.settle().damaged, 0);
     }

@@ -203,7 +203,7 @@ pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
                 try_with(seed, scheduled, |run| run.node_restarts_more_often_than_it_scrubs()).err()?
             }
             // These seeds have two drives, and the last ones a single node.
-            Mutant::YieldUnproven => try_with(6 + 20 * seed, scheduled, |run| run.full_node_loses_a_drive()).err()?,
+            Mutant::YieldAtOnce => try_with(6 + 20 * seed, scheduled, |run| run.full_node_has_the_last_copy()).err()?,
             Mutant::StayOnFailedDrive => try_with(6 + 20 * seed, scheduled, |run| run.drive_is_retired(false)).err()?,
             Mutant::FreeOlderSlot => try_with(61 + 320 * seed, scheduled, |run| run.drive_is_retired(true)).err()?,
             _ if let Some(schedule) = history_schedule(mutant) => {

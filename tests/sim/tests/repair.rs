@@ -107,6 +107,11 @@ fn full_holder_yields_only_to_a_whole_copy() {
 }
 
 #[test]
+fn full_holder_keeps_its_bytes_until_it_is_replaced() {
+    check(&[26, 46], Run::full_node_has_the_last_copy);
+}
+
+#[test]
 fn scrub_continues_across_restarts() {
     check(&SEEDS[..4], Run::node_restarts_more_often_than_it_scrubs);
 }

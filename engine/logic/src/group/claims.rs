@@ -72,7 +72,9 @@ impl Claims {
         if let (RecordBody::Ready(ready), Outcome::Ready(_) | Outcome::Result(..)) = applied {
             let claim = Claim { image: ready.image, fingerprint: ready.fingerprint, index, is_coming: false };
             self.cores(&ready.holders).for_each(|core| cx.tell(core, CoreNote::Claims(vec![claim])));
-        } else if let (RecordBody::Copying(copies), Outcome::Copying(begun, _)) = applied {
+        } else if let (RecordBody::Copying(copies) | RecordBody::Replacing(copies, _), Outcome::Copying(begun, _)) =
+            applied
+        {
             let claim = |&index: &LogIndex| {
                 let (image, fingerprint) = state.image_at(index).expect("it was given a holder just now");
                 Claim { image, fingerprint, index, is_coming: true }

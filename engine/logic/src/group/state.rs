@@ -268,8 +268,10 @@ impl State {
                 self.refuse(index, (*image, *low_water), *fingerprint, *refusal)
             }
             RecordBody::ChangeLink(change) => self.change_link(change),
-            RecordBody::Copying(copies) => self.begin_copies(copies),
-            RecordBody::Copied(copies) => self.finish_copies(copies),
+            RecordBody::Copying(copies) => self.begin_copies(copies, None),
+            RecordBody::Copied(copies) => self.finish_copies(copies, None),
+            RecordBody::Replacing(copies, yielding) => self.begin_copies(copies, Some(yielding)),
+            RecordBody::Replaced(copies, yielding) => self.finish_copies(copies, Some(yielding)),
             RecordBody::Released(copies) => self.release(copies),
             RecordBody::Gone { node, incarnation } => self.give_up(*node, *incarnation),
             RecordBody::Slow { node, incarnation, slow } => self.mark_slow(index, (*node, *incarnation), *slow),

@@ -353,9 +353,6 @@ impl Delivery {
     ) {
         let image = object.image;
         match holder.slot(object, offset) {
-            Some(_) if holder.is_yielding(object, request) => {
-                cx.send(to, PeerMessage::FetchFailed { request, image, refusal: Refusal::Busy });
-            }
             Some(slot)
                 if holder.chunks.space.is_sound(&slot)
                     && let Some(body) = holder.chunks.cached(object, offset) =>

@@ -552,7 +552,6 @@ impl Holder {
         self.unpromise(object);
         self.undecided.remove(&object);
         self.spares.free_all(&mut self.chunks, object);
-        self.repairs.yielded.remove(&object);
         self.repairs.end(object);
         let known = self.objects.remove(&object).expect("the caller found it");
         for (number, chunk) in known.chunks.iter().enumerate() {

@@ -178,8 +178,6 @@ pub const REREADS_MAX: u32 = 10;
 pub const RESCAN_US_MAX: u64 = 30_000_000;
 /// Chunks that are read in a tick, to learn how much of a drive fails.
 pub const PROBE_READS: usize = 16;
-/// A holder that has left its copy to another one serves no repairs of it for this long, unless the record comes first.
-pub const YIELDED_US: u64 = 60_000_000;
 /// Images whose bytes are fetched again at the same time.
 pub const REPAIRS_MAX: usize = 32;
 /// Images that a core keeps ready for repair. Further ones stay packed until their turn.

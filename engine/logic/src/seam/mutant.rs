@@ -142,8 +142,8 @@ mutants! {
     LogErrorIsRot = "log-error-is-rot",
     /// An order to give up also hits chunks that can be read again (P10).
     GiveUpUnread = "give-up-unread",
-    /// A holder without room leaves its copy to another one after reading only a part of that (P10).
-    YieldUnproven = "yield-unproven",
+    /// A holder without room gives up its copy before a new one is whole (P10).
+    YieldAtOnce = "yield-at-once",
     /// A start frees the older of two slots of a chunk before it has read the younger one (P10).
     FreeOlderSlot = "free-older-slot",
     /// An upload is confirmed although some of its chunks are on a drive that has failed (P6).

@@ -145,8 +145,8 @@ impl<'a> Entry<'a> {
                 RecordBody::Refused { .. } => Kind::Refused,
                 RecordBody::EndSession { .. } => Kind::EndSession,
                 RecordBody::ChangeLink(_) => Kind::ChangeLink,
-                RecordBody::Copying(_) => Kind::Copying,
-                RecordBody::Copied(_) => Kind::Copied,
+                RecordBody::Copying(_) | RecordBody::Replacing(..) => Kind::Copying,
+                RecordBody::Copied(_) | RecordBody::Replaced(..) => Kind::Copied,
                 RecordBody::Gone { .. } => Kind::Gone,
                 RecordBody::Set(_) => Kind::Set,
                 RecordBody::Grant(ref grant) if grant.is_revoked_token() => Kind::Revoke,
@@ -278,6 +278,22 @@ impl<'a> Entry<'a> {
             RecordBody::Lost(copies) => format!("{} lost the bytes of {}", copies.holder.address, records(copies)),
             RecordBody::Copying(copies) => format!("{} gets the bytes of {}", copies.holder.address, records(copies)),
             RecordBody::Copied(copies) => format!("{} has the bytes of {}", copies.holder.address, records(copies)),
+            RecordBody::Replacing(copies, yielding) => {
+                format!(
+                    "{} gets the bytes of {}, to replace {}",
+                    copies.holder.address,
+                    records(copies),
+                    yielding.address
+                )
+            }
+            RecordBody::Replaced(copies, yielding) => {
+                format!(
+                    "{} has the bytes of {}, in place of {}",
+                    copies.holder.address,
+                    records(copies),
+                    yielding.address
+                )
+            }
             RecordBody::Gone { node, incarnation } => format!("{node} {incarnation} is gone"),
             RecordBody::Slow { node, incarnation, slow: true } => format!("{node} {incarnation} is slow"),
             RecordBody::Slow { node, incarnation, slow: false } => format!("{node} {incarnation} has recovered"),
@@ -389,6 +405,12 @@ impl<'a> Entry<'a> {
             | RecordBody::Copied(Copies { holder, records }) => json!({
                 "node": holder.address.node.0, "core": holder.address.core.0, "incarnation": holder.incarnation.0,
                 "records": records.iter().map(|index| index.0).collect::<Vec<_>>(),
+            }),
+            RecordBody::Replacing(Copies { holder, records }, yielding)
+            | RecordBody::Replaced(Copies { holder, records }, yielding) => json!({
+                "node": holder.address.node.0, "core": holder.address.core.0, "incarnation": holder.incarnation.0,
+                "records": records.iter().map(|index| index.0).collect::<Vec<_>>(),
+                "replaces": { "node": yielding.address.node.0, "core": yielding.address.core.0 },
             }),
             RecordBody::Gone { node, incarnation } | RecordBody::Removed { node, incarnation } => {
                 json!({ "node": node.0, "incarnation": incarnation.0 })

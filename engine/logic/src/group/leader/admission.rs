@@ -26,6 +26,7 @@ use crate::group::leader::tidying::Tidying;
 use crate::group::leader::trimming::Trimming;
 use crate::group::leader::undecided::{Asker, Undecided, answer_to};
 use crate::group::leader::workers::Workers;
+use crate::group::leader::yielders::Yielders;
 use crate::group::membership::revoking::revoked_by;
 use crate::group::state::{Outcome, State, text_of_pool, text_of_unknown};
 use crate::seam::io::{Effect, Now};
@@ -43,6 +44,7 @@ pub(crate) struct Admission {
     pub(super) trimming: Trimming,
     pub(super) workers: Workers,
     pub(super) tidying: Tidying,
+    pub(super) yielders: Yielders,
     pub log_ms: u64,                      // log time, as of the last turn or tick
     ring_asked: BTreeMap<NodeId, u64>,    // until when no further ring change is proposed for a node
     look_us: u64,                         // when undecided images are looked through next
@@ -217,7 +219,9 @@ impl Desk for LeaderDesk<'_> {
                     self.admission.propose(None, change);
                 }
             }
-            LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies) if copies.holder.address != asker.0 => {
+            LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies) | LeaderRequest::Yielding(copies)
+                if copies.holder.address != asker.0 =>
+            {
                 refuse(self.out, asker, Refusal::BadRequest, "speaks for another core");
             }
             LeaderRequest::Lost(mut lost) => {
@@ -229,10 +233,14 @@ impl Desk for LeaderDesk<'_> {
             }
             LeaderRequest::Copied(mut copied) => {
                 copied.records.retain(|&index| self.state.is_coming(index, &copied.holder));
-                match copied.records.is_empty() {
-                    true => answer(self.out, asker, LeaderAnswer::Noted),
-                    false => self.admission.propose(Some(asker), RecordBody::Copied(copied)),
-                }
+                let mut records = self.admission.yielders.conclude(copied);
+                let Some(last) = records.pop() else { return answer(self.out, asker, LeaderAnswer::Noted) };
+                records.into_iter().for_each(|record| self.admission.propose(None, record));
+                self.admission.propose(Some(asker), last);
+            }
+            LeaderRequest::Yielding(copies) => {
+                answer(self.out, asker, LeaderAnswer::Noted);
+                self.admission.yielders.note(&copies);
             }
             LeaderRequest::ChangeCluster(change) => self.change_cluster(asker, change),
             LeaderRequest::Restrict(grant) => self.restrict(asker, grant),
@@ -676,6 +684,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::Ready(Ready { input: Some(_), .. })
         | RecordBody::Lost(_)
         | RecordBody::Copied(_)
+        | RecordBody::Replaced(..)
         | RecordBody::Gone { .. }
         | RecordBody::Capacity(_)
         | RecordBody::Slow { .. }

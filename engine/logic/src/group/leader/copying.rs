@@ -1,5 +1,6 @@
 //! The leader's care for copies: it notices which nodes are gone, and gives images that lack a copy new holders, oldest first.
-//! It does the same for images whose copies are all in one zone, and for those on a full node while another one has room.
+//! It does the same for images whose copies are all in one zone, for those on a full node while another one has room, and for those
+//! whose holder yields.
 //!
 //! Everything that matters is in the records. A new leader begins its search at the oldest image.
 //!
@@ -52,6 +53,8 @@ impl Copying {
         if self.paid_us > now.mono_us {
             return;
         }
+        let replacing = admission.yielders.take_wanting(state);
+        self.order(state, admission, now, &replacing); // Those for which there is no time are asked for again.
         if let Some(from) = self.from {
             let (wanting, next) = state.wanting(from, COPY_LOOKS_MAX);
             self.from = self.order(state, admission, now, &wanting).or(next);
@@ -62,14 +65,14 @@ impl Copying {
     fn order(&mut self, state: &State, admission: &mut Admission, now: Now, wanting: &[Wanting]) -> Option<LogIndex> {
         self.avoided.retain(|_, until_us| now.mono_us < *until_us);
         let mut late = None;
-        let mut orders: BTreeMap<Holder, Vec<LogIndex>> = BTreeMap::new();
+        let mut orders: BTreeMap<(Holder, Option<Holder>), Vec<LogIndex>> = BTreeMap::new();
         let ring = state.ring();
         let up = ring.members().iter().filter(|member| member.up).count() as u64;
         let mut coming = if wanting.is_empty() { BTreeMap::new() } else { state.coming() };
         let is_free = |member: &Member| member.up && member.weight > 0 && !self.avoided.contains_key(&member.node);
         let is_urgent = !wanting.is_empty() && state.few_copies() > 0;
         let mut outside: BTreeMap<&str, Vec<&Member>> = BTreeMap::new();
-        for Wanting { index, length, receiver, served, crowded, is_relief } in wanting {
+        for Wanting { index, length, receiver, served, crowded, is_relief, yielding } in wanting {
             if self.paid_us > now.mono_us + COPY_LOOK_US {
                 late = Some(*index);
                 break;
@@ -94,16 +97,21 @@ impl Copying {
                 break;
             }
             let address = member.core_for(receiver);
-            orders.entry(Holder { address, incarnation: member.incarnation }).or_default().push(*index);
+            orders.entry((Holder { address, incarnation: member.incarnation }, *yielding)).or_default().push(*index);
             let coming = coming.entry(member.node).or_default();
             *coming += 1;
             if *coming > COMING_MAX || state.enabled() == Version::FIRST {
                 self.paid_us += length * 1_000_000 / (COPY_BYTES_PER_SECOND * up.max(1));
             }
         }
-        for (holder, records) in orders {
+        for ((holder, yielding), records) in orders {
             for records in records.chunks(LOST_MAX) {
-                admission.propose(None, RecordBody::Copying(Copies { holder, records: records.to_vec() }));
+                let copies = Copies { holder, records: records.to_vec() };
+                let record = match yielding {
+                    Some(yielding) => RecordBody::Replacing(copies, yielding),
+                    None => RecordBody::Copying(copies),
+                };
+                admission.propose(None, record);
             }
         }
         late

@@ -15,6 +15,7 @@ mod trimming;
 mod undecided;
 mod voting;
 mod workers;
+mod yielders;
 
 use proto::codec::encode_record;
 use proto::ids::{Address, Incarnation, LogIndex, NodeId};
@@ -114,6 +115,9 @@ impl Duties {
             && state.is_living(&lost.holder)
         {
             leading.copying.avoid(lost.holder.address.node, cx.now);
+        }
+        if let RecordBody::Replacing(_, yielding) | RecordBody::Replaced(_, yielding) = record {
+            leading.copying.avoid(yielding.address.node, cx.now);
         }
         if *outcome == Outcome::RingChanged {
             leading.former_from = Some(LogIndex(0));

@@ -8,7 +8,8 @@
 //! An image whose copies are all in one zone gets one in another zone in the same way, in place of one of the former. Nodes without a
 //! zone count as one more zone, as on the ring.
 //!
-//! Likewise, a copy on a full node moves to one that has much room.
+//! Likewise, a copy on a full node moves to one that has much room. A holder that yields (`Replacing`, `Replaced`) also stays until
+//! the new copy is whole.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,6 +43,8 @@ pub struct Wanting {
     pub crowded: Option<String>,
     /// It lacks nothing, but a holder is full: see `State::is_relieved_by`.
     pub is_relief: bool,
+    /// It lacks nothing, but this holder cannot repair its copy.
+    pub yielding: Option<Holder>,
 }
 
 /// What every image should have.
@@ -270,19 +273,35 @@ impl State {
                 Some(Lack::Copy | Lack::Room) => None,
                 Some(Lack::CopyOutside(zone)) => Some(zone.to_owned()),
             };
-            // Only forwards may be left to need it.
-            let receiver = self.placed_by(&ready).unwrap_or_else(|| ready.image.to_string().into());
-            let served = ready.holders.all().filter(|holder| self.is_staying(holder)).map(|holder| holder.address.node);
-            found.push(Wanting {
-                index,
-                length: ready.fingerprint.length,
-                receiver,
-                served: served.collect(),
-                crowded,
-                is_relief: matches!(lack, Some(Lack::Room)),
-            });
+            let is_relief = matches!(lack, Some(Lack::Room));
+            found.push(Wanting { crowded, is_relief, ..self.wanting_copy(index, &ready) });
         }
         (found, None)
+    }
+
+    /// What the image of a record needs so that this holder can go. `None` if it is gone, or a new copy is under way.
+    pub fn wanting_instead_of(&self, index: LogIndex, yielding: Holder) -> Option<Wanting> {
+        let ready = self.readies.get(index).filter(|ready| self.needs_successor(&ready.holders, &yielding))?;
+        Some(Wanting { yielding: Some(yielding), ..self.wanting_copy(index, &ready) })
+    }
+
+    fn needs_successor(&self, holders: &Holders, yielding: &Holder) -> bool {
+        holders.whole.contains(yielding) && !holders.coming.iter().any(|holder| self.is_up(holder))
+    }
+
+    fn wanting_copy(&self, index: LogIndex, ready: &ReadyState) -> Wanting {
+        // Only forwards may be left to need it.
+        let receiver = self.placed_by(ready).unwrap_or_else(|| ready.image.to_string().into());
+        let served = ready.holders.all().filter(|holder| self.is_staying(holder)).map(|holder| holder.address.node);
+        Wanting {
+            index,
+            length: ready.fingerprint.length,
+            receiver,
+            served: served.collect(),
+            crowded: None,
+            is_relief: false,
+            yielding: None,
+        }
     }
 
     /// The name by which the ring places an image.
@@ -297,8 +316,8 @@ impl State {
         })
     }
 
-    /// Applies `RecordBody::Copying`. Each record is judged again: it may have enough copies by now.
-    pub(super) fn begin_copies(&mut self, record: &Copies) -> Outcome {
+    /// Applies `RecordBody::Copying` or `Replacing`. Each record is judged again: it may have enough copies by now.
+    pub(super) fn begin_copies(&mut self, record: &Copies, yielding: Option<&Holder>) -> Outcome {
         let (mut begun, mut freed) = (Vec::new(), Vec::new());
         if !self.is_up(&record.holder) {
             return Outcome::Copying(begun, freed);
@@ -314,7 +333,8 @@ impl State {
             let is_new = nodes.all(|node| node != record.holder.address.node);
             let has_room = coming.len() < HOLDERS_MAX && !whole.is_empty();
             let is_needed =
-                self.lack_later(&ready.holders, goal).is_some_and(|lack| self.mends(lack, whole, &record.holder));
+                self.lack_later(&ready.holders, goal).is_some_and(|lack| self.mends(lack, whole, &record.holder))
+                    || yielding.is_some_and(|yielding| self.needs_successor(&ready.holders, yielding));
             if !is_new || !has_room || !is_needed {
                 continue;
             }
@@ -329,9 +349,9 @@ impl State {
         Outcome::Copying(begun, freed)
     }
 
-    /// Applies `RecordBody::Copied`. The new holder takes the place of one that is gone, to be left, or in a crowded zone. So an image never
-    /// has fewer than before, and never more than it needs.
-    pub(super) fn finish_copies(&mut self, record: &Copies) -> Outcome {
+    /// Applies `RecordBody::Copied` or `Replaced`. The new holder takes the place of one that is gone, to be left, yielding, or in a
+    /// crowded zone. So an image never has fewer than before, and never more than it needs.
+    pub(super) fn finish_copies(&mut self, record: &Copies, yielding: Option<&Holder>) -> Outcome {
         let mut freed = Vec::new();
         let goal = self.goal();
         for &index in &record.records {
@@ -340,7 +360,9 @@ impl State {
             let Some(place) = coming.iter().position(|holder| *holder == record.holder) else { continue };
             let arrived = coming.remove(place);
             let lack = self.lack(whole.iter(), goal).filter(|&lack| self.mends(lack, &whole, &arrived));
-            let over = match lack.map(|lack| self.replaced(&ready, lack, &arrived)) {
+            let is_spare = !matches!(lack, Some(Lack::Copy)) && self.is_staying(&arrived);
+            let yielded = whole.iter().position(|holder| is_spare && Some(holder) == yielding);
+            let over = match yielded.map(Some).or_else(|| lack.map(|lack| self.replaced(&ready, lack, &arrived))) {
                 None => Some(arrived), // A holder came back meanwhile, or the zones changed.
                 Some(Some(place)) => Some(std::mem::replace(&mut whole[place], arrived)),
                 Some(None) => {

@@ -274,3 +274,24 @@ fn copies_move_only_between_two_named_zones_that_are_up_and_from_version_9_on() 
         check(&state, &[1, 2], &[]);
     }
 }
+
+#[test]
+fn yielding_holder_stays_until_its_successor_has_the_bytes() {
+    let mut state = with_image();
+    apply(&mut state, RecordBody::Replacing(copies(3), holder(2)));
+    apply(&mut state, RecordBody::Replacing(copies(4), holder(2)));
+    check(&state, &[1, 2], &[3]);
+    apply(&mut state, RecordBody::Replaced(copies(3), holder(2)));
+    check(&state, &[1, 3], &[]);
+    apply(&mut state, RecordBody::Replacing(copies(4), holder(2)));
+    check(&state, &[1, 3], &[]);
+}
+
+#[test]
+fn yielding_holder_stays_if_its_successor_fills_another_gap() {
+    let mut state = with_image();
+    apply(&mut state, RecordBody::Replacing(copies(3), holder(2)));
+    apply(&mut state, RecordBody::Lost(copies(1)));
+    apply(&mut state, RecordBody::Replaced(copies(3), holder(2)));
+    check(&state, &[2, 3], &[]);
+}

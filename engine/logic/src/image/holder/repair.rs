@@ -60,14 +60,12 @@ impl Holder {
             self.repairs.by_request.retain(|_, other| *other != object);
             self.try_next_holder(cx, object);
         }
-        for (object, _) in self.repairs.yielded.extract_if(.., |_, until_us| cx.now.mono_us >= *until_us) {
-            self.repairs.hopeless.remove(&object); // Its proof is too old.
-        }
         if !self.claims_complete || !cx.view.contact {
             return;
         }
         self.begin_due(cx);
         self.tell_lost(cx);
+        self.tell_yielding(cx);
         self.tell_copied(cx);
     }
 
@@ -168,7 +166,7 @@ impl Holder {
     pub(super) fn try_next_holder(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         let Some(repair) = self.repairs.busy.get_mut(&object) else { return };
         repair.tried += 1;
-        repair.proven = None;
+        repair.is_yielding = false;
         self.fetch_next(cx, object);
     }
 
@@ -221,8 +219,9 @@ impl Holder {
         repair.since_us = cx.now.mono_us;
         let id = repair.id;
         let object = id.object;
-        if repair.proven.is_some() {
-            return self.on_proof(cx, object, body);
+        if repair.is_yielding {
+            cx.release(body.buf);
+            return self.yield_copy(cx, object);
         }
         let is_asked_for = (offset, u64::from(body.length)) == (id.offset(), id.length());
         if !is_asked_for || !self.needs_fetching(id) || !self.chunks.can_write() {
@@ -242,8 +241,7 @@ impl Holder {
     pub fn on_repair_failed(&mut self, cx: &mut Context<'_>, request: RequestId, refusal: Refusal) {
         let Some(object) = self.repairs.by_request.remove(&request) else { return };
         let Some(repair) = self.repairs.busy.get_mut(&object) else { return };
-        let asked_offset = repair.proven.map_or(repair.id.offset(), |proven| proven.length);
-        repair.refused += usize::from(refusal == Refusal::NotHeld && asked_offset == repair.id.offset());
+        repair.refused += usize::from(refusal == Refusal::NotHeld);
         self.try_next_holder(cx, object);
     }
 

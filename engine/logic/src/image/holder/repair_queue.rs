@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
-use proto::ids::{Address, Fingerprint, ObjectId, RequestId};
+use proto::ids::{Address, ObjectId, RequestId};
 
 use super::throttle::Throttle;
 use crate::image::store::chunks::ChunkId;
@@ -17,7 +17,7 @@ pub(super) struct Repairs {
     pub hopeless: BTreeSet<ObjectId>,     // no other holder has the chunks of these
     pub bad: BTreeSet<ObjectId>,          // of `lacking`: a chunk read wrong, or not at all
     pub stranded: BTreeSet<ObjectId>, // of `lacking`: neither a drive nor another holder gave a chunk that may be here
-    pub yielded: BTreeMap<ObjectId, u64>, // left to another holder, and until when that may be unknown to it
+    pub yielding: BTreeSet<ObjectId>, // of `lacking`: there is no room, and the leader is to hear it
     pub busy: BTreeMap<ObjectId, Repair>, // at most `REPAIRS_MAX`
     pub unplaced: BTreeSet<ObjectId>, // of `lacking`: the last write found free blocks, but not enough in a row
     pub throttle: Throttle,
@@ -35,7 +35,7 @@ pub(super) struct Repairs {
 pub(super) struct Repair {
     pub id: ChunkId,
     pub is_reading: bool,              // from this core's drive, which is tried first
-    pub proven: Option<Fingerprint>,   // while yielding: what the asked holder has sent of the image
+    pub is_yielding: bool,             // there is no room for what is being fetched
     pub holders: Option<Vec<Address>>, // the other ones, once core 0 has answered
     pub tried: usize,                  // of `holders`, for this chunk
     pub refused: usize,                // of these, how many do not have it
@@ -73,7 +73,7 @@ impl Repairs {
         let repair = Repair {
             id,
             is_reading,
-            proven: None,
+            is_yielding: false,
             holders: None,
             tried: 0,
             refused: 0,
@@ -109,6 +109,7 @@ impl Repairs {
     pub fn end(&mut self, object: ObjectId) {
         self.lacking.remove(&object);
         self.hopeless.remove(&object);
+        self.yielding.remove(&object);
         self.bad.remove(&object);
         self.unplaced.remove(&object);
         self.stranded.remove(&object);
