@@ -191,12 +191,14 @@ impl<const N: usize> Page<N> {
 
     fn write(&mut self, at: usize, row: &[u64; N]) {
         self.note(row);
+        // Each value overwrites the spare bytes of the one before. Loading those back would stall the CPU for each column.
+        let bytes = &mut self.bytes[at * self.stride..][..self.stride + PADDING];
+        let following: [u8; PADDING] = *bytes.last_chunk().expect("the padding follows");
         for (column, value) in row.iter().enumerate() {
-            let start = self.start(at, column);
-            let word = self.bytes[start..].first_chunk_mut().expect("the padding follows");
-            let others = u64::from_le_bytes(*word) & !mask(self.widths[column]);
-            *word = (others | (value - self.bases[column])).to_le_bytes();
+            let word = bytes[usize::from(self.offsets[column])..].first_chunk_mut().expect("the padding follows");
+            *word = (value - self.bases[column]).to_le_bytes();
         }
+        bytes[self.stride..].copy_from_slice(&following);
     }
 }
 
