@@ -178,7 +178,9 @@ impl<C: Send + 'static> Wire<C> {
             self.flush();
         }
         if let Some((link, Some((reply, body)))) = self.attempt(Connection::receive_now) {
-            let facts = (!body.is_empty()).then(|| BodyFacts { length: body.len() as u64, crc64: crc64(&body) });
+            // Whoever peeks compares the checksum itself.
+            let is_delivery = !body.is_empty() && !matches!(reply, ClientReply::Peeked { .. });
+            let facts = is_delivery.then(|| BodyFacts { length: body.len() as u64, crc64: crc64(&body) });
             return Some(Told::Frame { link, reply, body, facts });
         }
         self.broken.take().map(Told::Link)
