@@ -137,14 +137,15 @@ impl Run {
         self.receive_all();
     }
 
-    /// A drive is away while no node has room, and then all other copies rot. The drive comes back with the last ones.
+    /// A drive is away while no node has room for all its images, and then the other holder's copies rot. The drive comes back.
     pub fn full_node_has_the_last_copy(&mut self) {
         let holder = self.keep_images(100);
+        let stored = self.world.checks.state().stored();
         self.world.nodes().into_iter().for_each(|node| self.world.fill(node, true));
         self.node(holder).drives.away_until_us.insert(DriveId(1), u64::MAX);
         self.world.retire_drive(holder, DriveId(1));
         self.pass(30 * SECOND_US);
-        for other in self.world.nodes().into_iter().filter(|node| *node != holder) {
+        for (other, _) in stored.into_iter().filter(|&(node, images)| node != holder && images > 0) {
             self.world.rot_all_chunks(other);
         }
         self.pass(30 * SECOND_US);

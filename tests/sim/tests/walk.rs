@@ -69,7 +69,7 @@ fn every_kind_of_record_and_request_occurs() {
         healthy(1, 5).nodes_are_replaced_while_images_wait();
         healthy(1, 5).spare_holder_leaves();
         Run::new(plan(4, Limits::FULL)).one_node_is_slow(Fault::Pauses, false);
-        Run::new(plan(26, Limits { versions: false, ..Limits::FULL })).full_node_loses_a_drive();
+        Run::new(plan(46, Limits { versions: false, ..Limits::FULL })).full_node_loses_a_drive();
         healthy(1, 3).track_outlasts_sessions(1);
     });
     let declared = census::declared();
