@@ -1,6 +1,6 @@
 """What a worker's function gives, and which requests that takes. The gateway adds what is inherited from the input.
 
-Outcomes copy their data and labels: the function may use these again for the next output, or the next image of its batch.
+Outcomes copy all that they are given: the function may use it again for the next output, or the next image of its batch.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import numbers
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import NamedTuple
 from urllib.parse import urlencode
 
@@ -36,6 +37,8 @@ class Output:
     def __post_init__(self) -> None:
         self.data = _bytes_of(self.data, "an output")
         self.labels = _copy_of(self.labels)
+        if isinstance(self.to, Iterable) and not isinstance(self.to, str):
+            self.to = list(self.to)
 
 
 @dataclass
@@ -51,6 +54,7 @@ class Result:
     def __post_init__(self) -> None:
         self.data = bytes(self.data) if isinstance(self.data, BYTES) else self.data
         self.labels = _copy_of(self.labels)
+        self.outputs = _list_of(self.outputs)
 
 
 @dataclass
@@ -63,6 +67,7 @@ class PassOn:
 
     def __post_init__(self) -> None:
         self.labels = _copy_of(self.labels)
+        self.outputs = _list_of(self.outputs)
 
 
 OUTCOMES = (Result, PassOn, Output)
@@ -155,6 +160,11 @@ def _part_of(output: object, number: int) -> Part:
 
 def _copy_of(labels: Mapping[str, str | float | bool] | None) -> Mapping[str, str | float | bool] | None:
     return dict(labels) if isinstance(labels, Mapping) else labels
+
+
+def _list_of(outputs: Iterable[Output]) -> list[Output]:
+    """Runs a generator now, while its variables are still those of this image. One output too many is enough to refuse them."""
+    return list(islice(outputs, _OUTPUTS_MAX + 1))
 
 
 def _bytes_of(data: object, what: str) -> bytes:

@@ -134,9 +134,7 @@ export function partsOf(value: unknown): Part[] {
   const query = queryOf(outcome.options);
   // A gateway that would ignore the query does not have the longer endpoint.
   const endpoint = (data ? "result" : "forward") + (query && "/described");
-  const parts: Part[] = [];
-  // `Array.from` would take a promise for an empty list.
-  for (const output of outcome.options.outputs ?? []) parts.push(partOf(output, parts.length + 1));
+  const parts = listOf(outcome.options.outputs ?? []).map((output, index) => partOf(output, index + 1));
   return [...parts, { endpoint, data, query }];
 }
 
@@ -174,8 +172,8 @@ function textOf(value: unknown, what: string): string {
   throw new TypeError(`${what} must be a text, a number or a boolean, not ${value === null ? "null" : typeof value}`);
 }
 
-/** A copy, since the function may use its options and labels again. */
-function optionsOf<Options extends OutputOptions>(options: Options, known: string[]): Options {
+/** A copy, since the function may use its options, labels and lists again. */
+function optionsOf<Options extends OutputOptions & PassOnOptions>(options: Options, known: string[]): Options {
   // `new PassOn({ score })` would lose its label.
   const unknown = isRecord(options) ? Object.keys(options).find((name) => !known.includes(name)) : String(options);
   if (unknown !== undefined) throw new TypeError(`there is no option \`${unknown}\`: use { ${known.join(", ")} }`);
@@ -184,7 +182,16 @@ function optionsOf<Options extends OutputOptions>(options: Options, known: strin
   if (copy.labels instanceof Map) copy.labels = new Map(copy.labels);
   else if (copy.labels && isRecord(copy.labels)) copy.labels = { ...copy.labels };
   if (Array.isArray(copy.to)) copy.to = [...copy.to];
+  if (copy.outputs != null) copy.outputs = listOf(copy.outputs);
   return copy;
+}
+
+/** Runs a generator now, while its variables are still those of this image. One output too many is enough to refuse them. */
+function listOf(outputs: Iterable<Output>): Output[] {
+  const list: Output[] = [];
+  // `Array.from` would take a promise for an empty list.
+  for (const output of outputs) if (list.push(output) > OUTPUTS_MAX) break;
+  return list;
 }
 
 function isRecord(value: unknown): boolean {

@@ -27,7 +27,7 @@ import traceback
 import uuid
 from pathlib import Path
 
-from heliograph import Heliograph, HeliographError, Result
+from heliograph import Heliograph, HeliographError, Output, Result
 from proxy import Proxy
 
 PATIENCE = 60
@@ -799,6 +799,34 @@ def test_python_batch_may_use_its_buffer_and_labels_again(ground):
     helio.work(pool, lambda images: [handle(image) for image in images], result_to=ground.name, batch=2, forever=False)
     found = {image.read(): image.labels.get("seen") for image in helio.waiting(ground.name)}
     assert found == {b"a": "a", b"b": "b", b"1": None, b"2": None}, found
+
+
+def test_python_batch_may_use_its_lists_again(ground):
+    outputs, to = [], []
+    inboxes = {b"a": ground.name, b"b": ground.pool()}
+
+    def handle(image):
+        data = image.read()
+        to[:] = [inboxes[data]]
+        outputs[:] = [Output(data * 2, to=to)]
+        return Result(data, outputs=outputs)
+
+    pool, results = ground.pool(*inboxes), ground.pool()
+    helio.work(pool, lambda images: [handle(image) for image in images], result_to=results, batch=2, forever=False)
+    for data, inbox in inboxes.items():
+        assert [image.read() for image in helio.waiting(inbox)] == [data * 2]
+
+
+def test_python_batch_counts_as_one_worker(ground):
+    pool, found = ground.pool(b"a", b"b", b"c"), []
+    key = ["--key", arguments.key_file] if arguments.key_file else []
+
+    def handle(images):
+        listed = subprocess.check_output([arguments.helio, "list", pool, "--json", "--nodes", arguments.nodes, *key])
+        found.append(json.loads(listed)["pool"])
+
+    helio.work(pool, handle, batch=3, forever=False)
+    assert [(pool["leased"], pool["workers"]) for pool in found] == [(3, 1)], found
 
 
 def test_blocking_client_shows_nothing_of_its_coroutines(ground):

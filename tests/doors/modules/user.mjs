@@ -296,6 +296,17 @@ async function workKindsInBatches(kinds) {
   await helio.work(pool, (images) => Promise.all(images.map(reuse)), working);
   assert.deepEqual((await textsOf(working.resultTo)).slice(kinds.length).sort(), [..."wxyz"]);
 
+  const outputs = [];
+  const crops = await registered("crops");
+  const crop = async (image) => {
+    const data = await image.bytes();
+    outputs[0] = new Output(data, { to: crops });
+    return new PassOn({ outputs });
+  };
+  await fill([..."stuv"]);
+  await helio.work(pool, (images) => Promise.all(images.map(crop)), { ...working, resultTo: await registered("passed") });
+  assert.deepEqual((await textsOf(crops)).sort(), [..."stuv"]);
+
   // The bytes of the second batch have come ahead.
   await fill([..."abcdefgh"]);
   const handlers = [(images) => images[0].bytes().then(() => {}), (images) => setTimeout(200).then(() => void images[0].bytes())];
