@@ -192,9 +192,9 @@ impl Queries {
                     return asker.refuse(cx, request, Refusal::BadRequest, text);
                 };
                 for inbox in &mut inboxes {
-                    let workers = self.idle_workers.as_ref().zip(inbox.pool);
-                    let workers =
-                        workers.map(|(idle, pool)| pool.leased + idle.get(&inbox.inbox).copied().unwrap_or(0));
+                    let idle = self.idle_workers.as_ref().filter(|_| inbox.pool.is_some());
+                    let idle = idle.map(|idle| idle.get(&inbox.inbox).copied().unwrap_or(0));
+                    let workers = idle.map(|idle| idle + state.busy_workers(inbox.inbox));
                     inbox.receivers = workers.unwrap_or_else(|| self.subscriptions.count_of(inbox.inbox));
                 }
                 let page = InboxPage { applied: state.applied(), contact: cx.view.contact, inboxes, more };

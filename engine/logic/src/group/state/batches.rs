@@ -3,6 +3,8 @@
 //! Only images without a trace of an attempt share a batch. When it fails, nobody knows which was the cause. So none is charged, and
 //! each gets a reason, which makes its next lease a single one. That also holds for a batch of one: its worker may have others.
 
+use std::collections::BTreeSet;
+
 use proto::batches::{BATCH_BYTES_MAX, BATCH_MAX, LeasedImage, Leases, REASON_OF_BATCH, leases_from};
 use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{Back, InboxChanged};
@@ -16,6 +18,20 @@ impl State {
     /// The images that so many leases from `first` on still have.
     pub fn held_by(&self, inbox: InboxId, first: u64, count: u32) -> impl Iterator<Item = &OutItem> {
         leases_from(first, count).filter_map(move |lease| self.outs.of_lease((inbox, lease)))
+    }
+
+    /// How many workers have images of a pool: one for each single lease, and one for all batches of a name.
+    pub fn busy_workers(&self, inbox: InboxId) -> u64 {
+        let places = self.outs.held.range((inbox, 0)..=(inbox, u64::MAX)).map(|(_, place)| place);
+        let (mut singles, mut names) = (0, BTreeSet::new());
+        for out in places.map(|&place| &self.outs.images[&(inbox, place)]) {
+            if out.is_shared {
+                names.insert(&out.worker);
+            } else {
+                singles += 1;
+            }
+        }
+        singles + names.len() as u64
     }
 
     /// Adds images to one that was untried until it was leased just now.
