@@ -191,9 +191,9 @@ def main() -> int:
         print("\nHeliograph lost, duplicated or reordered images")
         return 1
     if arguments.bars:
-        met = sum(result.meets_target() for result in found)
-        print(f"\n{met} of {len(found)} targets met")
-        return 0 if met == len(found) else 1
+        met = [result.meets_target() for result in found if TARGETS[result.case]]
+        print(f"\n{sum(met)} of {len(met)} targets met")
+        return 0 if all(met) else 1
     return 0
 
 

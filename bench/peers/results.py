@@ -115,6 +115,7 @@ def summary(results: list[Result], with_bars: bool) -> str:
         rows.append(["ceiling, images/s", *(f"{median(result.ceilings):,.0f}" for result in results)])
         rows.append(["share of the ceiling", *(f"{result.share() * 100:.0f} %" for result in results)])
     if with_bars:
-        rows.append(["target", *(f"{TARGETS[result.case] * 100:.0f} %" for result in results)])
-        rows.append(["met", *("yes" if result.meets_target() else "no" for result in results)])
+        targets = [(TARGETS[result.case], "yes" if result.meets_target() else "no") for result in results]
+        rows.append(["target", *(f"{target * 100:.0f} %" if target else "" for target, _ in targets)])
+        rows.append(["met", *(met if target else "" for target, met in targets)])
     return "\n".join(f"| {' | '.join(row)} |" for row in rows)
