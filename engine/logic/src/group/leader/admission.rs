@@ -56,7 +56,7 @@ pub(crate) struct Admission {
 struct Waiter {
     term: Term, // set when proposed
     origin: Option<Asker>,
-    revokes: Option<Box<KeyId>>, // the key that the record revokes or forgets
+    key: Option<Box<KeyId>>, // that the record revokes, forgets or derives
     change: Option<Change>,
     forwards: Option<Box<u128>>, // the secret of the session whose progress is the answer
 }
@@ -351,13 +351,13 @@ impl LeaderDesk<'_> {
     /// Gives a key rights, or revokes it. Only the leader ensures that a revoked key stays revoked: every version must apply
     /// a record in the same way, and `RecordBody::Revoke` removes whatever grant it finds.
     fn change_key(&mut self, asker: Asker, grant: Grant, record: fn(Grant) -> RecordBody) {
-        let revoking = self.admission.revoking();
-        if !grant.is_revoked() && revoking.contains(&grant.key) {
+        let changing = self.admission.changing_keys();
+        if !grant.is_revoked() && changing.contains(&grant.key) {
             let text = "this key is being revoked; make a new one with `helio keys`";
             return refuse(self.out, asker, Refusal::Busy, text);
         }
         if self.state.lacks_room_for(grant.key)
-            && let Some(key) = self.state.oldest_revoked_token(|key| !revoking.contains(key))
+            && let Some(key) = self.state.oldest_revoked_token(|key| !changing.contains(key))
         {
             self.admission.propose(None, RecordBody::Revoke { key });
         }
@@ -385,7 +385,7 @@ impl LeaderDesk<'_> {
         let (left, is_news) = match (InboxRequest::from(sent), found) {
             (InboxRequest::LookUp(_), Some(mut left)) => {
                 let idle = || self.admission.workers.counts().get(&left.inbox).copied().unwrap_or(0);
-                left.receivers = left.pool.map_or(0, |pool| pool.leased + idle());
+                left.receivers = left.pool.map_or(0, |_| self.state.busy_workers(left.inbox) + idle());
                 (left, false)
             }
             // Senders and other clusters ask whether they can send to a name.
@@ -430,19 +430,21 @@ impl LeaderDesk<'_> {
 impl Admission {
     /// Adds a record to the batch of this turn.
     pub fn propose(&mut self, asker: Option<Asker>, body: RecordBody) {
-        let revokes = revoked_by(&body).map(Box::new);
+        let key = match &body {
+            RecordBody::SignIn(sign_in) => Some(Box::new(sign_in.key)),
+            other => revoked_by(other).map(Box::new),
+        };
         let change = match body {
             RecordBody::RingChange { rejoin: Some(_), .. } => Some(Change::Life),
             RecordBody::Enable { .. } => Some(Change::Version),
             _ => None,
         };
-        self.due.push((Waiter { term: Term(0), origin: asker, revokes, change, forwards: None }, body));
+        self.due.push((Waiter { term: Term(0), origin: asker, key, change, forwards: None }, body));
     }
 
     /// Opens a session, or finds it again, and then tells how far it has forwarded.
     pub fn propose_progress(&mut self, asker: Asker, sender: String, key: u128) {
-        let waiter =
-            Waiter { term: Term(0), origin: Some(asker), revokes: None, change: None, forwards: Some(key.into()) };
+        let waiter = Waiter { term: Term(0), origin: Some(asker), key: None, change: None, forwards: Some(key.into()) };
         self.due.push((waiter, RecordBody::OpenSession { sender, key }));
     }
 
@@ -464,9 +466,10 @@ impl Admission {
         self.pending.values().chain(self.due.iter().map(|(waiter, _)| waiter))
     }
 
-    /// The keys that are revoked or forgotten by records that are not applied yet.
-    fn revoking(&self) -> BTreeSet<KeyId> {
-        self.waiters().filter_map(|waiter| waiter.revokes.as_deref().copied()).collect()
+    /// The keys that are revoked, forgotten or derived by records that are not applied yet. Signing in can forget a revoked token
+    /// and derive it anew, so such a key must not be chosen to make room.
+    fn changing_keys(&self) -> BTreeSet<KeyId> {
+        self.waiters().filter_map(|waiter| waiter.key.as_deref().copied()).collect()
     }
 
     /// Proposes to mark a node as down.

@@ -9,6 +9,7 @@ use proto::members::ClusterChange;
 use proto::peer::{Intent, LeaderRequest};
 use proto::pools::{InboxAction, InboxChange};
 use proto::record::{Record, RecordBody};
+use proto::terms::{SignIn, SignInStep};
 use proto::versions::Version;
 
 use super::{Admission, LeaderDesk};
@@ -201,6 +202,27 @@ fn only_revoked_tokens_make_room_for_other_keys() {
     assert_eq!(refused(ClusterChange::Grant(rights(GRANTS_MAX))), 0);
     assert!(is_revoked(&state, 0) && is_revoked(&state, 5));
     assert!(!state.grants().contains_key(&key(9)) && state.grants().contains_key(&key(GRANTS_MAX)));
+}
+
+/// Found by the simulator, seed 64000339.
+#[test]
+fn token_that_is_derived_anew_does_not_make_room() {
+    let (mut state, _) = cluster();
+    (0..GRANTS_MAX).for_each(|number| apply(&mut state, RecordBody::Grant(rights(number))));
+    for number in [1, 2] {
+        change(&mut state, LogRoom::Enough, &[ClusterChange::Revoke(key(number))]);
+    }
+    let (mut admission, mut out) = (Admission::default(), Vec::new());
+    let link = |number| SignIn { step: SignInStep::Link, key: key(number), by: key(0), is_by_certificate: false };
+    // The first forgets key 1, and the second derives it.
+    let links = [GRANTS_MAX, 1].map(|number| LeaderRequest::SignIn(link(number)));
+    for body in links.into_iter().chain([LeaderRequest::ChangeCluster(ClusterChange::Grant(rights(GRANTS_MAX + 1)))]) {
+        let now = Now { mono_us: 1, wall_ms: 1 };
+        let mut desk = LeaderDesk { admission: &mut admission, state: &state, now, out: &mut out };
+        desk.admit(Request { origin: Address::default(), request: RequestId(1), hops: 0, body });
+    }
+    admission.due.into_iter().for_each(|(_, body)| apply(&mut state, body));
+    assert!(state.grants().get(&key(1)).is_some_and(|grant| !grant.is_revoked()));
 }
 
 /// Replicas of different versions must not diverge.
