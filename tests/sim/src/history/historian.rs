@@ -130,7 +130,9 @@ impl Historian {
         let unknown = OWN.into_iter().find(|name| checks.state().inbox_of(name).is_none());
         match (self.mode, unknown) {
             _ if !self.tasks.is_empty() => {}
-            (Mode::Ending, Some(_)) | (Mode::Directed, None) => {}
+            // A route may have filled one inbox before he has registered the others.
+            (Mode::Ending, Some(_)) if waiting(checks).next().is_none() => {}
+            (Mode::Directed, None) => {}
             (_, Some(name)) => self.tasks.push_back(Task::configure(name, name == TRIAGE, Rules::default())),
             (Mode::Ending, None) => {
                 self.tasks.extend(waiting(checks).filter_map(|(name, place)| receive(name, place)));
