@@ -170,7 +170,7 @@ impl PoolChecks {
                 state.log_time_ms() + state.rules_of(place.0).lease_ms(),
             );
         }
-        self.note_lease(record, outcome, state.log_time_ms());
+        self.note_lease(record, outcome, &taken, state.log_time_ms());
         self.note_batch(record, &taken, state);
     }
 
@@ -201,7 +201,7 @@ impl PoolChecks {
         assert_eq!(left, 0, "{record:?} leases {taken:?} under other ids");
     }
 
-    fn note_lease(&mut self, record: &RecordBody, outcome: &Outcome, now_ms: u64) {
+    fn note_lease(&mut self, record: &RecordBody, outcome: &Outcome, taken: &[Place], now_ms: u64) {
         let (RecordBody::ChangeInbox(change, worker), Outcome::Inbox(Ok(changed), _)) = (record, outcome) else {
             return;
         };
@@ -221,7 +221,10 @@ impl PoolChecks {
                     || worker.retries == Retries::OfOthers && worker.name == image.worker;
                 assert!(named.0 > 0 || !is_passed_over || now_ms >= image.kept_until_ms, "{worker:?} takes {image:?}");
                 image.lease = lease;
-                image.worker = worker.name;
+                // A lease from before an upgrade has no name, even if its repeated request has one.
+                if taken.contains(&place) {
+                    image.worker = worker.name;
+                }
                 image.kept_until_ms = 0;
             }
             (InboxAction::Renew { lease, .. }, _) if !changed.is_over && batch_of(record) == 0 => {
