@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use client::session::LinkInput;
 use link::OutBody;
@@ -16,12 +17,14 @@ use crate::core::queue::Queue;
 /// Connections of clients are numbered from 1 on, those of relays from here.
 const FIRST_CONN: u64 = 1 << 63;
 
+/// One counter for all cores, because core 0 tells their subscriptions apart by the connection alone.
+static NEXT_CONN: AtomicU64 = AtomicU64::new(FIRST_CONN);
+
 /// The relays of one core.
 #[derive(Default)]
 pub(crate) struct Relays {
     running: RefCell<Vec<(Relay, Rc<Endpoint>)>>,
     open: RefCell<HashMap<ConnId, Rc<Endpoint>>>,
-    conns: Cell<u64>,
 }
 
 /// What a relay hears, in order. Credit and windows bound it.
@@ -69,8 +72,7 @@ impl Relays {
     }
 
     pub(crate) fn open(&self, endpoint: &Rc<Endpoint>) -> ConnId {
-        self.conns.set(self.conns.get() + 1);
-        let conn = ConnId(FIRST_CONN + self.conns.get());
+        let conn = ConnId(NEXT_CONN.fetch_add(1, Ordering::Relaxed));
         self.open.borrow_mut().insert(conn, endpoint.clone());
         conn
     }
@@ -79,5 +81,17 @@ impl Relays {
     pub(crate) fn close(&self, conn: ConnId) -> bool {
         let endpoint = self.open.borrow_mut().remove(&conn);
         endpoint.inspect(|endpoint| endpoint.heard.push(Heard::HomeClosed(conn))).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn relays_of_different_cores_never_share_a_connection() {
+        let conns = [Relays::default(), Relays::default()].map(|core| core.open(&Rc::default()));
+        assert_ne!(conns[0], conns[1]);
+        assert!(conns.into_iter().all(Relays::has));
     }
 }

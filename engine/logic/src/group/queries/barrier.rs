@@ -50,7 +50,10 @@ impl Barrier {
     /// What a connection asks of the next barrier.
     pub fn waiter(&mut self, core: CoreId, conn: ConnId) -> &mut Waiter {
         let asker = Asker { core, conn, grant: None };
-        self.next.conns.entry(conn).or_insert(Waiter { asker, opens: None, end: None, queries: Vec::new() })
+        let new = Waiter { asker, opens: None, end: None, queries: Vec::new() };
+        let waiter = self.next.conns.entry(conn).or_insert(new);
+        assert_eq!(waiter.asker.core, core, "two cores have {conn:?}");
+        waiter
     }
 
     /// The connection is gone.

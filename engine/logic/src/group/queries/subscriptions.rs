@@ -43,7 +43,8 @@ impl Subscriptions {
             if state.rules_of(inbox).is_dropping() {
                 self.tell_us = 0;
             }
-            self.by_conn.insert(conn, Subscription { core, inbox, waits_after: None, is_lacking: false });
+            let before = self.by_conn.insert(conn, Subscription { core, inbox, waits_after: None, is_lacking: false });
+            assert!(before.is_none(), "{conn:?} of {core} subscribed before: {before:?}");
             self.by_inbox.entry(inbox).or_default().push(conn);
         }
         out.push(Effect::Tell { core, note: CoreNote::InboxSubscribed { conn, result } });
