@@ -11,8 +11,8 @@
 
 use std::cell::Cell;
 use std::fmt;
-use std::ptr;
 use std::rc::Rc;
+use std::{ptr, slice};
 
 use glommio::allocate_dma_buffer_global;
 use glommio::io::DmaBuffer;
@@ -20,6 +20,7 @@ use logic::image::store::layout::SLOT_BYTES;
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES, DMA_BUFFER_BYTES};
 
 use crate::budget::{Budget, Permit};
+use crate::loans::{Borrowed, Lent};
 
 /// Whole blocks that a chunk with this payload takes, in memory and on disk.
 #[must_use]
@@ -65,7 +66,13 @@ impl BufferPool {
 
     /// Room for a buffer whose permit was dropped. Waits like `take`.
     pub async fn readmit(&self, buffer: &mut ChunkBuffer) {
-        buffer.origin = Origin::Taken(Some(self.inner.room.acquire(u64::from(buffer.blocks())).await));
+        buffer.permit = Some(self.inner.room.acquire(u64::from(buffer.blocks())).await);
+    }
+
+    /// The buffer that another core has lent. Waits like `take`.
+    pub async fn borrow(&self, lent: Lent) -> ChunkBuffer {
+        let permit = self.inner.room.acquire((lent.bytes() / BLOCK_BYTES) as u64).await;
+        ChunkBuffer::new(Memory::Borrowed(lent.admit()), Some(permit))
     }
 
     /// As `take`, but `None` instead of waiting.
@@ -95,14 +102,14 @@ impl BufferPool {
         let mut dma = allocate_dma_buffer_global(bytes);
         dma.as_bytes_mut()[..CHUNK_HEADER_BYTES].fill(0);
         dma.as_bytes_mut()[CHUNK_HEADER_BYTES + payload_bytes..].fill(0);
-        ChunkBuffer { dma: Rc::new(dma), origin: Origin::Taken(Some(permit)), pool: self.inner.clone() }
+        ChunkBuffer::new(Memory::Taken(Rc::new(dma)), Some(permit))
     }
 
     /// Wraps the buffer of a finished read. It is read-only, and counted until it is dropped.
     pub(crate) fn adopt_read(&self, dma: DmaBuffer) -> ChunkBuffer {
         let bytes = dma.len() as u64;
         self.inner.read_bytes.set(self.inner.read_bytes.get() + bytes);
-        ChunkBuffer { dma: Rc::new(dma), origin: Origin::Read(bytes), pool: self.inner.clone() }
+        ChunkBuffer::new(Memory::Read(dma, self.inner.clone()), None)
     }
 }
 
@@ -116,85 +123,95 @@ impl fmt::Debug for BufferPool {
 ///
 /// Fill it before you share it as `Rc<ChunkBuffer>`.
 pub struct ChunkBuffer {
-    // Shared only while the kernel or a socket uses it.
-    dma: Rc<DmaBuffer>,
-    origin: Origin,
-    pool: Rc<Pool>,
+    memory: Memory,
+    permit: Option<Permit>,
+    has_header: Cell<bool>, // false once the header was written, or the right to write it was lent
 }
 
-enum Origin {
-    /// Writable; counted by its permit, until that is taken.
-    Taken(Option<Permit>),
-    /// From a read of this many bytes; glommio makes it read-only.
-    Read(u64),
+enum Memory {
+    /// From the global allocator. Shared only while the kernel uses it.
+    Taken(Rc<DmaBuffer>),
+    /// From a read, and counted by its pool; glommio makes it read-only.
+    Read(DmaBuffer, Rc<Pool>),
+    /// Of another core.
+    Borrowed(Borrowed),
 }
 
 impl ChunkBuffer {
-    /// All bytes: header, payload and padding; whole blocks.
-    #[must_use]
-    pub fn bytes(&self) -> &[u8] {
-        self.dma().as_bytes()
+    fn new(memory: Memory, permit: Option<Permit>) -> ChunkBuffer {
+        ChunkBuffer { memory, permit, has_header: Cell::new(true) }
     }
 
-    /// All bytes, to fill. Panics for a buffer that came from a read, and while `dma` is shared.
+    /// All bytes, to fill. Panics unless the buffer is fresh from `take`.
     #[must_use]
     pub fn bytes_mut(&mut self) -> &mut [u8] {
-        assert!(matches!(self.origin, Origin::Taken(_)), "buffers of reads are read-only");
-        Rc::get_mut(&mut self.dma).expect("filled before it is shared").as_bytes_mut()
+        let Memory::Taken(dma) = &mut self.memory else { panic!("read and borrowed buffers are read-only") };
+        Rc::get_mut(dma).expect("filled before it is shared").as_bytes_mut()
     }
 
     /// Its room in the pool. Once that is dropped, another bound must cover the buffer.
     pub fn take_permit(&mut self) -> Option<Permit> {
-        match &mut self.origin {
-            Origin::Taken(permit) => permit.take(),
-            Origin::Read(_) => None,
-        }
-    }
-
-    /// Whether it was read from a disk, and so takes no slot.
-    pub(crate) fn is_read_only(&self) -> bool {
-        matches!(self.origin, Origin::Read(_))
-    }
-
-    /// Writes a slot into the header sector, while others may read the payload.
-    #[allow(unsafe_code)]
-    pub(crate) fn set_slot(&self, slot: &[u8; SLOT_BYTES]) {
-        assert!(matches!(self.origin, Origin::Taken(_)), "buffers of reads are read-only");
-        let header = self.dma().as_ptr().cast_mut();
-        // SAFETY: every buffer begins with a header sector, which is larger than a slot. The buffer belongs to one thread, and
-        // nobody keeps a reference to its header while other tasks run: sockets read the payload, and the disk reads the header
-        // only after this, once.
-        unsafe { ptr::copy_nonoverlapping(slot.as_ptr(), header, SLOT_BYTES) }
-    }
-
-    /// The header sector.
-    #[must_use]
-    pub fn header(&self) -> &[u8] {
-        &self.bytes()[..CHUNK_HEADER_BYTES]
+        self.permit.take()
     }
 
     /// The payload of that length.
     #[must_use]
     pub fn payload(&self, payload_bytes: usize) -> &[u8] {
-        &self.bytes()[CHUNK_HEADER_BYTES..CHUNK_HEADER_BYTES + payload_bytes]
+        &self.after_header()[..payload_bytes]
     }
 
     /// The size in blocks.
     #[must_use]
     pub fn blocks(&self) -> u32 {
-        u32::try_from(self.bytes().len() / BLOCK_BYTES).expect("at most 257 blocks")
+        u32::try_from(self.span().len() / BLOCK_BYTES).expect("at most 257 blocks")
     }
 
-    /// The memory itself, for writing it to sockets and files without a copy.
-    #[must_use]
-    pub fn dma(&self) -> &Rc<DmaBuffer> {
-        &self.dma
+    /// Payload and padding. No reference may cover the header, which another core may be writing.
+    #[allow(unsafe_code)]
+    pub(crate) fn after_header(&self) -> &[u8] {
+        let span = self.span();
+        // SAFETY: the memory lives as long as `self`, and is at least a block. Only `bytes_mut` writes this part, and it needs the
+        // buffer for itself, which a lender never has.
+        unsafe { slice::from_raw_parts(span.cast::<u8>().add(CHUNK_HEADER_BYTES), span.len() - CHUNK_HEADER_BYTES) }
     }
-}
 
-impl AsRef<[u8]> for ChunkBuffer {
-    fn as_ref(&self) -> &[u8] {
-        self.bytes()
+    /// Writes a slot into the header sector, while others may read the payload. Returns the memory for the disk, or `None` if
+    /// this core may not write the header.
+    #[allow(unsafe_code)]
+    pub(crate) fn with_slot(&self, slot: &[u8; SLOT_BYTES]) -> Option<Rc<DmaBuffer>> {
+        let dma = self.take_header()?;
+        // SAFETY: every buffer begins with a header sector, which is larger than a slot. `take_header` gives it away once, and no
+        // reference to a shared buffer covers it.
+        unsafe { ptr::copy_nonoverlapping(slot.as_ptr(), dma.as_ptr().cast_mut(), SLOT_BYTES) }
+        Some(Rc::clone(dma))
+    }
+
+    /// The right to write the header. There is one at most, for all cores.
+    pub(crate) fn take_header(&self) -> Option<&Rc<DmaBuffer>> {
+        let writable = match &self.memory {
+            Memory::Taken(dma) => Some(dma),
+            Memory::Read(..) => None,
+            Memory::Borrowed(borrowed) => borrowed.alias.as_ref(),
+        };
+        writable.filter(|_| self.has_header.take())
+    }
+
+    /// Header, payload and padding; whole blocks.
+    pub(crate) fn span(&self) -> *const [u8] {
+        let of = |dma: &DmaBuffer| ptr::slice_from_raw_parts(dma.as_ptr(), dma.len());
+        match &self.memory {
+            Memory::Taken(dma) => of(dma),
+            Memory::Read(dma, _) => of(dma),
+            Memory::Borrowed(borrowed) => borrowed.span,
+        }
+    }
+
+    /// A copy of the header sector.
+    #[cfg(test)]
+    #[allow(unsafe_code)]
+    pub(crate) fn header(&self) -> [u8; CHUNK_HEADER_BYTES] {
+        // SAFETY: every buffer begins with one, and no test writes it meanwhile.
+        unsafe { ptr::read(self.span().cast()) }
     }
 }
 
@@ -206,17 +223,14 @@ impl AsMut<[u8]> for ChunkBuffer {
 
 impl fmt::Debug for ChunkBuffer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ChunkBuffer")
-            .field("address", &self.dma().as_ptr())
-            .field("bytes", &self.bytes().len())
-            .finish()
+        f.debug_struct("ChunkBuffer").field("span", &self.span()).finish()
     }
 }
 
 impl Drop for ChunkBuffer {
     fn drop(&mut self) {
-        if let Origin::Read(bytes) = self.origin {
-            self.pool.read_bytes.set(self.pool.read_bytes.get() - bytes);
+        if let Memory::Read(dma, pool) = &self.memory {
+            pool.read_bytes.set(pool.read_bytes.get() - dma.len() as u64);
         }
     }
 }
@@ -234,9 +248,9 @@ mod tests {
                 let mut buffer = pool.take(payload).await;
                 assert_eq!(buffer.blocks(), blocks, "payload of {payload}");
                 assert_eq!(pool.used_bytes(), u64::from(blocks) * BLOCK_BYTES as u64);
-                assert_eq!(buffer.bytes().as_ptr() as usize % BLOCK_BYTES, 0);
+                assert_eq!(buffer.span().addr() % BLOCK_BYTES, 0);
                 assert!(buffer.header().iter().all(|byte| *byte == 0));
-                assert!(buffer.bytes()[CHUNK_HEADER_BYTES + payload..].iter().all(|byte| *byte == 0));
+                assert!(buffer.after_header()[payload..].iter().all(|byte| *byte == 0));
                 buffer.bytes_mut().fill(0xff);
             }
             assert_eq!(pool.used_bytes(), 0);
@@ -253,9 +267,9 @@ mod tests {
             for payload in (CHUNK_BYTES_MAX - 100..CHUNK_BYTES_MAX).rev() {
                 let mut buffer = pool.take(payload).await;
                 assert!(buffer.header().iter().all(|byte| *byte == 0));
-                assert!(buffer.bytes()[CHUNK_HEADER_BYTES + payload..].iter().all(|byte| *byte == 0));
+                assert!(buffer.after_header()[payload..].iter().all(|byte| *byte == 0));
                 buffer.bytes_mut().fill(0xff);
-                addresses.insert(buffer.bytes().as_ptr());
+                addresses.insert(buffer.span().addr());
             }
             assert!(addresses.len() < 100, "no memory was used twice");
         })
@@ -268,13 +282,13 @@ mod tests {
             let pool = BufferPool::new(0);
             assert_eq!(pool.budget_bytes(), DMA_BUFFER_BYTES as u64, "one buffer always fits");
             let first = pool.take(CHUNK_BYTES_MAX).await;
-            let elsewhere = first.dma().clone();
+            let elsewhere = first.with_slot(&[0; SLOT_BYTES]).unwrap();
             assert!(pool.try_take(1).is_none());
             let waiting = pool.clone();
             let taker = glommio::spawn_local(async move { waiting.take(CHUNK_BYTES_MAX).await });
             drop(first);
             let second = taker.await;
-            assert_ne!(second.bytes().as_ptr(), elsewhere.as_ptr());
+            assert_ne!(second.span().addr(), elsewhere.as_ptr().addr());
         })
         .unwrap();
     }

@@ -29,7 +29,7 @@ use logic::image::store::slot::{Slot, damaged_slots, entries_in, signature_at, s
 use logic::seam::io::{DiskError, DriveId, Extent, FileId, Room};
 use logic::seam::start::ChunkFileStart;
 use proto::ids::CoreId;
-use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
+use proto::limits::{BLOCK_BYTES, CHUNK_HEADER_BYTES, SECTOR_BYTES};
 
 use crate::budget::{Acquire, Budget};
 use crate::buffers::{BufferPool, ChunkBuffer};
@@ -223,11 +223,10 @@ impl ChunkFiles {
         assert_eq!(extent.blocks, blocks, "extent and buffers differ");
         let file = self.inner.file(extent.file)?;
         if let [(chunk, slot)] = &chunks[..]
-            && !chunk.is_read_only()
+            && let Some(in_place) = chunk.with_slot(slot)
         {
-            chunk.set_slot(slot);
             let _unit = self.inner.turn(extent.file).await;
-            return direct_io::write_shared(&file, chunk.dma().clone(), offset_of(extent)).await;
+            return direct_io::write_shared(&file, in_place, offset_of(extent)).await;
         }
         let mut joined = allocate_dma_buffer_global(blocks as usize * BLOCK_BYTES);
         join(&chunks, &mut joined);
@@ -414,9 +413,10 @@ fn offset_of(extent: Extent) -> u64 {
 fn join(chunks: &[(Rc<ChunkBuffer>, [u8; SLOT_BYTES])], joined: &mut DmaBuffer) {
     let mut rest = joined.as_bytes_mut();
     for (chunk, slot) in chunks {
-        let (place, after) = rest.split_at_mut(chunk.bytes().len());
-        place.copy_from_slice(chunk.bytes());
+        let (place, after) = rest.split_at_mut(chunk.span().len());
         place[..SLOT_BYTES].copy_from_slice(slot);
+        place[SLOT_BYTES..CHUNK_HEADER_BYTES].fill(0);
+        place[CHUNK_HEADER_BYTES..].copy_from_slice(chunk.after_header());
         rest = after;
     }
     assert!(rest.is_empty(), "the chunks fill the buffer");

@@ -23,6 +23,10 @@ async fn start(dir: &DataDir) -> (ChunkFiles, BufferPool) {
     (ChunkFiles::new(dir, CORE, pool.clone()), pool)
 }
 
+fn whole(chunk: &ChunkBuffer) -> Vec<u8> {
+    [&chunk.header()[..], chunk.after_header()].concat()
+}
+
 fn pattern(bytes: &mut [u8], seed: usize) {
     for (at, byte) in bytes.iter_mut().enumerate() {
         *byte = ((at * 31 + seed) % 251) as u8;
@@ -50,12 +54,12 @@ fn run_is_read_like_its_chunks_and_a_bad_place_costs_only_its_own() {
             let (mut buffer, slot) = (pool.take(payload).await, slot(block, payload, 1));
             pattern(&mut buffer.bytes_mut()[CHUNK_HEADER_BYTES..][..payload], payload);
             files.write(slot.extent, vec![(Rc::new(buffer), slot.encode(SIGNATURE))]).await.unwrap();
-            expected.push(Ok(files.read(slot.extent).await.unwrap().bytes().to_vec()));
+            expected.push(Ok(whole(&files.read(slot.extent).await.unwrap())));
             extents.push(slot.extent);
             block += slot.extent.blocks;
         }
         let read = async || -> Vec<Result<Vec<u8>, DiskError>> {
-            files.read_run(&extents).await.into_iter().map(|read| Ok(read?.bytes().to_vec())).collect()
+            files.read_run(&extents).await.into_iter().map(|read| Ok(whole(&read?))).collect()
         };
         assert!(read().await == expected);
         File::options().write(true).open(files.path(FILE)).unwrap().set_len(offset_of(extents[2])).unwrap();
@@ -78,11 +82,11 @@ fn chunks_of_every_size_come_back_as_they_were_written() {
         for payload in [1, 511, 3584, 3585, 65_536, CHUNK_BYTES_MAX] {
             let mut buffer = pool.take(payload).await;
             pattern(&mut buffer.bytes_mut()[CHUNK_HEADER_BYTES..CHUNK_HEADER_BYTES + payload], payload);
-            let expected = buffer.bytes()[CHUNK_HEADER_BYTES..].to_vec();
+            let expected = buffer.after_header().to_vec();
             let slot = slot(block, payload, 1);
             files.write(slot.extent, vec![(Rc::new(buffer), slot.encode(SIGNATURE))]).await.unwrap();
             let read = files.read(slot.extent).await.unwrap();
-            assert!(read.bytes()[CHUNK_HEADER_BYTES..] == expected, "payload of {payload}");
+            assert!(read.after_header() == expected, "payload of {payload}");
             assert_eq!(read.header()[..SLOT_BYTES], slot.encode(SIGNATURE));
             block += slot.extent.blocks;
         }
@@ -167,20 +171,20 @@ fn chunk_keeps_its_address_from_the_buffer_to_the_disk_and_many_are_written_at_o
         for number in 0..count {
             let mut buffer = pool.take(1).await;
             buffer.bytes_mut()[CHUNK_HEADER_BYTES] = number as u8;
-            let address = buffer.dma().as_ptr();
+            let address = buffer.span();
             let buffer = Rc::new(buffer);
             let extent = Extent { file: FILE, block: number, blocks: 1 };
             writes.push({
                 let (files, shared) = (files.clone(), buffer.clone());
                 async move { files.write(extent, vec![(shared, [0; SLOT_BYTES])]).await }
             });
-            assert_eq!(buffer.dma().as_ptr(), address);
+            assert_eq!(buffer.span(), address);
         }
         join_all(writes).await.unwrap();
         for number in 0..count {
             let read = files.read(Extent { file: FILE, block: number, blocks: 1 }).await.unwrap();
             assert_eq!(read.payload(1), [number as u8]);
-            assert_eq!(read.bytes().as_ptr() as usize % SECTOR_BYTES, 0);
+            assert_eq!(read.span().addr() % SECTOR_BYTES, 0);
         }
         let room = files.room(DriveId(0)).await.unwrap();
         assert!(room.free_bytes > 0, "{room:?}");

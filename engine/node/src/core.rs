@@ -9,6 +9,7 @@ pub(crate) mod drives;
 pub(crate) mod ending;
 pub(crate) mod hanging;
 pub(crate) mod inputs;
+pub(crate) mod parcels;
 pub(crate) mod pools;
 pub(crate) mod queue;
 pub(crate) mod relays;
@@ -41,6 +42,7 @@ use self::drives::Drive;
 use self::ending::Ending;
 use self::hanging::Writes;
 use self::inputs::Inputs;
+use self::parcels::{Parcel, Parcels};
 use self::pools::Pools;
 use self::queue::Queue;
 use self::relays::Relays;
@@ -55,8 +57,10 @@ use crate::error::NodeError;
 pub(crate) enum MeshItem {
     /// A note from logic.
     Note(CoreNote),
-    /// A message without body from a shard of this node.
+    /// A message on `Lane::Control` from a shard of this node.
     Peer(PeerMessage),
+    /// A message on another lane.
+    Parcel(Box<Parcel>),
     /// A client that asked to be served by that core, with the voucher of the node that has passed it on.
     Client(Box<Accepted>, ClientRequest, Option<Voucher>),
     /// A peer's connection to that core.
@@ -120,6 +124,7 @@ pub(crate) struct Core {
     pub(crate) buffers: Buffers,
     pub(crate) pools: Pools,
     pub(crate) endpoint: MeshSeat<MeshItem>,
+    pub(crate) parcels: Parcels,
     pub(crate) replies: Replies,
     pub(crate) relays: Relays,
     pub(crate) next_core: Cell<u16>, // on core 0: serves the next client that does not ask for a certain core
@@ -186,12 +191,6 @@ impl Core {
         if let CoreNote::View(view) = note {
             self.members.borrow_mut().view = Arc::clone(view);
         }
-    }
-
-    /// Sets the address at which the cores of this node reach each other: its own listener, whatever address others
-    /// use.
-    pub(crate) fn set_own_address(&self, address: &str) {
-        self.peers.set_address(self.me.node, address);
     }
 
     /// Sets the address at which peers reach a node. From now on, the node counts as a member.

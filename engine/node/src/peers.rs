@@ -1,4 +1,4 @@
-//! Connections that other shards opened: checks their handshake, and passes their messages to this core's logic.
+//! Connections that other nodes opened: checks their handshake, and passes their messages to this core's logic.
 //!
 //! A connection is accepted if it is for this node and an existing core, and comes from a member of the same cluster. Until
 //! both sides know their cluster, only `Bootstrap` messages pass. Once this node's cluster becomes known, older connections
@@ -77,10 +77,8 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
         Err(error) => return tracing::debug!(%peer, %error, "lost a new link"),
     };
     let hello = link.hello().clone();
-    if hello.source.node != core.me.node {
-        core.members.borrow_mut().has_visitor = true;
-        core.peers.learn_address(hello.source.node, &announced(&hello.address, peer));
-    }
+    core.members.borrow_mut().has_visitor = true;
+    core.peers.learn_address(hello.source.node, &announced(&hello.address, peer));
     let only_bootstrap = ours == ClusterId::UNKNOWN || hello.cluster == ClusterId::UNKNOWN;
     let pool = core.pools.of_lane(hello.lane);
     let (inputs, at) = (core.inputs.clone(), hello.source);
@@ -135,8 +133,6 @@ async fn take(core: &Core, received: LinkMessage<ChunkBuffer>, only_bootstrap: b
         // The frame's kind tells whether there is a body, and it matches the message.
         _ => None,
     };
-    // The cores of a node share one incarnation, so the connections between them are never stale.
-    let link = if from.node == core.me.node { 0 } else { link };
     core.inputs.push_when_room(Input::Peer { from, incarnation, link, message, body }).await;
 }
 
@@ -175,6 +171,10 @@ fn judge(hello: &PeerHello, me: Address, (ours, enabled): (ClusterId, Version), 
     }
     if hello.target != me {
         let text = format!("this is {me}, not {}; correct the address of that node", hello.target);
+        return refused(Refusal::NotMember, text);
+    }
+    if hello.source.node == me.node {
+        let text = format!("this is {} already; give each node an id of its own", me.node);
         return refused(Refusal::NotMember, text);
     }
     // One that names this cluster is about to join it, or has joined and this node does not know yet.
@@ -255,6 +255,7 @@ mod tests {
         check(PeerHello { cluster: ClusterId::UNKNOWN, ..hello() }, OURS, true, "welcome");
         check(PeerHello { version_min: PROTOCOL_VERSION_MAX + 1, ..hello() }, OURS, true, "VersionUnsupported");
         check(PeerHello { version_max: Version::FIRST.0, ..hello() }, OURS, true, "VersionUnsupported");
+        check(PeerHello { source: Address { core: CoreId(3), ..ME }, ..hello() }, OURS, true, "NotMember");
         let other_node = Address { node: NodeId(9), ..ME };
         check(PeerHello { target: other_node, ..hello() }, OURS, true, "NotMember");
         let other_core = Address { core: CoreId(9), ..ME };

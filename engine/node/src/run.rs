@@ -199,7 +199,6 @@ fn start_cores(
     keys: Option<Keys>,
     ending: &Ending,
 ) -> Result<Vec<CoreThread>, NodeError> {
-    let own_peer_address = listeners.peer_address().to_string();
     let (clock, start) = (Clock::start(), draw()?[0]);
     let writes = Writes::new(clock, dir.view().drives().map(|(drive, _)| drive));
     let connections = connections(config, dir)?;
@@ -230,7 +229,6 @@ fn start_cores(
             ending: ending.clone(),
             endpoint,
             start,
-            own_peer_address: own_peer_address.clone(),
             listeners: listeners.take(),
             keys: keys.clone(),
             connections_a_client: connections_a_client(config, connections.clients, cores),

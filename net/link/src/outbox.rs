@@ -16,7 +16,6 @@ use std::rc::Rc;
 use std::task::Poll;
 
 use proto::frame::{FRAME_HEADER_BYTES, Kept};
-use proto::limits::CHUNK_HEADER_BYTES;
 
 use crate::limits::{BODY_COPIED_BYTES_MAX, OutboxLimits, PIECE_BYTES};
 use crate::local::{Event, Writing, breathe};
@@ -33,17 +32,18 @@ const SPARE_SEGMENTS_MAX: usize = 2;
 #[derive(Clone)]
 pub struct OutBody {
     holder: Rc<dyn AsRef<[u8]>>,
+    start: usize,
     length: u32,
     omitted: u32, // at its beginning: the other end has them
 }
 
 impl OutBody {
-    /// The `length` bytes after the header sector of `holder`, a buffer laid out as a chunk. `holder` is dropped once
-    /// they are sent; that gives back its memory and credit.
-    pub fn new(holder: Rc<dyn AsRef<[u8]>>, length: u32) -> OutBody {
+    /// The `length` bytes of `holder` from `start` on. `holder` is dropped once they are sent; that gives back its memory and
+    /// credit.
+    pub fn new(holder: Rc<dyn AsRef<[u8]>>, start: usize, length: u32) -> OutBody {
         let bytes = (*holder).as_ref().len();
-        assert!(bytes >= CHUNK_HEADER_BYTES + length as usize, "a payload of {length} in {bytes} bytes");
-        OutBody { holder, length, omitted: 0 }
+        assert!(bytes >= start + length as usize, "a payload of {length} from {start} in {bytes} bytes");
+        OutBody { holder, start, length, omitted: 0 }
     }
 
     /// Payload bytes.
@@ -53,7 +53,7 @@ impl OutBody {
 
     /// The bytes that are sent.
     fn payload(&self) -> &[u8] {
-        &(*self.holder).as_ref()[CHUNK_HEADER_BYTES..][self.omitted as usize..self.length as usize]
+        &(*self.holder).as_ref()[self.start..][self.omitted as usize..self.length as usize]
     }
 }
 
@@ -462,7 +462,7 @@ mod tests {
 
     fn segment(head: usize, body: usize, written: usize) -> Segment {
         let holder = vec![7u8; CHUNK_HEADER_BYTES + body];
-        let body = (body > 0).then(|| OutBody::new(Rc::new(holder), body as u32));
+        let body = (body > 0).then(|| OutBody::new(Rc::new(holder), CHUNK_HEADER_BYTES, body as u32));
         Segment { bytes: vec![1; head], body, body_bytes: 0, frames: 1, written }
     }
 
@@ -476,7 +476,7 @@ mod tests {
     fn body_is_written_from_its_own_buffer() {
         let holder: Rc<Vec<u8>> = Rc::new(vec![7; CHUNK_HEADER_BYTES + (1 << 20)]);
         let payload = &raw const holder[CHUNK_HEADER_BYTES];
-        let body = OutBody::new(Rc::clone(&holder) as Rc<dyn AsRef<[u8]>>, 1 << 20);
+        let body = OutBody::new(Rc::clone(&holder) as Rc<dyn AsRef<[u8]>>, CHUNK_HEADER_BYTES, 1 << 20);
         let mut batch =
             VecDeque::from([Segment { bytes: vec![1; 100], body: Some(body), body_bytes: 0, frames: 1, written: 0 }]);
         for written in [0, 40, 100, 100 + PIECE_BYTES, (1 << 20) + 99] {

@@ -14,15 +14,16 @@ use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::rc::Rc;
 
-use disk::{ChunkBuffer, Permit};
+use disk::{ChunkBuffer, Lender, Lent, Permit};
 use link::CreditGuard;
 
 use logic::seam::io::{Body, BufId};
 
-/// The buffers of one core. Clones share the table.
-#[derive(Clone, Default)]
+/// The buffers of one core.
+#[derive(Default)]
 pub(crate) struct Buffers {
     table: Rc<Table>,
+    lender: Lender<BufferUse>,
 }
 
 #[derive(Default)]
@@ -162,6 +163,17 @@ impl Buffers {
         BufferUse { table: self.table.clone(), buf, chunk, length, transits }
     }
 
+    /// Lends the buffer to another core. It is in use until that core has room for it.
+    pub(crate) fn lend(&self, buf: BufId, purpose: Use) -> Lent {
+        let used = self.use_for(buf, purpose);
+        self.lender.lend(used.chunk.clone(), used)
+    }
+
+    /// Takes back what other cores have finished with.
+    pub(crate) fn collect_loans(&self) {
+        self.lender.collect();
+    }
+
     pub(crate) fn counts(&self) -> BufferCounts {
         let entries = self.table.entries.borrow();
         BufferCounts {
@@ -194,7 +206,7 @@ impl Table {
 
 /// Shows where the bytes of a chunk are at each step of the walk: they never move.
 fn trace(buf: BufId, chunk: &ChunkBuffer, step: &'static str) {
-    tracing::trace!(target: "node::walk", step, address = ?chunk.bytes().as_ptr(), buf = buf.0);
+    tracing::trace!(target: "node::walk", step, address = ?chunk.payload(0).as_ptr(), buf = buf.0);
 }
 
 /// A buffer in use by an operation.
@@ -221,10 +233,10 @@ impl BufferUse {
     }
 }
 
-/// Header, payload and padding.
+/// The payload.
 impl AsRef<[u8]> for BufferUse {
     fn as_ref(&self) -> &[u8] {
-        self.chunk.bytes()
+        self.chunk.payload(self.length as usize)
     }
 }
 
@@ -302,6 +314,20 @@ mod tests {
                 end_transit(&buffers, buf);
                 assert_eq!((meter.held(), pool.used_bytes()), (0, 0));
             }
+        });
+    }
+
+    #[test]
+    fn lent_buffer_keeps_its_credit_until_the_other_core_has_room() {
+        on_executor(|pool, meter, buffers| {
+            let buf = buffers.add(filled(&pool, 5), Some(meter.on_body(5).unwrap())).buf;
+            let lent = buffers.lend(buf, Use::Forward);
+            buffers.release(buf);
+            buffers.collect_loans();
+            assert_eq!((meter.held(), pool.used_bytes()), (5, 4096));
+            let _borrowed = futures_lite::future::block_on(BufferPool::new(WINDOW).borrow(lent));
+            buffers.collect_loans();
+            assert_eq!((meter.held(), pool.used_bytes(), buffers.counts()), (0, 0, BufferCounts::default()));
         });
     }
 

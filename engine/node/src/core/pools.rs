@@ -3,7 +3,7 @@
 //! Each origin has its own bound, so that bytes of one kind never wait for room that another kind takes: chunks from
 //! clients wait for holders, and those for holders wait only for the disk. A buffer leaves its pool when its transit ends (`buffers`).
 
-use disk::{BufferPool, ChunkBuffer};
+use disk::{BufferPool, ChunkBuffer, Lent};
 use link::{BufferSource, ReceivedBody};
 
 use proto::frame::FrameHeader;
@@ -23,6 +23,13 @@ pub(crate) struct Pools {
 /// A pool as connections see it: while it is used up, nothing is read from them.
 #[derive(Clone)]
 pub(crate) struct Source(BufferPool);
+
+impl Source {
+    /// Waits for room for a buffer of another core.
+    pub(crate) async fn borrow(&self, lent: Lent) -> ChunkBuffer {
+        self.0.borrow(lent).await
+    }
+}
 
 impl BufferSource for Source {
     type Buffer = ChunkBuffer;
@@ -53,7 +60,7 @@ impl Pools {
         &self.client
     }
 
-    /// For bytes that arrive over a connection. `Control` has no bodies; if a peer sends one anyway, it is treated as one for
+    /// For bytes that arrive from another core. `Control` has no bodies; if a peer sends one anyway, it is treated as one for
     /// a holder.
     pub(crate) fn of_lane(&self, lane: Lane) -> &Source {
         match lane {

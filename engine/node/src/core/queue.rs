@@ -24,6 +24,10 @@ impl<T> Queue<T> {
         self.filled.notify();
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.items.borrow().len()
+    }
+
     /// Takes the first item as soon as there is one.
     pub(crate) async fn next(&self) -> T {
         self.filled.until(|| self.items.borrow_mut().pop_front()).await

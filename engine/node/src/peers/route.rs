@@ -2,12 +2,12 @@
 //! node.
 //!
 //! ```text
-//! own core                              an input, at once
-//! other core of this node, `Control`    the mesh
-//! everything else                       a connection of that lane: bytes, and messages that must stay in order with them
+//! own core                    an input, at once
+//! other core of this node     the mesh; bytes stay where they are, and their buffer is lent
+//! other node                  a connection of that lane
 //! ```
 //! A message may be lost on the way (a full queue, a broken connection): logic asks again if it needs an answer. Bytes are
-//! never lost to a full queue: they wait (`waiting`).
+//! never lost to a full queue: they wait (`waiting`, `parcels`).
 
 use std::rc::Rc;
 
@@ -18,51 +18,39 @@ use proto::ids::{Address, CoreId};
 use proto::peer::{Lane, PeerMessage};
 
 use crate::core::buffers::Use;
+use crate::core::parcels::Parcel;
 use crate::core::waiting::Held;
 use crate::core::{Core, MeshItem};
 
-/// How a message reaches its shard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
-    Input,
-    Mesh,
-    Connection,
-}
-
-fn way(me: Address, to: Address, lane: Lane, has_body: bool) -> Way {
-    if to == me {
-        Way::Input
-    } else if to.node == me.node && lane == Lane::Control && !has_body {
-        Way::Mesh
+/// `Effect::Send`.
+pub(crate) fn send(core: &Core, to: Address, lane: Lane, message: PeerMessage, body: Option<Body>) {
+    let purpose = if lane == Lane::Store { Use::Forward } else { Use::Serve };
+    if to == core.me {
+        let body = body.map(|body| core.buffers.again(body));
+        core.inputs.push(from_own_node(core, core.me.core, message, body));
+    } else if to.node != core.me.node {
+        send_to_node(core, to, lane, Held { message, body: body.map(|body| out_body(core, body, purpose)) });
+    } else if to.core.0 >= core.cores {
+        tracing::debug!(%to, "no such core: dropped a message");
     } else {
-        Way::Connection
+        let sent = if lane == Lane::Control && body.is_none() {
+            core.endpoint.offer(to.core, MeshItem::Peer(message))
+        } else {
+            let body = body.map(|body| (core.buffers.lend(body.buf, purpose), body));
+            core.endpoint.send(to.core, MeshItem::Parcel(Box::new(Parcel { from: core.me.core, lane, message, body })))
+        };
+        if sent.is_err() {
+            tracing::debug!(%to, "the queue to the other core is full: dropped a message");
+        }
     }
 }
 
-/// `Effect::Send`.
-pub(crate) fn send(core: &Core, to: Address, lane: Lane, message: PeerMessage, body: Option<Body>) {
-    match way(core.me, to, lane, body.is_some()) {
-        Way::Input => {
-            let body = body.map(|body| core.buffers.again(body));
-            core.inputs.push(from_own_node(core, core.me.core, message, body));
-        }
-        Way::Mesh if to.core.0 >= core.cores => tracing::debug!(%to, "no such core: dropped a message"),
-        Way::Mesh => {
-            if core.endpoint.offer(to.core, MeshItem::Peer(message)).is_err() {
-                tracing::debug!(%to, "the queue to the other core is full: dropped a message");
-            }
-        }
-        Way::Connection => {
-            let purpose = if lane == Lane::Store { Use::Forward } else { Use::Serve };
-            let held = Held { message, body: body.map(|body| out_body(core, body, purpose)) };
-            let refused =
-                if core.waiting.is_waiting((to, lane)) { Some(held) } else { send_on_connection(core, to, lane, held) };
-            if let Some(held) = refused
-                && !core.waiting.hold((to, lane), held)
-            {
-                tracing::debug!(%to, ?lane, "too much waits for the link: dropped a message");
-            }
-        }
+fn send_to_node(core: &Core, to: Address, lane: Lane, held: Held) {
+    let refused = if core.waiting.is_waiting((to, lane)) { Some(held) } else { send_on_connection(core, to, lane, held) };
+    if let Some(held) = refused
+        && !core.waiting.hold((to, lane), held)
+    {
+        tracing::debug!(%to, ?lane, "too much waits for the link: dropped a message");
     }
 }
 
@@ -107,28 +95,5 @@ pub(crate) fn from_own_node(core: &Core, from: CoreId, message: PeerMessage, bod
 pub(crate) fn out_body(core: &Core, body: Body, purpose: Use) -> OutBody {
     let used = core.buffers.use_for(body.buf, purpose);
     assert_eq!(used.length(), body.length, "a body is sent whole");
-    OutBody::new(Rc::new(used), body.length)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Way, way};
-    use proto::ids::{Address, CoreId, NodeId};
-    use proto::peer::Lane;
-
-    fn check(to: (u64, u16), lane: Lane, has_body: bool, expected: Way) {
-        let address = |(node, core)| Address { node: NodeId(node), core: CoreId(core) };
-        assert_eq!(way(address((1, 0)), address(to), lane, has_body), expected, "{to:?} {lane:?} {has_body}");
-    }
-
-    #[test]
-    fn only_bytes_and_their_messages_take_a_connection_within_a_node() {
-        check((1, 0), Lane::Control, false, Way::Input);
-        check((1, 0), Lane::Store, true, Way::Input);
-        check((1, 1), Lane::Control, false, Way::Mesh);
-        check((1, 1), Lane::Store, false, Way::Connection);
-        check((1, 1), Lane::Fetch, true, Way::Connection);
-        check((2, 0), Lane::Control, false, Way::Connection);
-        check((2, 1), Lane::Fetch, true, Way::Connection);
-    }
+    OutBody::new(Rc::new(used), 0, body.length)
 }

@@ -3,11 +3,15 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use logic::seam::io::Input;
+use logic::seam::io::{Body, Input};
 use proto::ids::CoreId;
+use proto::peer::Lane;
 
 use crate::clients;
+use crate::core::buffers::Filled;
+use crate::core::parcels::Parcel;
 use crate::core::{Core, MeshItem};
+use crate::limits::WAITING_MESSAGES_MAX;
 use crate::peers::{self, route};
 use crate::setup::join;
 
@@ -22,6 +26,21 @@ pub(crate) async fn receive(core: Rc<Core>) {
     }
 }
 
+/// Passes the parcels of a lane to logic, each as soon as there is room for its bytes.
+pub(crate) async fn unpack(core: Rc<Core>, lane: Lane) {
+    loop {
+        let Parcel { from, message, body, .. } = *core.parcels.of_lane(lane).next().await;
+        let body = match body {
+            Some((lent, Body { length, crc32, crc64, .. })) => {
+                let chunk = core.pools.of_lane(lane).borrow(lent).await;
+                Some(core.buffers.add(Filled { chunk, length, crc32, crc64 }, None))
+            }
+            None => None,
+        };
+        core.inputs.push_when_room(route::from_own_node(&core, from, message, body)).await;
+    }
+}
+
 async fn take(core: &Rc<Core>, from: CoreId, item: MeshItem) {
     match item {
         MeshItem::Note(note) => {
@@ -31,6 +50,14 @@ async fn take(core: &Rc<Core>, from: CoreId, item: MeshItem) {
         MeshItem::Peer(message) => {
             let input = route::from_own_node(core, from, message, None);
             core.inputs.push_when_room(input).await;
+        }
+        MeshItem::Parcel(parcel) => {
+            let waiting = core.parcels.of_lane(parcel.lane);
+            if waiting.len() < WAITING_MESSAGES_MAX * usize::from(core.cores) {
+                waiting.push(parcel);
+            } else {
+                tracing::debug!(%from, "too much waits for this core: dropped a message");
+            }
         }
         MeshItem::Client(accepted, hello, voucher) => {
             core.connections.spawn("client", clients::serve(core.clone(), *accepted, hello, voucher));

@@ -54,6 +54,7 @@ pub(crate) async fn run(core: &Rc<Core>, shard: &mut Shard) {
 /// Passes the waiting inputs to logic, and those that they cause at once, until `end_us`. Then lets logic send what it
 /// gathered.
 fn turn(core: &Rc<Core>, shard: &mut Shard, taken: &mut VecDeque<Input>, effects: &mut Vec<Effect>, end_us: u64) {
+    core.buffers.collect_loans();
     let mut now = core.clock.now();
     for count in 1.. {
         if taken.is_empty() {

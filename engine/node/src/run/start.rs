@@ -35,6 +35,7 @@ use crate::core::drives::Drive;
 use crate::core::ending::Ending;
 use crate::core::hanging::Writes;
 use crate::core::inputs::Inputs;
+use crate::core::parcels::Parcels;
 use crate::core::pools::Pools;
 use crate::core::queue::Queue;
 use crate::core::relays::Relays;
@@ -68,8 +69,6 @@ pub(crate) struct CoreStart {
     pub(crate) endpoint: MeshSeat<MeshItem>,
     /// A random number, drawn at the start of the process.
     pub(crate) start: u64,
-    /// Where the cores of this node reach each other.
-    pub(crate) own_peer_address: String,
     /// Only for core 0.
     pub(crate) listeners: Option<CoreListeners>,
     pub(crate) keys: Option<Keys>,
@@ -108,7 +107,6 @@ pub(crate) async fn run_core(start: CoreStart) {
         ending,
         endpoint,
         start,
-        own_peer_address,
         listeners,
         keys,
         connections_a_client,
@@ -136,7 +134,7 @@ pub(crate) async fn run_core(start: CoreStart) {
     let waiting = Rc::new(Waiting::default());
     let reached = missing::Reached::default();
     let peers =
-        Peers::new(identity, keys.clone(), peer_events(me.node, inputs.clone(), waiting.clone(), reached.clone()));
+        Peers::new(identity, keys.clone(), peer_events(inputs.clone(), waiting.clone(), reached.clone()));
     let upload_bytes = CLIENT_BUFFER_BYTES * u64::from(client_percent) / 100;
     let shares = Shares::new(connections_a_client, upload_bytes.max(DMA_BUFFER_BYTES as u64) / BLOCK_BYTES as u64);
     let core = Rc::new(Core {
@@ -150,6 +148,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         buffers: Buffers::new(),
         pools,
         endpoint,
+        parcels: Parcels::default(),
         replies: Replies::default(),
         relays: Relays::default(),
         next_core: Cell::default(),
@@ -175,7 +174,6 @@ pub(crate) async fn run_core(start: CoreStart) {
     for member in &config.members {
         core.set_peer_address(member.node, &member.peer_address);
     }
-    core.set_own_address(&own_peer_address);
     attend(&core, files.small);
     if cpus.is_some_and(|(own, _)| own.polls) {
         core.attend("giving way", cpus::give_way());
@@ -298,7 +296,7 @@ fn tell_outlook(Forecast { outlook, unusable_snapshots }: &Forecast) {
 }
 
 /// Reports unreachable nodes to logic, and warns the operator once of each node that refuses our connections.
-fn peer_events(own: NodeId, inputs: Rc<Inputs>, waiting: Rc<Waiting>, reached: missing::Reached) -> impl Fn(PeerEvent) {
+fn peer_events(inputs: Rc<Inputs>, waiting: Rc<Waiting>, reached: missing::Reached) -> impl Fn(PeerEvent) {
     let refused: RefCell<HashMap<NodeId, Refusal>> = RefCell::default();
     move |event| match event {
         PeerEvent::Connected { to, .. } => {
@@ -311,9 +309,7 @@ fn peer_events(own: NodeId, inputs: Rc<Inputs>, waiting: Rc<Waiting>, reached: m
         PeerEvent::Unreachable { node } => {
             waiting.forget(node);
             reached.borrow_mut().remove(&node);
-            if node != own {
-                inputs.push(Input::PeerUnreachable { node });
-            }
+            inputs.push(Input::PeerUnreachable { node });
         }
         PeerEvent::Refused { node, refusal, text } => {
             waiting.forget(node);
@@ -321,9 +317,7 @@ fn peer_events(own: NodeId, inputs: Rc<Inputs>, waiting: Rc<Waiting>, reached: m
             if refused.borrow_mut().insert(node, refusal) != Some(refusal) {
                 tracing::warn!(%node, ?refusal, text, "another node refuses links from this node");
             }
-            if node != own {
-                inputs.push(Input::PeerUnreachable { node });
-            }
+            inputs.push(Input::PeerUnreachable { node });
         }
     }
 }
@@ -332,6 +326,9 @@ fn peer_events(own: NodeId, inputs: Rc<Inputs>, waiting: Rc<Waiting>, reached: m
 fn attend(core: &Rc<Core>, small: Option<SmallFiles>) {
     core.attend("tick", shard_loop::tick(core.clone()));
     core.attend("mesh", mesh::receive(core.clone()));
+    for lane in [Lane::Store, Lane::Fetch] {
+        core.attend("parcels", mesh::unpack(core.clone(), lane));
+    }
     core.attend("waiting", route::send_waiting(core.clone()));
     core.drives.keys().for_each(|&drive| core.attend("space", storage::watch_space(core.clone(), drive)));
     core.attend("bookmark", storage::write_bookmarks(core.clone()));

@@ -141,7 +141,7 @@ fn relay_sends_each_body_from_the_buffer_it_was_received_into() {
                 let received = received.unwrap();
                 let buffer = Rc::new(received.buffer);
                 forwarded.push(buffer.as_ptr() as usize);
-                send(&passed_on, &request, Some(OutBody::new(buffer, received.length)));
+                send(&passed_on, &request, Some(OutBody::new(buffer, CHUNK_HEADER_BYTES, received.length)));
             });
             let stats = stats.await;
             passed_on.close();

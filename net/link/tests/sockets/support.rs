@@ -88,7 +88,7 @@ pub async fn buffer(payload: &[u8]) -> Rc<DmaBuffer> {
 }
 
 pub async fn body(payload: &[u8]) -> OutBody {
-    OutBody::new(buffer(payload).await, payload.len() as u32)
+    OutBody::new(buffer(payload).await, CHUNK_HEADER_BYTES, payload.len() as u32)
 }
 
 /// Waits until `done`; checks every millisecond.
