@@ -22,7 +22,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     signal_hook::flag::register(SIGTERM, stop.clone())?;
 
     let mut options = Options::new(setting("HELIO_NODES").split(','));
-    options.key = Some(KeySource::File(setting("HELIO_KEY").into()));
+    options.key = std::env::var_os("HELIO_KEY").map(|path| KeySource::File(path.into()));
     options.seals.own = std::env::var_os("SEAL_KEY").map(Into::into);
     options.deadline = None;
     if setting("ROLE") == "receive" {
