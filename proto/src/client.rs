@@ -1032,7 +1032,7 @@ pub struct CoreStatus {
     pub image_bytes: u64,
     /// Chunk files.
     pub chunk_files: u64,
-    /// Bytes its store can still take.
+    /// Bytes that its node can still take. The cores share their room.
     pub room_bytes: u64,
     /// Images with missing or corrupt bytes, which it fetches from other holders.
     pub repairs: u64,

@@ -3,6 +3,7 @@
 use wire_derive::Wire;
 
 use crate::capacity::Memory;
+use crate::discards::Discards;
 use crate::ids::NodeId;
 
 /// See the top of this file.
@@ -32,6 +33,15 @@ pub struct Condition {
     pub memory: Option<Memory>,
     /// Retained images whose bytes no node has any more.
     pub damaged_retained: u64,
+    /// Uploads through this node that make no progress, although all nodes that they need are up.
+    pub stalled_uploads: u64,
+    /// The same for deliveries, and for reads by workers and gateways.
+    pub stalled_deliveries: u64,
+    /// The same for outboxes that this node should send to other clusters.
+    pub stalled_relays: u64,
+    /// Messages that this node has discarded since it started.
+    #[wire(with = sparse)]
+    pub discarded: Discards,
 }
 
 /// A directory for images on which reads or writes fail.

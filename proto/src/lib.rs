@@ -15,6 +15,7 @@ pub mod codec;
 pub mod condition;
 pub mod counts;
 pub mod description;
+pub mod discards;
 pub mod error;
 pub mod finding;
 pub mod frame;

@@ -18,8 +18,8 @@ use crate::error::Refusal;
 use crate::grants::Grant;
 use crate::history::{Forwarded, Forwarding, HistoryChange};
 use crate::ids::{
-    Address, ClusterId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId,
-    Sequence, SessionId, Term,
+    Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    RequestId, Sequence, SessionId, Term,
 };
 use crate::inboxes::{InboxDrop, InboxDropped};
 use crate::links::{LinkChange, Origin};
@@ -202,6 +202,8 @@ pub enum PeerMessage {
         /// For people.
         #[wire(with = text)]
         text: String,
+        /// With `NoSpace`: another core of this node that has room. An ingest may ignore it.
+        other_core: Option<CoreId>,
     },
     /// Holder to leader, core 0: all bytes of the image are durable here, and their checksum is right.
     #[wire(kind = 0x040a)]

@@ -502,6 +502,7 @@ pub fn client_replies() -> Vec<ClientReply> {
             condition: Some(Box::new(Condition { memory: Some(pages::MEMORY), ..health::condition() })),
             status: Box::default(),
         },
+        ClientReply::Status { request: REQUEST, condition: Some(Box::new(health::stalled())), status: Box::default() },
         ClientReply::Previewed { request: REQUEST, tally: pools::TALLY },
         ClientReply::Postponed { request: REQUEST, page: pools::postponed(INBOX) },
         ClientReply::Found {
@@ -773,6 +774,14 @@ pub fn peer_messages() -> Vec<PeerMessage> {
             fingerprint: FINGERPRINT,
             refusal: Refusal::DifferentBytes,
             text: "other bytes".to_owned(),
+            other_core: None,
+        },
+        PeerMessage::StoreRefused {
+            image: IMAGE,
+            fingerprint: FINGERPRINT,
+            refusal: Refusal::NoSpace,
+            text: "no space".to_owned(),
+            other_core: Some(CoreId(0)),
         },
         PeerMessage::Stored { image: IMAGE, fingerprint: FINGERPRINT, incarnation: Incarnation(2) },
         PeerMessage::Fetch { request: REQUEST, image: IMAGE, fingerprint: FINGERPRINT, offset: 0 },

@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use proto::client::NodeStatus;
 use proto::condition::Condition;
+use proto::discards::Discard;
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Incarnation, LogIndex, NodeId};
 use proto::limits::SECTOR_BYTES;
@@ -117,8 +118,8 @@ impl Group {
             }
         };
         let reports = match &phase {
-            Phase::Running(running) => Reports::new(identity.node, &running.manager.ahead()),
-            _ => Reports::default(),
+            Phase::Running(running) => Reports::new(config.address.node, config.cores, &running.manager.ahead()),
+            _ => Reports::new(config.address.node, config.cores, &[]),
         };
         Ok(Group {
             config,
@@ -189,15 +190,15 @@ impl Group {
             if let Phase::Running(running) = &self.phase
                 && running.is_of_former_incarnation(from.node, incarnation, &message)
             {
-                tracing::debug!(%from, %incarnation, "dropped a message of a former incarnation");
+                cx.discard(Discard::Outdated);
                 return running.tell_replaced(cx, from.node);
             }
             if self.view.shut_out.is_some() && matches!(message, PeerMessage::Raft(_)) {
-                return; // For the directory that replaced this one.
+                return cx.discard(Discard::NotMember); // For the directory that replaced this one.
             }
             let is_comparison = matches!(message, PeerMessage::Compare(_));
             if !is_comparison && self.running().is_some_and(|running| running.histories.is_ignored(source)) {
-                return;
+                return cx.discard(Discard::Invalid);
             }
             // These come from a node that neither leads nor follows, too.
             if !is_comparison && !matches!(message, PeerMessage::Ping { .. } | PeerMessage::Pong { .. }) {
@@ -212,7 +213,7 @@ impl Group {
                 let body = LeaderAnswer::Refused { refusal: Refusal::NotReady, text };
                 cx.send(origin, PeerMessage::Answer { request, body });
             }
-            _ => tracing::trace!(%from, "dropped a message: this node is no member yet"),
+            _ => cx.discard(Discard::NotMember),
         }
     }
 
@@ -236,7 +237,7 @@ impl Group {
                 }
             }
             // One write of the identity at a time. The question is repeated.
-            (Phase::Rejoining(_), _) if self.raising.is_some() => {}
+            (Phase::Rejoining(_), _) if self.raising.is_some() => cx.discard(Discard::NotMember),
             (Phase::Rejoining(_), peer::Bootstrap::Deferred { enabled, .. })
                 if enabled > self.identity.floor && enabled <= self.config.version =>
             {
@@ -258,9 +259,13 @@ impl Group {
                 }
             }
             // Late answers to what this node asked before it was a member.
-            (Phase::Running(_), peer::Bootstrap::Minted { .. } | peer::Bootstrap::Admitted { .. }) => {}
+            (Phase::Running(_), peer::Bootstrap::Minted { .. } | peer::Bootstrap::Admitted { .. }) => {
+                cx.discard(Discard::Outdated)
+            }
             // This node waits for its disk. All these messages are repeated.
-            (Phase::Naming(..) | Phase::Voting(..) | Phase::Joining(..) | Phase::Contradicted(_), _) => {}
+            (Phase::Naming(..) | Phase::Voting(..) | Phase::Joining(..) | Phase::Contradicted(_), _) => {
+                cx.discard(Discard::NotMember)
+            }
         }
     }
 
@@ -371,7 +376,7 @@ impl Group {
     /// A note of a core of this node.
     pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match (&mut self.phase, note) {
-            (phase, CoreNote::Report(report, relays, counts, store)) => {
+            (phase, CoreNote::Report(report)) => {
                 let (node, now) = (self.config.address.node, cx.now);
                 let status = || match &phase {
                     Phase::Running(running) => {
@@ -382,21 +387,22 @@ impl Group {
                         Condition::default(),
                     ),
                 };
-                self.reports.on_report(cx, (from, (report, relays, counts, store)), status);
+                self.reports.on_report(cx, *report, status);
             }
             (_, CoreNote::StatusAsk { conn, request }) => {
                 if let Some(standing) = self.consensus().map(RaftManager::state) {
                     self.reports.on_applied(standing.applied, standing.last);
                 }
                 let is_walking = self.running().is_some_and(|running| running.claims.is_walking());
-                self.reports.ask(cx, self.config.cores, (from, conn, request), is_walking);
+                self.reports.ask(cx, (from, conn, request), is_walking);
             }
             (Phase::Running(running), note) => running.on_note(cx, from, note),
             (_, CoreNote::InboxSubscribe { conn, .. }) => {
                 cx.tell(from, CoreNote::InboxSubscribed { conn, result: Err(Refusal::NotReady) });
             }
             // No client is welcomed yet, and the cores ask about their images again.
-            _ => tracing::trace!(%from, "dropped a query: this node is no member yet"),
+            (_, CoreNote::Lag(_) | CoreNote::Awaited(_)) => {} // No leader is there to hear of them.
+            _ => cx.discard(Discard::NotMember),
         }
     }
 
@@ -432,7 +438,8 @@ impl Group {
             Phase::Running(running) => {
                 running.on_tick(cx, &self.heard);
                 self.reports.tell_pace(cx, running.accepted_us);
-                if let Some(drives) = self.reports.room(self.config.cores).filter(|_| !running.claims.is_walking()) {
+                self.reports.on_tick(cx, &running.state);
+                if let Some(drives) = self.reports.room().filter(|_| !running.claims.is_walking()) {
                     running.room.on_tick(cx, &running.state, self.config.memory_bytes, drives);
                 }
                 if is_due {

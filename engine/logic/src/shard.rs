@@ -6,6 +6,7 @@ use std::sync::Arc;
 use proto::class::RequestKind;
 use proto::client::{ClientReply, ClientRequest, CoreStatus};
 use proto::counts::Counts;
+use proto::discards::{Discard, Discards};
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Incarnation, LogIndex, NodeId, ObjectId};
 use proto::peer::{LeaderAnswer, LeaderRequest, PeerMessage};
@@ -25,7 +26,7 @@ use crate::image::store::drives::Drives;
 use crate::seam::backlogs::Backlogs;
 use crate::seam::bookmark::Bookmark;
 use crate::seam::context::{Context, Suspects, Tickets};
-use crate::seam::io::{Body, ConnId, CoreNote, DiskError, DriveId, Effect, Input, Now, Ticket, View};
+use crate::seam::io::{Body, ConnId, CoreNote, CoreReport, DiskError, DriveId, Effect, Input, Now, Ticket, View};
 use crate::seam::lag::Lag;
 use crate::seam::limits::REPORT_US;
 use crate::seam::load::Load;
@@ -42,6 +43,7 @@ pub struct Shard {
     requests: Requests,
     tickets: Tickets,
     counts: Counts,
+    discards: Discards,
     stages: Stages,
 }
 
@@ -126,6 +128,7 @@ impl Shard {
             report_us: 0,
             cores: config.cores,
             bookmark: Bookmark::default(),
+            shell_discards: Discards::default(),
         };
         Shard {
             me,
@@ -135,6 +138,7 @@ impl Shard {
             requests: Requests::new(first),
             tickets,
             counts: Counts::default(),
+            discards: Discards::default(),
             stages,
         }
     }
@@ -147,6 +151,7 @@ impl Shard {
     /// What this core holds. For the simulator, which checks every bound.
     pub fn load(&self) -> Load {
         let (receiving, _, image_bytes) = self.stages.holder.counts();
+        let unexpected = self.discards.iter().filter(|(reason, _)| reason.is_unexpected());
         let load = Load {
             connections: self.stages.clients.count(),
             requests: self.requests.count(),
@@ -157,6 +162,8 @@ impl Shard {
             waiting_chunks: self.stages.holder.chunks.waiting(),
             fetches: self.stages.holder.chunks.fetches() as u64,
             repairs: self.stages.holder.repairs(),
+            stalled: self.stages.ingest.stalled() + self.stages.delivery.stalled(),
+            unexpected_discards: unexpected.map(|(_, messages)| messages).sum(),
             ..Load::default()
         };
         match &self.stages.group {
@@ -205,6 +212,7 @@ impl Shard {
             requests: &mut self.requests,
             tickets: &mut self.tickets,
             counts: &mut self.counts,
+            discards: &mut self.discards,
             out: effects,
             dismissed: Vec::new(),
         };
@@ -258,6 +266,7 @@ struct Stages {
     report_us: u64, // when the next report to core 0 is due
     cores: u16,
     bookmark: Bookmark, // as last written
+    shell_discards: Discards,
 }
 
 impl Stages {
@@ -305,6 +314,7 @@ impl Stages {
                 cx.send(leader, PeerMessage::FullThere { receivers });
             }
             Input::FullThere { .. } => {}
+            Input::Discarded(discards) => self.shell_discards = discards,
             Input::End => self.group.as_mut().expect("only core 0 is asked").on_end(cx),
             Input::Tick => self.on_tick(cx),
             Input::Turn => {
@@ -323,6 +333,7 @@ impl Stages {
     fn on_client(&mut self, cx: &mut Context<'_>, conn: ConnId, message: ClientRequest, body: Option<Body>) {
         if !self.clients.greet(cx, conn) {
             // The client sent this before it noticed that the connection was closed.
+            cx.discard(Discard::ClientGone);
             if let Some(body) = body {
                 cx.release(body.buf);
             }
@@ -358,7 +369,7 @@ impl Stages {
                 let body = LeaderRequest::EndSession { session, key };
                 cx.requests.ask(cx.me, cx.now, Purpose::EndSession, body, cx.out);
             }
-            ClientRequest::EndSession { .. } => {} // It ends by itself later.
+            ClientRequest::EndSession { .. } => cx.discard(Discard::QueueFull), // It ends by itself later.
             ClientRequest::Probe { request, payload } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::Probe { payload });
             }
@@ -464,13 +475,14 @@ impl Stages {
             | PeerMessage::SnapshotOffer { .. }
             | PeerMessage::SnapshotAsk { .. }
             | PeerMessage::SnapshotPart { .. }
-            | PeerMessage::SnapshotGone { .. } => {
-                if let Some(group) = group {
-                    group.on_peer(cx, (from, incarnation), link, message);
-                }
-            }
+            | PeerMessage::SnapshotGone { .. } => match group {
+                Some(group) => group.on_peer(cx, (from, incarnation), link, message),
+                None => cx.discard(Discard::Misrouted),
+            },
             PeerMessage::Answer { request, body } => {
-                let Some((purpose, asked, asked_us)) = cx.requests.take(request) else { return };
+                let Some((purpose, asked, asked_us)) = cx.requests.take(request) else {
+                    return cx.discard(Discard::Outdated);
+                };
                 count(cx.counts, (&asked, &body), cx.now.mono_us - asked_us);
                 match (purpose, Answer::of(purpose, &asked, body)) {
                     (Purpose::Client { conn, request }, answer) => clients.on_answer(cx, conn, request, answer),
@@ -492,8 +504,8 @@ impl Stages {
             PeerMessage::StoreTold { image, fingerprint, stored_end, is_whole } => {
                 ingest.on_told(cx, from, ObjectId { image, fingerprint }, (stored_end, is_whole));
             }
-            PeerMessage::StoreRefused { image, fingerprint, refusal, text } => {
-                ingest.on_refused(cx, from, ObjectId { image, fingerprint }, refusal, text);
+            PeerMessage::StoreRefused { image, fingerprint, refusal, text, other_core } => {
+                ingest.on_refused(cx, from, ObjectId { image, fingerprint }, (refusal, text), other_core);
             }
             PeerMessage::Fetch { request, image, fingerprint, offset } => {
                 delivery.on_fetch(cx, holder, (from, request), (ObjectId { image, fingerprint }, offset));
@@ -575,8 +587,9 @@ impl Stages {
             }
             CoreNote::GrantsTold { round, grants } => self.clients.on_grants(cx, round, &grants),
             CoreNote::InboxDropped { conn, upto } => self.delivery.on_dropped(cx, conn, upto),
-            // The client is gone.
-            CoreNote::ClientTold { conn, .. } | CoreNote::Peek { conn, .. } if !self.clients.knows(conn) => {}
+            CoreNote::ClientTold { conn, .. } | CoreNote::Peek { conn, .. } if !self.clients.knows(conn) => {
+                cx.discard(Discard::ClientGone)
+            }
             CoreNote::ClientTold { conn, message, is_news } => {
                 if is_news {
                     self.clients.shares.on_transfer(self.clients.payer(conn));
@@ -589,6 +602,7 @@ impl Stages {
                     self.clients.shares.on_transfer(payer);
                 }
             }
+            CoreNote::Rooms(rooms) => self.holder.on_rooms(cx.me.core, rooms),
             CoreNote::Pace(pace) => self.holder.on_pace(pace),
             CoreNote::GiveUp => {
                 self.holder.chunks.space.give_up_unreadable();
@@ -603,7 +617,7 @@ impl Stages {
             | CoreNote::InboxPull { .. }
             | CoreNote::InboxUnsubscribe { .. }
             | CoreNote::InboxEndAsk { .. }
-            | CoreNote::Report(..)
+            | CoreNote::Report(_)
             | CoreNote::Lag(_)
             | CoreNote::Awaited(_)
             | CoreNote::ClientAsk { .. }
@@ -658,7 +672,9 @@ impl Stages {
             self.relays.look(cx);
             self.clients.look(cx);
             self.clients.shares.on_tick(cx.now.mono_us, REPORT_US, &self.ingest.under_way());
-            cx.tell(CoreId(0), CoreNote::Lag(self.lag.take_us(cx.now)));
+            cx.tell(CoreId(0), CoreNote::Lag(self.lag.take(cx.now)));
+            self.ingest.look_for_stalls(cx);
+            self.delivery.look_for_stalls(cx);
             self.tell_awaited(cx);
             self.report(cx);
             self.write_bookmark(cx);
@@ -701,7 +717,7 @@ impl Stages {
     fn report(&mut self, cx: &mut Context<'_>) {
         let (uploads, images, image_bytes) = self.holder.counts();
         let space = &self.holder.chunks.space;
-        let report = CoreStatus {
+        let status = CoreStatus {
             core: cx.me.core,
             connections: self.clients.count(),
             uploads,
@@ -711,8 +727,21 @@ impl Stages {
             room_bytes: space.room_bytes(),
             repairs: if Mutant::RepairsUntold.is_planted() { 0 } else { self.holder.repairs() },
         };
-        let store = self.holder.store_status();
-        cx.tell(CoreId(0), CoreNote::Report(report, self.relays.statuses(), Box::new(cx.counts.clone()), store));
+        let relays = self.relays.statuses();
+        let idle = relays.iter().filter(|relay| relay.text.is_empty() && !self.delivery.is_busy(&relay.outbox));
+        let mut discards = self.shell_discards;
+        discards.merge(cx.discards);
+        let report = CoreReport {
+            status,
+            store: self.holder.store_status(),
+            idle_outboxes: idle.map(|relay| relay.outbox.clone()).collect(),
+            relays,
+            counts: cx.counts.clone(),
+            discards,
+            stalled_uploads: self.ingest.stalled(),
+            stalled_deliveries: self.delivery.stalled(),
+        };
+        cx.tell(CoreId(0), CoreNote::Report(Box::new(report)));
         let images = self.holder.next_unclaimed();
         self.ask_finished(cx, images);
     }

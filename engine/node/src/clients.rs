@@ -26,6 +26,7 @@ use link::{Accepted, CreditMeter, Frame, FrameReader, Outbox, OutboxLimits, RawS
 use logic::seam::io::{Caller, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest, Target};
 use proto::codec::{DecodeError, decode_client_request, decode_kept};
+use proto::discards::Discard;
 use proto::error::Refusal;
 use proto::frame::{FrameLimits, Kind};
 use proto::ids::CoreId;
@@ -63,6 +64,7 @@ pub(crate) async fn place(core: Rc<Core>, guests: Option<Guests>, accepted: Acce
 /// On core 0: the same for a connection that another node passes on, at the port for peers.
 pub(crate) async fn place_passed(core: Rc<Core>, accepted: Accepted, hello: ClientRequest) {
     let Some(voucher) = Voucher::of(&core, &accepted, &hello) else {
+        core.discarded.count(Discard::NotMember);
         return tracing::debug!(peer = %accepted.peer, "closed a client's connection to the port for peers");
     };
     if accepted.is_half_full() {
@@ -237,6 +239,7 @@ async fn read(
             Err(error) => (Refusal::BadRequest, error.to_string()),
         };
         let (refusal, text) = breach;
+        core.discarded.count(Discard::Invalid);
         tracing::debug!(conn = conn.0, ?refusal, text, "a client broke the protocol");
         // Fails only if the client does not read its replies either.
         let _ = core.replies.queue(outbox, &failure(refusal, &text), None);

@@ -5,10 +5,12 @@
 
 pub(crate) mod buffers;
 pub(crate) mod clock;
+pub(crate) mod discards;
 pub(crate) mod drives;
 pub(crate) mod ending;
 pub(crate) mod hanging;
 pub(crate) mod inputs;
+pub(crate) mod new_files;
 pub(crate) mod parcels;
 pub(crate) mod pools;
 pub(crate) mod queue;
@@ -38,10 +40,12 @@ use proto::peer::PeerMessage;
 
 use self::buffers::Buffers;
 use self::clock::Clock;
+use self::discards::Discarded;
 use self::drives::Drive;
 use self::ending::Ending;
 use self::hanging::Writes;
 use self::inputs::Inputs;
+use self::new_files::NewFiles;
 use self::parcels::{Parcel, Parcels};
 use self::pools::Pools;
 use self::queue::Queue;
@@ -69,6 +73,8 @@ pub(crate) enum MeshItem {
     Cluster(ClusterId, Incarnation),
     /// From core 0: the address at which peers reach a node.
     PeerAddress(NodeId, Arc<str>),
+    /// From core 0: the certificates that are not accepted.
+    Revoked(Vec<KeyId>),
     /// To core 0, at the start: the client address of a node that knows where the members are.
     Seek(String),
 }
@@ -119,6 +125,8 @@ pub(crate) struct Core {
     pub(crate) clock: Clock,
     pub(crate) ticked: link::Event,
     pub(crate) writes: Writes,
+    pub(crate) new_files: NewFiles,
+    pub(crate) discarded: Discarded,
     pub(crate) ending: Ending,
     pub(crate) inputs: Rc<Inputs>,
     pub(crate) buffers: Buffers,

@@ -46,6 +46,8 @@ pub const WAITING_BYTES_MAX: u64 = 256 << 20;
 pub const WAITING_MESSAGES_MAX: usize = 16 << 10;
 /// Time between two measurements of the free disk space.
 pub const SPACE_INTERVAL_US: u64 = 1_000_000;
+/// A core that competes with others for the last room of a drive measures it again after this long.
+pub const NEW_FILE_RETRY: Duration = Duration::from_millis(10);
 /// A further drive hangs when its reads, or its writes, are under way and none has ended for this long.
 pub const DRIVE_HANGS_US: u64 = 10_000_000;
 /// Bytes of slot tables that a core reads before it starts. It reads the others while it runs.

@@ -11,10 +11,11 @@ use std::rc::Rc;
 
 use disk::ChunkBuffer;
 use futures_lite::future::or;
-use link::{Accepted, IncomingLink, LinkError, LinkMessage};
+use link::{Accepted, ConnectionEnd, IncomingLink, LinkError, LinkMessage, ReadError};
 
 use logic::seam::io::Input;
 use proto::codec::{decode_client_request, decode_peer_hello};
+use proto::discards::Discard;
 use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, NodeId};
 use proto::limits::{LANE_CREDIT_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
@@ -35,7 +36,10 @@ pub(crate) async fn place(core: Rc<Core>, accepted: Accepted) {
     }
     let to = match decode_peer_hello(&accepted.header, &accepted.meta) {
         Ok(hello) => hello.target.core,
-        Err(error) => return tracing::debug!(peer = %accepted.peer, %error, "closed a connection that is not a link"),
+        Err(error) => {
+            core.discarded.count(Discard::Invalid);
+            return tracing::debug!(peer = %accepted.peer, %error, "closed a connection that is not a link");
+        }
     };
     // If the core does not exist, the check here refuses the connection.
     if to == core.me.core || to.0 >= core.cores {
@@ -89,6 +93,11 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
     };
     let carried = async {
         let (end, stats) = link.run(pool, async |message| take(&core, message, only_bootstrap).await).await;
+        if let ConnectionEnd::Read(error) = &end
+            && !matches!(error, ReadError::Closed | ReadError::Truncated | ReadError::TimedOut(_) | ReadError::Io(_))
+        {
+            core.discarded.count(Discard::Invalid);
+        }
         tracing::debug!(from = %hello.source, lane = ?hello.lane, ?end, ?stats, "a link ended");
     };
     let outdated =
@@ -123,7 +132,8 @@ async fn take(core: &Core, received: LinkMessage<ChunkBuffer>, only_bootstrap: b
     let is_heard = matches!(message, PeerMessage::Bootstrap(_))
         || !only_bootstrap && (core.is_member(from.node) || is_of_log(&message));
     if !is_heard {
-        return tracing::debug!(%from, "dropped a message: the two nodes are not yet in one cluster");
+        let is_in_ring = !only_bootstrap && core.view().ring.member(from.node).is_some();
+        return core.discarded.count(if is_in_ring { Discard::MemberIgnored } else { Discard::NotMember });
     }
     let body = match (&message, body) {
         (PeerMessage::Store { .. } | PeerMessage::Fetched { .. }, Some(body)) => {

@@ -21,6 +21,7 @@ use link::{
 use logic::seam::io::{Caller, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest, RelayStatus, Target};
 use proto::codec::{Encoder, decode_client_reply, decode_kept, encode_client_request};
+use proto::discards::Discard;
 use proto::frame::{FrameLimits, Kind};
 use proto::ids::ClusterId;
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
@@ -90,7 +91,8 @@ async fn attend(core: Rc<Core>, endpoint: Rc<Endpoint>, relay: Relay) {
                 relay.step(RelayInput::HomeClosed, None);
             }
             Some(Heard::Link(input)) => relay.step(RelayInput::Link(input), None),
-            Some(Heard::Home(..) | Heard::HomeClosed(_) | Heard::Over) => {}
+            Some(Heard::Home(..)) => relay.core.discarded.count(Discard::ClientGone),
+            Some(Heard::HomeClosed(_) | Heard::Over) => {}
         }
     }
     relay.close_home();
@@ -144,10 +146,13 @@ impl Running {
 
     /// A connection whose queue is full is closed: the session starts over.
     fn send(&mut self, link: LinkId, request: &ClientRequest, body: Option<OutBody>) {
-        let Some((_, outbox)) = self.there.as_ref().filter(|(open, _)| *open == link) else { return };
+        let Some((_, outbox)) = self.there.as_ref().filter(|(open, _)| *open == link) else {
+            return self.core.discarded.count(Discard::Unreachable);
+        };
         let body_bytes = body.as_ref().map_or(0, |body| body.length() as usize);
         let encoder = &mut self.encoder;
         if outbox.try_send(body, |out| encode_client_request(encoder, request, body_bytes, out)).is_err() {
+            self.core.discarded.count(if outbox.is_closed() { Discard::Unreachable } else { Discard::QueueFull });
             outbox.abort();
         }
     }

@@ -31,6 +31,8 @@ use crate::config::{FlushChoice, NodeConfig, resolve};
 use crate::core::clock::Clock;
 use crate::core::ending::Ending;
 use crate::core::hanging::Writes;
+use crate::core::new_files::NewFiles;
+use crate::core::shares::ConnectionCounts;
 use crate::cpus;
 use crate::error::NodeError;
 use crate::keys::KeyFile;
@@ -201,7 +203,9 @@ fn start_cores(
 ) -> Result<Vec<CoreThread>, NodeError> {
     let (clock, start) = (Clock::start(), draw()?[0]);
     let writes = Writes::new(clock, dir.view().drives().map(|(drive, _)| drive));
+    let new_files = NewFiles::new(dir.view().drives().map(|(drive, _)| drive));
     let connections = connections(config, dir)?;
+    let of_clients = ConnectionCounts::new(connections_a_client(config, connections.clients));
     let own_cpus = config.own_cpus();
     let other_cpus = (!own_cpus.is_empty()).then(|| cpus::vacate(&own_cpus)).transpose().map_err(NodeError::of_cpus)?;
     let (ready_sender, ready) = mpsc::channel();
@@ -226,12 +230,13 @@ fn start_cores(
             flush: flush_method(config.flush),
             clock,
             writes: writes.clone(),
+            new_files: new_files.clone(),
             ending: ending.clone(),
             endpoint,
             start,
             listeners: listeners.take(),
             keys: keys.clone(),
-            connections_a_client: connections_a_client(config, connections.clients, cores),
+            connections: of_clients.clone(),
             client_percent: config.client_percent,
             ready: ready_sender.clone(),
             go,
@@ -302,10 +307,8 @@ fn watch(threads: Vec<CoreThread>, mut key: Option<&mut KeyFile>, ending: &Endin
     Ok(())
 }
 
-/// Of each core: clients are spread over the cores by their names.
-fn connections_a_client(config: &NodeConfig, clients_max: u64, cores: u16) -> usize {
-    let most = clients_max * u64::from(config.client_percent) / 100 / u64::from(cores);
-    usize::try_from(most.max(1)).unwrap_or(usize::MAX)
+fn connections_a_client(config: &NodeConfig, clients_max: u64) -> usize {
+    usize::try_from(clients_max * u64::from(config.client_percent) / 100).unwrap_or(usize::MAX)
 }
 
 fn shard_config(config: &NodeConfig, core: u16, cores: u16) -> Result<ShardConfig, NodeError> {

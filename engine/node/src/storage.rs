@@ -14,16 +14,17 @@ use disk::{ChunkBuffer, SmallFiles};
 use glommio::timer::sleep;
 use link::breathe;
 
-use logic::image::store::layout::{SLOT_BYTES, drive_of};
-use logic::seam::io::{BufId, DriveId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};
+use logic::image::store::layout::{FILE_BYTES, SLOT_BYTES, drive_of};
+use logic::seam::io::{BufId, DiskError, DriveId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};
 use logic::seam::limits::SMALL_CHUNK_BLOCKS;
 use proto::checksum::Sums;
 use proto::ids::ClusterId;
 use proto::limits::SECTOR_BYTES;
 
 use crate::core::buffers::{BufferUse, Filled, Use};
+use crate::core::new_files::NewFile;
 use crate::core::{Core, GroupFiles, SmallWrite};
-use crate::limits::{IDENTITY_RETRY, READ_RUN_BLOCKS, SPACE_INTERVAL_US, SUM_PIECE_BYTES};
+use crate::limits::{IDENTITY_RETRY, NEW_FILE_RETRY, READ_RUN_BLOCKS, SPACE_INTERVAL_US, SUM_PIECE_BYTES};
 
 type Sector = Box<[u8; SECTOR_BYTES]>;
 
@@ -118,12 +119,15 @@ async fn sums(chunk: &ChunkBuffer, length: u32) -> (u32, u64) {
 }
 
 /// `Effect::FileCreate`.
-pub(crate) fn file_create(core: &Rc<Core>, file: FileId) {
+pub(crate) fn file_create(core: &Rc<Core>, file: FileId, reserve_bytes: u64) {
     let own = core.clone();
     core.operate("chunk file creation", async move {
         let signature = match getrandom::u64() {
             Ok(signature) => signature,
             Err(error) => return fatal(&own, "draw a random number", &io::Error::other(error)),
+        };
+        let Some(_new_file) = claim_room(&own, drive_of(file), reserve_bytes).await else {
+            return own.inputs.push(Input::FileCreated { file, result: Err(DiskError::NoSpace) });
         };
         let _operation = own.drives[&drive_of(file)].writing.begin();
         match own.chunks.create(file, signature).await {
@@ -131,6 +135,28 @@ pub(crate) fn file_create(core: &Rc<Core>, file: FileId) {
             Err(error) => failed_in(&own, file, "create a chunk file", &error),
         }
     });
+}
+
+/// Waits until a new file is sure to leave the reserve, beside those of other cores. `None` if it would not.
+async fn claim_room(core: &Core, drive: DriveId, reserve_bytes: u64) -> Option<NewFile<'_>> {
+    loop {
+        let new_file = core.new_files.begin(drive);
+        let measuring = core.drives[&drive].writing.begin();
+        // If this fails, the creation tells why.
+        let Ok(room) = core.chunks.room(drive).await else { return Some(new_file) };
+        drop(measuring);
+        let files = room.free_bytes.saturating_sub(reserve_bytes) / FILE_BYTES;
+        if files > new_file.earlier {
+            return Some(new_file);
+        }
+        if files == 0 {
+            // Logic tries again when there is more room than it knows of.
+            core.inputs.push(Input::Space { drive, room });
+            return None;
+        }
+        drop(new_file);
+        sleep(NEW_FILE_RETRY).await;
+    }
 }
 
 /// `Effect::FileOpen`.

@@ -32,6 +32,9 @@ use crate::line::{Line, LineEvent};
 use crate::replies::replies_of;
 use crate::session::{Action, LinkId, LinkInput, Routing, SessionOptions};
 
+/// The status of a relay names this when nothing else helps, in every version. `health` looks for it.
+pub(crate) const RESET_COMMAND: &str = "helio link reset";
+
 /// What a relay is told.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RelayInput {
@@ -365,10 +368,11 @@ impl RelaySession {
                 }
                 self.line.note_refusal(refusal, &text);
                 let remedy = match refusal {
-                    Refusal::AlreadyFinished | Refusal::DifferentBytes => {
-                        "; one of the two clusters was restored from an old copy: see `helio link reset --help`"
-                    }
-                    _ => "",
+                    Refusal::AlreadyFinished | Refusal::DifferentBytes => format!(
+                        "; one of the two clusters was restored from an old copy, or this one ran version 0.2.0 or older on \
+                         several cores: see `{RESET_COMMAND} --help`"
+                    ),
+                    _ => String::new(),
                 };
                 self.start_over(now_us, &format!("{text}{remedy}"), actions);
             }

@@ -9120,6 +9120,10 @@ impl<'a> Condition<'a> {
   pub const VT_IN_ONE_ZONE: ::flatbuffers::VOffsetT = 20;
   pub const VT_MEMORY: ::flatbuffers::VOffsetT = 22;
   pub const VT_DAMAGED_RETAINED: ::flatbuffers::VOffsetT = 24;
+  pub const VT_STALLED_UPLOADS: ::flatbuffers::VOffsetT = 26;
+  pub const VT_STALLED_DELIVERIES: ::flatbuffers::VOffsetT = 28;
+  pub const VT_STALLED_RELAYS: ::flatbuffers::VOffsetT = 30;
+  pub const VT_DISCARDED: ::flatbuffers::VOffsetT = 32;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -9131,10 +9135,14 @@ impl<'a> Condition<'a> {
     args: &'args ConditionArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Condition<'bldr>> {
     let mut builder = ConditionBuilder::new(_fbb);
+    builder.add_stalled_relays(args.stalled_relays);
+    builder.add_stalled_deliveries(args.stalled_deliveries);
+    builder.add_stalled_uploads(args.stalled_uploads);
     builder.add_damaged_retained(args.damaged_retained);
     builder.add_in_one_zone(args.in_one_zone);
     builder.add_stranded(args.stranded);
     builder.add_unreadable(args.unreadable);
+    if let Some(x) = args.discarded { builder.add_discarded(x); }
     if let Some(x) = args.memory { builder.add_memory(x); }
     if let Some(x) = args.sole_copies { builder.add_sole_copies(x); }
     if let Some(x) = args.contradicting { builder.add_contradicting(x); }
@@ -9223,6 +9231,34 @@ impl<'a> Condition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Condition::VT_DAMAGED_RETAINED, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn stalled_uploads(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Condition::VT_STALLED_UPLOADS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn stalled_deliveries(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Condition::VT_STALLED_DELIVERIES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn stalled_relays(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Condition::VT_STALLED_RELAYS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn discarded(&self) -> Option<::flatbuffers::Vector<'a, u64>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Condition::VT_DISCARDED, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Condition<'_> {
@@ -9242,6 +9278,10 @@ impl ::flatbuffers::Verifiable for Condition<'_> {
      .visit_field::<u64>("in_one_zone", Self::VT_IN_ONE_ZONE, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Memory>>("memory", Self::VT_MEMORY, false)?
      .visit_field::<u64>("damaged_retained", Self::VT_DAMAGED_RETAINED, false)?
+     .visit_field::<u64>("stalled_uploads", Self::VT_STALLED_UPLOADS, false)?
+     .visit_field::<u64>("stalled_deliveries", Self::VT_STALLED_DELIVERIES, false)?
+     .visit_field::<u64>("stalled_relays", Self::VT_STALLED_RELAYS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("discarded", Self::VT_DISCARDED, false)?
      .finish();
     Ok(())
   }
@@ -9258,6 +9298,10 @@ pub struct ConditionArgs<'a> {
     pub in_one_zone: u64,
     pub memory: Option<::flatbuffers::WIPOffset<super::ids::Memory<'a>>>,
     pub damaged_retained: u64,
+    pub stalled_uploads: u64,
+    pub stalled_deliveries: u64,
+    pub stalled_relays: u64,
+    pub discarded: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
 }
 impl<'a> Default for ConditionArgs<'a> {
   #[inline]
@@ -9274,6 +9318,10 @@ impl<'a> Default for ConditionArgs<'a> {
       in_one_zone: 0,
       memory: None,
       damaged_retained: 0,
+      stalled_uploads: 0,
+      stalled_deliveries: 0,
+      stalled_relays: 0,
+      discarded: None,
     }
   }
 }
@@ -9328,6 +9376,22 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Condition::VT_DAMAGED_RETAINED, damaged_retained, 0);
   }
   #[inline]
+  pub fn add_stalled_uploads(&mut self, stalled_uploads: u64) {
+    self.fbb_.push_slot::<u64>(Condition::VT_STALLED_UPLOADS, stalled_uploads, 0);
+  }
+  #[inline]
+  pub fn add_stalled_deliveries(&mut self, stalled_deliveries: u64) {
+    self.fbb_.push_slot::<u64>(Condition::VT_STALLED_DELIVERIES, stalled_deliveries, 0);
+  }
+  #[inline]
+  pub fn add_stalled_relays(&mut self, stalled_relays: u64) {
+    self.fbb_.push_slot::<u64>(Condition::VT_STALLED_RELAYS, stalled_relays, 0);
+  }
+  #[inline]
+  pub fn add_discarded(&mut self, discarded: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_DISCARDED, discarded);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ConditionBuilder {
@@ -9360,6 +9424,10 @@ impl ::core::fmt::Debug for Condition<'_> {
       ds.field("in_one_zone", &self.in_one_zone());
       ds.field("memory", &self.memory());
       ds.field("damaged_retained", &self.damaged_retained());
+      ds.field("stalled_uploads", &self.stalled_uploads());
+      ds.field("stalled_deliveries", &self.stalled_deliveries());
+      ds.field("stalled_relays", &self.stalled_relays());
+      ds.field("discarded", &self.discarded());
       ds.finish()
   }
 }

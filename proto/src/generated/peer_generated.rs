@@ -8080,6 +8080,7 @@ impl<'a> StoreRefused<'a> {
   pub const VT_IMAGE: ::flatbuffers::VOffsetT = 6;
   pub const VT_FINGERPRINT: ::flatbuffers::VOffsetT = 8;
   pub const VT_REFUSAL: ::flatbuffers::VOffsetT = 10;
+  pub const VT_OTHER_CORE: ::flatbuffers::VOffsetT = 12;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -8094,6 +8095,7 @@ impl<'a> StoreRefused<'a> {
     if let Some(x) = args.fingerprint { builder.add_fingerprint(x); }
     if let Some(x) = args.image { builder.add_image(x); }
     if let Some(x) = args.text { builder.add_text(x); }
+    if let Some(x) = args.other_core { builder.add_other_core(x); }
     builder.add_refusal(args.refusal);
     builder.finish()
   }
@@ -8127,6 +8129,13 @@ impl<'a> StoreRefused<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u16>(StoreRefused::VT_REFUSAL, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn other_core(&self) -> Option<u16> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u16>(StoreRefused::VT_OTHER_CORE, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for StoreRefused<'_> {
@@ -8139,6 +8148,7 @@ impl ::flatbuffers::Verifiable for StoreRefused<'_> {
      .visit_field::<super::ids::ImageId>("image", Self::VT_IMAGE, true)?
      .visit_field::<super::ids::Fingerprint>("fingerprint", Self::VT_FINGERPRINT, true)?
      .visit_field::<u16>("refusal", Self::VT_REFUSAL, false)?
+     .visit_field::<u16>("other_core", Self::VT_OTHER_CORE, false)?
      .finish();
     Ok(())
   }
@@ -8148,6 +8158,7 @@ pub struct StoreRefusedArgs<'a> {
     pub image: Option<&'a super::ids::ImageId>,
     pub fingerprint: Option<&'a super::ids::Fingerprint>,
     pub refusal: u16,
+    pub other_core: Option<u16>,
 }
 impl<'a> Default for StoreRefusedArgs<'a> {
   #[inline]
@@ -8157,6 +8168,7 @@ impl<'a> Default for StoreRefusedArgs<'a> {
       image: None, // required field
       fingerprint: None, // required field
       refusal: 0,
+      other_core: None,
     }
   }
 }
@@ -8183,6 +8195,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> StoreRefusedBuilder<'a, 'b, A
     self.fbb_.push_slot::<u16>(StoreRefused::VT_REFUSAL, refusal, 0);
   }
   #[inline]
+  pub fn add_other_core(&mut self, other_core: u16) {
+    self.fbb_.push_slot_always::<u16>(StoreRefused::VT_OTHER_CORE, other_core);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> StoreRefusedBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     StoreRefusedBuilder {
@@ -8207,6 +8223,7 @@ impl ::core::fmt::Debug for StoreRefused<'_> {
       ds.field("image", &self.image());
       ds.field("fingerprint", &self.fingerprint());
       ds.field("refusal", &self.refusal());
+      ds.field("other_core", &self.other_core());
       ds.finish()
   }
 }

@@ -2,6 +2,7 @@
 
 use crate::chain::{Checkpoint, Comparison};
 use crate::condition::{Condition, FailedDrive};
+use crate::discards::Discards;
 use crate::ids::{LogIndex, NodeId};
 use crate::peer::PeerMessage;
 
@@ -19,8 +20,13 @@ pub(super) fn condition() -> Condition {
         sole_copies: vec![(NodeId(1), 5)],
         in_one_zone: 4,
         memory: None,
-        damaged_retained: 0,
+        ..Condition::default()
     }
+}
+
+pub(super) fn stalled() -> Condition {
+    let discarded = Discards::from_counts([3, 0, 1]);
+    Condition { stalled_uploads: 1, stalled_deliveries: 2, stalled_relays: 3, discarded, ..condition() }
 }
 
 pub(super) fn peer_messages() -> [PeerMessage; 4] {

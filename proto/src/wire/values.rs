@@ -7,6 +7,7 @@ use flatbuffers::{Follow, Push, Vector};
 use super::{Arg, DecodeError, Encoder, Item, Offset, Put, Take, with};
 use crate::chain::Checkpoint;
 use crate::client::{CoreStatus, RoleKind};
+use crate::discards::Discards;
 use crate::error::Refusal;
 use crate::finding::Fate;
 use crate::generated::{answer, ask, ids, peer, record, reply, snapshot};
@@ -137,6 +138,9 @@ stored! {
     Secret: |secret, encoder| -> with::Bytes { with::bytes::put(&secret.0, encoder) }, |found: Vector<'_, u8>| {
         found.bytes().try_into().map(Secret).map_err(|_| DecodeError::Contradiction { field: "secret" })
     };
+    Discards: |discards, encoder| -> Offset<Vector<'static, u64>> {
+        discards.iter().map(|(_, messages)| messages).collect::<Vec<u64>>().put(encoder)
+    }, |found: Vector<'_, u64>| Ok(Discards::from_counts(found));
     SignInStep: |&step, _| -> u8 { step as u8 },
         |code: u8| known("step", code, SignInStep::ALL.get(usize::from(code)).copied());
     Version: |version, _| -> u16 { version.to_field() }, |number: u16| Ok(Version::from_field(number));

@@ -107,7 +107,7 @@ impl Run {
     }
 
     /// Asks all nodes at once, as `helio status` does.
-    fn survey(&mut self) -> Vec<(NodeStatus, Option<Condition>)> {
+    pub(crate) fn survey(&mut self) -> Vec<(NodeStatus, Option<Condition>)> {
         let mut conns = Vec::new();
         for node in self.world.nodes() {
             let conn = self.world.connect(Address { node, core: CoreId(0) }, hello(Target::Any));

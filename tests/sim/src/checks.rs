@@ -67,6 +67,8 @@ pub struct Checks {
     pub elected: u64,
     /// How often a node was marked as down.
     pub marked_down: u64,
+    /// Whether a core has ever called an upload or a delivery stalled.
+    pub has_stalled: bool,
     /// How often a node was marked as slow.
     pub marked_slow: u64,
     /// Checks made.
@@ -140,6 +142,7 @@ impl Checks {
             secrets: BTreeMap::new(),
             elected: 0,
             marked_down: 0,
+            has_stalled: false,
             marked_slow: 0,
             made: 0,
             lost: 0,
@@ -545,6 +548,7 @@ impl Checks {
     pub fn bounds(&mut self, node: NodeId, shard: &Shard, buffers: usize) {
         self.made += 1;
         let load = shard.load();
+        self.has_stalled |= load.stalled > 0;
         let bounds = [
             ("connections", load.connections, CONNECTIONS_MAX as u64),
             ("requests", load.requests, REQUESTS_MAX as u64),
@@ -555,6 +559,7 @@ impl Checks {
             ("reads for others", load.fetches, FETCHES_MAX as u64),
             ("records under way", load.pending, PENDING_MAX as u64),
             ("images not decided", load.undecided, UNDECIDED_MAX as u64),
+            ("messages that were discarded unexpectedly", load.unexpected_discards, 0),
         ];
         for (what, found, bound) in bounds {
             assert!(found <= bound, "{node} has {found} {what}, at most {bound}");

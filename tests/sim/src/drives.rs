@@ -133,7 +133,7 @@ impl World {
     /// Tells the cores that a drive has failed a write.
     pub(crate) fn retire_drive(&mut self, id: NodeId, drive: DriveId) {
         self.counts.add(Fault::FailedDrive);
-        for core in (0..self.plan.cores).map(CoreId) {
+        for core in (0..self.cores_of(id)).map(CoreId) {
             if self.is_up(id) && self.nodes.get_mut(&id).expect("a known node").drives.retired.insert((core, drive)) {
                 self.input(Address { node: id, core }, Input::DriveFailed { drive });
             }
@@ -179,9 +179,9 @@ impl World {
             Effect::FileClose { is_list: true, .. } if self.checks.state().enabled() < Version::PAGES => {
                 panic!("{at} writes a list too early")
             }
-            Effect::FileCreate { file } if disk.files.contains_key(&file) => panic!("{at} creates {file:?} again"),
+            Effect::FileCreate { file, .. } if disk.files.contains_key(&file) => panic!("{at} creates {file:?} again"),
             Effect::ChunkWrite { extent: Extent { file, .. }, .. }
-            | Effect::FileCreate { file }
+            | Effect::FileCreate { file, .. }
             | Effect::FileRemove { file }
             | Effect::FileOpen { file, .. }
             | Effect::FileClose { file, .. } => {

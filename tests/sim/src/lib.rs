@@ -51,6 +51,7 @@ pub mod size;
 mod slip_checks;
 mod slow;
 mod snapshots;
+mod stalls;
 mod trace;
 mod user;
 mod versions;

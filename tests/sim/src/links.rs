@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::health::Trouble;
 use client::relay::{RelayEvent, RelayInput, RelaySession};
 use client::session::{Action, Routing};
 use logic::seam::io::{ConnId, Input};
@@ -19,6 +20,7 @@ use crate::random::Random;
 use crate::readers::Readers;
 use crate::routes::administrator::{Administrator, LINE};
 use crate::scenario::{Done, Limits, PHASES_MAX, Run, plan};
+use crate::stalls::NOTICED_US;
 use crate::user::{InboxUser, Links, Outcome, SenderUser, hello, register_as};
 use crate::world::Heard;
 
@@ -157,6 +159,14 @@ impl Clusters {
             }
         }
         done
+    }
+
+    /// The relays never hear of the images in their outboxes.
+    pub fn relays_stall(&mut self) {
+        self.runs[0].world.loses_entries = true;
+        self.send_some();
+        self.pass_until(self.now_us() + NOTICED_US);
+        self.runs[0].expect_trouble(|trouble| matches!(trouble, Trouble::Stalled { relays: 1.., .. }));
     }
 
     /// The sending cluster loses its power just when the other has accepted an image, and is away until every session that can

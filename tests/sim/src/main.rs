@@ -130,6 +130,7 @@ fn run_all(arguments: &Arguments, jobs: usize) -> ExitCode {
     let mutant = arguments.mutant.unwrap_or_default();
     let limits = Limits {
         versions: true,
+        unequal: mutant == Mutant::None,
         pools: mutant == Mutant::None || mutants::is_of_pools(mutant),
         visitors: mutant == Mutant::None || mutants::is_of_visitors(mutant),
         history: mutant == Mutant::None || mutants::history_schedule(mutant).is_some(),

@@ -152,6 +152,9 @@ impl World {
         if !self.is_up(to.node) {
             return self.tell_unreachable(from.node, to.node);
         }
+        if to.core.0 >= self.cores_of(to.node) {
+            return; // Its node has rejoined with fewer.
+        }
         let is_lane_cut = self.network.is_holder_lane_cut && lane == Lane::Store
             || self.network.is_fetch_lane_cut && lane == Lane::Fetch;
         if is_lane_cut || self.network.cut.contains(&(from.node, to.node)) {
@@ -215,7 +218,7 @@ impl World {
         }
         *told = self.now_us;
         let start = self.nodes[&from].start;
-        for core in 0..self.cores() {
+        for core in 0..self.cores_of(from) {
             let at = Address { node: from, core: CoreId(core) };
             self.after(1000, Event::Unreachable { at, start, node: to });
         }

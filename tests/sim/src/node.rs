@@ -238,6 +238,7 @@ impl World {
     /// Starts the process of a node. `false` if it refuses because its log or vote is damaged. Any other refusal panics.
     pub fn start(&mut self, id: NodeId) -> bool {
         let members = self.members_for(id);
+        let cores = self.cores_of(id);
         let node = self.nodes.get_mut(&id).expect("a known node");
         assert!(node.process.is_none());
         node.start += 1;
@@ -246,7 +247,7 @@ impl World {
         self.older_starts += u64::from(version < Version::OWN);
         let mut process = Vec::new();
         let mut effects = Vec::new();
-        for core in 0..self.plan.cores {
+        for core in 0..cores {
             let address = Address { node: id, core: CoreId(core) };
             let entropy = [0; 4].map(|_: u64| self.random.draw());
             let beginning = match &node.lives {
@@ -254,7 +255,8 @@ impl World {
                 Lives { joined: true, .. } => Beginning::Joins,
                 _ => Beginning::Forms,
             };
-            let config = ShardConfig { beginning, version, ..shard_config(&self.plan, address, &members, entropy) };
+            let config =
+                ShardConfig { cores, beginning, version, ..shard_config(&self.plan, address, &members, entropy) };
             let mut out = Vec::new();
             match node.start_core(&config, self.plan.drives(), self.now_us, &mut out) {
                 Ok(shard) => process.push(Core { shard, buffers: BTreeMap::new(), is_turn_due: false }),

@@ -14,7 +14,7 @@ use crate::world::World;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lives {
     /// The number of its current directory.
-    directory: u64,
+    pub(crate) directory: u64,
     /// Its current or last life.
     pub incarnation: Incarnation,
     /// It lost its log directory or all its data, and has not rejoined yet.

@@ -57,8 +57,9 @@ impl Rude {
 
     /// Opens the inbox at every node, to acknowledge far more than was ever sent to it.
     pub fn acknowledge(&mut self, world: &mut World) -> Vec<ConnId> {
-        let (core, nodes) = (core_of(NAME, world.cores()), world.nodes());
+        let nodes = world.nodes();
         let open = |node| {
+            let core = core_of(NAME, world.cores_of(node));
             let conn = world.connect(Address { node, core }, hello(Target::Client(NAME.to_owned())));
             world.request(conn, open_inbox(0, 0, 0), None);
             conn
@@ -72,7 +73,7 @@ impl Rude {
     pub fn talk(&mut self, world: &mut World, random: &mut Random) -> ConnId {
         let nodes = world.nodes();
         let node = nodes[random.within(0, nodes.len() as u64) as usize];
-        let core = core_of(NAME, world.cores());
+        let core = core_of(NAME, world.cores_of(node));
         let conn = world.connect(Address { node, core }, hello(Target::Client(NAME.to_owned())));
         self.talkers.insert(conn);
         let mut image = None;
@@ -186,7 +187,7 @@ impl Rude {
     pub fn end_sessions(&mut self, world: &mut World) -> ConnId {
         let nodes = world.nodes();
         let node = nodes.iter().copied().find(|&node| world.is_up(node)).unwrap_or(nodes[0]);
-        let address = Address { node, core: core_of(NAME, world.cores()) };
+        let address = Address { node, core: core_of(NAME, world.cores_of(node)) };
         let conn = world.connect(address, hello(Target::Any));
         for (&session, &key) in &self.sessions {
             world.request(conn, ClientRequest::EndSession { session, key }, None);

@@ -62,6 +62,8 @@ pub struct Limits {
     pub links: bool,
     /// Some seeds have nodes of mixed versions.
     pub versions: bool,
+    /// Some seeds have nodes with different numbers of cores.
+    pub unequal: bool,
     /// Workers use pools meanwhile.
     pub pools: bool,
     /// Readers, a watched folder and keyholders use the cluster meanwhile.
@@ -80,6 +82,7 @@ impl Limits {
         trace_lines: 0,
         links: false,
         versions: true,
+        unequal: false,
         pools: false,
         visitors: false,
         history: false,
@@ -959,17 +962,20 @@ impl Run {
     }
 }
 
-/// The size of a seed's cluster: three nodes, or five for every fourth seed, or one to which others come; one to three cores.
+/// The size of a seed's cluster: three nodes, or five for every fourth seed, or one to which others come; one to three cores,
+/// or one to four on unequal nodes.
 pub fn plan(seed: u64, limits: Limits) -> Plan {
     let nodes = match seed {
         _ if seed % 64 == 61 && !limits.links => 1,
         _ if seed % 4 == 3 => 5,
         _ => 3,
     };
+    let is_unequal = limits.unequal && seed % 5 == 1;
     Plan {
         seed,
         nodes,
-        cores: 1 + (seed / 4 % 3) as u16,
+        cores: if is_unequal { 4 } else { 1 + (seed / 4 % 3) as u16 },
+        is_unequal,
         is_busy: seed.is_multiple_of(2),
         is_mixed: limits.versions && !limits.links && seed % 7 < 3,
         segment_bytes: SEGMENT_BYTES[usize::from(!seed.is_multiple_of(3))],

@@ -48,6 +48,7 @@ pub fn measure(nodes: u64, seed: u64) -> Cost {
         cores: 1,
         is_busy: false,
         is_mixed: false,
+        is_unequal: false,
         upload_idle_us: 60_000_000,
         segment_bytes: 1 << 20,
         trace_lines: 0,

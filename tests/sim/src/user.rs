@@ -130,10 +130,10 @@ impl Links {
     pub fn connect(&mut self, world: &mut World, link: LinkId, address: &str, target: Target, cluster: ClusterId) {
         let node = address.trim_start_matches("node").split(':').next().and_then(|id| id.parse().ok());
         let node = NodeId(node.expect("an address of this world"));
-        let cores = world.cores();
+        let cores = world.cores_of(node);
         let core = match &target {
             Target::Any => CoreId((world.random.draw() % u64::from(cores)) as u16),
-            Target::Core(core) => *core,
+            Target::Core(core) => CoreId(core.0 % cores),
             Target::Client(name) => core_of(name, cores),
         };
         let hello = ClientRequest::Hello {
@@ -679,7 +679,7 @@ pub fn hello(target: Target) -> ClientRequest {
 /// Connects to any core of any node. `key` is empty, one byte for a certificate, or a token.
 pub(crate) fn connect_anywhere(world: &mut World, random: &mut Random, key: &[u8]) -> (NodeId, ConnId) {
     let node = *random.pick(&world.nodes());
-    let core = CoreId(random.within(0, world.cores().into()) as u16);
+    let core = CoreId(random.within(0, world.cores_of(node).into()) as u16);
     let mut first = hello(Target::Any);
     if let ClientRequest::Hello { credentials, .. } = &mut first {
         *credentials = key.to_vec();

@@ -198,6 +198,8 @@ pub struct Plan {
     pub nodes: u64,
     /// Cores of each.
     pub cores: u16,
+    /// Whether each data directory has another number of cores, up to `cores`.
+    pub is_unequal: bool,
     /// Whether cores often take several inputs before their turn.
     pub is_busy: bool,
     /// Whether nodes start with the first release now and then.
@@ -260,6 +262,8 @@ pub struct World {
     pub caught_up: u64,
     /// When each node last told a core to drop bytes that it has no claim for.
     pub(crate) finished_us: BTreeMap<NodeId, u64>,
+    /// No core hears what waits in the inboxes that it delivers.
+    pub(crate) loses_entries: bool,
 }
 
 impl World {
@@ -294,6 +298,7 @@ impl World {
             snapshots: 0,
             caught_up: 0,
             finished_us: BTreeMap::new(),
+            loses_entries: false,
         };
         world.after(PULSE_US, Event::Pulse);
         for node in 1..=plan.nodes {
@@ -320,9 +325,12 @@ impl World {
         }
     }
 
-    /// Cores of each node.
-    pub fn cores(&self) -> u16 {
-        self.plan.cores
+    /// Cores of a node, with its present data directory.
+    pub fn cores_of(&self, id: NodeId) -> u16 {
+        let Some(node) = self.nodes.get(&id).filter(|_| self.plan.is_unequal) else { return self.plan.cores };
+        // Each new directory has fewer cores than the last one, or the most again.
+        let fewer = (self.plan.seed + id.0 + node.lives.directory) % u64::from(self.plan.cores);
+        self.plan.cores - fewer as u16
     }
 
     /// Lets the next event happen and returns what users heard.
@@ -358,7 +366,7 @@ impl World {
             Event::Moving(pulse) => self.on_pulse(pulse),
             Event::Tick { node, start } => {
                 self.take_all_waiting(node);
-                for core in 0..self.plan.cores {
+                for core in 0..self.cores_of(node) {
                     // A core may end the process.
                     if self.is_running(node, start) {
                         self.input(Address { node, core: CoreId(core) }, Input::Tick);
@@ -371,7 +379,7 @@ impl World {
             Event::Done { at, done, .. } => self.finish(at, done),
             Event::Space { node, .. } => {
                 let room = Room { free_bytes: self.nodes[&node].room() };
-                for core in 0..self.plan.cores {
+                for core in 0..self.cores_of(node) {
                     for drive in (0..self.plan.drives()).map(DriveId) {
                         self.input(Address { node, core: CoreId(core) }, Input::Space { drive, room });
                     }
@@ -583,6 +591,7 @@ impl World {
                     let wait_us = self.random.within(10, sized(300, 40_000));
                     self.after(wait_us, Event::ClaimsTaken { at, start: self.nodes[&at.node].start });
                 }
+                Effect::Tell { note: CoreNote::InboxEntries { .. }, .. } if self.loses_entries => {}
                 Effect::Tell { core, note } => {
                     if matches!(note, CoreNote::Finished { .. }) {
                         self.finished_us.insert(at.node, self.now_us);
@@ -629,7 +638,7 @@ impl World {
             Effect::FileOpen { file, .. } => Done::FileOpen { file },
             Effect::FileClose { file, table, .. } => Done::FileClose { file, table },
             Effect::ChunkRead { ticket, extent, .. } => Done::ChunkRead { ticket, extent },
-            Effect::FileCreate { file } => Done::File { file },
+            Effect::FileCreate { file, .. } => Done::File { file },
             Effect::DriveScan { drive, .. } => Done::Scan { drive },
             Effect::BookmarkWrite(bytes) => {
                 self.nodes.get_mut(&at.node).expect("a known node").cores[usize::from(at.core.0)].bookmark =

@@ -1,9 +1,11 @@
-//! Lasting cuts, a node that is rolled back, what health says, history, and routes.
+//! Lasting cuts, a node that is rolled back, what health says, unequal nodes, history, and routes.
 
 use logic::seam::mutant::with_tiny_pages;
 use sim::cuts::Cut;
 use sim::faults::{Fault, Mask};
+use sim::links::Clusters;
 use sim::scenario::{Limits, Run, plan};
+use sim::shrink::try_run;
 use sim::world::Plan;
 
 /// Clusters of three and five nodes; more with `HELIO_FULL`.
@@ -83,4 +85,22 @@ fn erasing_reaches_one_inbox_or_all_forwards() {
 fn images_that_a_change_of_their_route_overtakes_are_proposed_anew() {
     let overtaken: u64 = with_tiny_pages(|| runs(2).map(|mut run| run.route_changes_while_images_are_sent()).sum());
     assert!(overtaken > 0);
+}
+
+#[test]
+fn images_that_do_not_get_through_are_a_trouble_although_all_nodes_are_up() {
+    runs(4).for_each(|mut run| _ = run.uploads_stall());
+    runs(4).for_each(|mut run| _ = run.deliveries_stall());
+    (1..=2).for_each(|seed| Clusters::new(4 * seed, Limits { links: true, ..Limits::FULL }).relays_stall());
+}
+
+#[test]
+fn nodes_have_different_cores_and_rejoin_with_others() {
+    let limits = Limits { unequal: true, focus: Mask::of(&[Fault::Emptied]), ..Limits::FULL };
+    for seed in (1..40).step_by(5) {
+        assert!(plan(seed, limits).is_unequal);
+        if let Err(failure) = try_run(seed, limits) {
+            panic!("seed {seed}: {}", failure.text);
+        }
+    }
 }

@@ -11,6 +11,7 @@ fn small_logs(seed: u64) -> Run {
         cores: 1,
         is_busy: false,
         is_mixed: false,
+        is_unequal: false,
         upload_idle_us: 60_000_000,
         trace_lines: 0,
         session_idle_ms: 7 * 24 * 3_600_000,

@@ -48,5 +48,6 @@ fn each_byte_crosses_a_slow_line_once() {
         let (bytes, lines) = (lengths.iter().sum::<u64>(), run.world.lines);
         assert_eq!(lines.client_bytes - before.client_bytes, bytes, "seed {seed}");
         assert_eq!(lines.node_bytes - before.node_bytes, bytes, "seed {seed}: one copy is made at the home");
+        assert!(!run.world.checks.has_stalled, "seed {seed}: slow is not stalled");
     }
 }

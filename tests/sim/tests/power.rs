@@ -17,6 +17,7 @@ fn a_cluster_comes_back_by_itself_from_power_cuts() {
             cores: 1 + (seed % 2) as u16,
             is_busy: seed.is_multiple_of(2),
             is_mixed: false,
+            is_unequal: false,
             upload_idle_us: 60_000_000,
             session_idle_ms: 7 * 24 * 3_600_000,
             segment_bytes: if seed.is_multiple_of(3) { 1 << 20 } else { 16 << 10 },

@@ -12,6 +12,7 @@ fn world(seed: u64) -> Run {
         cores: 2,
         is_busy: seed.is_multiple_of(2),
         is_mixed: false,
+        is_unequal: false,
         upload_idle_us: 60_000_000,
         session_idle_ms: 7 * 24 * 3_600_000,
         trace_lines: 0,

@@ -21,6 +21,7 @@ fn walk_never_claims_what_was_freed_since_it_began() {
         requests: &mut Default::default(),
         tickets: &mut Default::default(),
         counts: &mut Default::default(),
+        discards: &mut Default::default(),
         out: &mut Vec::new(),
         dismissed: Vec::new(),
     };

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use proto::chain::Comparison;
+use proto::discards::Discard;
 use proto::ids::{Address, Incarnation, LogIndex, NodeId};
 use proto::peer::PeerMessage;
 
@@ -84,6 +85,7 @@ impl Histories {
         }
         if self.held.len() == HELD_MAX {
             self.held.pop_front();
+            cx.discard(Discard::QueueFull);
         }
         self.held.push_back((from, message));
         None
@@ -123,7 +125,7 @@ impl Histories {
         let (mut released, others): (Vec<_>, Vec<_>) =
             self.held.drain(..).partition(|(source, _)| source.address.node == node);
         self.held = others.into();
-        released.retain(|(source, _)| source.link == from.link);
+        released.extract_if(.., |(source, _)| source.link != from.link).for_each(|_| cx.discard(Discard::Outdated));
         released
     }
 

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use proto::counts::Counts;
+use proto::discards::Discards;
 use proto::ids::{Address, CoreId, NodeId};
 
 use crate::group::Group;
@@ -75,6 +76,7 @@ impl Mending {
             requests: &mut requests,
             tickets: &mut tickets,
             counts: &mut Counts::default(),
+            discards: &mut Discards::default(),
             out,
             dismissed: Vec::new(),
         };

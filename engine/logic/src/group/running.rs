@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use proto::client::{NodeStatus, RoleKind};
 use proto::condition::Condition;
+use proto::discards::Discard;
 use proto::ids::{CoreId, Holder, Incarnation, LogIndex, NodeId};
 use proto::peer::{self, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::record::RecordBody;
@@ -162,9 +163,15 @@ impl Running {
             }
             // The next leader is told again.
             PeerMessage::Stored { .. } | PeerMessage::FullThere { .. } | PeerMessage::Receiving { .. }
-                if manager.state().role != RoleKind::Leader => {}
+                if manager.state().role != RoleKind::Leader =>
+            {
+                cx.discard(Discard::Outdated)
+            }
             PeerMessage::Stored { image, fingerprint, incarnation } => {
-                duties.admission.on_stored(state, image, fingerprint, Holder { address: from, incarnation }, cx.now);
+                let holder = Holder { address: from, incarnation };
+                if !duties.admission.on_stored(state, image, fingerprint, holder, cx.now) {
+                    cx.discard(Discard::QueueFull); // Its ingest has it told again.
+                }
             }
             PeerMessage::FullThere { receivers } => duties.admission.on_full_there(receivers, cx.now),
             PeerMessage::Receiving { inboxes } => duties.admission.on_receiving(state, &inboxes, cx.now),
@@ -182,7 +189,9 @@ impl Running {
                 }
             }
             PeerMessage::DescriptionsAsk { records } => self.queries.on_descriptions_ask(from, records),
-            PeerMessage::Descriptions { .. } if self.histories.contradicting().contains(&from.node) => {}
+            PeerMessage::Descriptions { .. } if self.histories.contradicting().contains(&from.node) => {
+                cx.discard(Discard::Invalid)
+            }
             other => snapshots.on_peer(cx, state, manager, from, other),
         }
     }
@@ -190,7 +199,7 @@ impl Running {
     /// A note of a core of this node.
     pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match note {
-            CoreNote::Lag(lag_us) => self.lags.on_core(cx, from, lag_us),
+            CoreNote::Lag(lag) => self.lags.on_core(cx, from, lag),
             CoreNote::Awaited(nodes) => nodes.into_iter().for_each(|node| self.reach.doubt(node)),
             CoreNote::ClaimsTaken => self.claims.on_taken(cx, &self.state),
             CoreNote::Unclaimed { .. } if self.claims.is_walking() => {}
@@ -561,6 +570,10 @@ impl Running {
         self.snapshots.report(&self.state, &mut condition);
         condition.memory = self.state.memory();
         self.state.count_copies(&mut condition);
+        let dropped = self.manager.dropped();
+        condition.discarded.add(Discard::Outdated, dropped.stale);
+        condition.discarded.add(Discard::Invalid, dropped.invalid);
+        condition.discarded.add(Discard::QueueFull, dropped.overloaded);
         condition
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use proto::class::{Class, Freshness, RequestKind};
 use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
 use proto::condition::Condition;
+use proto::discards::Discard;
 use proto::error::Refusal;
 use proto::grants::Grant;
 use proto::ids::{ClusterId, CoreId, RequestId, RingEpoch, SessionId};
@@ -318,7 +319,7 @@ impl Clients {
         mut status: Box<NodeStatus>,
         condition: Box<Condition>,
     ) {
-        let Some(guest) = self.conns.get(&conn) else { return };
+        let Some(guest) = self.conns.get(&conn) else { return cx.discard(Discard::ClientGone) };
         if guest.grant.is_some() && !matches!(guest.caller, Caller::Node(_)) {
             trim_status(&mut status);
             status.grant = guest.grant.as_deref().cloned();
@@ -329,7 +330,7 @@ impl Clients {
     /// The leader's answer.
     pub fn on_answer(&mut self, cx: &mut Context<'_>, conn: ConnId, request: RequestId, answer: Answer) {
         if !self.knows(conn) {
-            return;
+            return cx.discard(Discard::ClientGone);
         }
         match answer {
             Answer::Other(LeaderAnswer::Registered { inbox }) => {
@@ -356,7 +357,10 @@ impl Clients {
                 cx.reply(conn, ClientReply::Dropped { request, dropped });
             }
             Answer::Other(LeaderAnswer::Refused { refusal, text }) => cx.fail(conn, request, refusal, &text),
-            other => tracing::warn!(?other, "the leader answered a client's request with something else"),
+            other => {
+                tracing::warn!(?other, "the leader answered a client's request with something else");
+                cx.discard(Discard::Malformed);
+            }
         }
     }
 

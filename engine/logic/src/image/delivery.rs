@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use proto::client::{ClientReply, ImageHead};
+use proto::discards::Discard;
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Holder as Holds, ImageId, InboxId, InboxSeq, LogIndex, NodeId, ObjectId, RequestId};
 use proto::inboxes::PlacedImage;
@@ -35,6 +36,7 @@ use crate::seam::limits::{
 };
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
+use crate::seam::stalls::Stalls;
 
 /// The receivers connected to this core.
 #[derive(Debug, Default)]
@@ -47,6 +49,15 @@ pub(crate) struct Delivery {
     ack_again_us: u64, // not before: the leader refused, or was asked a moment ago
     unsure: usize,     // receivers that may belong elsewhere since the ring changed,
     looked_at: ConnId, // beginning after this one
+    stalls: Stalls<Awaited>,
+}
+
+/// What a receiver may wait for in vain.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Awaited {
+    Inbox(String),
+    Bytes(ImageId),
+    Acks,
 }
 
 /// One receiver.
@@ -121,7 +132,8 @@ impl Delivery {
 
     /// Core 0 knows the inbox or not.
     pub fn on_subscribed(&mut self, cx: &mut Context<'_>, conn: ConnId, result: Result<(InboxId, InboxSeq), Refusal>) {
-        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let Some(session) = self.sessions.get_mut(&conn) else { return cx.discard(Discard::ClientGone) };
+        self.stalls.end(&Awaited::Inbox(session.name.clone()));
         match result {
             Ok((inbox, acked_upto)) => {
                 session.inbox = Some(inbox);
@@ -157,7 +169,7 @@ impl Delivery {
 
     /// Core 0 has entries.
     pub fn on_entries(&mut self, cx: &mut Context<'_>, holder: &mut Holder, conn: ConnId, entries: Vec<InboxEntry>) {
-        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let Some(session) = self.sessions.get_mut(&conn) else { return cx.discard(Discard::ClientGone) };
         session.pulling = false;
         if entries.first().is_some_and(|first| first.seq.0 > session.pulled.0 + 1) {
             return begin_again(cx, conn);
@@ -215,6 +227,7 @@ impl Delivery {
             }
             return;
         };
+        self.stalls.end(&Awaited::Acks);
         let mut relays = Vec::new();
         for (&conn, session) in &mut self.sessions {
             if let Some(&(inbox, upto)) = upto.iter().find(|(inbox, _)| session.inbox == Some(*inbox)) {
@@ -317,17 +330,18 @@ impl Delivery {
                 self.on_bytes(cx, holder, chunk, body);
             }
             Some(chunk) => {
-                cx.release(body.buf);
+                cx.discard_body(Discard::Invalid, body);
                 self.fetch(cx, chunk);
             }
-            None => cx.release(body.buf),
+            None => cx.discard_body(Discard::Outdated, body),
         }
     }
 
     /// A holder does not have a chunk: the next one is asked.
     pub fn on_fetch_failed(&mut self, cx: &mut Context<'_>, request: RequestId) {
-        if let Some(chunk) = self.wanted.fetches.remove(&request) {
-            self.fetch(cx, chunk);
+        match self.wanted.fetches.remove(&request) {
+            Some(chunk) => self.fetch(cx, chunk),
+            None => cx.discard(Discard::Outdated),
         }
     }
 
@@ -341,6 +355,32 @@ impl Delivery {
     /// The nodes that owe a chunk.
     pub fn awaited(&self) -> impl Iterator<Item = NodeId> {
         self.wanted.chunks.values().filter_map(|wanted| Some(wanted.holders.get(wanted.tried.checked_sub(1)?)?.node))
+    }
+
+    /// Notes what receivers wait for. Called every `REPORT_US`.
+    pub fn look_for_stalls(&mut self, cx: &Context<'_>) {
+        self.stalls.next_look();
+        for ((object, _), wanted) in &self.wanted.chunks {
+            wanted.note_wait(cx, object.image, &mut self.stalls);
+        }
+        // Without a leader there are no sessions.
+        for session in self.sessions.values().filter(|session| session.inbox.is_none()) {
+            self.stalls.note(Awaited::Inbox(session.name.clone()), 0);
+        }
+        if self.ack_asked && cx.view.contact {
+            self.stalls.note(Awaited::Acks, 0);
+        }
+    }
+
+    /// How many deliveries make no progress.
+    pub fn stalled(&self) -> u64 {
+        self.stalls.count()
+    }
+
+    /// Whether the receiver of that name has been given images that are not acknowledged.
+    pub fn is_busy(&self, name: &str) -> bool {
+        let session = self.by_name.get(name).and_then(|conn| self.sessions.get(conn));
+        session.is_some_and(|session| session.pulled > session.acked)
     }
 
     /// Another home asks for a chunk of an image held here.
@@ -554,7 +594,8 @@ impl Delivery {
 
     /// A chunk arrived: it goes to all receivers that wait for it.
     fn on_bytes(&mut self, cx: &mut Context<'_>, holder: &mut Holder, chunk: (ObjectId, u64), body: Body) {
-        let Some(wanted) = self.wanted.chunks.remove(&chunk) else { return cx.release(body.buf) };
+        let Some(wanted) = self.wanted.chunks.remove(&chunk) else { return cx.discard_body(Discard::Outdated, body) };
+        self.stalls.end(&Awaited::Bytes(chunk.0.image));
         wanted.peeks.into_iter().for_each(|peek| show(cx, peek, body));
         holder.chunks.keep(cx, chunk.0, chunk.1, body);
         wanted.conns.into_iter().for_each(|conn| self.push(cx, holder, conn));
@@ -570,6 +611,7 @@ impl Delivery {
     fn give_up_hopeless(&mut self, cx: &mut Context<'_>) {
         let is_hopeless = |_: &(ObjectId, u64), wanted: &mut Wanted| wanted.tried > wanted.holders.len();
         for ((object, _), wanted) in self.wanted.chunks.extract_if(.., is_hopeless).collect::<Vec<_>>() {
+            wanted.note_wait(cx, object.image, &mut self.stalls);
             for Peek { conn, request, .. } in wanted.peeks {
                 cx.fail(
                     conn,
@@ -628,7 +670,7 @@ fn begin_again(cx: &mut Context<'_>, conn: ConnId) {
 /// and slow or unreached nodes come last.
 fn other_holders(cx: &Context<'_>, holders: &[Holds]) -> Vec<Address> {
     let is_up = |address: &Address| cx.view.ring.member(address.node).is_some_and(|member| member.up);
-    let others = holders.iter().map(|holder| holder.address).filter(|address| *address != cx.me);
+    let others = holders.iter().map(|&holder| cx.address_of(holder)).filter(|address| *address != cx.me);
     let mut others: Vec<Address> = others.filter(is_up).collect();
     let first = cx.me.node.0 as usize % others.len().max(1);
     others.rotate_left(first);
@@ -645,6 +687,19 @@ fn show(cx: &mut Context<'_>, Peek { conn, request, placed, .. }: Peek, body: Bo
 
 fn object_of(entry: &InboxEntry) -> ObjectId {
     ObjectId { image: entry.original, fingerprint: entry.fingerprint }
+}
+
+impl Wanted {
+    /// Notes a wait for the bytes of `image`, if somebody needs them and a holder is up.
+    fn note_wait(&self, cx: &Context<'_>, image: ImageId, stalls: &mut Stalls<Awaited>) {
+        let is_needed = !self.conns.is_empty() || !self.peeks.is_empty();
+        let is_read_here = self.tried == 0;
+        if self.holders.iter().any(|&at| cx.backlogs.is_moving(at, Lane::Fetch, cx.now)) {
+            stalls.end(&Awaited::Bytes(image));
+        } else if is_needed && (is_read_here || self.holders.iter().any(|at| cx.is_up(at.node))) {
+            stalls.note(Awaited::Bytes(image), 0);
+        }
+    }
 }
 
 impl WantedChunks {

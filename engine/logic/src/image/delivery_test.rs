@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use proto::client::{Begin, ClientReply, ClientRequest, Target};
+use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, Target};
 use proto::description::{Description, Details};
 use proto::error::Refusal;
 use proto::ids::{
@@ -278,12 +278,10 @@ fn receiver_of_a_deleted_image_opens_its_inbox_again() {
     assert!(is_sent_back(&home), "{:?}", home.effects);
 }
 
-/// Found by the simulator, seed 42002419: each refused chunk withdrew the image again and sent the client back to the beginning.
-#[test]
-fn image_without_room_is_withdrawn_once() {
-    let mut home = greeted();
+/// A sender announces an image of 4 MiB for the receiver.
+fn begin(home: &mut Home, sequence: u64) -> (ImageId, Fingerprint) {
     let (image, fingerprint) =
-        (ImageId { session: SessionId(1), sequence: Sequence(1) }, Fingerprint { length: 4 << 20, checksum: 1 });
+        (ImageId { session: SessionId(1), sequence: Sequence(sequence) }, Fingerprint { length: 4 << 20, checksum: 1 });
     let begin = Begin {
         key: 1,
         cluster: ClusterId::UNKNOWN,
@@ -302,11 +300,63 @@ fn image_without_room_is_withdrawn_once() {
         output: 0,
     };
     home.client(ClientRequest::Begin(begin));
+    (image, fingerprint)
+}
+
+#[test]
+fn image_goes_to_another_core_of_a_node_with_room_and_later_ones_follow() {
+    let mut home = greeted();
+    let refuse = |home: &mut Home, (image, fingerprint), core, other| {
+        let (refusal, text) = (Refusal::NoSpace, "full".to_owned());
+        let message = PeerMessage::StoreRefused { image, fingerprint, refusal, text, other_core: Some(CoreId(other)) };
+        let from = Address { node: NodeId(1), core: CoreId(core) };
+        home.step(Input::Peer { from, incarnation: Incarnation(1), link: 0, message, body: None });
+    };
+    let holder_of = |home: &mut Home, image| {
+        let body = Some(Body { buf: BufId(1), length: 1 << 20, crc32: 0, crc64: 0 });
+        home.step(Input::Client {
+            conn: CONN,
+            message: ClientRequest::Chunk(ChunkHead { image, offset: 0, crc32: 0 }),
+            body,
+        });
+        home.effects.iter().find_map(|effect| match effect {
+            Effect::Send { to, message: PeerMessage::Store { .. }, .. } => Some(to.core.0),
+            _ => None,
+        })
+    };
+    let first = begin(&mut home, 1);
+    assert_eq!(holder_of(&mut home, first.0), Some(1));
+    refuse(&mut home, first, 1, 0);
+    assert!(home.says(|reply| matches!(reply, ClientReply::BeginAnswer { resume_from: 0, .. })));
+    assert_eq!(holder_of(&mut home, first.0), Some(0));
+    let second = begin(&mut home, 2);
+    assert_eq!(holder_of(&mut home, second.0), Some(0), "it is not sent twice");
+    refuse(&mut home, first, 0, 1);
+    assert_eq!(holder_of(&mut home, first.0), None, "both cores were tried");
+}
+
+#[test]
+fn core_0_is_asked_for_a_holder_whose_node_has_rejoined_with_fewer_cores() {
+    let mut home = home();
+    let member = Member { cores: 2, up: true, incarnation: Incarnation(2), ..Member::new(NodeId(1)) };
+    home.note(view(vec![member]));
+    let former = Holder { address: Address { node: NodeId(1), core: CoreId(7) }, incarnation: Incarnation(1) };
+    home.note(CoreNote::InboxEntries { conn: CONN, entries: vec![InboxEntry { holders: vec![former], ..entry(1) }] });
+    let is_asked =
+        |effect: &Effect| matches!(effect, Effect::Send { to: OTHER, message: PeerMessage::Fetch { .. }, .. });
+    assert!(home.effects.iter().any(is_asked), "{:?}", home.effects);
+}
+
+/// Found by the simulator, seed 42002419: each refused chunk withdrew the image again and sent the client back to the beginning.
+#[test]
+fn image_without_room_is_withdrawn_once() {
+    let mut home = greeted();
+    let (image, fingerprint) = begin(&mut home, 1);
     let from = Address { node: NodeId(1), core: CoreId(1) };
     let mut withdrawn = 0;
     for _ in 0..3 {
         let (refusal, text) = (Refusal::NoSpace, "full".to_owned());
-        let message = PeerMessage::StoreRefused { image, fingerprint, refusal, text };
+        let message = PeerMessage::StoreRefused { image, fingerprint, refusal, text, other_core: None };
         home.step(Input::Peer { from, incarnation: Incarnation(1), link: 0, message, body: None });
         let asks = |effect: &&Effect| {
             matches!(

@@ -13,6 +13,7 @@
 mod faults;
 mod moves;
 mod moving;
+mod neighbours;
 mod object;
 mod packed;
 mod packing;
@@ -27,14 +28,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
+use proto::discards::Discard;
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Fingerprint, ImageId, LogIndex, NodeId, ObjectId, Sequence};
-use proto::limits::CHUNK_BYTES_MAX;
+use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 use proto::peer::{LeaderRequest, PeerMessage};
 use proto::versions::Version;
 
 use self::moves::Moves;
+use self::neighbours::Neighbours;
 use self::object::{Chunk, Object};
 use self::packed::Packed;
 pub(crate) use self::repair::is_of_repair;
@@ -45,7 +49,7 @@ use crate::image::store::chunks::{ChunkId, Chunks, ReadPurpose, Unread};
 use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::seam::context::Context;
-use crate::seam::io::{Body, ChunkFileStart, Claim, CoreNote, Now, Ticket};
+use crate::seam::io::{Body, ChunkFileStart, Claim, CoreNote, CoreRoom, Now, Ticket};
 use crate::seam::limits::{HOLDER_LOOK_US, RECEIVING_MAX, REPAIR_AFTER_US, UNCLAIMED_MAX};
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::Purpose;
@@ -59,6 +63,7 @@ pub(crate) struct Holder {
     to_pack: Vec<ObjectId>,              // perhaps, with the next turn
     sweep: Option<ImageId>,              // where it continues
     moves: Moves,
+    neighbours: Neighbours,
     owes_claims_answer: bool,
     undecided: BTreeSet<ObjectId>, // the objects without a claim
     receiving: usize,              // objects that set space aside
@@ -89,6 +94,7 @@ impl Holder {
             to_pack: Vec::new(),
             sweep: None,
             moves: Moves::default(),
+            neighbours: Neighbours::default(),
             owes_claims_answer: false,
             objects: BTreeMap::new(),
             undecided: BTreeSet::new(),
@@ -101,7 +107,7 @@ impl Holder {
             repairs: Repairs::new(config.entropy[3], config.copy_bytes_per_second),
             spares: Spares::default(),
             bad_before: Vec::new(),
-            scrub: Scrub::new(config.scrub_pass_us, now),
+            scrub: Scrub::new(config.scrub_pass_us, config.cores, now),
         }
     }
 
@@ -109,6 +115,12 @@ impl Holder {
     pub fn on_file_found(&mut self, found: ChunkFileStart, now: Now) {
         let slots = self.chunks.space.take_over(found);
         self.take_over(slots, now);
+    }
+
+    /// Core 0 tells what all cores store.
+    pub fn on_rooms(&mut self, own: CoreId, rooms: Arc<[CoreRoom]>) {
+        self.neighbours = Neighbours::new(own, rooms);
+        self.chunks.space.share_files(self.neighbours.need_a_file());
     }
 
     /// An ingest sends a chunk.
@@ -124,19 +136,19 @@ impl Holder {
     ) {
         let number = (offset / CHUNK_BYTES_MAX as u64) as u32;
         if u64::from(body.length) != chunk_length(object.fingerprint.length, offset) {
-            return cx.release(body.buf);
+            return cx.discard_body(Discard::Malformed, body);
         }
         self.unpack(object.image, cx.now);
         if let Err((refusal, text)) = self.begin(cx, object, leaves) {
             cx.release(body.buf);
-            return refuse(cx, from, object, refusal, text);
+            return self.refuse(cx, from, object, (refusal, text), leaves);
         }
         let known = self.objects.get_mut(&object).expect("begun above");
         (known.touched_us, known.ingest) = (cx.now.mono_us, Some(from));
         match known.chunks[number as usize] {
             Chunk::Missing => self.write(ChunkId { object, number }, body),
             Chunk::Found(slot) if !self.chunks.space.is_sound(&slot) => self.write(ChunkId { object, number }, body),
-            Chunk::InFlight | Chunk::Doubted(_) => cx.release(body.buf),
+            Chunk::InFlight | Chunk::Doubted(_) => cx.discard_body(Discard::OutOfOrder, body),
             Chunk::Found(_) => {
                 cx.release(body.buf);
                 self.verify(cx, object);
@@ -215,7 +227,7 @@ impl Holder {
                     object.image, sum.checksum, object.fingerprint.checksum
                 );
                 if let Some(ingest) = known.ingest {
-                    refuse(cx, ingest, object, Refusal::DifferentBytes, text);
+                    self.refuse(cx, ingest, object, (Refusal::DifferentBytes, text), false);
                 }
                 return self.drop_object(cx, object);
             }
@@ -507,11 +519,16 @@ impl Holder {
                 return Err((Refusal::NotReady, "the node does not know its free space yet; try again".to_owned()));
             }
             let room = self.chunks.space.room_bytes();
-            let text = format!("no space: the image has {length} bytes, node {} has room for {room}", cx.me.node);
+            let text = match self.neighbours.free_bytes {
+                0 => format!("no space: the image has {length} bytes, node {} has room for {room}", cx.me.node),
+                _ => format!(
+                    "no space: the image has {length} bytes, and no core of node {} has as much room",
+                    cx.me.node
+                ),
+            };
             return Err((Refusal::NoSpace, text));
         }
-        // Another cluster may be away for long. What waits for it must leave room for the receivers of this one.
-        if leaves && self.chunks.space.room_bytes() < self.image_bytes {
+        if leaves && self.is_half_full() {
             let text = format!(
                 "no space: half of node {}'s room for images is kept for receivers in this cluster",
                 cx.me.node
@@ -523,6 +540,28 @@ impl Holder {
         self.undecided.insert(object);
         self.objects.insert(object, Object { promised_blocks: blocks, ..Object::new(object, cx.now.mono_us) });
         Ok(())
+    }
+
+    /// Another cluster may be away for long. What waits for it must leave room for the receivers of this one, on the whole node.
+    fn is_half_full(&self) -> bool {
+        let room_bytes = self.chunks.space.room_bytes().saturating_add(self.neighbours.free_bytes);
+        room_bytes < self.image_bytes + self.neighbours.image_bytes
+    }
+
+    /// Tells an ingest that the bytes are not stored here, and which other core has room for them.
+    fn refuse(
+        &self,
+        cx: &mut Context<'_>,
+        to: Address,
+        object: ObjectId,
+        (refusal, text): (Refusal, String),
+        leaves: bool,
+    ) {
+        let ObjectId { image, fingerprint } = object;
+        let may_go_elsewhere = refusal == Refusal::NoSpace && !(leaves && self.is_half_full());
+        let bytes = blocks_of_image(fingerprint.length) * BLOCK_BYTES as u64;
+        let other_core = self.neighbours.with_room(bytes).filter(|_| may_go_elsewhere);
+        cx.send(to, PeerMessage::StoreRefused { image, fingerprint, refusal, text, other_core });
     }
 
     fn write(&mut self, id: ChunkId, body: Body) {
@@ -577,7 +616,7 @@ impl Holder {
             if self.undecided.contains(&object) {
                 let text = format!("no space: node {} has no room for another chunk file", cx.me.node);
                 if let Some(ingest) = self.objects[&object].ingest {
-                    refuse(cx, ingest, object, Refusal::NoSpace, text);
+                    self.refuse(cx, ingest, object, (Refusal::NoSpace, text), false);
                 }
                 if !self.may_be_named(object) {
                     self.drop_object(cx, object);
@@ -604,11 +643,6 @@ impl Holder {
         let first = ObjectId { image, fingerprint: Fingerprint::default() };
         self.objects.range(first..).take_while(move |(object, _)| object.image == image).map(|(id, known)| (*id, known))
     }
-}
-
-fn refuse(cx: &mut Context<'_>, to: Address, object: ObjectId, refusal: Refusal, text: String) {
-    let ObjectId { image, fingerprint } = object;
-    cx.send(to, PeerMessage::StoreRefused { image, fingerprint, refusal, text });
 }
 
 fn blocks_of_image(length: u64) -> u64 {

@@ -15,8 +15,8 @@ use crate::group::forecast::config;
 use crate::image::store::layout::FILE_BLOCKS;
 use crate::image::store::slot::Slot;
 use crate::seam::io::{
-    Body, BufId, ChunkFileStart, Claim, CoreNote, DiskError, DriveId, Effect, Extent, FileId, Input, Now, Room,
-    Scanned, View,
+    Body, BufId, ChunkFileStart, Claim, CoreNote, CoreRoom, DiskError, DriveId, Effect, Extent, FileId, Input, Now,
+    Room, Scanned, View,
 };
 use crate::seam::limits::{LACKING_MAX, SWEEP_IMAGES_MAX, TICK_US};
 use crate::seam::start::{ShardConfig, ShardStart};
@@ -146,8 +146,8 @@ impl Core {
     fn stored(&mut self) -> u64 {
         self.note(CoreNote::ReportAsk);
         let bytes = |effect: &Effect| {
-            if let Effect::Tell { note: CoreNote::Report(.., store), .. } = effect {
-                Some(store.drives[0].image_bytes)
+            if let Effect::Tell { note: CoreNote::Report(report), .. } = effect {
+                Some(report.store.drives[0].image_bytes)
             } else {
                 None
             }
@@ -162,7 +162,7 @@ fn loading_core_takes_no_claims_and_never_says_that_it_lacks_a_chunk() {
     let mut core = Core::new(&[]);
     core.step(Input::DriveScanned { drive: DriveId(0), scanned: Scanned::Loading { last: FileId(5) } });
     core.step(Input::Space { drive: DriveId(0), room: Room { free_bytes: 1 << 30 } });
-    assert!(core.effects.iter().any(|effect| matches!(effect, Effect::FileCreate { file: FileId(6) })));
+    assert!(core.effects.iter().any(|effect| matches!(effect, Effect::FileCreate { file: FileId(6), .. })));
     core.note(CoreNote::ClaimsAsk);
     let taken = |effect: &Effect| matches!(effect, Effect::Tell { note: CoreNote::ClaimsTaken, .. }).then_some(());
     assert_eq!((core.fetch(&late), core.take(taken)), (Some(Refusal::NotReady), None));
@@ -272,4 +272,30 @@ fn bad_older_slot_of_an_unjudged_chunk_does_not_cost_the_younger_one() {
     assert_eq!(core.read(0), 1);
     core.claim(&slots[2..]);
     assert_eq!((core.fetch(&slots[2]), core.read(1), core.refusal()), (None, 2, None));
+}
+
+#[test]
+fn full_core_names_one_with_room_and_half_of_the_node_is_kept_from_links() {
+    let store = |core: &mut Core, leaves| {
+        let ObjectId { image, fingerprint } = slot(1, 1, 0).object;
+        let message = PeerMessage::Store { image, fingerprint, offset: 0, crc32: 0, leaves };
+        let body = Some(Body { buf: BufId(1), length: 10, crc32: 0, crc64: 1 });
+        core.step(Input::Peer { from: Address::default(), incarnation: Incarnation(1), link: 0, message, body });
+        core.take(|effect| match effect {
+            Effect::Send { message: PeerMessage::StoreRefused { refusal, other_core, .. }, .. } => {
+                Some((*refusal, *other_core))
+            }
+            _ => None,
+        })
+    };
+    let mut core = Core::new(&[]);
+    core.claim(&[]);
+    assert_eq!(store(&mut core, false), Some((Refusal::NoSpace, None)));
+    let other = CoreRoom { image_bytes: 1 << 30, free_bytes: 8 << 20 };
+    core.note(CoreNote::Rooms([other, CoreRoom::default()].into()));
+    assert_eq!(store(&mut core, false), Some((Refusal::NoSpace, Some(CoreId(0)))));
+    assert_eq!(store(&mut core, true), Some((Refusal::NoSpace, None)));
+    core.step(Input::Space { drive: DriveId(0), room: Room { free_bytes: 1 << 29 } });
+    assert_eq!(store(&mut core, true), Some((Refusal::NoSpace, None)), "this core is empty, but the node is not");
+    assert_eq!(store(&mut core, false), None);
 }

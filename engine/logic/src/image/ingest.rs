@@ -14,8 +14,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use proto::client::{Begin, ChunkHead, ClientReply};
+use proto::discards::Discard;
 use proto::error::Refusal;
-use proto::ids::{Address, ImageId, NodeId, ObjectId, RequestId};
+use proto::ids::{Address, CoreId, ImageId, NodeId, ObjectId, RequestId};
 use proto::limits::RECEIVERS_MAX;
 use proto::links::{self, Origin};
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
@@ -23,16 +24,18 @@ use proto::ring::Member;
 use proto::versions::Version;
 
 use crate::image::crowding::Crowding;
+use crate::image::detours::Detours;
 use crate::image::rivals::Rivals;
 use crate::image::shares::{Payer, Shares};
 use crate::image::store::layout::chunk_length;
 use crate::seam::context::Context;
 use crate::seam::io::{Body, ConnId, Effect, Now};
 use crate::seam::limits::{
-    CROWDED_IDLE_US, DISPLACED_MAX, INGEST_UPLOADS_MAX, RESEND_US, RIVAL_FACTOR, STALL_US, UPLOADS_A_CLIENT,
+    CROWDED_IDLE_US, DISPLACED_MAX, INGEST_UPLOADS_MAX, REPORT_US, RESEND_US, RIVAL_FACTOR, STALL_US, UPLOADS_A_CLIENT,
 };
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
+use crate::seam::stalls::Stalls;
 use crate::seam::view::{Fill, fill_of, next_with_room};
 
 /// The images that pass through this core.
@@ -43,6 +46,8 @@ pub(crate) struct Ingest {
     contact_us: u64,                  // when a leader was last heard
     rivals: Rivals,
     crowding: Crowding,
+    detours: Detours,
+    stalls: Stalls<ImageId>,
 }
 
 /// One image on its way.
@@ -55,12 +60,13 @@ struct Passing {
     inboxes: Option<Vec<String>>, // if it names a route
     request: RequestId,           // to the leader
     targets: Vec<Target>,
-    full: Vec<NodeId>,  // nodes without room for it
-    received_end: u64,  // what the client has sent in order
-    told_end: u64,      // what the client was told is stored
-    owes_answer: bool,  // to a `Begin` that resumes
-    is_withdrawn: bool, // the leader was asked to refuse it: it has no targets any more
-    turn_us: u64,       // since when it is the client's turn to send
+    full: Vec<NodeId>,        // nodes without room for it
+    full_cores: Vec<Address>, // cores without room, on nodes that may have some
+    received_end: u64,        // what the client has sent in order
+    told_end: u64,            // what the client was told is stored
+    owes_answer: bool,        // to a `Begin` that resumes
+    is_withdrawn: bool,       // the leader was asked to refuse it: it has no targets any more
+    turn_us: u64,             // since when it is the client's turn to send
     begun_us: u64,
     is_spread: bool,          // its home lacks room, or falls behind
     rivalled: Option<NodeId>, // no target any more, but it still tells the leader when it has the bytes
@@ -70,6 +76,7 @@ struct Passing {
 #[derive(Debug)]
 struct Target {
     address: Address,
+    planned: Address, // by the ring; another core of its node may stand in for it
     stored_end: u64,
     news_us: u64,          // when something was last sent to it or heard of it
     asked_us: Option<u64>, // since when it owes an answer
@@ -82,6 +89,7 @@ impl Target {
     fn new(address: Address, now: Now) -> Target {
         Target {
             address,
+            planned: address,
             stored_end: 0,
             news_us: now.mono_us,
             asked_us: None,
@@ -159,6 +167,7 @@ impl Ingest {
             request,
             targets: Vec::new(),
             full: Vec::new(),
+            full_cores: Vec::new(),
             inboxes,
             received_end,
             told_end: 0,
@@ -174,6 +183,7 @@ impl Ingest {
             passing.withdraw(cx, refusal, text);
         } else {
             passing.recruit(cx, &self.rivals);
+            passing.targets.iter_mut().for_each(|target| target.address = self.detours.of(target.planned));
             if resumes {
                 passing.resume(cx);
             }
@@ -200,6 +210,8 @@ impl Ingest {
                 let message = PeerMessage::Store { image, fingerprint, offset, crc32, leaves };
                 cx.send_body(Lane::Store, target.address, message, body);
             }
+        } else {
+            cx.discard(Discard::OutOfOrder);
         }
         cx.release(body.buf);
     }
@@ -220,8 +232,10 @@ impl Ingest {
         if is_whole {
             self.rivals.on_progress(from.node, cx.now);
         }
-        let Some(passing) = self.passing(object) else { return };
-        let Some(target) = passing.targets.iter_mut().find(|target| target.address == from) else { return };
+        let Some(passing) = self.passing(object) else { return cx.discard(Discard::Outdated) };
+        let Some(target) = passing.targets.iter_mut().find(|target| target.address == from) else {
+            return cx.discard(Discard::Outdated);
+        };
         let was_asked = target.asked_us.take().is_some();
         target.whole_us = is_whole.then(|| target.whole_us.unwrap_or(cx.now.mono_us));
         target.news_us = cx.now.mono_us;
@@ -241,19 +255,28 @@ impl Ingest {
         passing.tell_progress(cx);
     }
 
-    /// A holder will not store the bytes.
+    /// A holder will not store the bytes. It may name another core of its node that has room.
     pub fn on_refused(
         &mut self,
         cx: &mut Context<'_>,
         from: Address,
         object: ObjectId,
-        refusal: Refusal,
-        text: String,
+        (refusal, text): (Refusal, String),
+        other_core: Option<CoreId>,
     ) {
-        let Some(passing) = self.passing(object) else { return };
-        let Some(position) = passing.targets.iter().position(|target| target.address == from) else { return };
+        let Some(passing) = self.passing(object) else { return cx.discard(Discard::Outdated) };
+        let Some(position) = passing.targets.iter().position(|target| target.address == from) else {
+            return cx.discard(Discard::Outdated);
+        };
         match refusal {
             Refusal::DifferentBytes => passing.withdraw(cx, refusal, text),
+            Refusal::NoSpace
+                if let Some(core) = other_core
+                    && passing.try_core(cx, position, core) =>
+            {
+                let planned = passing.targets[position].planned;
+                self.detours.add(planned, core, cx.now);
+            }
             Refusal::NoSpace => {
                 passing.full.push(from.node);
                 if !passing.replace(cx, position) {
@@ -269,9 +292,10 @@ impl Ingest {
     /// The leader decided, or cannot now.
     pub fn on_decided(&mut self, cx: &mut Context<'_>, object: ObjectId, answer: Answer, shares: &mut Shares) {
         if self.passing(object).is_none() {
-            return;
+            return cx.discard(Discard::Outdated);
         }
         let image = object.image;
+        self.stalls.end(&image);
         match answer {
             Answer::LeaderLagged => self.end(cx, image, Refusal::Busy, "the leader changed; try again".to_owned()),
             Answer::SessionUnknown => {
@@ -297,7 +321,10 @@ impl Ingest {
                 }
                 self.end(cx, image, refusal, text);
             }
-            other => tracing::warn!(%image, ?other, "the leader answered an intent with something else"),
+            other => {
+                tracing::warn!(%image, ?other, "the leader answered an intent with something else");
+                cx.discard(Discard::Malformed);
+            }
         }
     }
 
@@ -306,6 +333,27 @@ impl Ingest {
         let mut bytes = BTreeMap::new();
         self.uploads.values().for_each(|passing| *bytes.entry(passing.payer).or_default() += passing.bytes());
         bytes
+    }
+
+    /// Notes the uploads that wait for the cluster. Called every `REPORT_US`.
+    pub fn look_for_stalls(&mut self, cx: &Context<'_>) {
+        self.stalls.next_look();
+        let older = self.uploads.iter().filter(|(_, passing)| cx.now.mono_us >= passing.begun_us + REPORT_US);
+        for (image, passing) in older {
+            if passing.targets.iter().any(|target| cx.backlogs.is_moving(target.address, Lane::Store, cx.now)) {
+                self.stalls.end(image);
+            } else if passing.has_its_nodes(cx) && passing.waits_for_cluster() {
+                self.stalls.note(*image, passing.stored_end());
+            }
+        }
+        self.stalls.end_if(|image, stored_end| {
+            self.uploads.get(image).is_some_and(|passing| passing.stored_end() > stored_end)
+        });
+    }
+
+    /// How many uploads make no progress.
+    pub fn stalled(&self) -> u64 {
+        self.stalls.count()
     }
 
     /// How many there are.
@@ -368,6 +416,7 @@ impl Ingest {
             }
         }
         self.rivals.on_tick(cx.now);
+        self.detours.on_tick(cx.now);
         let sent = self.uploads.values().filter(|passing| passing.received_end == passing.begin.fingerprint.length);
         self.crowding.on_tick(
             cx.now,
@@ -415,6 +464,22 @@ impl Passing {
         if self.begin.passes { 0 } else { self.received_end }
     }
 
+    /// Whether a leader and all holders are up.
+    fn has_its_nodes(&self, cx: &Context<'_>) -> bool {
+        let has_enough = self.begin.passes || self.targets.len() >= usize::from(cx.view.copies);
+        cx.view.contact && has_enough && self.targets.iter().all(|target| cx.is_up(target.address.node))
+    }
+
+    /// Whether it waits for a holder or the leader, and not for its sender.
+    fn waits_for_cluster(&self) -> bool {
+        let is_sent = self.received_end == self.begin.fingerprint.length;
+        if self.owes_answer || self.targets.iter().any(|target| target.stored_end < self.received_end) {
+            return true;
+        }
+        // Otherwise the sender may still owe an earlier image.
+        is_sent && self.begin.after.is_none() && self.begin.image.sequence <= self.begin.low_water
+    }
+
     /// Tells the outcome. Otherwise a displaced connection would wait for seconds before it asks again.
     fn finish(self, cx: &mut Context<'_>, outcome: ClientReply) {
         self.displaced.into_iter().for_each(|conn| cx.reply(conn, outcome.clone()));
@@ -455,16 +520,35 @@ impl Passing {
             cx.suspects.insert(lost, cx.now);
         }
         let Some(address) = self.next_holder(cx) else {
-            self.full.clear(); // The next look asks those again that had no room.
+            // The next look asks those again that had no room.
+            self.full.clear();
+            self.full_cores.clear();
             return false;
         };
-        self.targets[position] = Target::new(address, cx.now);
+        self.set_target(cx, position, Target::new(address, cx.now));
+        true
+    }
+
+    /// Puts another core of the same node in the place of one without room. Returns false if that one was tried already.
+    fn try_core(&mut self, cx: &mut Context<'_>, position: usize, core: CoreId) -> bool {
+        let Target { address, planned, .. } = self.targets[position];
+        let other = Address { core, ..address };
+        self.full_cores.push(address);
+        let exists = cx.view.ring.member(address.node).is_some_and(|member| core.0 < member.cores);
+        if !exists || self.full_cores.contains(&other) {
+            return false;
+        }
+        self.set_target(cx, position, Target { planned, ..Target::new(other, cx.now) });
+        true
+    }
+
+    fn set_target(&mut self, cx: &mut Context<'_>, position: usize, target: Target) {
+        self.targets[position] = target;
         if self.owes_answer {
             self.ask(cx, position);
         } else if self.received_end > 0 {
             self.go_back(cx);
         }
-        true
     }
 
     /// Another node that has room and can be reached.

@@ -3,6 +3,7 @@
 pub(crate) mod clients;
 mod crowding;
 pub(crate) mod delivery;
+mod detours;
 pub(crate) mod holder;
 pub(crate) mod ingest;
 pub(crate) mod relays;

@@ -6,7 +6,7 @@ use proto::ids::Address;
 use proto::peer::Lane;
 
 use crate::seam::io::Now;
-use crate::seam::limits::BACKLOG_US_MAX;
+use crate::seam::limits::{BACKLOG_US_MAX, LANE_MOVING_US};
 
 /// When each lane last had a pulse (`Input::PeerPulse`). At most two entries for each core of the cluster.
 #[derive(Debug, Default)]
@@ -17,6 +17,11 @@ pub(crate) struct Backlogs {
 impl Backlogs {
     pub fn on_pulse(&mut self, at: Address, lane: Lane, now: Now) {
         self.pulses_us.insert((at, lane), now.mono_us);
+    }
+
+    /// Whether bytes queue up on a lane, and arrive.
+    pub fn is_moving(&self, at: Address, lane: Lane, now: Now) -> bool {
+        self.pulses_us.get(&(at, lane)).is_some_and(|pulse_us| now.mono_us < pulse_us + LANE_MOVING_US)
     }
 
     /// For how long something that was due on a lane at `since_us` has been waited for. Time in which bytes moved there does not count.

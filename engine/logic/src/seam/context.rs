@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use proto::client::ClientReply;
 use proto::counts::Counts;
+use proto::discards::{Discard, Discards};
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, NodeId, RequestId};
+use proto::ids::{Address, CoreId, Holder, NodeId, RequestId};
 use proto::peer::{Lane, PeerMessage};
 use proto::ring::Member;
 
 use crate::seam::backlogs::Backlogs;
+use crate::seam::discards;
 use crate::seam::io::{Body, BufId, ConnId, CoreNote, Effect, Now, Ticket, View};
 use crate::seam::limits::SUSPECT_US;
 use crate::seam::mutant::Mutant;
@@ -27,6 +29,7 @@ pub(crate) struct Context<'a> {
     pub requests: &'a mut Requests,
     pub tickets: &'a mut Tickets,
     pub counts: &'a mut Counts,
+    pub discards: &'a mut Discards,
     pub out: &'a mut Vec<Effect>,
     pub dismissed: Vec<ConnId>, // in this step; every stage forgets them at its end
 }
@@ -63,6 +66,29 @@ impl Context<'_> {
 
     pub fn release(&mut self, buf: BufId) {
         self.out.push(Effect::Release { buf });
+    }
+
+    /// Counts a message that is not acted on.
+    pub fn discard(&mut self, reason: Discard) {
+        discards::count(self.discards, reason, 1);
+    }
+
+    /// The same for one with bytes.
+    pub fn discard_body(&mut self, reason: Discard, body: Body) {
+        self.discard(reason);
+        self.release(body.buf);
+    }
+
+    /// Whether a node is up, and answers this one.
+    pub fn is_up(&self, node: NodeId) -> bool {
+        self.view.ring.member(node).is_some_and(|member| member.up) && !self.view.unreached.contains(&node)
+    }
+
+    /// The core to ask for a holder's bytes. If its node has rejoined with fewer cores, core 0 says that they are gone.
+    pub fn address_of(&self, Holder { address, incarnation }: Holder) -> Address {
+        let member = self.view.ring.member(address.node);
+        let is_gone = member.is_some_and(|member| incarnation < member.incarnation && address.core.0 >= member.cores);
+        if is_gone { Address { core: CoreId(0), ..address } } else { address }
     }
 
     /// Whether a node could not be reached lately.

@@ -24,6 +24,7 @@ use proto::client::{ClientReply, ClientRequest, CoreStatus, DriveStatus, RelaySt
 use proto::condition::FailedDrive;
 use proto::counts::Counts;
 use proto::description::Description;
+use proto::discards::Discards;
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
@@ -386,6 +387,8 @@ pub enum Input {
         /// As this cluster calls them.
         receivers: Vec<String>,
     },
+    /// The messages that the shell of this core has discarded since the start.
+    Discarded(Discards),
     /// To core 0: the operator wants this node to end. A leader hands leadership over first. Answered by `Effect::End`.
     End,
     /// Time passes: every `limits::TICK_US`.
@@ -467,6 +470,8 @@ pub enum Effect {
     FileCreate {
         /// Which file.
         file: FileId,
+        /// What must stay free on its filesystem, also if other cores create files at the same time.
+        reserve_bytes: u64,
     },
     /// Notes durably that a chunk file gets new chunks: a start must read all of it.
     FileOpen {
@@ -791,11 +796,13 @@ pub enum CoreNote {
     /// From core 0: send a report now.
     ReportAsk,
     /// To core 0: the status of a core. Sent every `REPORT_US`, and when core 0 asks.
-    Report(CoreStatus, Vec<RelayStatus>, Box<Counts>, StoreStatus),
+    Report(Box<CoreReport>),
+    /// From core 0: what each core stores, and its room. Only on a node with several cores.
+    Rooms(Arc<[CoreRoom]>),
     /// From core 0: how fast missing chunks may be fetched from now on.
     Pace(Pace),
-    /// To core 0: for how many microseconds disks or pauses held this core up (`lag`). Sent every `REPORT_US`.
-    Lag(u64),
+    /// To core 0: how long disks or pauses held this core up (`lag`). Sent every `REPORT_US`.
+    Lag(CoreLag),
     /// To core 0: this core waits for these nodes. Sent every `REPORT_US`, if there are any.
     Awaited(Vec<NodeId>),
     /// To core 0: a client asks for the node's status.
@@ -818,11 +825,54 @@ pub enum CoreNote {
     },
 }
 
+/// What a core reports about itself.
+#[derive(Clone, Debug)]
+pub struct CoreReport {
+    /// Its figures. The room is that of this core alone.
+    pub status: CoreStatus,
+    /// Its store.
+    pub store: StoreStatus,
+    /// Its relays.
+    pub relays: Vec<RelayStatus>,
+    /// The outboxes whose relays have neither an image nor a complaint.
+    pub idle_outboxes: Vec<String>,
+    /// What it has done.
+    pub counts: Counts,
+    /// What it has discarded.
+    pub discards: Discards,
+    /// Uploads that make no progress (`stalls`).
+    pub stalled_uploads: u64,
+    /// The same for deliveries.
+    pub stalled_deliveries: u64,
+}
+
+/// A core's part of its node's drives.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CoreRoom {
+    /// Image bytes in its store.
+    pub image_bytes: u64,
+    /// Room in its chunk files, which only this core can fill.
+    pub free_bytes: u64,
+}
+
+/// How long a core was held up since its last report.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CoreLag {
+    /// By pauses.
+    pub ticks_us: u64,
+    /// By writes, beyond what its own bytes explain.
+    pub writes_us: u64,
+    /// What it wrote meanwhile.
+    pub written_bytes: u64,
+}
+
 /// What a core reports about its store.
 #[derive(Clone, Debug)]
 pub struct StoreStatus {
     /// Its part of each drive, in the same order on every core.
     pub drives: Vec<DriveStatus>,
+    /// Of the room on each drive, what lies in its own chunk files.
+    pub free_bytes: Vec<u64>,
     /// How long its scrub takes, if that is too long; else 0.
     pub scrub_seconds: u64,
     /// The drives on which its reads or writes fail.

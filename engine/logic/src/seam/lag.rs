@@ -1,13 +1,14 @@
 //! How long this core is held up by its own disks, and by pauses of its process.
 //!
 //! A node measures that itself, so distance plays no part. The *lag* is the mean delay of ticks or of writes, whichever is
-//! larger. Each delay is weighted by the time that it lasted: neither one stall nor many quick writes decide.
+//! larger. Each delay is weighted by the time that it lasted: neither one stall nor many quick writes decide. The cores share their
+//! disks, so what the others wrote excuses a core's writes, too.
 
 use std::collections::BTreeMap;
 
 use proto::limits::BLOCK_BYTES;
 
-use crate::seam::io::{Effect, Input, Now, Ticket};
+use crate::seam::io::{CoreLag, Effect, Input, Now, Ticket};
 use crate::seam::limits::{DISK_BYTES_PER_SECOND_MIN, TICK_US};
 
 /// See the top of this file.
@@ -18,6 +19,7 @@ pub(crate) struct Lag {
     writes: Delays,
     writing: BTreeMap<Ticket, Write>,
     writing_bytes: u64, // the sum of `writing`
+    written_bytes: u64, // since the last report
 }
 
 #[derive(Debug)]
@@ -40,6 +42,7 @@ impl Lag {
             && let Some(write) = self.writing.remove(ticket)
         {
             self.writing_bytes -= write.bytes;
+            self.written_bytes += write.bytes;
             self.writes.add(now.mono_us - write.begun_us, write.allowed_us);
         } else if matches!(input, Input::Tick)
             && let Some(last_us) = self.tick_us.replace(now.mono_us)
@@ -65,9 +68,10 @@ impl Lag {
     }
 
     /// The lag since the last call. Writes that are under way count with their age.
-    pub fn take_us(&mut self, now: Now) -> u64 {
+    pub fn take(&mut self, now: Now) -> CoreLag {
         self.writing.values().for_each(|write| self.writes.add(now.mono_us - write.begun_us, write.allowed_us));
-        self.ticks.take_us().max(self.writes.take_us())
+        let written_bytes = std::mem::take(&mut self.written_bytes);
+        CoreLag { ticks_us: self.ticks.take_us(), writes_us: self.writes.take_us(), written_bytes }
     }
 
     fn begin(&mut self, ticket: Ticket, bytes: u64, now: Now) {
@@ -75,6 +79,16 @@ impl Lag {
         let allowed_us = self.writing_bytes * 1_000_000 / DISK_BYTES_PER_SECOND_MIN;
         self.writing.insert(ticket, Write { bytes, begun_us: now.mono_us, allowed_us });
     }
+}
+
+/// The lag of a node: that of its slowest core.
+pub(crate) fn of_node_us(cores: impl Iterator<Item = CoreLag> + Clone) -> u64 {
+    let written_bytes: u64 = cores.clone().map(|core| core.written_bytes).sum();
+    let lag_us = |core: CoreLag| {
+        let others_us = (written_bytes - core.written_bytes) * 1_000_000 / DISK_BYTES_PER_SECOND_MIN;
+        core.ticks_us.max(core.writes_us.saturating_sub(others_us))
+    };
+    cores.map(lag_us).max().unwrap_or(0)
 }
 
 impl Delays {
@@ -101,7 +115,7 @@ mod tests {
     fn of_ticks(times_ms: &[u64]) -> u64 {
         let mut lag = Lag::default();
         times_ms.iter().for_each(|ms| lag.on_input(&Input::Tick, at(*ms)));
-        lag.take_us(at(times_ms[times_ms.len() - 1]))
+        lag.take(at(times_ms[times_ms.len() - 1])).ticks_us
     }
 
     /// After writes that begin together and end at these times; those later than 500 ms are still under way.
@@ -112,7 +126,7 @@ mod tests {
         for (ticket, ms) in writes.filter(|(_, ms)| *ms <= 500) {
             lag.on_input(&Input::ChunkWritten { ticket }, at(ms));
         }
-        lag.take_us(at(500))
+        lag.take(at(500)).writes_us
     }
 
     #[test]
@@ -120,6 +134,14 @@ mod tests {
         assert_eq!(of_ticks(&[0, 50, 100]), 0);
         assert!(of_ticks(&[0, 50, 150, 200, 250, 300, 350, 400, 450, 500]) < LAG_US_MIN);
         assert!(of_ticks(&[0, 270, 540]) > SLOW_LAG_US);
+    }
+
+    #[test]
+    fn disk_that_is_busy_with_other_cores_is_not_slow() {
+        let core = |writes_us, written_bytes| CoreLag { ticks_us: 0, writes_us, written_bytes };
+        assert_eq!(of_node_us([core(300_000, 1 << 20); 32].into_iter()), 0, "64 MiB/s");
+        assert!(of_node_us([core(300_000, 64 << 10); 32].into_iter()) > SLOW_LAG_US, "4 MiB/s");
+        assert_eq!(of_node_us([core(300_000, 32 << 20)].into_iter()), 300_000, "its own bytes were counted");
     }
 
     #[test]

@@ -312,6 +312,18 @@ pub const SNAPSHOT_ASK_US: u64 = 500_000;
 pub const SNAPSHOT_ASKS_MAX: u32 = 20;
 /// Time between two reports of a core.
 pub const REPORT_US: u64 = 500_000;
+/// Work that has made no progress in so many reports is stalled.
+pub const STALL_LOOKS: u64 = 20;
+/// It is forgotten when it has not waited at so many. A client tries again sooner.
+pub const STALL_FORGOTTEN_LOOKS: u64 = 14;
+/// Pieces of work that one stage watches for stalls.
+pub const STALLS_MAX: usize = 1024;
+/// Bytes are moving on a lane if it had a pulse within this time.
+pub const LANE_MOVING_US: u64 = 3_000_000;
+/// An ingest sends images to another core for this long when the planned one had no room.
+pub const DETOUR_US: u64 = 2_000_000;
+
+const _: () = assert!((STALL_LOOKS + 4) * (REPORT_US + TICK_US) <= 15_000_000);
 /// Claims of recovered records in one message to a core: it handles them in less than a millisecond.
 pub const CLAIMS_MAX: usize = 1024;
 /// Unclaimed images that a core asks about at once.

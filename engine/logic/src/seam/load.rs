@@ -25,4 +25,8 @@ pub struct Load {
     pub pending: u64,
     /// As leader: images that are not decided (`UNDECIDED_MAX`).
     pub undecided: u64,
+    /// Uploads and deliveries that make no progress.
+    pub stalled: u64,
+    /// Messages that were discarded for a reason that only a bug causes (none).
+    pub unexpected_discards: u64,
 }

@@ -3,6 +3,7 @@
 pub(crate) mod backlogs;
 pub(crate) mod bookmark;
 pub(crate) mod context;
+pub mod discards;
 pub mod io;
 pub(crate) mod lag;
 pub mod limits;
@@ -14,6 +15,8 @@ pub(crate) mod mutant;
 pub(crate) mod page;
 pub(crate) mod requests;
 pub(crate) mod reread;
+pub(crate) mod rooms;
+pub(crate) mod stalls;
 pub mod start;
 pub(crate) mod table;
 pub mod view;

@@ -43,7 +43,7 @@ pub(crate) struct Upload<'a> {
     core: &'a Core,
     conn: ConnId,
     caller: Caller,
-    share: Share,
+    share: Option<Share>,
     outbox: &'a Outbox,
     can_omit: bool,                // the client knows `Kept`
     is_slow: Cell<bool>,           // its chunk is `Arriving`
@@ -55,7 +55,7 @@ impl<'a> Upload<'a> {
         core: &'a Core,
         (conn, caller): (ConnId, Caller),
         hello: &ClientRequest,
-        share: Share,
+        share: Option<Share>,
         outbox: &'a Outbox,
     ) -> Upload<'a> {
         let can_omit = matches!(hello, ClientRequest::Hello { version_max: PROTOCOL_VERSION_KEPT.., .. });
@@ -109,7 +109,7 @@ impl<'a> Upload<'a> {
     }
 
     async fn take_share(&self, blocks: u32) -> Option<Permit> {
-        Some(self.share.as_ref()?.acquire(u64::from(blocks)).await)
+        Some(self.share.as_ref()?.memory.acquire(u64::from(blocks)).await)
     }
 
     fn begin_slow(&self, image: ImageId) {

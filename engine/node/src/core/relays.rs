@@ -64,11 +64,10 @@ impl Relays {
         conn.0 >= FIRST_CONN
     }
 
-    /// `Effect::ClientSend` to a relay.
-    pub(crate) fn tell(&self, conn: ConnId, reply: ClientReply, body: Option<OutBody>) {
-        if let Some(endpoint) = self.open.borrow().get(&conn) {
-            endpoint.heard.push(Heard::Home(conn, reply, body));
-        }
+    /// `Effect::ClientSend` to a relay. Returns whether its connection is open.
+    pub(crate) fn tell(&self, conn: ConnId, reply: ClientReply, body: Option<OutBody>) -> bool {
+        let open = self.open.borrow();
+        open.get(&conn).map(|endpoint| endpoint.heard.push(Heard::Home(conn, reply, body))).is_some()
     }
 
     pub(crate) fn open(&self, endpoint: &Rc<Endpoint>) -> ConnId {

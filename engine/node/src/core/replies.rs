@@ -34,17 +34,19 @@ impl Replies {
         drop(outbox);
     }
 
-    /// `Effect::ClientSend`. A client that does not read its replies is disconnected.
-    pub(crate) fn send(&self, conn: ConnId, reply: ClientReply, body: Option<OutBody>) {
-        let Some((outbox, version)) = self.of(conn) else { return };
+    /// `Effect::ClientSend`. A client that does not read its replies is disconnected. Returns whether the reply was queued.
+    pub(crate) fn send(&self, conn: ConnId, reply: ClientReply, body: Option<OutBody>) -> bool {
+        let Some((outbox, version)) = self.of(conn) else { return false };
         if matches!(reply, ClientReply::Welcome { .. }) {
             self.welcomed.borrow_mut().insert(conn);
         }
-        if self.queue(&outbox, &reply.known_in(version), body) == Err(SendError::Full) {
+        let queued = self.queue(&outbox, &reply.known_in(version), body);
+        if queued == Err(SendError::Full) {
             let (bytes, frames) = (outbox.queued_bytes(), outbox.queued_frames());
             tracing::warn!(conn = conn.0, bytes, frames, "closed a client that does not read its answers");
             outbox.abort();
         }
+        queued.is_ok()
     }
 
     /// Puts a reply into a send queue, whether or not logic knows the connection. The client must know its kind and codes.

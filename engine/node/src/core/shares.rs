@@ -1,10 +1,10 @@
-//! What one client may take of a core: connections, and memory for bytes that are not on disk yet. All connections with one key count
-//! together. Without keys there are no shares: such nodes trust whoever reaches them.
+//! What one client may take: connections of the node, and a core's memory for bytes that are not on disk yet. All connections with one
+//! key count together. Without keys there are no shares: such nodes trust whoever reaches them.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::{Rc, Weak};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use disk::Budget;
 
@@ -12,21 +12,61 @@ use logic::seam::io::Caller;
 use logic::seam::view::KeyTerms;
 use proto::grants::KeyId;
 
+/// The connections of each client, on all cores: the workers of one pool may all come to the same. Clones share the counts.
+#[derive(Clone, Debug)]
+pub(crate) struct ConnectionCounts {
+    client_max: usize,
+    counts: Arc<Mutex<HashMap<KeyId, usize>>>, // none of them 0
+}
+
 /// The shares of one core, as long as their clients are connected.
 pub(crate) struct Shares {
-    connections_max: usize,
+    connections: ConnectionCounts,
     blocks: u64,
     known: RefCell<HashMap<KeyId, Weak<Budget>>>,
     terms: RefCell<Arc<KeyTerms>>,
 }
 
-/// That of one connection. The client has as many connections as there are clones.
-pub(crate) type Share = Option<Rc<Budget>>;
+/// That of one connection, which counts until this is dropped.
+pub(crate) struct Share {
+    pub(crate) memory: Rc<Budget>,
+    key: KeyId,
+    connections: ConnectionCounts,
+}
+
+impl ConnectionCounts {
+    pub(crate) fn new(client_max: usize) -> ConnectionCounts {
+        ConnectionCounts { client_max, counts: Arc::default() }
+    }
+
+    /// Counts one more, unless the client has all that it may have.
+    fn add(&self, key: KeyId) -> bool {
+        let mut counts = self.lock();
+        let count = counts.entry(key).or_default();
+        let has_room = *count < self.client_max.max(1);
+        *count += usize::from(has_room);
+        has_room
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<KeyId, usize>> {
+        // Nothing that holds the lock can panic in the middle of a change.
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        let mut counts = self.connections.lock();
+        if let Some(count @ 2..) = counts.remove(&self.key) {
+            counts.insert(self.key, count - 1);
+        }
+    }
+}
 
 impl Shares {
-    /// Each client may have so many connections, and so many blocks of memory.
-    pub(crate) fn new(connections_max: usize, blocks: u64) -> Shares {
-        Shares { connections_max, blocks, known: RefCell::default(), terms: RefCell::default() }
+    /// Each client may have so many blocks of memory.
+    pub(crate) fn new(connections: ConnectionCounts, blocks: u64) -> Shares {
+        Shares { connections, blocks, known: RefCell::default(), terms: RefCell::default() }
     }
 
     /// A derived key has no share of its own, since a client can make many.
@@ -35,24 +75,27 @@ impl Shares {
     }
 
     /// The share of a new connection, or why there is none.
-    pub(crate) fn take(&self, caller: Caller) -> Result<Share, String> {
+    pub(crate) fn take(&self, caller: Caller) -> Result<Option<Share>, String> {
         let (Caller::Administrator(key) | Caller::Node(key) | Caller::Client(key)) = caller else { return Ok(None) };
         let key = self.terms.borrow().get(&key).and_then(|terms| terms.parent).unwrap_or(key);
-        let mut known = self.known.borrow_mut();
-        if let Some(share) = known.get(&key).and_then(Weak::upgrade) {
-            // One of them is this clone.
-            if Rc::strong_count(&share) > self.connections_max {
-                return Err(format!(
-                    "more than {} connections of one client; close some, or raise client_percent on the nodes",
-                    self.connections_max
-                ));
-            }
-            return Ok(Some(share));
+        if !self.connections.add(key) {
+            return Err(format!(
+                "more than {} connections of one client; close some, or raise client_percent on the nodes",
+                self.connections.client_max.max(1)
+            ));
         }
-        known.retain(|_, share| share.strong_count() > 0);
-        let share = Rc::new(Budget::new(self.blocks));
-        known.insert(key, Rc::downgrade(&share));
-        Ok(Some(share))
+        Ok(Some(Share { memory: self.memory_of(key), key, connections: self.connections.clone() }))
+    }
+
+    fn memory_of(&self, key: KeyId) -> Rc<Budget> {
+        let mut known = self.known.borrow_mut();
+        if let Some(memory) = known.get(&key).and_then(Weak::upgrade) {
+            return memory;
+        }
+        known.retain(|_, memory| memory.strong_count() > 0);
+        let memory = Rc::new(Budget::new(self.blocks));
+        known.insert(key, Rc::downgrade(&memory));
+        memory
     }
 }
 
@@ -62,7 +105,7 @@ mod tests {
 
     #[test]
     fn one_client_has_so_many_connections_and_others_do_not_notice() {
-        let shares = Shares::new(2, 9);
+        let shares = Shares::new(ConnectionCounts::new(2), 9);
         let (one, other) = (Caller::Client(KeyId([1; 32])), Caller::Client(KeyId([2; 32])));
         let held: Vec<_> = (0..2).map(|_| shares.take(one)).collect();
         assert!(held.iter().all(Result::is_ok));
@@ -75,5 +118,16 @@ mod tests {
         drop(held);
         assert!(shares.take(one).is_ok());
         assert!(shares.known.borrow().len() <= 2);
+        assert!(shares.connections.lock().is_empty());
+    }
+
+    #[test]
+    fn connections_count_for_the_node_on_whichever_cores_they_are() {
+        let connections = ConnectionCounts::new(4);
+        let cores = [(); 4].map(|()| Shares::new(connections.clone(), 9));
+        let caller = Caller::Client(KeyId([1; 32]));
+        let held: Vec<_> = [0, 0, 0, 1].map(|core| cores[core].take(caller)).into();
+        assert!(held.iter().all(Result::is_ok));
+        assert!(cores[2].take(caller).is_err());
     }
 }

@@ -9,9 +9,11 @@ use std::collections::{HashMap, VecDeque};
 
 use link::{Event, OutBody};
 
+use proto::discards::Discard;
 use proto::ids::{Address, NodeId};
 use proto::peer::{Lane, PeerMessage};
 
+use crate::core::discards::Discarded;
 use crate::limits::{WAITING_BYTES_MAX, WAITING_MESSAGES_MAX};
 
 /// Identifies a connection.
@@ -35,6 +37,7 @@ pub(crate) struct Waiting {
     queues: RefCell<HashMap<LinkKey, Queue>>, // none of them empty
     roomy: RefCell<VecDeque<LinkKey>>,
     changed: Event,
+    discarded: Discarded,
 }
 
 #[derive(Default)]
@@ -44,21 +47,24 @@ struct Queue {
 }
 
 impl Waiting {
+    pub(crate) fn new(discarded: Discarded) -> Waiting {
+        Waiting { discarded, ..Waiting::default() }
+    }
+
     /// Whether a message waits for that connection. If so, later messages must wait, too.
     pub(crate) fn is_waiting(&self, connection: LinkKey) -> bool {
         self.queues.borrow().contains_key(&connection)
     }
 
-    /// Queues a message. `false`: too many wait already, and it is dropped.
-    pub(crate) fn hold(&self, connection: LinkKey, held: Held) -> bool {
+    /// Queues a message, or drops it if too many wait already.
+    pub(crate) fn hold(&self, connection: LinkKey, held: Held) {
         let mut queues = self.queues.borrow_mut();
         let queue = queues.entry(connection).or_default();
-        let is_full = queue.messages.len() >= WAITING_MESSAGES_MAX || queue.bytes >= WAITING_BYTES_MAX;
-        if !is_full {
-            queue.bytes += held.bytes();
-            queue.messages.push_back(held);
+        if queue.messages.len() >= WAITING_MESSAGES_MAX || queue.bytes >= WAITING_BYTES_MAX {
+            return self.discarded.count(Discard::QueueFull);
         }
-        !is_full
+        queue.bytes += held.bytes();
+        queue.messages.push_back(held);
     }
 
     /// The connection has room again.
@@ -105,18 +111,22 @@ impl Waiting {
             connections.iter().filter_map(|connection| queues.remove(connection)).collect()
         };
         // Dropped after the borrow has ended, since freed buffers wake tasks that wait for memory.
-        drop(gone);
+        self.discard(gone);
     }
 
     /// Drops everything.
     pub(crate) fn forget_all(&self) {
-        let gone = self.queues.take();
-        drop(gone);
+        self.discard(self.queues.take().into_values());
+    }
+
+    fn discard(&self, queues: impl IntoIterator<Item = Queue>) {
+        queues.into_iter().for_each(|queue| self.discarded.count_many(Discard::Unreachable, queue.messages.len()));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proto::discards::Discard;
     use proto::ids::{Address, CoreId, Fingerprint, ImageId, NodeId, Sequence};
     use proto::peer::{Lane, PeerMessage};
 
@@ -143,7 +153,7 @@ mod tests {
     fn messages_are_sent_in_order_and_a_refused_one_stays_first() {
         let waiting = Waiting::default();
         assert!(!waiting.is_waiting(connection(2)));
-        (1..=5).for_each(|number| assert!(waiting.hold(connection(2), numbered(number))));
+        (1..=5).for_each(|number| waiting.hold(connection(2), numbered(number)));
         let mut sent = Vec::new();
         waiting.release(connection(2), |held| {
             if number(&held) == 3 {
@@ -164,12 +174,11 @@ mod tests {
     #[test]
     fn waiting_messages_are_bounded_and_dropped_with_their_node() {
         let waiting = Waiting::default();
-        for count in 0..WAITING_MESSAGES_MAX {
-            assert!(waiting.hold(connection(2), numbered(count as u64)));
-        }
-        assert!(!waiting.hold(connection(2), numbered(0)), "one more than the bound");
-        assert!(waiting.hold(connection(3), numbered(0)), "another connection has a bound of its own");
+        (0..=WAITING_MESSAGES_MAX as u64).for_each(|number| waiting.hold(connection(2), numbered(number)));
+        waiting.hold(connection(3), numbered(0));
+        assert_eq!(waiting.discarded.all().of(Discard::QueueFull), 1, "each connection has a bound of its own");
         waiting.forget(NodeId(2));
+        assert_eq!(waiting.discarded.all().of(Discard::Unreachable), WAITING_MESSAGES_MAX as u64);
         assert!(!waiting.is_waiting(connection(2)) && waiting.is_waiting(connection(3)));
     }
 }

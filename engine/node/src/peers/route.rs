@@ -11,9 +11,10 @@
 
 use std::rc::Rc;
 
-use link::{OutBody, SendError};
+use link::{MeshError, OutBody, SendError};
 
 use logic::seam::io::{Body, CoreNote, Input};
+use proto::discards::Discard;
 use proto::ids::{Address, CoreId};
 use proto::peer::{Lane, PeerMessage};
 
@@ -28,10 +29,10 @@ pub(crate) fn send(core: &Core, to: Address, lane: Lane, message: PeerMessage, b
     if to == core.me {
         let body = body.map(|body| core.buffers.again(body));
         core.inputs.push(from_own_node(core, core.me.core, message, body));
+    } else if !exists(core, to) {
+        core.discarded.count(Discard::Outdated);
     } else if to.node != core.me.node {
         send_to_node(core, to, lane, Held { message, body: body.map(|body| out_body(core, body, purpose)) });
-    } else if to.core.0 >= core.cores {
-        tracing::debug!(%to, "no such core: dropped a message");
     } else {
         let sent = if lane == Lane::Control && body.is_none() {
             core.endpoint.offer(to.core, MeshItem::Peer(message))
@@ -39,18 +40,27 @@ pub(crate) fn send(core: &Core, to: Address, lane: Lane, message: PeerMessage, b
             let body = body.map(|body| (core.buffers.lend(body.buf, purpose), body));
             core.endpoint.send(to.core, MeshItem::Parcel(Box::new(Parcel { from: core.me.core, lane, message, body })))
         };
-        if sent.is_err() {
-            tracing::debug!(%to, "the queue to the other core is full: dropped a message");
+        match sent {
+            Ok(()) => {}
+            Err(MeshError::Full(_)) => core.discarded.count(Discard::QueueFull),
+            Err(MeshError::Closed(_)) => core.discarded.count(Discard::Unreachable),
         }
     }
 }
 
+/// A node may have rejoined with fewer cores. It would refuse a connection to one that is gone, and so seem to be down.
+fn exists(core: &Core, Address { node, core: CoreId(number) }: Address) -> bool {
+    if node == core.me.node {
+        return number < core.cores;
+    }
+    number == 0 || core.members.borrow().view.ring.member(node).is_none_or(|member| number < member.cores)
+}
+
 fn send_to_node(core: &Core, to: Address, lane: Lane, held: Held) {
-    let refused = if core.waiting.is_waiting((to, lane)) { Some(held) } else { send_on_connection(core, to, lane, held) };
-    if let Some(held) = refused
-        && !core.waiting.hold((to, lane), held)
-    {
-        tracing::debug!(%to, ?lane, "too much waits for the link: dropped a message");
+    let refused =
+        if core.waiting.is_waiting((to, lane)) { Some(held) } else { send_on_connection(core, to, lane, held) };
+    if let Some(held) = refused {
+        core.waiting.hold((to, lane), held);
     }
 }
 
@@ -60,7 +70,7 @@ fn send_on_connection(core: &Core, to: Address, lane: Lane, held: Held) -> Optio
         Ok(()) => None,
         Err(SendError::Full) if lane != Lane::Control => Some(held),
         Err(error) => {
-            tracing::debug!(%to, ?lane, %error, "dropped a message");
+            core.discarded.count(if error == SendError::Full { Discard::QueueFull } else { Discard::Unreachable });
             None
         }
     }

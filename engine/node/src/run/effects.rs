@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use logic::seam::io::Effect;
+use proto::discards::Discard;
 use proto::ids::CoreId;
 
 use crate::core::buffers::Use;
@@ -39,10 +40,13 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
     match effect {
         Effect::ClientSend { conn, message, body } => {
             let body = body.map(|body| route::out_body(core, body, Use::Serve));
-            if Relays::has(conn) {
+            let is_queued = if Relays::has(conn) {
                 core.relays.tell(conn, message, body)
             } else {
                 core.replies.send(conn, message, body)
+            };
+            if !is_queued {
+                core.discarded.count(Discard::ClientGone);
             }
         }
         Effect::ClientClose { conn } if Relays::has(conn) => relaying::close(core, conn),
@@ -59,7 +63,7 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         }
         Effect::ChunkWrite { ticket, extent, chunks } => storage::chunk_write(core, ticket, extent, chunks),
         Effect::ChunkRead { ticket, extent, length } => reads.push(ChunkRead { ticket, extent, length }),
-        Effect::FileCreate { file } => storage::file_create(core, file),
+        Effect::FileCreate { file, reserve_bytes } => storage::file_create(core, file, reserve_bytes),
         Effect::FileOpen { file, signature } => storage::file_open(core, file, signature),
         Effect::FileClose { file, signature, table, is_list } => {
             storage::file_close(core, file, signature, table, is_list)
@@ -84,7 +88,12 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         Effect::VoteWrite { ticket, sector } => group(core).small_writes.push(SmallWrite::Vote(ticket, sector)),
         Effect::IdentityWrite { ticket, bytes } => group(core).small_writes.push(SmallWrite::Identity(ticket, bytes)),
         Effect::Terms { terms } => core.shares.on_terms(terms),
-        Effect::Revoked { keys } => core.set_revoked(keys),
+        // Core 0 knows them from the start, and connections may come before the first view.
+        Effect::Revoked { keys } if core.me.core == CoreId(0) => {
+            tell_others(core, || MeshItem::Revoked(keys.clone()));
+            core.set_revoked(keys);
+        }
+        Effect::Revoked { .. } => {}
         Effect::ClusterKnown { cluster, incarnation } => {
             core.set_cluster(cluster, incarnation);
             tell_others(core, || MeshItem::Cluster(cluster, incarnation));

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use logic::seam::io::{Body, Input};
+use proto::discards::Discard;
 use proto::ids::CoreId;
 use proto::peer::Lane;
 
@@ -56,13 +57,14 @@ async fn take(core: &Rc<Core>, from: CoreId, item: MeshItem) {
             if waiting.len() < WAITING_MESSAGES_MAX * usize::from(core.cores) {
                 waiting.push(parcel);
             } else {
-                tracing::debug!(%from, "too much waits for this core: dropped a message");
+                core.discarded.count(Discard::QueueFull);
             }
         }
         MeshItem::Client(accepted, hello, voucher) => {
             core.connections.spawn("client", clients::serve(core.clone(), *accepted, hello, voucher));
         }
         MeshItem::Connection(accepted) => core.connections.spawn("link", peers::serve(core.clone(), *accepted)),
+        MeshItem::Revoked(keys) => core.set_revoked(keys),
         MeshItem::Seek(address) => core.attend("seek", join::seek(core.clone(), address)),
         MeshItem::Cluster(cluster, incarnation) => core.set_cluster(cluster, incarnation),
         MeshItem::PeerAddress(node, address) => core.set_peer_address(node, &address),

@@ -17,6 +17,7 @@ use link::breathe;
 use logic::seam::io::{Effect, Input};
 use logic::seam::limits::{DISK_HANGS_US, TICK_US};
 use logic::shard::Shard;
+use proto::discards::{Discard, Discards};
 use proto::ids::CoreId;
 
 use crate::core::Core;
@@ -105,8 +106,14 @@ pub(crate) async fn tick(core: Rc<Core>) {
 
 async fn send_ticks(core: &Core) -> io::Result<Infallible> {
     let ticks = Ticks::start(Duration::from_micros(TICK_US))?;
+    let mut told = Discards::default();
     loop {
         ticks.next().await?;
+        let mut discards = core.discarded.all();
+        discards.add(Discard::Unreachable, core.peers.stats().dropped);
+        if std::mem::replace(&mut told, discards) != discards {
+            core.inputs.push(Input::Discarded(discards));
+        }
         if core.me.core == CoreId(0) && core.ending.is_asked() {
             core.inputs.push(Input::End);
         }

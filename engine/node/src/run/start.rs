@@ -31,16 +31,18 @@ use crate::clients;
 use crate::clients::guests::Guests;
 use crate::core::buffers::Buffers;
 use crate::core::clock::Clock;
+use crate::core::discards::Discarded;
 use crate::core::drives::Drive;
 use crate::core::ending::Ending;
 use crate::core::hanging::Writes;
 use crate::core::inputs::Inputs;
+use crate::core::new_files::NewFiles;
 use crate::core::parcels::Parcels;
 use crate::core::pools::Pools;
 use crate::core::queue::Queue;
 use crate::core::relays::Relays;
 use crate::core::replies::Replies;
-use crate::core::shares::Shares;
+use crate::core::shares::{ConnectionCounts, Shares};
 use crate::core::slow_chunks::SlowChunks;
 use crate::core::waiting::Waiting;
 use crate::core::{Belonging, Core, GroupFiles, MeshItem};
@@ -65,6 +67,7 @@ pub(crate) struct CoreStart {
     pub(crate) flush: FlushMethod,
     pub(crate) clock: Clock,
     pub(crate) writes: Writes,
+    pub(crate) new_files: NewFiles,
     pub(crate) ending: Ending,
     pub(crate) endpoint: MeshSeat<MeshItem>,
     /// A random number, drawn at the start of the process.
@@ -72,8 +75,7 @@ pub(crate) struct CoreStart {
     /// Only for core 0.
     pub(crate) listeners: Option<CoreListeners>,
     pub(crate) keys: Option<Keys>,
-    /// Connections that one client may have on this core.
-    pub(crate) connections_a_client: usize,
+    pub(crate) connections: ConnectionCounts,
     /// Part of the memory for uploads that one client may use.
     pub(crate) client_percent: u8,
     /// Reports that this core has recovered, or why not.
@@ -104,12 +106,13 @@ pub(crate) async fn run_core(start: CoreStart) {
         flush,
         clock,
         writes,
+        new_files,
         ending,
         endpoint,
         start,
         listeners,
         keys,
-        connections_a_client,
+        connections,
         client_percent,
         ready,
         go,
@@ -131,18 +134,20 @@ pub(crate) async fn run_core(start: CoreStart) {
     }
     let inputs = Rc::new(Inputs::new());
     let identity = PeerIdentity { source: me, cluster, incarnation: Incarnation::default(), start };
-    let waiting = Rc::new(Waiting::default());
+    let discarded = Discarded::default();
+    let waiting = Rc::new(Waiting::new(discarded.clone()));
     let reached = missing::Reached::default();
-    let peers =
-        Peers::new(identity, keys.clone(), peer_events(inputs.clone(), waiting.clone(), reached.clone()));
+    let peers = Peers::new(identity, keys.clone(), peer_events(inputs.clone(), waiting.clone(), reached.clone()));
     let upload_bytes = CLIENT_BUFFER_BYTES * u64::from(client_percent) / 100;
-    let shares = Shares::new(connections_a_client, upload_bytes.max(DMA_BUFFER_BYTES as u64) / BLOCK_BYTES as u64);
+    let shares = Shares::new(connections, upload_bytes.max(DMA_BUFFER_BYTES as u64) / BLOCK_BYTES as u64);
     let core = Rc::new(Core {
         me,
         cores: config.cores,
         clock,
         ticked: link::Event::new(),
         writes,
+        new_files,
+        discarded,
         ending,
         inputs,
         buffers: Buffers::new(),

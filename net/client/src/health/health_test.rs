@@ -1,4 +1,4 @@
-use proto::client::CoreStatus;
+use proto::client::{CoreStatus, RelayStatus};
 use proto::condition::FailedDrive;
 use proto::ids::{ClusterId, Incarnation, LogIndex, NodeId, RingEpoch};
 use proto::members::Settings;
@@ -193,4 +193,23 @@ fn long_numbers_are_grouped_and_long_lists_are_cut() {
 #[test]
 fn lost_history_is_not_healthy() {
     check(&with(cluster(2, "v v v"), &[1, 2, 3], |it| it.damaged_retained = 1), "degraded damaged | 1 | 1 2 3");
+}
+
+#[test]
+fn stall_is_a_trouble_unless_another_one_explains_it() {
+    let stalled = |nodes| with(cluster(2, nodes), &[2], |it| it.stalled_deliveries = 1);
+    check(&stalled("v v v"), "degraded stalled:2 | 1 | 1 2 3");
+    check(&stalled("v v vsd"), "degraded down:3 stalled:2 | 0 | 3");
+    check(&stalled("vf vf v"), "stopped cannot_store full:1 full:2 | 1 |");
+}
+
+#[test]
+fn link_whose_clusters_disagree_is_to_be_reset() {
+    let remedy = |text: &str| {
+        let mut answers = cluster(1, "v");
+        answers[0].0.relays.push(RelayStatus { outbox: "@east/3".into(), text: text.into(), ..RelayStatus::default() });
+        Health::of(&answers).troubles[0].remedy()
+    };
+    assert!(remedy("other bytes: see `helio link reset --help`").starts_with("run `helio link reset east "));
+    assert!(!remedy("no space").contains("reset"));
 }

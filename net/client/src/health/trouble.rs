@@ -125,6 +125,18 @@ pub enum Trouble {
         /// The others.
         unreached: Vec<NodeId>,
     },
+    /// Images make no progress at a node, although all nodes that they need are up.
+    #[non_exhaustive]
+    Stalled {
+        /// The node.
+        node: NodeId,
+        /// Uploads that it does not get accepted.
+        uploads: u64,
+        /// Deliveries and reads that it does not serve.
+        deliveries: u64,
+        /// Outboxes that it does not send to other clusters.
+        relays: u64,
+    },
     /// Waiting images take most of the cluster's memory for them, or all.
     #[non_exhaustive]
     ImageMemory {
@@ -236,6 +248,8 @@ pub enum Trouble {
     LinkFails {
         /// Its name here.
         link: String,
+        /// Whether the two clusters disagree about what was sent, which only a reset ends.
+        needs_reset: bool,
     },
     /// A node's key expires soon.
     #[non_exhaustive]
@@ -281,6 +295,7 @@ impl Trouble {
             Self::Silent { .. } => "silent",
             Self::CountsAsDown { .. } => "counts_as_down",
             Self::Cut { .. } => "cut",
+            Self::Stalled { .. } => "stalled",
             Self::ImageMemory { .. } => "image_memory",
             Self::KeyMemory { .. } => "key_memory",
             Self::Full { .. } => "full",
@@ -314,6 +329,7 @@ impl Trouble {
             | Self::Silent { node, .. }
             | Self::CountsAsDown { node }
             | Self::Cut { node, .. }
+            | Self::Stalled { node, .. }
             | Self::Full { node }
             | Self::Unreadable { node, .. }
             | Self::Repairing { node, .. }
@@ -354,6 +370,11 @@ impl Trouble {
             Self::Silent { node, images } => format!("{node} does not answer{}", held(images)),
             Self::CountsAsDown { node } => format!("{node} runs, but counts as down"),
             Self::Cut { node, unreached } => format!("{node} cannot reach {}", named(unreached)),
+            Self::Stalled { node, uploads, deliveries, relays } => {
+                let stages = [(uploads, "uploads"), (deliveries, "deliveries"), (relays, "links")];
+                let stalled = stages.iter().filter(|(count, _)| **count > 0).map(|(_, stage)| *stage);
+                format!("{} make no progress at {node}", stalled.collect::<Vec<_>>().join(" and "))
+            }
             Self::ImageMemory { memory } => {
                 format!("waiting images take {} % of the memory for them", memory.image_percent())
             }
@@ -376,7 +397,7 @@ impl Trouble {
             }
             Self::Slow { node } => format!("{node} is much slower than the others"),
             Self::LateScrub { node, .. } => format!("{node} checks its images too rarely"),
-            Self::LinkFails { link } => format!("images do not get to the cluster {link}"),
+            Self::LinkFails { link, .. } => format!("images do not get to the cluster {link}"),
             Self::KeyExpires { node, days } => format!("the key of {node} expires in {}", counted(*days, "day")),
         }
     }
@@ -416,6 +437,9 @@ impl Trouble {
             Self::Silent { .. } => "start it again, or check the network to it",
             Self::CountsAsDown { .. } => "if that lasts, check that the other nodes reach its advertise_peer",
             Self::Cut { .. } => "check the network between their peer ports, in both directions",
+            Self::Stalled { .. } => {
+                "check the nodes' logs, disks and peer ports; if they are fine, restart that node. No accepted image is lost"
+            }
             Self::ImageMemory { memory } => {
                 &format!("receive or drop images, failed ones first, or raise `memory_bytes`, on {} first", memory.node)
             }
@@ -444,6 +468,10 @@ impl Trouble {
             }
             Self::Slow { .. } => "check its disks and the load on its machine",
             Self::LateScrub { .. } => "raise its scrub_seconds",
+            Self::LinkFails { link, needs_reset: true } => &format!(
+                "run `helio link reset {link} HOST:PORT`, with --access if that cluster has keys. Nothing is lost, but some \
+                 images may arrive twice"
+            ),
             Self::LinkFails { .. } => "`helio link list` says why",
             Self::KeyExpires { .. } => "make new ones with `helio keys renew`, and copy them over the nodes' key files",
         };

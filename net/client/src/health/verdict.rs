@@ -7,7 +7,8 @@ use proto::links::link_of;
 use proto::ring::Member;
 
 use super::findings::Findings;
-use super::trouble::Trouble;
+use super::trouble::{State, Trouble};
+use crate::relay::RESET_COMMAND;
 
 /// A key that expires within so many days is a trouble.
 const KEY_DAYS: u64 = 30;
@@ -24,6 +25,11 @@ pub(super) fn troubles(found: &Findings<'_>) -> Vec<Trouble> {
     troubles.extend(found.members().flat_map(|member| of_data(found, member)));
     troubles.extend(found.members().filter_map(|member| absence(found, member)));
     troubles.extend(found.members().flat_map(|member| of_running(found, member)));
+    // These say better why images wait.
+    let is_cause = |trouble: &Trouble| trouble.state() == State::Stopped || matches!(trouble, Trouble::Stranded { .. });
+    if !troubles.iter().any(is_cause) {
+        troubles.extend(found.members().filter_map(|member| stall(found, member)));
+    }
     let has_few = found.census().is_some_and(|census| usize::from(census.copies_min) < found.copies());
     if newest.few_copies > 0 {
         troubles.push(Trouble::FewCopies { images: newest.few_copies });
@@ -40,7 +46,7 @@ pub(super) fn troubles(found: &Findings<'_>) -> Vec<Trouble> {
         .extend(newest.slow.iter().filter(|node| found.status(**node).is_some()).map(|&node| Trouble::Slow { node }));
     let late = found.statuses().filter(|status| status.scrub_seconds > 0);
     troubles.extend(late.map(|status| Trouble::LateScrub { node: status.node, seconds: status.scrub_seconds }));
-    troubles.extend(failing_links(found).into_iter().map(|link| Trouble::LinkFails { link: link.to_owned() }));
+    troubles.extend(failing_links(found));
     let key = found.key_days.iter().filter(|(_, days)| **days < KEY_DAYS).min_by_key(|(_, days)| **days);
     troubles.extend(key.map(|(&node, &days)| Trouble::KeyExpires { node, days }));
     troubles
@@ -120,6 +126,19 @@ fn of_running(found: &Findings<'_>, member: &Member) -> Vec<Trouble> {
     all.into_iter().flatten().collect()
 }
 
+fn stall(found: &Findings<'_>, member: &Member) -> Option<Trouble> {
+    let condition = found.condition(member.node)?;
+    let uploads = condition.stalled_uploads;
+    let deliveries = condition.stalled_deliveries;
+    let relays = condition.stalled_relays;
+    (uploads > 0 || deliveries > 0 || relays > 0).then_some(Trouble::Stalled {
+        node: member.node,
+        uploads,
+        deliveries,
+        relays,
+    })
+}
+
 /// Why the loss of a zone would not be survived, if several are named.
 pub(super) fn of_zones(found: &Findings<'_>) -> Vec<Trouble> {
     let mut troubles = Vec::new();
@@ -144,7 +163,7 @@ pub(super) fn of_zones(found: &Findings<'_>) -> Vec<Trouble> {
 }
 
 /// Two nodes may send one outbox: the one that gets through counts.
-fn failing_links<'a>(found: &Findings<'a>) -> BTreeSet<&'a str> {
+fn failing_links(found: &Findings<'_>) -> Vec<Trouble> {
     let mut relays: BTreeMap<&str, &RelayStatus> = BTreeMap::new();
     for relay in found.statuses().flat_map(|status| &status.relays) {
         let known = relays.entry(&relay.outbox).or_insert(relay);
@@ -152,5 +171,11 @@ fn failing_links<'a>(found: &Findings<'a>) -> BTreeSet<&'a str> {
             *known = relay;
         }
     }
-    relays.into_values().filter(|relay| !relay.text.is_empty()).filter_map(|relay| link_of(&relay.outbox)).collect()
+    let mut links: BTreeMap<&str, bool> = BTreeMap::new();
+    for relay in relays.into_values().filter(|relay| !relay.text.is_empty()) {
+        if let Some(link) = link_of(&relay.outbox) {
+            *links.entry(link).or_default() |= relay.text.contains(RESET_COMMAND);
+        }
+    }
+    links.into_iter().map(|(link, needs_reset)| Trouble::LinkFails { link: link.to_owned(), needs_reset }).collect()
 }

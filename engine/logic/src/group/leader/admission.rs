@@ -606,12 +606,21 @@ impl Admission {
         self.full_there.on_told(receivers, now.mono_us);
     }
 
-    /// A node has all bytes of an image.
-    pub fn on_stored(&mut self, state: &State, image: ImageId, fingerprint: Fingerprint, holder: Holder, now: Now) {
-        if !state.is_decided(image) {
-            self.undecided.on_stored(image, fingerprint, holder, now.mono_us);
-            self.advance(state, image.session);
+    /// A node has all bytes of an image. Returns false if there is no room to note that.
+    pub fn on_stored(
+        &mut self,
+        state: &State,
+        image: ImageId,
+        fingerprint: Fingerprint,
+        holder: Holder,
+        now: Now,
+    ) -> bool {
+        if state.is_decided(image) {
+            return true;
         }
+        let is_noted = self.undecided.on_stored(image, fingerprint, holder, now.mono_us);
+        self.advance(state, image.session);
+        is_noted
     }
 
     /// A record about an image was applied.

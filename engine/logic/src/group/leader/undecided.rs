@@ -105,16 +105,17 @@ impl Undecided {
         true
     }
 
-    /// A node has all bytes of an image.
-    pub fn on_stored(&mut self, image: ImageId, fingerprint: Fingerprint, holder: Holder, now_us: u64) {
+    /// A node has all bytes of an image. Returns false if there is no room to note that.
+    pub fn on_stored(&mut self, image: ImageId, fingerprint: Fingerprint, holder: Holder, now_us: u64) -> bool {
         if !self.images.contains_key(&image) && self.images.len() >= UNDECIDED_MAX {
-            return; // Its ingest has it told again.
+            return false;
         }
         let open = self.images.entry(image).or_default();
         open.heard_us = now_us;
         if !open.holders.contains(&(fingerprint, holder)) {
             open.holders.push((fingerprint, holder));
         }
+        true
     }
 
     /// Whether an ingest asks for the image, as far as is known.

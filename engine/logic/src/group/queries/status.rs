@@ -1,8 +1,10 @@
-//! Status reports of this node's cores, the clients that wait for them, and the pace of the cores that lack chunks.
+//! Status reports of this node's cores, the clients that wait for them, and what the cores need to know of each other: their room,
+//! and the pace of those that lack chunks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use proto::client::{CoreStatus, DriveStatus, NodeStatus, RelayStatus};
+use proto::client::{CoreStatus, DriveStatus, NodeStatus};
 use proto::codec::decode_record;
 use proto::condition::Condition;
 use proto::counts::Counts;
@@ -10,21 +12,26 @@ use proto::ids::{CoreId, LogIndex, NodeId, RequestId};
 use proto::limits::BLOCK_BYTES;
 use proto::record::RecordBody;
 
+use crate::group::state::State;
 use crate::seam::context::Context;
-use crate::seam::io::{ConnId, CoreNote, Pace, StoreStatus};
+use crate::seam::io::{ConnId, CoreNote, CoreReport, CoreRoom, Pace};
+use crate::seam::limits::REPORT_US;
+use crate::seam::rooms;
+use crate::seam::stalls::Stalls;
 
 /// The cluster counts as idle when it has accepted no image for this long.
 const IDLE_US: u64 = 3_000_000;
 
-/// What a core tells.
-type Report = (CoreStatus, Vec<RelayStatus>, Box<Counts>, StoreStatus);
-
 /// The last report of each core, and who asked for new ones.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
-    last: BTreeMap<CoreId, Report>,
+    cores: u16,
+    last: BTreeMap<CoreId, CoreReport>,
     asked: Vec<Asked>,
-    pace: Pace, // as last told to the cores
+    pace: Pace,             // as last told to the cores
+    rooms: Arc<[CoreRoom]>, // the same
+    outboxes: Stalls<String>,
+    look_us: u64,
     // Images for this node in the entries that the start could not apply. No core has looked for their bytes, so they count as repairs.
     unchecked: Vec<LogIndex>,
 }
@@ -41,10 +48,10 @@ struct Asked {
 
 impl Reports {
     /// `ahead` are the entries of `node` that are not applied at its start.
-    pub fn new(node: NodeId, ahead: &[(LogIndex, Vec<u8>)]) -> Reports {
+    pub fn new(node: NodeId, cores: u16, ahead: &[(LogIndex, Vec<u8>)]) -> Reports {
         let names_node = |body| matches!(body, RecordBody::Ready(ready) if ready.holders.iter().any(|holder| holder.address.node == node));
         let named = ahead.iter().filter(|(_, data)| decode_record(data).is_ok_and(|record| names_node(record.body)));
-        Reports { unchecked: named.map(|(index, _)| *index).collect(), ..Reports::default() }
+        Reports { cores, unchecked: named.map(|(index, _)| *index).collect(), ..Reports::default() }
     }
 
     /// Forgets the entries that were applied, or that a leader has removed.
@@ -53,14 +60,8 @@ impl Reports {
     }
 
     /// A client of `core` asks for the status of the node. All cores report first. Claims that they have not heard count as a repair.
-    pub fn ask(
-        &mut self,
-        cx: &mut Context<'_>,
-        cores: u16,
-        (core, conn, request): (CoreId, ConnId, RequestId),
-        lack_claims: bool,
-    ) {
-        let missing: BTreeSet<CoreId> = (0..cores).map(CoreId).collect();
+    pub fn ask(&mut self, cx: &mut Context<'_>, (core, conn, request): (CoreId, ConnId, RequestId), lack_claims: bool) {
+        let missing: BTreeSet<CoreId> = (0..self.cores).map(CoreId).collect();
         missing.iter().for_each(|&core| cx.tell(core, CoreNote::ReportAsk));
         self.asked.push(Asked {
             core,
@@ -76,40 +77,92 @@ impl Reports {
     pub fn on_report(
         &mut self,
         cx: &mut Context<'_>,
-        (from, report): (CoreId, Report),
+        report: CoreReport,
         status: impl Fn() -> (NodeStatus, Condition),
     ) {
+        let from = report.status.core;
         self.last.insert(from, report);
         for asked in &mut self.asked {
             asked.missing.remove(&from);
         }
-        for Asked { core, conn, request, unchecked, .. } in self.asked.extract_if(.., |asked| asked.missing.is_empty())
-        {
-            let mut cores: Vec<CoreStatus> = self.last.values().map(|(core, ..)| *core).collect();
-            cores[0].repairs += unchecked;
-            let relays = self.last.values().flat_map(|(_, relays, ..)| relays.iter().cloned()).collect();
-            let mut counts = Counts::default();
-            self.last.values().for_each(|(.., of_core, _)| counts.merge(of_core));
-            let stores = self.last.values().map(|(.., store)| store);
-            let scrub_seconds = stores.clone().map(|store| store.scrub_seconds).max().unwrap_or(0);
-            let drives = stores.clone().map(|store| store.drives.clone()).reduce(add_drives).unwrap_or_default();
+        let answered: Vec<Asked> = self.asked.extract_if(.., |asked| asked.missing.is_empty()).collect();
+        for Asked { core, conn, request, unchecked, .. } in answered {
+            // First, so that the room which a client is told can be used.
+            self.tell_rooms(cx);
             let (status, mut condition) = status();
-            stores.for_each(|store| add_faults(&mut condition, store));
-            let status = Box::new(NodeStatus { cores, relays, counts, drives, scrub_seconds, ..status });
+            let mut status = Box::new(self.with_cores(status));
+            status.cores[0].repairs += unchecked;
+            self.last.values().for_each(|report| add_faults(&mut condition, report));
+            condition.stalled_relays = self.outboxes.count();
             cx.tell(core, CoreNote::StatusTold { conn, request, status, condition: Box::new(condition) });
         }
     }
 
+    /// Time passes.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
+        if cx.now.mono_us < self.look_us {
+            return;
+        }
+        self.look_us = cx.now.mono_us + REPORT_US;
+        self.tell_rooms(cx);
+        self.outboxes.next_look();
+        for name in self.last.values().flat_map(|report| &report.idle_outboxes) {
+            if let Some((inbox, acked)) = state.inbox_of(name)
+                && state.last_of(inbox) > Some(acked)
+            {
+                self.outboxes.note(name.clone(), acked.0);
+            }
+        }
+        self.outboxes.end_if(|name, progress| state.inbox_of(name).is_none_or(|(_, acked)| acked.0 > progress));
+    }
+
     /// The bytes that images take on this node and its room for more, once all cores have reported.
-    pub fn room(&self, cores: u16) -> Option<(u64, u64)> {
-        let all = self.last.values().map(|(core, ..)| core);
-        let used = all.clone().map(|core| core.image_bytes.max(core.images * BLOCK_BYTES as u64)).sum();
-        all.map(|core| core.room_bytes).max().filter(|_| self.last.len() == usize::from(cores)).map(|room| (used, room))
+    pub fn room(&self) -> Option<(u64, u64)> {
+        let all = self.last.values().map(|report| &report.status);
+        let used = all.map(|core| core.image_bytes.max(core.images * BLOCK_BYTES as u64)).sum();
+        self.has_all().then(|| (used, self.room_bytes()))
+    }
+
+    fn has_all(&self) -> bool {
+        self.last.len() == usize::from(self.cores)
+    }
+
+    fn room_bytes(&self) -> u64 {
+        rooms::of_node(self.last.values().map(|report| (report.status.room_bytes, room_of(report).free_bytes)))
+    }
+
+    /// Adds what the cores have reported.
+    fn with_cores(&self, status: NodeStatus) -> NodeStatus {
+        let all = self.last.values();
+        let room_bytes = self.room_bytes();
+        let mut counts = Counts::default();
+        all.clone().for_each(|report| counts.merge(&report.counts));
+        let stores = all.clone().map(|report| &report.store);
+        let drive = |(at, first): (usize, &DriveStatus)| DriveStatus {
+            path: first.path.clone(),
+            image_bytes: stores.clone().map(|store| store.drives[at].image_bytes).sum(),
+            room_bytes: rooms::of_node(stores.clone().map(|store| (store.drives[at].room_bytes, store.free_bytes[at]))),
+        };
+        NodeStatus {
+            cores: all.clone().map(|report| CoreStatus { room_bytes, ..report.status }).collect(),
+            relays: all.flat_map(|report| report.relays.iter().cloned()).collect(),
+            counts,
+            drives: stores.clone().take(1).flat_map(|store| store.drives.iter().enumerate()).map(drive).collect(),
+            scrub_seconds: stores.clone().map(|store| store.scrub_seconds).max().unwrap_or(0),
+            ..status
+        }
+    }
+
+    fn tell_rooms(&mut self, cx: &mut Context<'_>) {
+        if self.cores > 1 && self.has_all() && !self.last.values().map(room_of).eq(self.rooms.iter().copied()) {
+            self.rooms = self.last.values().map(room_of).collect();
+            self.last.keys().for_each(|&core| cx.tell(core, CoreNote::Rooms(Arc::clone(&self.rooms))));
+        }
     }
 
     /// Tells the cores when the pace of fetching changes. Any image counts, since the node that serves the chunks may have to store it.
     pub fn tell_pace(&mut self, cx: &mut Context<'_>, accepted_us: Option<u64>) {
-        let cores = self.last.values().filter(|(core, ..)| core.repairs > 0).count() as u16;
+        let cores = self.last.values().filter(|report| report.status.repairs > 0).count() as u16;
         let is_idle = cores > 0 && accepted_us.is_none_or(|accepted_us| cx.now.mono_us >= accepted_us + IDLE_US);
         let pace = Pace { is_idle, cores };
         if std::mem::replace(&mut self.pace, pace) != pace {
@@ -118,8 +171,18 @@ impl Reports {
     }
 }
 
+fn room_of(CoreReport { status, store, .. }: &CoreReport) -> CoreRoom {
+    // Uploads may have been promised some of the room in its files.
+    let free_bytes = store.free_bytes.iter().sum::<u64>().min(status.room_bytes);
+    CoreRoom { image_bytes: status.image_bytes, free_bytes }
+}
+
 /// Adds the faults that one core knows of.
-fn add_faults(condition: &mut Condition, store: &StoreStatus) {
+fn add_faults(condition: &mut Condition, report: &CoreReport) {
+    let store = &report.store;
+    condition.stalled_uploads += report.stalled_uploads;
+    condition.stalled_deliveries += report.stalled_deliveries;
+    condition.discarded.merge(&report.discards);
     condition.unreadable += store.unreadable;
     condition.stranded += store.stranded;
     for drive in &store.failed_drives {
@@ -128,13 +191,4 @@ fn add_faults(condition: &mut Condition, store: &StoreStatus) {
             None => condition.failed_drives.push(drive.clone()),
         }
     }
-}
-
-/// The drives of two cores together. Each counts the free space of the filesystem as its own room.
-fn add_drives(mut sum: Vec<DriveStatus>, other: Vec<DriveStatus>) -> Vec<DriveStatus> {
-    for (drive, other) in sum.iter_mut().zip(other) {
-        drive.image_bytes += other.image_bytes;
-        drive.room_bytes = drive.room_bytes.max(other.room_bytes);
-    }
-    sum
 }

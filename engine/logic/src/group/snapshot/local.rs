@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::discards::Discard;
 use proto::ids::{Address, ClusterId, LogIndex};
 use proto::limits::SNAPSHOT_PART_BYTES_MAX;
 use proto::pages::PageRef;
@@ -323,6 +324,8 @@ impl Local {
             cx.send(to, PeerMessage::Page { page, data: Vec::new() });
         } else if self.files.reads() < SNAPSHOT_READS_MAX {
             self.files.read(cx, Purpose::Send(to), page);
+        } else {
+            cx.discard(Discard::QueueFull);
         }
     }
 
@@ -332,7 +335,7 @@ impl Local {
             return cx.send(to, PeerMessage::SnapshotGone { index: mark.index, term: mark.term });
         };
         if self.reads.len() >= SNAPSHOT_READS_MAX {
-            return;
+            return cx.discard(Discard::QueueFull);
         }
         kept.read_us = cx.now.mono_us.max(1);
         let ticket = cx.tickets.next();

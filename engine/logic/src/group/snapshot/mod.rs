@@ -16,6 +16,7 @@ mod writer;
 
 use proto::client::NodeStatus;
 use proto::condition::Condition;
+use proto::discards::Discard;
 use proto::ids::{Address, ClusterId, LogIndex, NodeId};
 use proto::peer::PeerMessage;
 
@@ -138,6 +139,11 @@ impl Snapshots {
         match message {
             PeerMessage::SnapshotOffer { index, term } => self.on_offer(cx, state, manager, from, mark(index, term)),
             PeerMessage::SnapshotAsk { index, term, offset } => self.local.on_ask(cx, from, mark(index, term), offset),
+            PeerMessage::SnapshotPart { .. } | PeerMessage::SnapshotGone { .. } | PeerMessage::Page { .. }
+                if self.incoming.is_none() =>
+            {
+                cx.discard(Discard::Outdated)
+            }
             PeerMessage::SnapshotPart { index, term, offset, data } => {
                 self.with_incoming(cx, |incoming, cx| incoming.on_part(cx, from, (mark(index, term), offset), &data))
             }
@@ -167,7 +173,7 @@ impl Snapshots {
         // The leader, or the node that passes the log on, may have joined while this node was away.
         let standing = manager.state();
         if ![standing.leader, manager.parent()].contains(&Some(from.node)) && state.ring().member(from.node).is_none() {
-            return;
+            return cx.discard(Discard::NotMember);
         }
         if !manager.lacks(mark) {
             if standing.last >= mark.index {

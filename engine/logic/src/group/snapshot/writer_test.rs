@@ -235,6 +235,7 @@ fn answered_despite(
         requests: &mut Default::default(),
         tickets: &mut Default::default(),
         counts: &mut Default::default(),
+        discards: &mut Default::default(),
         out: &mut Vec::new(),
         dismissed: Vec::new(),
     };

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use proto::error::Refusal;
 use proto::ids::{ImageId, LogIndex, ObjectId};
 
+use super::Holder;
 use super::object::Chunk;
-use super::{Holder, refuse};
 use crate::image::store::chunks::{ChunkId, Unread};
 use crate::image::store::slot::Slot;
 use crate::seam::bookmark::{BAD_RANGES_MAX, Bookmark};
@@ -82,7 +82,7 @@ impl Holder {
         if self.undecided.contains(&object) {
             if let Some(ingest) = self.objects[&object].ingest {
                 let text = format!("a drive of node {} has failed; try again", cx.me.node);
-                refuse(cx, ingest, object, Refusal::Busy, text);
+                self.refuse(cx, ingest, object, (Refusal::Busy, text), false);
             }
         } else if !Mutant::StayOnFailedDrive.is_planted() {
             self.repairs.lack(object, cx.now.mono_us);
@@ -104,6 +104,7 @@ impl Holder {
         let unreadable = space.unreadable_objects().max(hidden) as u64;
         StoreStatus {
             drives: space.statuses(),
+            free_bytes: space.free_bytes(),
             scrub_seconds: self.scrub.late_seconds(),
             failed_drives: space.failed(),
             unreadable,

@@ -8,6 +8,7 @@
 //! ```
 //! The record is what makes an image damaged when the last holder is gone; nothing here decides that.
 
+use proto::discards::Discard;
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Holder as Named, ImageId, LogIndex, ObjectId, RequestId};
 use proto::limits::LOST_MAX;
@@ -154,7 +155,7 @@ impl Holder {
         else {
             return;
         };
-        let others = holders.iter().map(|holder| holder.address).filter(|address| *address != cx.me);
+        let others = holders.iter().map(|&holder| cx.address_of(holder)).filter(|address| *address != cx.me);
         let mut others: Vec<Address> = others.collect();
         others.sort_by_key(|other| {
             cx.view.ring.member(other.node).map_or((true, true), |it| (!it.up || cx.is_suspect(it.node), it.slow))
@@ -215,7 +216,7 @@ impl Holder {
     /// A holder sent a chunk.
     pub fn on_repair_fetched(&mut self, cx: &mut Context<'_>, (request, offset): (RequestId, u64), body: Body) {
         let repair = self.repairs.by_request.remove(&request).and_then(|object| self.repairs.busy.get_mut(&object));
-        let Some(repair) = repair else { return cx.release(body.buf) };
+        let Some(repair) = repair else { return cx.discard_body(Discard::Outdated, body) };
         repair.since_us = cx.now.mono_us;
         let id = repair.id;
         let object = id.object;
@@ -224,8 +225,11 @@ impl Holder {
             return self.yield_copy(cx, object);
         }
         let is_asked_for = (offset, u64::from(body.length)) == (id.offset(), id.length());
-        if !is_asked_for || !self.needs_fetching(id) || !self.chunks.can_write() {
-            return cx.release(body.buf);
+        if !is_asked_for || !self.needs_fetching(id) {
+            return cx.discard_body(Discard::Outdated, body);
+        }
+        if !self.chunks.can_write() {
+            return cx.discard_body(Discard::QueueFull, body);
         }
         self.repairs.stranded.remove(&object);
         self.write(id, body);
@@ -239,7 +243,7 @@ impl Holder {
 
     /// A holder does not have the chunk, or cannot send it now.
     pub fn on_repair_failed(&mut self, cx: &mut Context<'_>, request: RequestId, refusal: Refusal) {
-        let Some(object) = self.repairs.by_request.remove(&request) else { return };
+        let Some(object) = self.repairs.by_request.remove(&request) else { return cx.discard(Discard::Outdated) };
         let Some(repair) = self.repairs.busy.get_mut(&object) else { return };
         repair.refused += usize::from(refusal == Refusal::NotHeld);
         self.try_next_holder(cx, object);

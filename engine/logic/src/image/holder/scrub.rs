@@ -15,7 +15,7 @@ use crate::seam::bookmark::Progress;
 use crate::seam::context::Context;
 use crate::seam::io::Now;
 
-/// Work per second of a pass that has time to spare.
+/// Work per second of a node whose passes have time to spare.
 const RATE_MIN: u64 = 5 << 20;
 /// What an image costs beside its bytes.
 const OBJECT_COST: u64 = 16 << 10;
@@ -33,8 +33,9 @@ const SAMPLE_US: u64 = 10_000_000;
 /// The passes of one core.
 #[derive(Debug)]
 pub(crate) struct Scrub {
-    pass_us: u64, // time between the beginnings of two passes, at least; 0 if there are none
-    next: Now,    // when the next pass begins
+    pass_us: u64,  // time between the beginnings of two passes, at least; 0 if there are none
+    rate_min: u64, // this core's part of `RATE_MIN`
+    next: Now,     // when the next pass begins
     pass: Option<Pass>,
     reads: Vec<(ImageId, u32)>, // under way, the oldest first
     reading: u64,               // bytes
@@ -59,8 +60,9 @@ struct Sample {
 }
 
 impl Scrub {
-    pub fn new(pass_us: u64, now: Now) -> Scrub {
-        Scrub { pass_us, next: now.after(pass_us), pass: None, reads: Vec::new(), reading: 0, late_us: 0 }
+    pub fn new(pass_us: u64, cores: u16, now: Now) -> Scrub {
+        let rate_min = RATE_MIN / u64::from(cores);
+        Scrub { pass_us, rate_min, next: now.after(pass_us), pass: None, reads: Vec::new(), reading: 0, late_us: 0 }
     }
 
     /// For the bookmark.
@@ -75,7 +77,7 @@ impl Scrub {
         let Some(at) = progress.at.filter(|_| self.pass_us > 0) else { return };
         let begun_us = now.mono_us;
         let sample = Sample { begun_us, total: u64::MAX, done: 0 };
-        self.pass = Some(Pass { at, begun_us, rate: RATE_MIN, paid_us: begun_us, sample });
+        self.pass = Some(Pass { at, begun_us, rate: self.rate_min, paid_us: begun_us, sample });
     }
 
     /// Seconds that a pass takes, if that is longer than it should; else 0.
@@ -130,7 +132,7 @@ impl Scrub {
         let now_us = now.mono_us;
         let sample = Sample { begun_us: now_us, total, done: 0 };
         // A quarter faster than needed, for images that arrive meanwhile.
-        let rate = scale(total, 1_250_000, self.pass_us).max(RATE_MIN);
+        let rate = scale(total, 1_250_000, self.pass_us).max(self.rate_min);
         let Some(pass) = &mut self.pass else {
             if self.pass_us > 0 && now_us >= self.next.mono_us {
                 self.next = now.after(self.pass_us);
@@ -216,7 +218,7 @@ mod tests {
 
     #[test]
     fn ten_terabytes_are_read_in_a_day_and_no_faster_than_needed() {
-        let mut scrub = Scrub::new(DAY_US, Now::default());
+        let mut scrub = Scrub::new(DAY_US, 1, Now::default());
         assert_eq!(minute(&mut scrub, 0, 100), 0, "it is not due");
         let hours = TEN_TB / minute(&mut scrub, DAY_US, 100) / 60;
         assert_eq!((hours, scrub.late_seconds()), (19, 0));
@@ -224,7 +226,7 @@ mod tests {
 
     #[test]
     fn slow_disk_is_reported_within_a_minute_and_so_is_its_recovery() {
-        let mut scrub = Scrub::new(DAY_US, Now::default());
+        let mut scrub = Scrub::new(DAY_US, 1, Now::default());
         minute(&mut scrub, DAY_US, 2);
         assert_eq!(scrub.late_seconds() / 3600, TEN_TB / (40 << 20) / 3600);
         minute(&mut scrub, DAY_US + 60_000_000, 100);

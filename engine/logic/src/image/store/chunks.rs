@@ -178,7 +178,7 @@ impl Chunks {
         self.start_waiting(cx);
         while let Some(step) = self.space.take_step() {
             cx.out.push(match step {
-                FileStep::Create(file) => Effect::FileCreate { file },
+                FileStep::Create(file) => Effect::FileCreate { file, reserve_bytes: self.space.reserve_bytes() },
                 FileStep::Open(file) => Effect::FileOpen { file, signature: self.space.signature(file) },
                 FileStep::Close(file, table) => {
                     Effect::FileClose { file, signature: self.space.signature(file), table, is_list: false }

@@ -121,6 +121,22 @@ impl Drives {
         self.drives.iter().map(status).collect()
     }
 
+    /// Of the room on each drive, what lies in the files that exist.
+    pub fn free_bytes(&self) -> Vec<u64> {
+        let free_blocks = |drive: &Drive| if drive.faults.takes_writes() { drive.space.free_blocks } else { 0 };
+        self.drives.iter().map(|drive| free_blocks(drive) * BLOCK_BYTES as u64).collect()
+    }
+
+    /// What must stay free on each filesystem.
+    pub fn reserve_bytes(&self) -> u64 {
+        self.drives[0].space.reserve()
+    }
+
+    /// Whether another core could use a file. If a drive has room for none, this core then gives up those that it can spare.
+    pub fn share_files(&mut self, is_sharing: bool) {
+        self.drives.iter_mut().for_each(|drive| drive.space.upkeep.is_sharing = is_sharing);
+    }
+
     /// Sets blocks aside for an upload that begins.
     pub fn promise(&mut self, blocks: u64) {
         self.promised_blocks += blocks;

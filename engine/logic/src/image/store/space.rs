@@ -58,6 +58,7 @@ pub(super) struct Upkeep {
     pub ticks: u64,
     pub empty_min: usize, // the fewest empty files at the recent looks
     pub removable: usize,
+    pub is_sharing: bool, // another core could use a file
 }
 
 /// Free and used space of one core on one drive.
@@ -285,7 +286,7 @@ impl Space {
     }
 
     /// Bytes of the filesystem that are never taken: a full node must be able to write what frees.
-    fn reserve(&self) -> u64 {
+    pub(super) fn reserve(&self) -> u64 {
         self.reserve_bytes.max(self.log_growth_bytes)
     }
 

@@ -226,3 +226,25 @@ fn files_that_stay_empty_are_removed_beyond_a_spare_one() {
     }
     assert_eq!((removed, space.room_blocks()), (vec![5, 4, 3], room_blocks));
 }
+
+#[test]
+fn core_gives_up_a_half_empty_file_only_for_another_core() {
+    let quarter = |number| slot(Extent { file: FileId(number), block: 0, blocks: 256 }, 1, number);
+    let chunks = |number| {
+        (0..16).map(move |at| Slot { extent: Extent { block: at * 256, ..quarter(number).extent }, ..quarter(number) })
+    };
+    let table = |number| chunks(number).flat_map(|slot| slot.encode(SIGNATURE)).collect();
+    let (mut space, _) = Space::recover((1..=4).map(|number| file(number, table(number))), room(0), 0);
+    assert_eq!(space.take_step(), Some(FileStep::Open(FileId(1))));
+    space.on_file_opened(FileId(1));
+    let look = |space: &mut Space| (0..20).for_each(|_| space.on_tick(true));
+    look(&mut space);
+    assert_eq!(space.draining(), None, "this core can use all its room");
+    space.upkeep.is_sharing = true;
+    look(&mut space);
+    assert_eq!(space.draining(), Some((FileId(2), FILE_BLOCKS)));
+    chunks(2).for_each(|slot| space.free(slot.extent));
+    space.end_draining();
+    look(&mut space);
+    assert_eq!(space.take_step(), Some(FileStep::Remove(FileId(2))));
+}

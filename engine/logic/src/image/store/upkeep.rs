@@ -37,7 +37,9 @@ impl Space {
             let spare = if is_short { 0 } else { SPARE_FILES };
             self.upkeep.removable = std::mem::replace(&mut self.upkeep.empty_min, empty).saturating_sub(spare);
         }
-        self.upkeep.removable = sized(self.upkeep.removable, empty);
+        if sized(is_short && self.upkeep.is_sharing, true) {
+            self.upkeep.removable = empty;
+        }
         if is_short && empty == 0 && self.upkeep.draining.is_none() {
             self.begin_draining();
         }
@@ -95,12 +97,14 @@ impl Space {
         empty.map(|(_, Reverse(id))| *id).filter(|id| self.floor_of(*id) == 0)
     }
 
-    /// Chooses the emptiest file whose free blocks are scattered, or that is kept for only a few chunks.
+    /// Chooses the emptiest file whose free blocks are scattered, or that is kept for only a few chunks. For another core, it may
+    /// be half full.
     fn begin_draining(&mut self) {
+        let sparse_blocks = if self.upkeep.is_sharing { FILE_BLOCKS / 2 } else { FILE_BLOCKS / 8 };
         let fits_elsewhere = |file: &File| self.room_blocks() >= u64::from(file.free_blocks + 2 * file.live_blocks);
         let is_worth_it = |file: &File| {
             let is_scattered = file.free_blocks - file.longest_run() >= FILE_BLOCKS / 4;
-            let is_sparse = sized(file.stage == Stage::Closed, true) && file.live_blocks <= FILE_BLOCKS / 8;
+            let is_sparse = sized(file.stage == Stage::Closed, true) && file.live_blocks <= sparse_blocks;
             (is_scattered || is_sparse && fits_elsewhere(file)) && ![0, file.drained_to].contains(&file.live_blocks)
         };
         let closed = self.by_free.iter().rev().take(CANDIDATES_MAX).map(|(_, Reverse(id))| id);

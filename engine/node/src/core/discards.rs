@@ -1,0 +1,27 @@
+//! The messages that the shell of one core has discarded. Logic reports them together with its own.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use logic::seam::discards;
+use proto::discards::{Discard, Discards};
+
+/// Clones share the counts.
+#[derive(Clone, Default)]
+pub(crate) struct Discarded(Rc<Cell<Discards>>);
+
+impl Discarded {
+    pub(crate) fn count(&self, reason: Discard) {
+        self.count_many(reason, 1);
+    }
+
+    pub(crate) fn count_many(&self, reason: Discard, messages: usize) {
+        let mut all = self.0.get();
+        discards::count(&mut all, reason, messages as u64);
+        self.0.set(all);
+    }
+
+    pub(crate) fn all(&self) -> Discards {
+        self.0.get()
+    }
+}

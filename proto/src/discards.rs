@@ -1,0 +1,110 @@
+//! Messages that a node has discarded since it started, by reason.
+
+/// Why a message was discarded. Whoever needs an answer asks again, so a discard alone loses no image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Discard {
+    /// The connection to its node broke, or could not be made.
+    Unreachable,
+    /// A bounded queue or table was full.
+    QueueFull,
+    /// Its sender or this node is not a member yet, or not any more.
+    NotMember,
+    /// It is from or for an earlier leader, connection or data directory, or answers what nobody waits for any more.
+    Outdated,
+    /// It is from or for a client whose connection has ended.
+    ClientGone,
+    /// It is a chunk that its upload does not expect now.
+    OutOfOrder,
+    /// It cannot be decoded, or contradicts this node's log.
+    Invalid,
+    /// It is from a member, and was treated as a stranger's.
+    MemberIgnored,
+    /// It reached a core that does not handle it.
+    Misrouted,
+    /// It breaks the protocol between nodes.
+    Malformed,
+}
+
+impl Discard {
+    /// All of them, each at the position of its code. New ones are appended.
+    pub const ALL: [Discard; 10] = [
+        Discard::Unreachable,
+        Discard::QueueFull,
+        Discard::NotMember,
+        Discard::Outdated,
+        Discard::ClientGone,
+        Discard::OutOfOrder,
+        Discard::Invalid,
+        Discard::MemberIgnored,
+        Discard::Misrouted,
+        Discard::Malformed,
+    ];
+
+    /// Its name in JSON and in metrics, which never changes.
+    pub fn word(self) -> &'static str {
+        match self {
+            Discard::Unreachable => "unreachable",
+            Discard::QueueFull => "queue_full",
+            Discard::NotMember => "not_member",
+            Discard::Outdated => "outdated",
+            Discard::ClientGone => "client_gone",
+            Discard::OutOfOrder => "out_of_order",
+            Discard::Invalid => "invalid",
+            Discard::MemberIgnored => "member_ignored",
+            Discard::Misrouted => "misrouted",
+            Discard::Malformed => "malformed",
+        }
+    }
+
+    /// Whether only a bug causes it, and no fault of a machine, a network or a client.
+    pub fn is_unexpected(self) -> bool {
+        matches!(self, Discard::MemberIgnored | Discard::Misrouted | Discard::Malformed)
+    }
+}
+
+/// A count for each reason.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Discards([u64; Discard::ALL.len()]);
+
+impl Discards {
+    /// The messages that were discarded for this reason.
+    pub fn of(&self, reason: Discard) -> u64 {
+        self.0[reason as usize]
+    }
+
+    /// Every reason with its count.
+    pub fn iter(&self) -> impl Iterator<Item = (Discard, u64)> {
+        Discard::ALL.into_iter().zip(self.0)
+    }
+
+    /// Counts so many more.
+    pub fn add(&mut self, reason: Discard, messages: u64) {
+        self.0[reason as usize] += messages;
+    }
+
+    /// Adds those of another core.
+    pub fn merge(&mut self, other: &Discards) {
+        other.iter().for_each(|(reason, messages)| self.add(reason, messages));
+    }
+
+    /// From the counts in the order of the codes. Reasons of a later program are left out.
+    pub(crate) fn from_counts(counts: impl IntoIterator<Item = u64>) -> Discards {
+        let mut discards = Discards::default();
+        Discard::ALL.into_iter().zip(counts).for_each(|(reason, messages)| discards.add(reason, messages));
+        discards
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn codes_are_positions_and_unknown_ones_are_left_out() {
+        assert!(Discard::ALL.iter().enumerate().all(|(code, reason)| *reason as usize == code));
+        let discards = Discards::from_counts(1..100);
+        assert_eq!((discards.of(Discard::Unreachable), discards.of(Discard::Malformed)), (1, 10));
+        assert_eq!(Discards::from_counts([]), Discards::default());
+    }
+}

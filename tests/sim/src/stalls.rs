@@ -1,0 +1,47 @@
+//! All nodes are up and answer each other, and yet images do not get through. Health must say so in time.
+
+use client::health::{Health, State, Trouble};
+
+use crate::scenario::{Done, Run};
+
+/// A stall is a trouble after this long at the latest.
+pub(crate) const NOTICED_US: u64 = 15_000_000;
+
+impl Run {
+    /// No bytes get to their holders.
+    pub fn uploads_stall(&mut self) -> Done {
+        self.warm_up();
+        self.settle();
+        self.world.cut_holders(true);
+        self.submit_one(100_000);
+        self.pass(NOTICED_US);
+        self.expect_trouble(|trouble| matches!(trouble, Trouble::Stalled { uploads: 1.., .. }));
+        self.world.cut_holders(false);
+        self.recover()
+    }
+
+    /// No bytes get from their holders to the homes that lack them.
+    pub fn deliveries_stall(&mut self) -> Done {
+        self.warm_up();
+        self.settle();
+        self.world.cut_fetches(true);
+        self.submit(24);
+        self.pass(NOTICED_US);
+        self.expect_trouble(|trouble| matches!(trouble, Trouble::Stalled { uploads: 0, deliveries: 1.., .. }));
+        self.world.cut_fetches(false);
+        self.recover()
+    }
+
+    pub(crate) fn expect_trouble(&mut self, is_expected: impl Fn(&Trouble) -> bool) {
+        let health = Health::of(&self.survey());
+        assert!(health.troubles.iter().any(is_expected), "{health:?}: {}", self.report());
+    }
+
+    fn recover(&mut self) -> Done {
+        let done = self.settle();
+        self.pass(NOTICED_US);
+        let health = Health::of(&self.survey());
+        assert_eq!(health.state, State::Healthy, "{health:?}");
+        done
+    }
+}
