@@ -65,6 +65,11 @@ groups:
         for: 15m
         annotations:
           summary: Images lack copies. Stop no node; `helio status` says what to do.
+      - alert: HeliographStalled
+        expr: max by (stage) (heliograph_stalled) > 0
+        for: 1m
+        annotations:
+          summary: Images do not get through ({{ $labels.stage }}), although the nodes are up. `helio status` says where.
       - alert: HeliographKeyExpires
         expr: heliograph_key_expires_seconds - time() < 30 * 86400
         annotations:

@@ -447,5 +447,9 @@ fn condition_json(condition: &Condition) -> Value {
         "log_unreadable": condition.is_log_unreadable,
         "unreached": ids(&condition.unreached),
         "contradicting": ids(&condition.contradicting),
+        "stalled": {
+            "uploads": condition.stalled_uploads, "deliveries": condition.stalled_deliveries, "relays": condition.stalled_relays,
+        },
+        "discarded": Value::from_iter(condition.discarded.iter().map(|(reason, messages)| (reason.word(), messages))),
     })
 }

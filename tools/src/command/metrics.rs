@@ -214,6 +214,8 @@ fn snake(name: &str) -> String {
 mod tests {
     use super::{Health, Reading, snake};
     use proto::client::{DriveStatus, NodeStatus};
+    use proto::condition::Condition;
+    use proto::discards::Discard;
     use proto::error::Refusal;
 
     #[test]
@@ -226,9 +228,12 @@ mod tests {
         let mut histories = client::Histories::default();
         histories.inboxes.resize_with(2, Default::default);
         histories.inboxes.iter_mut().for_each(|inbox| inbox.images = 4);
+        let mut condition = Condition::default();
+        condition.stalled_relays = 2;
+        condition.discarded.add(Discard::QueueFull, 5);
         let page = Reading {
             status,
-            condition: None,
+            condition: Some(condition),
             health: Health::of(&[]),
             is_partial: true,
             key_until_ms: Some(7000),
@@ -246,6 +251,9 @@ mod tests {
             "heliograph_acceptance_seconds_count 3\n",
             "# TYPE heliograph_records_applied_total counter\n",
             "heliograph_key_expires_seconds 7\n",
+            "heliograph_stalled{stage=\"relay\"} 2\n",
+            "heliograph_messages_discarded_total{reason=\"queue_full\"} 5\n",
+            "heliograph_messages_discarded_total{reason=\"misrouted\"} 0\n",
             "heliograph_nodes_slow 1\n",
             "heliograph_slow 1\n",
             "heliograph_retained_images 8\n",

@@ -176,7 +176,7 @@ fn is_remarked(trouble: &Trouble) -> bool {
             | FewCopies { .. }
             | KeyExpires { .. }
             | LateScrub { .. }
-            | LinkFails { .. }
+            | LinkFails { needs_reset: false, .. }
             | Silent { .. }
             | Slow { .. }
     )

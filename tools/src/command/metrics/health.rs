@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use client::health::{Health, State};
-use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use proto::condition::Condition;
 
-use super::gauges::gauge;
+use super::gauges::{gauge, signed};
 
 /// With `is_partial`, only this node was asked.
 pub(super) fn verdict(page: &mut DescriptorEncoder<'_>, health: &Health, is_partial: bool) -> fmt::Result {
@@ -46,5 +46,31 @@ pub(super) fn faults(page: &mut DescriptorEncoder<'_>, condition: &Condition) ->
             ("memory_key_limit_bytes", "From here on, new idempotency keys are refused.", memory.key_bytes_max),
         ]
     });
-    all.into_iter().chain(memory).try_for_each(|(name, help, value)| gauge(page, name, help, value))
+    all.into_iter().chain(memory).try_for_each(|(name, help, value)| gauge(page, name, help, value))?;
+    stalls(page, condition)?;
+    discards(page, condition)
+}
+
+fn stalls(page: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt::Result {
+    let stages = [
+        ("upload", condition.stalled_uploads),
+        ("delivery", condition.stalled_deliveries),
+        ("relay", condition.stalled_relays),
+    ];
+    let help = "Work that makes no progress at this node, although all nodes that it needs are up.";
+    let mut gauges = page.encode_descriptor("stalled", help, None, MetricType::Gauge)?;
+    stages
+        .into_iter()
+        .try_for_each(|(stage, count)| gauges.encode_family(&[("stage", stage)])?.encode_gauge(&signed(count)))
+}
+
+fn discards(page: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt::Result {
+    let help = "Messages that the node has discarded, by reason.";
+    let mut counters = page.encode_descriptor("messages_discarded", help, None, MetricType::Counter)?;
+    for (reason, messages) in condition.discarded.iter() {
+        counters
+            .encode_family(&[("reason", reason.word())])?
+            .encode_counter::<NoLabelSet, u64, u64>(&messages, None)?;
+    }
+    Ok(())
 }
