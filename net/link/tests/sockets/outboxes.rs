@@ -33,8 +33,14 @@ fn queue_is_bounded_in_frames_and_in_bytes() {
         let bytes = payload(CHUNK_BYTES_MAX, 1);
         let shared = buffer(&bytes).await;
         let length = bytes.len() as u32;
-        assert_eq!(send_chunk(&outbox, &bytes, OutBody::new(Rc::clone(&shared) as _, CHUNK_HEADER_BYTES, length)), Ok(()));
-        assert_eq!(send_chunk(&outbox, &bytes, OutBody::new(Rc::clone(&shared) as _, CHUNK_HEADER_BYTES, length)), Err(SendError::Full));
+        assert_eq!(
+            send_chunk(&outbox, &bytes, OutBody::new(Rc::clone(&shared) as _, CHUNK_HEADER_BYTES, length)),
+            Ok(())
+        );
+        assert_eq!(
+            send_chunk(&outbox, &bytes, OutBody::new(Rc::clone(&shared) as _, CHUNK_HEADER_BYTES, length)),
+            Err(SendError::Full)
+        );
         assert_eq!(ping(&outbox), Err(SendError::Full));
         assert_eq!(Rc::strong_count(&shared), 2, "a refused body is not kept");
         outbox.abort();
@@ -83,7 +89,8 @@ fn abort_ends_a_writer_that_is_stuck_in_the_middle_of_a_frame() {
         let shared = buffer(&bytes).await;
         // More than the kernel buffers, and the other end does not read.
         for _ in 0..32 {
-            send_chunk(&outbox, &bytes, OutBody::new(Rc::clone(&shared) as _, CHUNK_HEADER_BYTES, bytes.len() as u32)).unwrap();
+            send_chunk(&outbox, &bytes, OutBody::new(Rc::clone(&shared) as _, CHUNK_HEADER_BYTES, bytes.len() as u32))
+                .unwrap();
         }
         let aborting = async {
             let mut before = u64::MAX;
