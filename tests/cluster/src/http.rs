@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::{Problem, problem};
+use crate::{Problem, keyring, problem};
 
 /// How long an answer may take.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -20,13 +20,22 @@ pub struct Answer {
     pub body: Vec<u8>,
 }
 
-/// Sends a request on a connection of its own. `line` is its method and path.
+/// The header line with an administrator's token, for a request that a test writes itself. Empty if none is needed.
+pub fn authorization(address: SocketAddr) -> String {
+    keyring::token_for(address).map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default()
+}
+
+/// Sends a request on a connection of its own. `line` is its method and path. After `Cluster::authorize`, it has an
+/// administrator's token unless `headers` has another one.
 pub fn ask(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Answer, Problem> {
     let mut stream = TcpStream::connect(address).map_err(problem("connect"))?;
     stream.set_read_timeout(Some(PATIENCE)).map_err(problem("connect"))?;
     let mut head = format!("{line} HTTP/1.1\r\nConnection: close\r\nContent-Length: {}\r\n", body.len());
     if !headers.iter().any(|(name, _)| *name == "Host") {
         head.push_str(&format!("Host: {address}\r\n"));
+    }
+    if !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("Authorization")) {
+        head.push_str(&authorization(address));
     }
     for (name, value) in headers {
         head.push_str(&format!("{name}: {value}\r\n"));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
-use std::net::{IpAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -20,7 +20,7 @@ use tempfile::TempDir;
 
 use crate::address::{free_ports, own_address};
 use crate::process::Process;
-use crate::{Problem, problem};
+use crate::{Problem, Shape, discards, keyring, problem};
 
 /// How long a node may take to answer a question about itself.
 const STATUS_PATIENCE: Duration = Duration::from_millis(1_500);
@@ -49,7 +49,19 @@ pub struct Setup {
     pub nodes: u64,
     /// Numbers for further nodes, which may join later.
     pub spare: u64,
-    /// Further lines of every node's configuration file.
+    /// Event loops of each node; 0 lets the node choose.
+    pub cores: u16,
+    /// Event loops of the first nodes, if the nodes are unequal.
+    pub first_cores: Vec<u16>,
+    /// Directories for images on each node, including its data directory. Further ones lie beside that.
+    pub drives: u16,
+    /// Whether the cluster keeps its default history. Otherwise the first `wait_ready` turns it off.
+    pub has_history: bool,
+    /// Whether `prepare` makes keys with `PROGRAM keys init`, unless `keys` names some.
+    pub makes_keys: bool,
+    /// Whether dropping the cluster panics if a node logged an unexpected discard. Turn it off for hostile peer traffic.
+    pub checks_discards: bool,
+    /// Further lines of every node's configuration file. A line for `cores` or `drives` overrides those fields.
     pub settings: Vec<String>,
     /// What the nodes log.
     pub log: String,
@@ -76,21 +88,36 @@ pub struct Place {
 }
 
 impl Setup {
-    /// Three nodes of one core each with small segments, so that roll-over is part of the run.
+    /// Three nodes of one core each, without keys, whatever `HELIO_SHAPE` says.
     pub fn new(program: impl Into<PathBuf>) -> Setup {
-        let settings = [
-            "http = \"off\"",
-            "cores = 1",
-            "segment_bytes = 1048576",
-            "cache_bytes = 8388608",
-            "reserve_bytes = 67108864",
-        ];
+        Setup::of_shape(program, Shape::PLAIN)
+    }
+
+    /// A cluster for a test: it has the shape of this run, and fails the test if a node logs an unexpected discard.
+    ///
+    /// # Panics
+    /// If `HELIO_SHAPE` has a bad word.
+    pub fn shaped(program: impl Into<PathBuf>) -> Setup {
+        let shape = Shape::of_run().unwrap_or_else(|problem| panic!("{problem}"));
+        Setup { checks_discards: true, ..Setup::of_shape(program, shape) }
+    }
+
+    /// A cluster of this shape with small segments, so that roll-over is part of the run.
+    pub fn of_shape(program: impl Into<PathBuf>, shape: Shape) -> Setup {
+        let settings =
+            ["http = \"off\"", "segment_bytes = 1048576", "cache_bytes = 8388608", "reserve_bytes = 67108864"];
         Setup {
             program: program.into(),
             others: Vec::new(),
             stays_mixed: false,
-            nodes: 3,
+            nodes: shape.nodes,
             spare: 0,
+            cores: shape.cores,
+            first_cores: Vec::new(),
+            drives: shape.drives,
+            has_history: shape.has_history,
+            makes_keys: shape.has_keys,
+            checks_discards: false,
             settings: settings.map(str::to_owned).to_vec(),
             log: "info".to_owned(),
             parent: None,
@@ -98,6 +125,11 @@ impl Setup {
             keys: None,
             interrupt: Arc::default(),
         }
+    }
+
+    /// Whether `settings` has a line for this setting.
+    fn sets(&self, name: &str) -> bool {
+        self.settings.iter().any(|line| line.split('=').next().is_some_and(|found| found.trim() == name))
     }
 }
 
@@ -121,14 +153,16 @@ pub struct Cluster {
     joined: BTreeSet<u64>,
     // Those that do not run their program of `Setup::others` at their next start.
     upgraded: BTreeSet<u64>,
+    // Whether the history is still to be turned off.
+    must_stop_retaining: bool,
     // Last, so that the processes are gone before their files.
     folder: Option<TempDir>,
     path: PathBuf,
 }
 
 impl Cluster {
-    /// Chooses addresses, makes the folder and the configuration files; starts nothing.
-    pub fn prepare(setup: Setup) -> Result<Cluster, Problem> {
+    /// Chooses addresses, makes the folder, the keys and the configuration files; starts nothing.
+    pub fn prepare(mut setup: Setup) -> Result<Cluster, Problem> {
         let mut builder = tempfile::Builder::new();
         builder.prefix("heliograph-").permissions(fs::Permissions::from_mode(0o700));
         let folder = match &setup.parent {
@@ -147,8 +181,23 @@ impl Cluster {
             .collect();
         let processes = (0..count).map(|_| None).collect();
         let path = folder.path().to_path_buf();
-        let (joined, upgraded) = (BTreeSet::new(), BTreeSet::new());
-        let cluster = Cluster { setup, addresses, processes, joined, upgraded, folder: Some(folder), path };
+        setup.makes_keys &= setup.keys.is_none();
+        if setup.makes_keys {
+            let keys = path.join("cluster-keys");
+            let mut command = crate::command(&setup.program.to_string_lossy());
+            run(command.args(["keys", "init", "--nodes", &count.to_string(), "--dir"]).arg(&keys))?;
+            setup.keys = Some(keys);
+        }
+        let cluster = Cluster {
+            must_stop_retaining: !setup.has_history,
+            setup,
+            addresses,
+            processes,
+            joined: BTreeSet::new(),
+            upgraded: BTreeSet::new(),
+            folder: Some(folder),
+            path,
+        };
         cluster.numbers().into_iter().try_for_each(|number| cluster.write_config(number))?;
         Ok(cluster)
     }
@@ -189,13 +238,21 @@ impl Cluster {
 
     /// Starts a new node, with an empty data directory, that joins the running cluster.
     pub fn join_node(&mut self, number: u64) -> Result<(), Problem> {
-        match fs::remove_dir_all(self.data_path(number)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(problem("an old directory")(error)),
-            _ => {}
-        }
+        self.wipe(number)?;
         self.joined.insert(number);
         self.write_config(number)?;
         self.start_node(number)
+    }
+
+    /// Removes a node's data directory and its further drives.
+    pub fn wipe(&self, number: u64) -> Result<(), Problem> {
+        for path in self.drive_paths(number) {
+            match fs::remove_dir_all(&path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(problem(path.display())(error)),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// Gives a node that does not run another port for peers, and one for clients if `is_all`.
@@ -228,9 +285,9 @@ impl Cluster {
             }
         };
         command.env_remove("RUST_LOG").env_remove("HELIO_NODES");
-        command
-            .args(["node", "--exit-with-parent", "--log", &self.setup.log, "--config"])
-            .arg(self.config_path(number));
+        let log = &self.setup.log;
+        let log = if self.setup.checks_discards { discards::with_errors(log) } else { log.clone() };
+        command.args(["node", "--exit-with-parent", "--log", &log, "--config"]).arg(self.config_path(number));
         let other = self.running().into_iter().find(|other| *other != number);
         if let Some(other) = other.filter(|_| self.joined.contains(&number)) {
             command.args(["--join", &self.address(other).client]);
@@ -265,6 +322,13 @@ impl Cluster {
         if let Some(keys) = &self.setup.keys {
             text.push_str(&format!("key = {:?}\n", keys.join(format!("node-{number}.pem"))));
         }
+        if !self.setup.sets("cores") {
+            text.push_str(&format!("cores = {}\n", self.cores(number)));
+        }
+        if !self.setup.sets("drives") && self.setup.drives > 1 {
+            text.push_str(&format!("drives = {:?}\n", &self.drive_paths(number)[1..]));
+        }
+        self.serve_at(&own.client);
         for line in &self.setup.settings {
             text.push_str(line);
             text.push('\n');
@@ -338,6 +402,18 @@ impl Cluster {
         elsewhere.unwrap_or_else(|| self.folder().join(format!("node{number}")))
     }
 
+    /// A node's data directory, followed by the further drives of `Setup::drives`.
+    pub fn drive_paths(&self, number: u64) -> Vec<PathBuf> {
+        let data = self.data_path(number);
+        let further = (2..=self.setup.drives).map(|drive| format!("{}-drive{drive}", data.display()).into());
+        std::iter::once(data.clone()).chain(further).collect()
+    }
+
+    /// A node's event loops, as `Setup::cores` and `Setup::first_cores` give them.
+    pub fn cores(&self, number: u64) -> u16 {
+        self.setup.first_cores.get(slot(number)).copied().unwrap_or(self.setup.cores)
+    }
+
     fn place(&self, number: u64) -> Option<&Place> {
         self.setup.places.get(slot(number))
     }
@@ -365,8 +441,60 @@ impl Cluster {
     }
 
     /// The key of an administrator, if the cluster has keys.
-    fn administrator(&self) -> Option<KeySource> {
-        self.setup.keys.as_ref().map(|keys| KeySource::File(keys.join("admin.pem")))
+    pub fn administrator(&self) -> Option<KeySource> {
+        self.key_file("admin.pem").map(KeySource::File)
+    }
+
+    /// A file in the folder of the keys, such as `admin.pem` or `s3.secret`, if the cluster has keys.
+    pub fn key_file(&self, name: &str) -> Option<PathBuf> {
+        self.setup.keys.as_ref().map(|keys| keys.join(name))
+    }
+
+    /// A command that knows all nodes, and has the administrator's key if the cluster has keys.
+    pub fn client_command(&self, program: &str) -> Command {
+        let mut command = crate::command(program);
+        command.env("HELIO_NODES", self.client_addresses().join(","));
+        command.envs(self.key_file("admin.pem").map(|key| ("HELIO_KEY", key)));
+        command
+    }
+
+    /// A client's key file, if the cluster has keys. The first call for a name makes it, which needs a majority.
+    /// `rights` are flags of `helio keys client`, such as `--link`.
+    pub fn client_key(&self, name: &str, rights: &[&str]) -> Result<Option<PathBuf>, Problem> {
+        let Some(file) = self.key_file(&format!("{name}.pem")) else { return Ok(None) };
+        if !file.exists() {
+            let mut command = self.client_command(&self.setup.program.to_string_lossy());
+            run(command.args(["keys", "client", name]).args(rights).arg("--out").arg(&file))?;
+        }
+        Ok(Some(file))
+    }
+
+    /// An administrator's token for HTTP, if the cluster has keys. The first call makes it, which needs a majority.
+    pub fn token(&self) -> Result<Option<String>, Problem> {
+        let Some(file) = self.client_key("http-admin", &["--admin"])? else { return Ok(None) };
+        let text = fs::read_to_string(&file).map_err(problem(file.display()))?;
+        let token = text.lines().find_map(|line| line.strip_prefix("Token: "));
+        Ok(Some(token.ok_or_else(|| Problem(format!("{} has no token", file.display())))?.to_owned()))
+    }
+
+    /// Gives `token` to the requests of `http::ask` at this gateway, if the fixture made the keys.
+    pub fn authorize(&self, gateway: SocketAddr) -> Result<(), Problem> {
+        if let Some(key) = self.made_key() {
+            keyring::add(gateway.to_string(), key, self.token()?);
+        }
+        Ok(())
+    }
+
+    /// Tells `command_at` that this address leads to the cluster, as that of a forwarded port does.
+    pub fn serve_at(&self, address: &str) {
+        if let Some(key) = self.made_key() {
+            keyring::add(address.to_owned(), key, None);
+        }
+    }
+
+    /// The administrator's key file, if the fixture made it. A test that brings its own keys hands them out itself.
+    fn made_key(&self) -> Option<PathBuf> {
+        self.key_file("admin.pem").filter(|_| self.setup.makes_keys)
     }
 
     /// Client options that know only one node.
@@ -494,7 +622,7 @@ impl Cluster {
 
     /// Waits until all running nodes know the same leader, which runs, and count exactly the running nodes as up.
     pub fn wait_ready(&mut self, patience: Duration) -> Result<NodeId, Problem> {
-        self.wait_for("the nodes are ready", patience, |cluster| {
+        let leader = self.wait_for("the nodes are ready", patience, |cluster| {
             let mut leaders = Vec::new();
             let running: Vec<NodeId> = cluster.running().into_iter().map(NodeId).collect();
             for &number in &running {
@@ -507,7 +635,11 @@ impl Cluster {
                 leaders.push(status.leader);
             }
             cluster.agreed(&leaders)
-        })
+        })?;
+        if std::mem::take(&mut self.must_stop_retaining) {
+            self.stop_retaining()?;
+        }
+        Ok(leader)
     }
 
     /// Turns off the default history of a new cluster, so that receiving frees space. One with a node of a release has none.
@@ -549,6 +681,20 @@ impl Cluster {
         }
     }
 
+    /// Fails if any node logged an unexpected discard, in any of its runs, unless `Setup::checks_discards` is off.
+    pub fn check_discards(&self) -> Result<(), Problem> {
+        if !self.setup.checks_discards {
+            return Ok(());
+        }
+        (1..=self.setup.nodes + self.setup.spare).try_for_each(|number| discards::check(&self.log_path(number)))
+    }
+
+    /// Empties a node's log, after `check_discards`.
+    pub fn clear_log(&self, number: u64) -> Result<(), Problem> {
+        self.check_discards()?;
+        fs::write(self.log_path(number), "").map_err(problem(format!("cannot empty the log of node {number}")))
+    }
+
     /// The last lines of what a node printed, in one line.
     pub fn log_tail(&self, number: u64, lines: usize) -> String {
         let text = fs::read(self.log_path(number)).unwrap_or_default();
@@ -567,7 +713,21 @@ impl Drop for Cluster {
             }
         }
         self.processes.clear();
+        keyring::remove(&self.path);
+        match self.check_discards() {
+            Ok(()) => {}
+            Err(problem) if thread::panicking() => eprintln!("{problem}"),
+            Err(problem) => panic!("{problem}"),
+        }
     }
+}
+
+fn run(command: &mut Command) -> Result<(), Problem> {
+    let output = command.env_remove("RUST_LOG").output().map_err(problem(format!("{command:?}")))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(Problem(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr))))
 }
 
 fn refuses(address: &str) -> io::Result<()> {
@@ -580,4 +740,47 @@ fn refuses(address: &str) -> io::Result<()> {
 
 fn slot(number: u64) -> usize {
     usize::try_from(number).ok().and_then(|number| number.checked_sub(1)).expect("node numbers count from 1")
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::panic::{AssertUnwindSafe, catch_unwind};
+
+    use super::*;
+
+    const LINE: &str = "ERROR node: unexpected discard reason=own_core";
+
+    /// A cluster whose second node has logged `LINE`.
+    fn with_discard(checks_discards: bool) -> Cluster {
+        let cluster = Cluster::prepare(Setup { checks_discards, ..Setup::new("helio") }).unwrap();
+        fs::write(cluster.log_path(2), format!("INFO started\n{LINE}\nINFO stopped\n")).unwrap();
+        cluster
+    }
+
+    #[test]
+    fn unexpected_discard_fails_the_test_unless_it_opts_out() {
+        let cluster = with_discard(true);
+        assert!(cluster.clear_log(2).unwrap_err().0.ends_with(LINE));
+        let panic = catch_unwind(AssertUnwindSafe(|| drop(cluster))).unwrap_err();
+        assert!(panic.downcast_ref::<String>().unwrap().ends_with(&format!("node2.log: {LINE}")));
+        assert_eq!(with_discard(false).check_discards(), Ok(()));
+    }
+
+    #[test]
+    fn configuration_has_the_cores_and_drives_of_the_setup_unless_a_setting_overrides_them() {
+        let mut setup = Setup { cores: 4, first_cores: vec![8], drives: 2, ..Setup::new("helio") };
+        let lines = |setup: &Setup, number, name: &str| {
+            let cluster = Cluster::prepare(setup.clone()).unwrap();
+            let text = fs::read_to_string(cluster.config_path(number)).unwrap();
+            let text = text.replace(cluster.folder().to_str().unwrap(), "");
+            text.lines().filter(|line| line.starts_with(name)).collect::<Vec<_>>().join("; ")
+        };
+        assert_eq!(lines(&setup, 1, "cores"), "cores = 8");
+        assert_eq!(lines(&setup, 2, "cores"), "cores = 4");
+        assert_eq!(lines(&setup, 2, "drives"), "drives = [\"/node2-drive2\"]");
+        setup.settings.push("cores = 2".to_owned());
+        assert_eq!(lines(&setup, 1, "cores"), "cores = 2");
+    }
 }
