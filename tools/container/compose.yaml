@@ -21,7 +21,7 @@ x-node: &node
   tmpfs: [/tmp]
   ulimits:
     memlock: 67108864
-    nofile: 65536
+    nofile: 524288
 
 services:
   n1:

@@ -3,6 +3,7 @@
 mod effects;
 mod mesh;
 mod missing;
+mod peer_limit;
 mod shard_loop;
 mod start;
 mod store;
@@ -13,7 +14,6 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use disk::capacity::Capacity;
 use disk::descriptors::{self, Connections};
 use disk::log_device::FlushMethod;
 use disk::machine::Severity;
@@ -27,7 +27,7 @@ use proto::versions::Version;
 
 use self::start::{CoreListeners, CoreStart, run_core};
 use crate::clients::guests::Guests;
-use crate::config::{FlushChoice, NodeConfig, resolve};
+use crate::config::{FlushChoice, NodeConfig, Sizes, resolve};
 use crate::core::clock::Clock;
 use crate::core::ending::Ending;
 use crate::core::hanging::Writes;
@@ -36,9 +36,7 @@ use crate::core::shares::ConnectionCounts;
 use crate::cpus;
 use crate::error::NodeError;
 use crate::keys::KeyFile;
-use crate::limits::{
-    BIND_PATIENCE, BIND_PAUSE, CORE_BUFFER_BYTES, END_PATIENCE, PEER_CONNECTIONS_MAX, STOP_SECONDS_MAX, WATCH_INTERVAL,
-};
+use crate::limits::{BIND_PATIENCE, BIND_PAUSE, END_PATIENCE, PEER_CONNECTIONS_MAX, STOP_SECONDS_MAX, WATCH_INTERVAL};
 use crate::setup::{beginning, join, obstacles, rejoin};
 use crate::stop::StopHandle;
 
@@ -145,6 +143,7 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
         false => open(&config, cores)?,
     });
     tracing::info!(node = config.node, data = %config.data.display(), cores, "starting");
+    choose_sizes(&mut config, cores);
     if begins {
         beginning::tell_alone(&config);
         beginning::tell_owner(&config.data);
@@ -157,6 +156,23 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     let ended = watch(handles, key.as_mut(), &ending);
     tracing::info!(node = config.node, "stopped");
     ending.take_failure().map_or(ended, Err)
+}
+
+/// Fills in the sizes that follow from the machine, and logs them.
+fn choose_sizes(config: &mut NodeConfig, cores: u16) {
+    let Sizes { machine_cpus, machine_memory_bytes, cores, core_bytes, memory_bytes, connections_max } =
+        config.sizes(cores);
+    tracing::info!(
+        machine_cpus,
+        machine_memory_bytes,
+        cores,
+        core_bytes,
+        memory_bytes,
+        connections_max,
+        "sizes of the node"
+    );
+    config.memory_bytes = memory_bytes;
+    config.connections_max = connections_max;
 }
 
 fn open(config: &NodeConfig, cores: u16) -> Result<DataDir, NodeError> {
@@ -326,11 +342,7 @@ fn shard_config(config: &NodeConfig, core: u16, cores: u16) -> Result<ShardConfi
         image_bytes_max: config.image_bytes_max,
         segment_bytes: config.segment_bytes,
         cache_bytes: config.cache_bytes,
-        memory_bytes: match config.memory_bytes {
-            0 => Capacity::of_process(&config.data)
-                .state_bytes(u64::from(cores) * (CORE_BUFFER_BYTES + config.cache_bytes)),
-            bytes => bytes,
-        },
+        memory_bytes: config.memory_bytes,
         reserve_bytes: config.reserve_bytes,
         upload_idle_us: config.upload_idle_seconds * 1_000_000,
         session_idle_ms: config.session_idle_seconds * 1_000,

@@ -53,7 +53,7 @@ use crate::peers::{self, route};
 use crate::recovery::found::GroupFound;
 use crate::run::effects::carry_out;
 use crate::run::store::StoreFound;
-use crate::run::{mesh, missing, shard_loop};
+use crate::run::{mesh, missing, peer_limit, shard_loop};
 use crate::storage::{self, snapshots};
 
 /// The parameters of a core's thread.
@@ -363,6 +363,7 @@ fn listen(core: &Rc<Core>, listeners: CoreListeners) -> Result<Listening, NodeEr
     core.attend("peer listener", async move {
         accepting.run(move |accepted| peers::place(own.clone(), accepted)).await;
     });
+    core.attend("peer limit", peer_limit::watch(core.clone(), listeners.peers_max));
     Ok(Listening { client, peer })
 }
 
