@@ -18,8 +18,6 @@ pub use crate::finding::{Finding, Severity};
 
 /// Locked memory that one executor takes of the user's budget (measured: 0.23 MiB).
 pub(crate) const MEMLOCK_PER_CORE_BYTES: u64 = 256 << 10;
-/// Maximum cores for each CPU in a new directory. More would only wait for each other.
-const CORES_PER_CPU_MAX: usize = 4;
 
 /// Checks what a node needs beside CPUs: io_uring, locked memory and descriptors for `cores` executors and `clients`, and a
 /// filesystem with O_DIRECT and `bytes_needed` free. `data_dir` need not exist yet. Without findings the node can start.
@@ -36,7 +34,7 @@ pub fn check(data_dir: &Path, cores: u16, bytes_needed: u64, clients: u32) -> Ve
     findings
 }
 
-/// Checks that `cpus` are enough. A directory that was made for more cores must still start, because its number of cores cannot change.
+/// Warns if `cpus` are too few. Such a node still starts: tests need that, and a directory cannot change its number of cores.
 #[must_use]
 pub fn check_cpus(cores: u16, cpus: usize, is_made: bool) -> Option<Finding> {
     if usize::from(cores) <= cpus {
@@ -48,9 +46,6 @@ pub fn check_cpus(cores: u16, cpus: usize, is_made: bool) -> Option<Finding> {
         return Some(Finding::warning(format!("{cores} cores wait for each other, {allowed}"), remedy));
     }
     let remedy = format!("start the node with --cores {cpus}");
-    if usize::from(cores) > CORES_PER_CPU_MAX * cpus {
-        return Some(Finding::refusal(format!("{cores} cores are too many, {allowed}"), remedy));
-    }
     Some(Finding::warning(format!("{cores} cores will wait for each other, {allowed}"), remedy))
 }
 
@@ -292,14 +287,13 @@ mod tests {
     }
 
     #[test]
-    fn more_cores_than_cpus_are_a_warning_and_far_more_are_refused_unless_the_directory_was_made_for_them() {
+    fn more_cores_than_cpus_are_only_a_warning() {
         check_finding(check_cpus(2, 2, false), None);
         check_finding(
             check_cpus(3, 2, false),
             Some((Severity::Warning, "3 cores will wait for each other, this process may use 2")),
         );
-        check_finding(check_cpus(8, 2, false), Some((Severity::Warning, "start the node with --cores 2")));
-        check_finding(check_cpus(9, 2, false), Some((Severity::Refusal, "9 cores are too many")));
+        check_finding(check_cpus(32, 2, false), Some((Severity::Warning, "start the node with --cores 2")));
         check_finding(check_cpus(9, 2, true), Some((Severity::Warning, "allow the process more CPUs")));
     }
 

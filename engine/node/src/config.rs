@@ -1,13 +1,14 @@
 //! The configuration of a node: a TOML file, command-line flags, or both.
 //!
 //! A setting is one field of `NodeConfig`: it is the key in the file and the flag, and its comment is the flag's help. An empty
-//! text or path means that it is not set, and so does 0 for `cores` and `copies`.
+//! text or path means that it is not set, and so does 0 for `cores`, `copies` and the sizes that follow the machine.
 //!
 //! Every field has a default except the node's id and its data directory. An unknown key is an error that names the key
 //! and its line, since silently ignoring a misspelt limit is worse than not starting. After `NodeConfig::check` the
 //! rest of the node relies on these values.
 
 pub(crate) mod advertise;
+mod sizes;
 
 use std::collections::HashSet;
 use std::io::ErrorKind;
@@ -16,8 +17,6 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
 use client::text_file;
-use disk::DataDirView;
-use disk::capacity::Capacity;
 use disk::drives::Wanted;
 use serde::{Deserialize, Serialize};
 
@@ -25,8 +24,8 @@ use proto::ids::{ClusterId, NodeId};
 use proto::limits::{CORES_MAX, DRIVES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, IMAGE_BYTES_MAX_DEFAULT, NODES_MAX};
 use proto::name::is_address;
 
+pub use self::sizes::Sizes;
 use crate::cpus;
-use crate::limits::CORE_BUFFER_BYTES;
 use crate::units::{self, SECONDS};
 
 /// Default address for clients. Without keys, only programs on this machine may connect.
@@ -118,6 +117,13 @@ pub struct NodeConfig {
     /// Poll instead of sleeping: lower latency, but the CPUs of --cpus are always fully busy.
     #[arg(long)]
     pub poll: bool,
+    /// Choose all sizes as on a machine with this many CPUs; 0 for those that the process may use [default: 0]
+    #[arg(long, value_name = "N")]
+    pub machine_cpus: u16,
+    /// Choose all sizes as on a machine with this much memory; 0 for that of the machine or cgroup [default: 0]
+    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    #[serde(deserialize_with = "units::size_key")]
+    pub machine_memory_bytes: u64,
     /// Nodes that must store an image before it is accepted [default: one more than the voters that may fail]
     #[arg(long, value_name = "N")]
     pub copies: u8,
@@ -133,7 +139,7 @@ pub struct NodeConfig {
     #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
     #[serde(deserialize_with = "units::size_key")]
     pub cache_bytes: u64,
-    /// Memory for waiting images and idempotency keys; 0 for half of what buffers and caches leave of the machine or cgroup [default: 0]
+    /// Memory for waiting images and idempotency keys; 0 for half of what the cores and the gateway leave of the machine or cgroup [default: 0]
     #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
     #[serde(deserialize_with = "units::size_key")]
     pub memory_bytes: u64,
@@ -160,7 +166,7 @@ pub struct NodeConfig {
     #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
     #[serde(deserialize_with = "units::size_key")]
     pub copy_bytes_per_second: u64,
-    /// Maximum client connections at a time [default: 4096]
+    /// Maximum client connections at a time; 0 for 512 for each core, and at least 4096 [default: 0]
     #[arg(long, value_name = "N")]
     pub connections_max: u32,
     /// How much of the connections and of the memory for uploads one client may take; only with keys [default: 25]
@@ -175,6 +181,16 @@ pub struct NodeConfig {
     /// Host names under which browsers may use it, beside addresses
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub http_names: Vec<String>,
+    /// Threads that serve HTTP and S3; 0 for half of the CPUs, from 2 to 64 [default: 0]
+    #[arg(long, value_name = "N")]
+    pub http_threads: u16,
+    /// Memory for images on their way through HTTP and S3; 0 for 16M for each thread, as memory allows [default: 0]
+    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    #[serde(deserialize_with = "units::size_key")]
+    pub http_memory_bytes: u64,
+    /// Maximum HTTP and S3 connections at a time; 0 for 2048 to 8192, by the size of the machine [default: 0]
+    #[arg(long, value_name = "N")]
+    pub http_connections_max: u32,
     /// PEM file with the certificate for HTTPS and its chain. It is read again every second [default: the certificate in a node's key file]
     #[arg(long, value_name = "FILE")]
     pub https_cert: PathBuf,
@@ -284,6 +300,8 @@ impl Default for NodeConfig {
             cores: 0,
             cpus: String::new(),
             poll: false,
+            machine_cpus: 0,
+            machine_memory_bytes: 0,
             copies: 0,
             image_bytes_max: IMAGE_BYTES_MAX_DEFAULT,
             segment_bytes: SEGMENT_BYTES_DEFAULT,
@@ -295,11 +313,14 @@ impl Default for NodeConfig {
             session_idle_seconds: 7 * 24 * 3600,
             scrub_seconds: 24 * 3600,
             copy_bytes_per_second: 0,
-            connections_max: 4096,
+            connections_max: 0,
             client_percent: 25,
             key: PathBuf::new(),
             http: String::new(),
             http_names: Vec::new(),
+            http_threads: 0,
+            http_memory_bytes: 0,
+            http_connections_max: 0,
             https_cert: PathBuf::new(),
             https_key: PathBuf::new(),
             s3: String::new(),
@@ -413,7 +434,8 @@ impl NodeConfig {
             ));
         }
         within("client_percent", self.client_percent.into(), 1, 100)?;
-        within("connections_max", self.connections_max.into(), 1, CONNECTIONS_MAX_BOUND.into())
+        self.check_gateway_sizes()?;
+        within("connections_max", self.connections_max.into(), 0, CONNECTIONS_MAX_BOUND.into())
     }
 
     fn check_drives(&self) -> Result<(), ConfigError> {
@@ -477,21 +499,6 @@ impl NodeConfig {
     /// The node's id.
     pub fn node_id(&self) -> NodeId {
         NodeId(self.node)
-    }
-
-    /// How many cores the node uses: as configured, or as many as its data directory was made for. A new one gets one for each of
-    /// `cpus`, or as many as the machine has room for.
-    pub fn cores_or_default(&self) -> u16 {
-        if self.cores > 0 {
-            return self.cores;
-        }
-        if let Ok(dir) = DataDirView::open(&self.data) {
-            return dir.cores();
-        }
-        match self.own_cpus().len() {
-            0 => Capacity::of_process(&self.data).cores(CORE_BUFFER_BYTES + self.cache_bytes),
-            named => named as u16,
-        }
     }
 
     /// The further drives that a start asks for.

@@ -80,7 +80,22 @@ fn values_have_bounds_and_a_remedy() {
     check(&with("segment_bytes = 1048576"), "ok");
     check(&with("upload_idle_seconds = 0"), "upload_idle_seconds = 0: must be 1 to");
     check(&with("copy_bytes_per_second = 50"), "copy_bytes_per_second = 50: must be at least 64K");
-    check(&with("connections_max = 0"), "connections_max = 0: must be 1 to");
+    check(&with("connections_max = 2000000"), "connections_max = 2000000: must be 0 to");
+    check(&with("http_threads = 2000"), "http_threads = 2000: must be 0 to 1024");
+    check(&with("http_memory_bytes = 512"), "http_memory_bytes = 512: must be at least 32M");
+    check(&with("machine_memory_bytes = 256"), "machine_memory_bytes = 256: must be at least 64M");
+}
+
+#[test]
+fn cores_gateway_and_twice_the_state_fit_into_the_machine() {
+    for (machine_cpus, mebibytes) in [(1, 512), (64, 1024), (4, 8 << 10), (64, 256 << 10)] {
+        let config =
+            NodeConfig { machine_cpus, machine_memory_bytes: mebibytes << 20, ..NodeConfig::new(1, "/tmp/a/b") };
+        let sizes = config.sizes(config.cores_or_default());
+        let cores_bytes = u64::from(sizes.cores) * sizes.core_bytes;
+        let all_bytes = cores_bytes + config.gateway_bytes(&config.capacity()) + 2 * sizes.memory_bytes;
+        assert!(all_bytes < mebibytes << 20, "{sizes:?}");
+    }
 }
 
 #[test]
@@ -122,6 +137,7 @@ fn every_key_can_be_set_and_is_read_back() {
     config.flush = FlushChoice::Mmap;
     config.copies = 2;
     config.cores = 3;
+    config.connections_max = 4096;
     config.check().unwrap();
     let text = "node = 2\ndata = \"/srv/heliograph\"\nclient = \"127.0.0.1:7400\"\npeer = \"127.0.0.1:7500\"\ncores = 3\n\
         copies = 2\nimage_bytes_max = 67108864\nsegment_bytes = 67108864\ncache_bytes = 67108864\n\

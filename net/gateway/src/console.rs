@@ -9,8 +9,9 @@ use std::sync::Arc;
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::shared::door::Door;
+use crate::shared::sizes::Sizes;
 
 /// Its routes.
-pub fn routes(decoder: Option<thumbnails::Decoder>) -> OpenApiRouter<Arc<Door>> {
-    pages::routes().merge(signing_in::routes()).merge(thumbnails::routes(decoder))
+pub fn routes(decoder: Option<thumbnails::Decoder>, sizes: &Sizes) -> OpenApiRouter<Arc<Door>> {
+    pages::routes().merge(signing_in::routes()).merge(thumbnails::routes(decoder, sizes))
 }

@@ -4,9 +4,10 @@
 //! server: TLS, bounds, whose page asks? --> http | tus | s3 | console --> shared: keys, bodies, uploads --> any node
 //! ```
 //! The gateway knows nothing that other clients do not. Each key has its own connections to the nodes, which judge what it may do. The
-//! server runs on two threads of its own, with the async client.
+//! server runs on threads of its own, with the async client.
 //!
-//! Bounds: clients and the time that they may stay silent (`server`), memory for bodies (`spool`), keys (`callers`).
+//! Bounds: clients and the time that they may stay silent (`server`), memory for bodies (`spool`), keys (`callers`). `sizes`
+//! says how they grow with the machine.
 
 mod console;
 mod http;
@@ -43,11 +44,12 @@ use crate::shared::callers::Callers;
 use crate::shared::domains::Domains;
 use crate::shared::door::Door;
 pub use crate::shared::door::{Metrics, Report};
-use crate::shared::limits::{CONNECTIONS_MAX, PASSED_MAX, SILENCE, THREADS, WAITING_MAX};
-use crate::shared::openapi;
+use crate::shared::limits::{PASSED_MAX, SILENCE};
 use crate::shared::problem::Problem;
 pub use crate::shared::relay::MARK as RELAY_MARK;
+pub use crate::shared::sizes::Sizes;
 use crate::shared::waiting::Waiting;
+use crate::shared::{budgets, openapi};
 use crate::tus::Tus;
 
 /// What a gateway needs to know.
@@ -85,6 +87,7 @@ pub struct Settings {
     pub s3_domains: Vec<String>,
     /// Makes thumbnails. Without it there are none.
     pub decoder: Option<Decoder>,
+    sizes: Sizes,
 }
 
 /// A second port, which speaks S3. It has the same certificates and bounds.
@@ -114,18 +117,24 @@ pub struct Running {
 pub struct StartError(#[from] std::io::Error);
 
 impl Settings {
-    /// The defaults: plain HTTP for anybody, and HTTPS if the key in `options` is a node's.
+    /// The defaults: the smallest sizes, plain HTTP for anybody, and HTTPS if the key in `options` is a node's.
     pub fn of(options: &Options) -> Settings {
+        Settings::sized(options, Sizes::default())
+    }
+
+    /// Like `of`, for a gateway of these sizes.
+    pub fn sized(options: &Options, sizes: Sizes) -> Settings {
         let certificates = Certificates::of_key(options.key.as_ref());
         Settings {
             certificates,
             plain: Plain::Anybody,
-            connections_max: CONNECTIONS_MAX,
-            waiting_max: WAITING_MAX,
+            connections_max: sizes.connections(),
+            waiting_max: sizes.waiting(),
             silence: SILENCE,
             s3: None,
             s3_domains: Vec::new(),
             decoder: None,
+            sizes,
         }
     }
 }
@@ -147,7 +156,9 @@ pub fn serve_s3(gateway: Gateway, settings: Settings) -> Result<Running, StartEr
 }
 
 fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) -> Result<Running, StartError> {
-    let Settings { certificates, plain, connections_max, waiting_max, silence, s3, s3_domains, decoder } = settings;
+    let Settings { certificates, plain, connections_max, waiting_max, silence, s3, s3_domains, decoder, sizes } =
+        settings;
+    budgets::grow_to(&sizes);
     let (s3_listener, s3) = s3.map(|door| (door.listener, (door.secret, door.upload_idle))).unzip();
     let listeners = [listener, s3_listener];
     let Gateway { options, spool, names, report, node, metrics } = gateway;
@@ -156,8 +167,8 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
     listeners.iter().flatten().try_for_each(|listener| listener.set_nonblocking(true))?;
     let waiting = Waiting::new(waiting_max);
     let (certificates, has_keys) = (Arc::new(certificates), options.key.is_some());
-    let (callers, guard) =
-        (Callers::new(options.clone(), connections_max), Arc::new(Guard::new(&names, certificates.clone(), has_keys)));
+    let callers = Callers::new(options.clone(), connections_max, sizes);
+    let guard = Arc::new(Guard::new(&names, certificates.clone(), has_keys));
     let readiness = Readiness::new(options.clone(), report.clone(), node.is_some());
     let door = Arc::new(Door { callers, spool, options, node, waiting: waiting.clone(), report, metrics });
     let domains = Domains::new(&s3_domains, &names);
@@ -167,7 +178,7 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
     let s3 = guarded(s3.unwrap_or_default(), s3_guard, readiness.clone(), has_keys);
     let apis = http::routes()
         .merge(tus::routes().with_state(Tus::new(door.clone(), address.port())))
-        .merge(console::routes(decoder));
+        .merge(console::routes(decoder, &sizes));
     let doors = Doors {
         http: routes(apis, door, guard, readiness),
         s3,
@@ -178,7 +189,8 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
     let server = Server { doors, tls, plain, has_keys, silence, connections_max, waiting };
     let (entrance, passed) = mpsc::channel(PASSED_MAX);
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(THREADS)
+        .worker_threads(sizes.threads())
+        .max_blocking_threads(sizes.blocking_threads())
         .thread_name("http")
         .enable_io()
         .enable_time()

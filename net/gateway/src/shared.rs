@@ -1,6 +1,7 @@
 //! What all APIs share: who calls, the bodies of requests, checksums, uploads, and the way to and from the cluster.
 
 pub mod body;
+pub mod budgets;
 pub mod callers;
 pub mod checksums;
 pub mod description;
@@ -14,6 +15,7 @@ pub mod openapi;
 pub mod problem;
 pub mod reader;
 pub mod relay;
+pub mod sizes;
 pub mod spool;
 pub mod uploads;
 pub mod viewer;

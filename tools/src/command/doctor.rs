@@ -4,16 +4,16 @@ use std::fs::{self, File, Metadata};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::thread::available_parallelism;
 
 use clap::Args;
 use disk::drives::{self, Wanted};
 use disk::machine::{self, Finding, Severity};
 use disk::{DataDir, DataDirView, DirError, descriptors};
-use node::NodeConfig;
-use serde_json::json;
+use node::config::Sizes;
+use node::{NodeConfig, units};
+use serde_json::{Value, json};
 
-use super::gateway;
+use super::gateway::{self, Chosen};
 use crate::exit::{Cause, Failure};
 use crate::table::{counted, grouped};
 
@@ -40,6 +40,12 @@ pub struct DoctorArguments {
     /// Cores that a node would use [default: as many as the data directory has, else as many as a new node takes]
     #[arg(long, value_name = "N")]
     pub cores: Option<u16>,
+    /// Show the sizes as on a machine with this many CPUs.
+    #[arg(long, value_name = "N")]
+    pub machine_cpus: Option<u16>,
+    /// Show the sizes as on a machine with this much memory.
+    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    pub machine_memory_bytes: Option<u64>,
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
@@ -47,12 +53,13 @@ pub struct DoctorArguments {
 
 /// Prints every finding; fails if a node could not start.
 pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
-    let machine_cores = available_parallelism().map_or(1, |cores| cores.get());
     let mut findings = Vec::new();
     let (file, config) = configuration(arguments, &mut findings)?;
     let (data, cores) = (&config.data, config.cores_or_default());
     // As a node does. If the limit cannot be raised, the current one is judged.
     let _ = descriptors::raise();
+    let sizes = config.sizes(cores);
+    let gateway = config.has_gateway().then(|| Chosen::beside(&config));
     let bytes = match file {
         None => config.reserve_bytes,
         Some(_) if node::is_new(data) => 2 * u64::from(config.segment_bytes),
@@ -82,8 +89,9 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
             .iter()
             .map(|finding| json!({ "refusal": finding.severity == Severity::Refusal, "text": finding.to_string() }))
             .collect();
-        let report = json!({ "config": file.as_ref().map(|file| file.to_string_lossy()), "cores": cores, "cpus": machine_cores, "memlock_bytes": memlock, "open_files_max": descriptors, "free_bytes": free, "findings": findings,
-            "can_run": refusals == 0 });
+        let report = json!({ "config": file.as_ref().map(|file| file.to_string_lossy()), "cores": cores, "cpus": sizes.machine_cpus, "memlock_bytes": memlock, "open_files_max": descriptors, "free_bytes": free, "findings": findings,
+            "can_run": refusals == 0, "machine_memory_bytes": sizes.machine_memory_bytes, "core_bytes": sizes.core_bytes,
+            "memory_bytes": sizes.memory_bytes, "connections_max": sizes.connections_max, "gateway": gateway.as_ref().map(gateway_json) });
         say!("{report:#}");
     } else {
         let bytes = |value: Option<u64>| match value {
@@ -100,7 +108,9 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
         if let Some(file) = &file {
             say!("node {} of {}, data in {}", config.node, file.display(), data.display());
         }
-        say!("cores {cores} of {machine_cores} CPUs, locked memory {memlock}, open files {files}, free disk {free}");
+        let cpus = sizes.machine_cpus;
+        say!("cores {cores} of {cpus} CPUs, locked memory {memlock}, open files {files}, free disk {free}");
+        print_sizes(&sizes, gateway.as_ref());
         for finding in &findings {
             let word = if finding.severity == Severity::Refusal { "NO" } else { "warning" };
             say!("{word}: {finding}");
@@ -114,6 +124,33 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
         1 => Err(Failure::new(Cause::Machine, "a node cannot run here, for the reason above")),
         many => Err(Failure::new(Cause::Machine, format!("a node cannot run here, for the {many} reasons above"))),
     }
+}
+
+fn print_sizes(sizes: &Sizes, gateway: Option<&Chosen>) {
+    let mebibytes = |bytes: u64| format!("{} MiB", grouped(bytes >> 20));
+    say!(
+        "memory {}: up to {} for each core, {} for waiting and retained images; {}",
+        mebibytes(sizes.machine_memory_bytes),
+        mebibytes(sizes.core_bytes),
+        mebibytes(sizes.memory_bytes),
+        counted(sizes.connections_max.into(), "client connection")
+    );
+    if let Some(Chosen { sizes, connections_max, .. }) = gateway {
+        say!(
+            "HTTP and S3: {}, {} for bodies, {}, {} and {} at a time, {} for the S3 index",
+            counted(sizes.threads() as u64, "thread"),
+            mebibytes(sizes.body_memory_bytes() as u64),
+            counted(*connections_max as u64, "connection"),
+            counted(sizes.uploads() as u64, "upload"),
+            counted(sizes.decoders() as u64, "thumbnail"),
+            mebibytes(sizes.s3_index_bytes() as u64)
+        );
+    }
+}
+
+fn gateway_json(Chosen { sizes, connections_max, .. }: &Chosen) -> Value {
+    json!({ "http_threads": sizes.threads(), "http_memory_bytes": sizes.body_memory_bytes(), "http_connections_max": connections_max,
+        "uploads": sizes.uploads(), "decoders": sizes.decoders(), "s3_index_bytes": sizes.s3_index_bytes() })
 }
 
 /// The configuration to check, with the flags applied, and its file if it has one.
@@ -139,6 +176,8 @@ fn configuration(
         config.drives = DataDirView::open(&config.data).map(|view| view.drive_paths()).unwrap_or_default();
     }
     config.cores = arguments.cores.unwrap_or(config.cores);
+    config.machine_cpus = arguments.machine_cpus.unwrap_or(config.machine_cpus);
+    config.machine_memory_bytes = arguments.machine_memory_bytes.unwrap_or(config.machine_memory_bytes);
     config.check().map_err(usage)?;
     config.data = std::path::absolute(&config.data).unwrap_or(config.data);
     Ok((file, config))

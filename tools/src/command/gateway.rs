@@ -1,5 +1,7 @@
 //! `helio gateway`, and the same beside each node: serves programs that speak HTTP.
 
+mod sizes;
+
 use std::net::{IpAddr, TcpListener, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,9 +12,10 @@ use std::time::Duration;
 use ::gateway::{Certificates, Gateway, Plain, Running, S3Door, S3Secret, Settings, serve_s3, serve_with};
 use clap::Args;
 use client::{KeySource, Options};
-use disk::descriptors;
 use node::NodeConfig;
 
+pub(super) use self::sizes::Chosen;
+use self::sizes::SizeArguments;
 use super::{metrics, thumbnail};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
@@ -25,11 +28,6 @@ const PORTS: std::ops::RangeInclusive<u16> = 7480..=7499;
 const OFF: &str = "off";
 /// How often a gateway looks whether it is to end.
 const LOOK: Duration = Duration::from_millis(100);
-/// Descriptors of the process for each connection that a gateway on its own serves: a socket, a file, and a share of the connections to
-/// nodes.
-const DESCRIPTORS_ALONE: u64 = 3;
-/// The same beside a node, which needs most of them itself and ends if it gets none for its log.
-const DESCRIPTORS_BESIDE: u64 = 16;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -69,6 +67,8 @@ pub struct GatewayArguments {
     #[arg(long)]
     pub insecure: bool,
     #[command(flatten)]
+    sizes: SizeArguments,
+    #[command(flatten)]
     pub nodes: Nodes,
 }
 
@@ -91,6 +91,8 @@ struct Port<'a> {
 pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
     // Huge pages help a node's disk. Here they would only round up the memory of each thread. A failure costs nothing else.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
+    let config = arguments.sizes.config();
+    config.check_gateway_sizes().map_err(usage)?;
     let options = connect::options(&arguments.nodes)?;
     let is_over = on_stop(Arc::default(), Second::IsIgnored)?;
     let port = Port {
@@ -100,12 +102,12 @@ pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
         s3: arguments.s3.as_deref().unwrap_or_default(),
         s3_secret: arguments.s3_secret.as_deref(),
         s3_domains: &arguments.s3_domains,
-        upload_idle: Duration::from_secs(NodeConfig::default().upload_idle_seconds),
+        upload_idle: Duration::from_secs(config.upload_idle_seconds),
         is_https_only: arguments.https_only,
         is_insecure: arguments.insecure,
         has_node: false,
     };
-    let _running = alone(&port, gateway(options, std::env::temp_dir(), arguments.http_names.clone()))?;
+    let _running = alone(&port, &config, gateway(options, std::env::temp_dir(), arguments.http_names.clone()))?;
     while !is_over.load(Ordering::Relaxed) {
         thread::sleep(LOOK);
     }
@@ -114,12 +116,12 @@ pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
 
 /// A gateway at `address`, or at one of the usual ports.
 pub fn open(address: &str, options: Options, spool: PathBuf) -> Result<Running, Failure> {
-    alone(&Port { address, ..Port::default() }, gateway(options, spool, Vec::new()))
+    alone(&Port { address, ..Port::default() }, &NodeConfig::default(), gateway(options, spool, Vec::new()))
 }
 
 /// The gateway of a node, unless it is to have none.
 pub fn beside(config: &NodeConfig) -> Result<Option<Running>, Failure> {
-    if config.http == OFF && config.s3.is_empty() {
+    if !config.has_gateway() {
         return Ok(None);
     }
     if config.client.ends_with(":0") {
@@ -127,7 +129,8 @@ pub fn beside(config: &NodeConfig) -> Result<Option<Running>, Failure> {
         return Ok(None);
     }
     let options = options_of(config);
-    let (listener, settings) = Port::of(config).open(&options)?;
+    let chosen = Chosen::beside(config);
+    let (listener, settings) = Port::of(config).open(&options, &chosen)?;
     if listener.is_none() && config.http != OFF {
         tracing::warn!("HTTP is off: {}", no_port().text);
     }
@@ -140,23 +143,26 @@ pub fn beside(config: &NodeConfig) -> Result<Option<Running>, Failure> {
     // Any key may read the metrics, but not every name.
     let inboxes = if config.metrics_inboxes == 0 && own.key.is_none() { 100 } else { config.metrics_inboxes };
     gateway.metrics = Some(Arc::new(move || metrics::of_node(&own, inboxes.into())));
+    chosen.log();
     start(listener, gateway, settings).map(Some)
 }
 
 /// Fails as `beside` would, and starts nothing. Returns what it would warn of.
 pub(super) fn rehearse(config: &NodeConfig) -> Result<Option<String>, Failure> {
-    if config.http == OFF && config.s3.is_empty() {
+    if !config.has_gateway() {
         return Ok(None);
     }
-    let (_, settings) = Port::of(config).open(&options_of(config))?;
+    let (_, settings) = Port::of(config).open(&options_of(config), &Chosen::beside(config))?;
     Ok(settings.certificates.warning().map(|warning| warning.to_string()))
 }
 
-fn alone(port: &Port<'_>, gateway: Gateway) -> Result<Running, Failure> {
-    let (listener, settings) = port.open(&gateway.options)?;
+fn alone(port: &Port<'_>, config: &NodeConfig, gateway: Gateway) -> Result<Running, Failure> {
+    let chosen = Chosen::alone(config);
+    let (listener, settings) = port.open(&gateway.options, &chosen)?;
     if listener.is_none() && settings.s3.is_none() {
         return Err(if port.address == OFF { usage("--http off needs --s3") } else { no_port() });
     }
+    chosen.log();
     start(listener, gateway, settings)
 }
 
@@ -176,18 +182,7 @@ fn gateway(options: Options, spool: PathBuf, names: Vec<String>) -> Gateway {
     Gateway { options, spool, names, report: Arc::new(move || health::report(&asked)), node: None, metrics: None }
 }
 
-fn start(listener: Option<TcpListener>, gateway: Gateway, mut settings: Settings) -> Result<Running, Failure> {
-    let each = if gateway.node.is_some() { DESCRIPTORS_BESIDE } else { DESCRIPTORS_ALONE };
-    let limit = descriptors::raise().or_else(|_| descriptors::limit()).unwrap_or(u64::MAX);
-    let fitting = usize::try_from(limit / each).unwrap_or(usize::MAX).max(1);
-    if fitting < settings.connections_max {
-        settings.connections_max = fitting;
-        tracing::info!("the limit of open files is {limit}, so {fitting} clients may use HTTP at a time");
-    }
-    // Alone, waiting clients may have all but the socket and the file of each other connection.
-    let spare =
-        if gateway.node.is_some() { limit / each } else { limit.saturating_sub(2 * settings.connections_max as u64) };
-    settings.waiting_max = settings.waiting_max.min(usize::try_from(spare).unwrap_or(usize::MAX));
+fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) -> Result<Running, Failure> {
     let (has_tls, plain) = (!settings.certificates.is_empty(), settings.plain);
     let ports = [(["HTTP", "HTTPS"], listener.as_ref()), (["S3"; 2], settings.s3.as_ref().map(|door| &door.listener))];
     let ports: Vec<_> =
@@ -226,8 +221,8 @@ impl<'a> Port<'a> {
     }
 
     /// Reads the certificates and listens. There is no listener for HTTP if that is off, or all the usual ports are taken.
-    fn open(&self, options: &Options) -> Result<(Option<TcpListener>, Settings), Failure> {
-        let mut settings = Settings::of(options);
+    fn open(&self, options: &Options, chosen: &Chosen) -> Result<(Option<TcpListener>, Settings), Failure> {
+        let mut settings = chosen.settings(options);
         settings.decoder = Some(thumbnail::decoder());
         settings.certificates = self.certificates(settings.certificates)?;
         settings.plain = match (self.is_https_only, self.is_insecure) {

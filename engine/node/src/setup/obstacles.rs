@@ -26,15 +26,21 @@ pub fn obstacles(config: &NodeConfig) -> Vec<Finding> {
 
 /// Checks the machine for a node with so many cores, which needs `bytes` of free disk space. A start does the same. Blocking.
 pub fn of_machine(config: &NodeConfig, cores: u16, bytes: u64) -> Vec<Finding> {
-    let of_cpus = match &config.own_cpus()[..] {
-        [] => {
-            let cpus = std::thread::available_parallelism().map_or(1, |count| count.get());
-            machine::check_cpus(cores, cpus, DataDirView::open(&config.data).is_ok())
-        }
+    let capacity = config.capacity();
+    let sizes = config.sizes(cores);
+    let is_made = DataDirView::open(&config.data).is_ok();
+    let mut findings = Vec::from_iter(match &config.own_cpus()[..] {
+        [] if config.cores == 0 && !is_made => capacity.check_limits(sizes.core_bytes),
+        [] => machine::check_cpus(cores, capacity.cpus(), is_made),
         named => cpus::check(named, config.poll),
-    };
-    let of_data = machine::check(&config.data, cores, bytes, config.connections_max);
-    of_cpus.into_iter().chain(of_data).chain(of_drives(config)).collect()
+    });
+    findings.extend(capacity.check_memory(cores, sizes.core_bytes));
+    findings.extend(machine::check(&config.data, cores, bytes, sizes.connections_max));
+    if config.members.len() > 1 || !config.join.is_empty() {
+        findings.extend(capacity.check_peers(cores, sizes.connections_max));
+    }
+    findings.extend(of_drives(config));
+    findings
 }
 
 /// Checks the filesystems of the further drives.

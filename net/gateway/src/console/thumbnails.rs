@@ -29,17 +29,18 @@ use crate::shared::callers;
 use crate::shared::door::{Door, Shared};
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Path, Problem, Query};
+use crate::shared::sizes::Sizes;
 use crate::shared::viewer::{Meant, Viewer};
 
 /// Part of the ETag. Raise it when pictures come out differently, or browsers keep showing the old ones.
 const RENDERING: u32 = 2;
 
 /// The routes of this file.
-pub fn routes(decoder: Option<Decoder>) -> OpenApiRouter<Arc<Door>> {
+pub fn routes(decoder: Option<Decoder>, sizes: &Sizes) -> OpenApiRouter<Arc<Door>> {
     OpenApiRouter::new()
         .routes(routes!(thumbnail))
         .routes(routes!(history_thumbnail))
-        .layer(Extension(Arc::new(Thumbnails::new(decoder))))
+        .layer(Extension(Arc::new(Thumbnails::new(decoder, sizes))))
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -16,7 +16,6 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use serde::Serialize;
-use tokio::sync::Semaphore;
 use utoipa::ToSchema;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
@@ -27,10 +26,11 @@ use crate::shared::body::content::Content;
 use crate::shared::body::head;
 use crate::shared::body::parameters::Parameters;
 use crate::shared::body::parts::{self, Parts};
+use crate::shared::budgets::{self, TURNS};
 use crate::shared::callers::{self, Caller};
 use crate::shared::description::{Asked, Described, Offered};
 use crate::shared::door::{Door, Shared};
-use crate::shared::limits::{MEMORY_BYTES_MAX, TURN, TURN_OF_BODY, TURN_PATIENCE, TURNS_BYTES};
+use crate::shared::limits::{TURN, TURN_OF_BODY, TURN_PATIENCE};
 use crate::shared::openapi::{Binary, Describing, FormOfFiles, IdempotencyKey, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::spool::{self, Spool, Spooled};
@@ -229,9 +229,8 @@ pub fn key_of(headers: &HeaderMap) -> Result<Option<String>, Problem> {
 
 /// Waits until an image of that length may be read, if it is to stay in memory. Reading more than the cluster takes gains nothing.
 async fn turn_of(bytes: u64) -> Turn<'static> {
-    static TURNS: Semaphore = Semaphore::const_new(TURNS_BYTES);
-    let bytes = if bytes <= MEMORY_BYTES_MAX as u64 { bytes as u32 } else { 0 };
-    Turn::within(TURN_PATIENCE, &TURNS, bytes).await
+    let bytes = if bytes <= budgets::body_bytes_max() as u64 { bytes as u32 } else { 0 };
+    Turn::within(TURN_PATIENCE, &TURNS.permits, bytes).await
 }
 
 /// The whole body.

@@ -11,7 +11,6 @@ use http_body_util::BodyExt;
 use proto::checksum::CRC64_EMPTY;
 use proto::ids::Fingerprint;
 use serde::de::DeserializeOwned;
-use tokio::sync::Semaphore;
 
 use super::call::Call;
 use super::chunks::Chunks;
@@ -19,14 +18,12 @@ use super::fault::Fault;
 use super::signature::PAYLOAD_HEADER;
 use super::sums::{self, Sums};
 use super::xml::hex;
+use crate::shared::budgets::DOCUMENTS;
 use crate::shared::checksums::Sum;
 use crate::shared::spool::{self, Spool, Spooled};
 
 /// A thousand keys of usual length, or the list of all parts.
 const DOCUMENT_BYTES_MAX: u64 = 2 << 20;
-
-/// A permit for each byte of the documents that this process is reading.
-static DOCUMENTS: Semaphore = Semaphore::const_new(32 << 20);
 
 /// Whether the headers `x-amz-checksum-` are about this body.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -98,9 +95,9 @@ pub async fn optional_document<T: DeserializeOwned>(
     checksums: Checksums,
 ) -> Result<Option<T>, Fault> {
     let (mut payload, mut bytes) = (Payload::open(call, body, DOCUMENT_BYTES_MAX, checksums)?, Vec::new());
-    let mut permits = DOCUMENTS.try_acquire_many(0).expect("it is never closed");
+    let mut permits = DOCUMENTS.permits.try_acquire_many(0).expect("it is never closed");
     while let Some(piece) = payload.next().await? {
-        let permit = DOCUMENTS.try_acquire_many(piece.len() as u32);
+        let permit = DOCUMENTS.permits.try_acquire_many(piece.len() as u32);
         permits.merge(permit.map_err(|_| Fault::unavailable("too many long requests are arriving here; try again"))?);
         bytes.extend_from_slice(&piece);
     }

@@ -17,11 +17,10 @@ use proto::limits::WAITING_PAGE;
 use tokio::time::timeout;
 
 use super::fault::Fault;
+use crate::shared::budgets;
 use crate::shared::limits::PATIENCE;
 use crate::shared::viewer::{Meant, Viewer, is_erased};
 
-/// Of all shelves of this process.
-const BYTES_MAX: usize = 512 << 20;
 /// What an image takes beside its texts.
 const IMAGE_BYTES: usize = 704;
 const SHELVES_MAX: usize = 4096;
@@ -33,6 +32,7 @@ const SMALL_IMAGES: u64 = 16 * WAITING_PAGE as u64;
 /// Deleted images whose slips no longer count here.
 const DELETED_MAX: usize = 1024;
 
+/// Of all shelves of this process.
 static BYTES: AtomicUsize = AtomicUsize::new(0);
 
 type Owner = (Option<String>, String); // token and bucket
@@ -85,7 +85,7 @@ impl Shelves {
     /// Frees those that are not in use. May block.
     pub fn sweep(&self) {
         let mut all = lock(&self.0);
-        let is_short = all.len() > SHELVES_MAX / 2 || BYTES.load(Ordering::Relaxed) > BYTES_MAX / 2;
+        let is_short = all.len() > SHELVES_MAX / 2 || BYTES.load(Ordering::Relaxed) > budgets::s3_index_bytes() / 2;
         let idle = if is_short { IDLE_SHORT } else { IDLE };
         let unused: Vec<_> =
             all.extract_if(.., |_, (shelf, used)| Arc::strong_count(shelf) == 1 && used.elapsed() > idle).collect();
@@ -213,7 +213,7 @@ impl Images {
         let gone = covered.filter(|place| page.images.binary_search_by_key(place, |image| image.seq).is_err());
         gone.chain(received).collect::<Vec<_>>().into_iter().for_each(|place| self.remove(place));
         for image in page.images.into_iter().filter(|image| image.seq > self.last).collect::<Vec<_>>() {
-            if BYTES.load(Ordering::Relaxed) > BYTES_MAX {
+            if BYTES.load(Ordering::Relaxed) > budgets::s3_index_bytes() {
                 let text = "more images wait than this server can find by their keys: receive them with `helio inbox`, or try again";
                 return Err(Fault::new(StatusCode::SERVICE_UNAVAILABLE, "SlowDown", text));
             }

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use axum::http::{HeaderMap, StatusCode, header};
 use client::credentials::TOKEN_BYTES;
-use client::{AsyncClient, AsyncSender, KeyError, KeySource, Options, read_key_file};
+use client::{AsyncClient, AsyncSender, KeyError, KeySource, Options, Routing, read_key_file};
 use headers::authorization::Bearer;
 use headers::{Authorization, HeaderMapExt};
 use proto::client::NodeStatus;
@@ -23,10 +23,12 @@ use self::kept::Kept;
 use self::queries::Queries;
 use self::watches::{Seen, Watches};
 use crate::shared::limits::{
-    CALLERS_MAX, CALLERS_MIN, CLIENTS_SPARE, FETCHES_A_KEY, KEY_FILE_KEPT, LIMIT_KEPT, PATIENCE, QUERY_CONNECTIONS_MAX,
-    SENDER_IDLE, SENDERS_MAX, SENDERS_SPARE, WAIT_CONNECTIONS_MAX, WAITS_A_CONNECTION, WATCH_WAIT,
+    CALLERS_MAX, CALLERS_MIN, CLIENTS_SPARE, FETCHES_A_KEY, IMAGES_A_CORE, KEY_FILE_KEPT, LIMIT_KEPT, PATIENCE,
+    QUERY_CONNECTIONS_MAX, SENDER_IDLE, SENDERS_MAX, SENDERS_SPARE, WAIT_CONNECTIONS_MAX, WAITS_A_CONNECTION,
+    WATCH_WAIT,
 };
 use crate::shared::problem::Problem;
+use crate::shared::sizes::Sizes;
 
 /// All who asked lately.
 pub struct Callers {
@@ -42,6 +44,7 @@ type Used = (Arc<Caller>, Instant);
 struct Common {
     options: Options,                     // with the gateway's own key
     limit: Mutex<Option<(Instant, u64)>>, // the largest image, and when the cluster told it
+    sizes: Sizes,
     spare_senders: Arc<Semaphore>,
     spare_clients: Arc<Semaphore>,
     own_key: Mutex<Option<(Instant, KeySource)>>, // what its file said, and when
@@ -52,7 +55,10 @@ pub struct Caller {
     common: Arc<Common>,
     key: Option<Mutex<TokenKey>>,
     senders: Mutex<Kept<Known>>, // requests share them
+    further: Mutex<Kept<Known>>, // the same, while the first one of a name is busy
+    opening: Semaphore,          // one of those is opened at a time
     lent: Mutex<Kept<Known>>,    // a request takes one for itself
+    loans: Arc<()>,              // each of those has a clone, in use or not
     queries: Mutex<Queries>,
     waits: Mutex<Queries>, // for requests that wait at a node
     watches: Watches,
@@ -74,21 +80,27 @@ pub struct Known {
     name: String,
     key: Option<KeySource>,
     used: Instant,
+    _loan: Option<Arc<()>>,
 }
 
 impl Callers {
     /// For a gateway that serves `connections_max` clients. The connections of each key need descriptors, too.
-    pub fn new(options: Options, connections_max: usize) -> Callers {
+    pub fn new(options: Options, connections_max: usize, sizes: Sizes) -> Callers {
         let options = Options { deadline: Some(PATIENCE), ..options };
-        let [spare_senders, spare_clients] = [SENDERS_SPARE, CLIENTS_SPARE].map(Semaphore::new).map(Arc::new);
+        let scale = sizes.connection_scale();
         let common = Arc::new(Common {
             options,
             limit: Mutex::default(),
-            spare_senders,
-            spare_clients,
+            sizes,
+            spare_senders: Arc::new(Semaphore::new(SENDERS_SPARE * scale)),
+            spare_clients: Arc::new(Semaphore::new(CLIENTS_SPARE * scale)),
             own_key: Mutex::default(),
         });
-        Callers { common, known: Mutex::default(), known_max: (connections_max / 2).clamp(CALLERS_MIN, CALLERS_MAX) }
+        Callers {
+            common,
+            known: Mutex::default(),
+            known_max: (connections_max / 2).clamp(CALLERS_MIN, CALLERS_MAX * scale),
+        }
     }
 
     /// The connections for a token.
@@ -153,10 +165,14 @@ impl TokenKey {
 
 impl Caller {
     fn new(common: Arc<Common>, key: Option<TokenKey>) -> Caller {
+        let senders = || Mutex::new(Kept::new(&common.spare_senders, SENDERS_MAX * common.sizes.connection_scale()));
         Caller {
             key: key.map(Mutex::new),
-            senders: Mutex::new(Kept::new(&common.spare_senders, SENDERS_MAX)),
-            lent: Mutex::new(Kept::new(&common.spare_senders, SENDERS_MAX)),
+            senders: senders(),
+            further: senders(),
+            opening: Semaphore::new(1),
+            lent: senders(),
+            loans: Arc::default(),
             queries: Mutex::new(Queries::new(&common.spare_clients, QUERY_CONNECTIONS_MAX, 1)),
             waits: Mutex::new(Queries::new(&common.spare_clients, WAIT_CONNECTIONS_MAX, WAITS_A_CONNECTION)),
             watches: Watches::default(),
@@ -266,7 +282,7 @@ impl Caller {
         if let Some(sender) = shared(&mut lock(&self.senders)) {
             return Ok(sender);
         }
-        let known = self.connect(name, key).await?;
+        let known = self.connect(name, key, None).await?;
         let mut senders = lock(&self.senders);
         // Another request may have opened one meanwhile.
         if let Some(sender) = shared(&mut senders) {
@@ -277,9 +293,39 @@ impl Caller {
         Ok(sender)
     }
 
+    /// As `sender`, unless that session is busy. A session is one connection to one core, so a larger gateway then opens further ones.
+    /// Requests that overlap have no order, since each may reach another gateway.
+    pub async fn least_busy_sender(&self, name: &str) -> Result<Arc<AsyncSender>, Problem> {
+        // Each request has a clone, and so has the table.
+        let is_busy = |sender: &Arc<AsyncSender>| Arc::strong_count(sender) > IMAGES_A_CORE + 1;
+        let first = self.sender(name).await?;
+        let sessions_max = self.common.sizes.scale();
+        if sessions_max == 1 || !is_busy(&first) {
+            return Ok(first);
+        }
+        let key = self.key();
+        end_stale(&self.further, &key);
+        let mut sessions = vec![first];
+        let of_name = |known: &Known| (known.name == name).then(|| known.sender.clone());
+        sessions.extend(lock(&self.further).items().iter().filter_map(of_name));
+        let count = sessions.len();
+        let best = sessions.into_iter().min_by_key(Arc::strong_count).expect("the first is among them");
+        if count >= sessions_max || !is_busy(&best) {
+            return Ok(best);
+        }
+        let Ok(_opening) = self.opening.try_acquire() else { return Ok(best) };
+        // The image does not need the new session.
+        let Ok(known) = self.connect(name, key, Some(count)).await else { return Ok(best) };
+        let sender = known.sender.clone();
+        lock(&self.further).keep(known);
+        Ok(sender)
+    }
+
     /// This session has ended: the next image begins another one.
     pub fn forget(&self, sender: &Arc<AsyncSender>) {
-        lock(&self.senders).take(|known| Arc::ptr_eq(&known.sender, sender));
+        for senders in [&self.senders, &self.further] {
+            lock(senders).take(|known| Arc::ptr_eq(&known.sender, sender));
+        }
     }
 
     /// A connection of `name` that nobody else uses until it is given back.
@@ -287,10 +333,14 @@ impl Caller {
         let key = self.key();
         end_stale(&self.lent, &key);
         let idle = lock(&self.lent).take(|known| known.name == name);
-        match idle {
-            Some(idle) => Ok(idle),
-            None => self.connect(name, key).await,
+        if let Some(idle) = idle {
+            return Ok(idle);
         }
+        let loan = self.loans.clone();
+        let count = Arc::strong_count(&loan) - 1;
+        let is_spread = self.common.sizes.scale() > 1 && count > IMAGES_A_CORE;
+        let known = self.connect(name, key, is_spread.then_some(count)).await?;
+        Ok(Known { _loan: Some(loan), ..known })
     }
 
     /// The oldest one ends if there is no room.
@@ -298,10 +348,18 @@ impl Caller {
         lock(&self.lent).keep(Known { used: Instant::now(), ..known });
     }
 
-    async fn connect(&self, name: &str, key: Option<KeySource>) -> Result<Known, Problem> {
-        let sender = Arc::new(AsyncSender::connect(self.options(&key), name).await?);
+    /// A connection moves to the core of its receiver. With `spread` it stays where it begins: that number chooses one of the given
+    /// nodes, which gives such connections to its cores in turn.
+    async fn connect(&self, name: &str, key: Option<KeySource>, spread: Option<usize>) -> Result<Known, Problem> {
+        let mut options = self.options(&key);
+        if let Some(number) = spread.filter(|_| options.routing == Routing::Home) {
+            options.routing = Routing::Any;
+            let first = number % options.nodes.len().max(1);
+            options.nodes.rotate_left(first);
+        }
+        let sender = Arc::new(AsyncSender::connect(options, name).await?);
         self.on_admitted();
-        Ok(Known { sender, name: name.to_owned(), key, used: Instant::now() })
+        Ok(Known { sender, name: name.to_owned(), key, used: Instant::now(), _loan: None })
     }
 }
 
@@ -338,7 +396,8 @@ mod tests {
 
     #[test]
     fn thousand_keys_are_remembered_and_made_up_tokens_do_not_replace_them() {
-        let callers = Callers::new(Options::new(["127.0.0.1:1"]), crate::shared::limits::CONNECTIONS_MAX);
+        let callers =
+            Callers::new(Options::new(["127.0.0.1:1"]), crate::shared::limits::CONNECTIONS_MAX, Sizes::default());
         let of = |number: usize| callers.of(Some(number.to_string())).unwrap();
         let admit = |number| {
             let caller = of(number);

@@ -1,9 +1,17 @@
-//! Bounds of the gateway.
+//! Bounds of the gateway. Those of threads, memory and pools are the smallest gateway's: `sizes` and `budgets` say how they grow.
 
 use std::time::Duration;
 
 /// Threads that serve connections.
 pub const THREADS: usize = 2;
+/// Threads for files and reports.
+pub const BLOCKING_THREADS: usize = 512;
+/// The largest gateway is so many times the smallest.
+pub const SCALE_MAX: usize = 32;
+/// The same for its connections.
+pub const CONNECTION_SCALE_MAX: usize = 4;
+/// Memory for each multiple of the smallest gateway. It covers full buffers and pools, and a share of the S3 index.
+pub const SCALE_BYTES: u64 = 512 << 20;
 /// Connections that are served at the same time. With full buffers and TLS, each takes about 70 KiB.
 pub const CONNECTIONS_MAX: usize = 2048;
 /// Further ones that may probe, or hear that the gateway is busy.
@@ -46,9 +54,25 @@ pub const READY_STALE: Duration = Duration::from_secs(5);
 pub const PROBE_NODES_MAX: usize = 7;
 /// Images that are being sent at the same time; more are told to come back.
 pub const UPLOADS_MAX: usize = 256;
-/// Bytes of an image that are kept in memory. A larger one waits in a file.
+/// Those that are sent from a file, each on a connection of its own, which needs memory for a chunk.
+pub const BUFFERS_MAX: usize = 48;
+/// Chunks that are fetched at the same time.
+pub const FETCHES_MAX: usize = 32;
+/// Bytes of images that all requests together keep in memory.
+pub const BODY_MEMORY_BYTES: usize = 32 << 20;
+/// Bytes of an image that every gateway keeps in memory. A larger one may wait in a file.
 pub const MEMORY_BYTES_MAX: usize = 1 << 20;
-/// Bytes that are written to that file at once.
+/// One that is larger than this waits in a file in every gateway.
+pub const BODY_BYTES_MAX: usize = 16 << 20;
+/// Writes to such files that run at the same time. They share one disk, and each takes a thread, which keeps memory of its own.
+pub const WRITES_MAX: usize = 4;
+/// Bytes of the S3 documents that are being read.
+pub const DOCUMENTS_BYTES: usize = 32 << 20;
+/// Bytes of all indexes by which the S3 API finds images.
+pub const INDEX_BYTES: usize = 512 << 20;
+/// The same in the largest gateway.
+pub const INDEX_BYTES_MAX: usize = 16 * INDEX_BYTES;
+/// Bytes that are written to such a file at once.
 pub const WRITE_BYTES: usize = 256 << 10;
 /// Bytes of the disk that waiting images never take.
 pub const DISK_RESERVE_BYTES: u64 = 256 << 20;
@@ -65,7 +89,9 @@ pub const CALLERS_MAX: usize = 1024;
 pub const CALLERS_MIN: usize = 64;
 /// Senders that are remembered for each key; as many again for images with idempotency keys.
 pub const SENDERS_MAX: usize = 64;
-/// Those of all keys together, beside the first of each.
+/// A session that carries so many images at a time is busy: a larger gateway sends further ones through other cores.
+pub const IMAGES_A_CORE: usize = 32;
+/// Senders of all keys together, beside the first of each.
 pub const SENDERS_SPARE: usize = 3072;
 /// The same of connections for queries.
 pub const CLIENTS_SPARE: usize = 1024;
@@ -83,8 +109,6 @@ pub const WAITING_MAX: usize = 32_768;
 pub const KEY_FILE_KEPT: Duration = Duration::from_millis(20);
 /// An image that takes the cluster longer lets the next one begin.
 pub const TURN: Duration = Duration::from_millis(250);
-/// Bytes of small images that have their turn at the same time. The others stay in their sockets, which costs less than a file.
-pub const TURNS_BYTES: usize = 16 << 20;
 /// One whose body takes longer to arrive lets the next one begin. On a busy machine, all that have a turn must fit into this.
 pub const TURN_OF_BODY: Duration = Duration::from_millis(100);
 /// After so long, an image begins without a turn. It then tends to wait in a file, which slows a crowd further.
@@ -127,6 +151,8 @@ pub const REPLAY_RUNS_MAX: usize = 100_000;
 pub const REPLAY_PLACES_MAX: usize = 32_768;
 /// Processes that decode pictures at the same time.
 pub const DECODERS_MAX: usize = 2;
+/// Memory for each further one.
+pub const DECODER_BYTES: u64 = 2 << 30;
 /// One is ended after so long, even if it gets no processor time.
 pub const DECODING_PATIENCE: Duration = Duration::from_secs(30);
 /// Bytes of one thumbnail. Noise of the largest size has less.

@@ -15,24 +15,20 @@ use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::InboxSeq;
 use proto::inboxes::{PlacedImage, WaitingImage};
 use proto::limits::CHUNK_BYTES_MAX;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use crate::shared::budgets::FETCHES;
 use crate::shared::kinds;
 use crate::shared::limits::PATIENCE;
 use crate::shared::problem::Problem;
 use crate::shared::spool::InMemory;
 use crate::shared::viewer::Viewer;
 
-/// Chunks that this process fetches at the same time. No permit is held while a client is waited for.
-const FETCHES_MAX: usize = 32;
 /// While the memory for images is used up, a reader keeps only so much of a chunk, and fetches it again for the rest.
 const SCARCE_BYTES: usize = 32 << 10;
 
 /// Images that one answer fetches ahead of its client.
 const AHEAD: usize = 8;
-
-static FETCHES: Semaphore = Semaphore::const_new(FETCHES_MAX);
 
 /// Which images can be read.
 #[derive(Clone, Copy, PartialEq)]
@@ -97,7 +93,7 @@ async fn peek(
     offset: u64,
     scope: Scope,
 ) -> Result<(Vec<u8>, Option<WaitingImage>), Problem> {
-    let permits = async { (viewer.caller.fetches.acquire().await, FETCHES.acquire().await) };
+    let permits = async { (viewer.caller.fetches.acquire().await, FETCHES.permits.acquire().await) };
     let Ok(_permits) = timeout(PATIENCE, permits).await else {
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many images are being read here; try again"));
     };

@@ -16,24 +16,18 @@ use axum::http::StatusCode;
 use client::{FileSource, ImageSource};
 use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::Fingerprint;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::SemaphorePermit;
 
-use crate::shared::limits::{DISK_RESERVE_BYTES, MEMORY_BYTES_MAX, WRITE_BYTES};
+use crate::shared::budgets::{self, MEMORY, WRITES};
+use crate::shared::limits::{DISK_RESERVE_BYTES, WRITE_BYTES};
 use crate::shared::offload::offload;
 use crate::shared::problem::Problem;
 
-/// Bytes of images that all requests together keep in memory.
-const MEMORY_TOTAL_BYTES_MAX: usize = 32 << 20;
 /// A buffer grows to so many times the bytes that it has.
 const GROWTH: usize = 4;
-/// Writes that run at the same time. They share one disk, and each takes a thread, which keeps memory of its own.
-const WRITES_MAX: usize = 4;
 
 const NOTHING: Fingerprint = Fingerprint { length: 0, checksum: CRC64_EMPTY };
 
-/// A permit for each byte.
-static MEMORY: Semaphore = Semaphore::const_new(MEMORY_TOTAL_BYTES_MAX);
-static WRITES: Semaphore = Semaphore::const_new(WRITES_MAX);
 /// Bytes in all `OnDisk`.
 static DISK_BYTES: AtomicU64 = AtomicU64::new(0);
 
@@ -87,9 +81,10 @@ impl Spool {
         }
         self.image.length += length;
         self.image.checksum = crc64_combine(self.image.checksum, crc64(&piece), length);
+        let body_bytes_max = budgets::body_bytes_max();
         let capacity_max = match self.expected {
-            expected if self.disk.is_some() || expected > MEMORY_BYTES_MAX as u64 => WRITE_BYTES,
-            0 => MEMORY_BYTES_MAX,
+            expected if self.disk.is_some() || expected > body_bytes_max as u64 => WRITE_BYTES,
+            0 => body_bytes_max,
             expected => expected as usize,
         };
         if self.memory.add(&piece, capacity_max) { Ok(()) } else { self.write(piece).await }
@@ -119,7 +114,7 @@ impl Spool {
 
     /// Moves what is in memory, and then `piece`, into the file.
     async fn write(&mut self, piece: Bytes) -> Result<(), Problem> {
-        let _turn = WRITES.acquire().await;
+        let _turn = WRITES.permits.acquire().await;
         let (memory, disk) = (std::mem::take(&mut self.memory), self.disk.take());
         let (folder, expected) = (self.folder.clone(), self.expected);
         let written = offload(move || {
@@ -134,7 +129,7 @@ impl Spool {
     }
 }
 
-/// Bytes that count towards `MEMORY_TOTAL_BYTES_MAX`.
+/// Bytes that count towards `MEMORY`.
 #[derive(Default)]
 pub struct InMemory {
     bytes: Vec<u8>,
@@ -144,7 +139,7 @@ pub struct InMemory {
 impl InMemory {
     /// Gives the bytes back if there is no memory left for them.
     pub fn of(bytes: Vec<u8>) -> Result<InMemory, Vec<u8>> {
-        match MEMORY.try_acquire_many(bytes.capacity() as u32) {
+        match MEMORY.permits.try_acquire_many(bytes.capacity() as u32) {
             Ok(permit) => Ok(InMemory { bytes, permits: vec![permit] }),
             Err(_) => Err(bytes),
         }
@@ -158,7 +153,9 @@ impl InMemory {
         }
         if needed > self.bytes.capacity() {
             let capacity = (needed * GROWTH).min(capacity_max);
-            let Ok(permit) = MEMORY.try_acquire_many((capacity - self.bytes.capacity()) as u32) else { return false };
+            let Ok(permit) = MEMORY.permits.try_acquire_many((capacity - self.bytes.capacity()) as u32) else {
+                return false;
+            };
             self.permits.push(permit);
             self.bytes.reserve_exact(capacity - self.bytes.len());
         }

@@ -10,24 +10,17 @@ use proto::ids::{Fingerprint, ImageId};
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_name, check_receiver};
 use proto::pools::PoolPlace;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use crate::shared::budgets::{BUFFERS, UPLOADS};
 use crate::shared::callers::Caller;
 use crate::shared::description::Described;
-use crate::shared::limits::{KEY_BYTES_MAX, PATIENCE, UPLOADS_MAX};
+use crate::shared::limits::{KEY_BYTES_MAX, PATIENCE};
 use crate::shared::problem::{Notes, Problem, quoted};
 use crate::shared::spool::{self, Spooled};
 
-/// Images that are sent from a file at the same time, each on a connection of its own, which needs memory for a chunk.
-const BUFFERS_MAX: usize = 48;
-
 /// Why a cluster keeps no details.
 const NOT_UPGRADED: &str = "not all nodes of the cluster are upgraded yet";
-
-/// Images that this process is handing to the cluster. No permit is held while a client is waited for.
-static PERMITS: Semaphore = Semaphore::const_new(UPLOADS_MAX);
-static BUFFERS: Semaphore = Semaphore::const_new(BUFFERS_MAX);
 
 /// Who sends an image to whom, and what it says about it.
 pub struct Sending {
@@ -192,7 +185,7 @@ impl Way {
     /// The inner result is the cluster's answer.
     async fn offer(self, image: Spooled, notes: Notes) -> Result<Result<Receipt, SendError>, Problem> {
         let buffers = u32::from(self.key.is_some() && image.source.in_memory().is_none());
-        let turn = async { (BUFFERS.acquire_many(buffers).await, PERMITS.acquire().await) };
+        let turn = async { (BUFFERS.permits.acquire_many(buffers).await, UPLOADS.permits.acquire().await) };
         let Ok(permits) = timeout(PATIENCE, turn).await else {
             let text = "too many images are being sent here; try again";
             return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
@@ -218,7 +211,7 @@ impl Way {
             }
             outcome
         } else {
-            let sender = self.caller.sender(&self.from).await?;
+            let sender = self.caller.least_busy_sender(&self.from).await?;
             let outcome = self.send_on(&sender, image, &notes).await;
             if let Err(SendError::Client(_)) = outcome {
                 self.caller.forget(&sender);

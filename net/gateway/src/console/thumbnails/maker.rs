@@ -7,9 +7,10 @@ use tokio::time::timeout;
 
 use super::cache::Cache;
 use super::decoder::{Decoded, Decoder};
-use crate::shared::limits::{DECODERS_MAX, PATIENCE, THUMBNAILS_BYTES_MAX};
+use crate::shared::limits::PATIENCE;
 use crate::shared::problem::Problem;
 use crate::shared::reader::Reader;
+use crate::shared::sizes::Sizes;
 use crate::shared::viewer::Viewer;
 
 /// Makes and keeps the thumbnails of one gateway.
@@ -21,8 +22,8 @@ pub struct Thumbnails {
 
 impl Thumbnails {
     /// Without a decoder, there are none.
-    pub fn new(decoder: Option<Decoder>) -> Thumbnails {
-        Thumbnails { decoder, turns: Semaphore::new(DECODERS_MAX), cache: Cache::new(THUMBNAILS_BYTES_MAX) }
+    pub fn new(decoder: Option<Decoder>, sizes: &Sizes) -> Thumbnails {
+        Thumbnails { decoder, turns: Semaphore::new(sizes.decoders()), cache: Cache::new(sizes.thumbnail_bytes()) }
     }
 
     /// The thumbnail of an image that `viewer` has found.

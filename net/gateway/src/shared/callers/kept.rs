@@ -29,6 +29,11 @@ impl<T> Kept<T> {
         (self.items.len() > self.permits.len() + 1).then(|| self.items.remove(0))
     }
 
+    /// All of them, the oldest first.
+    pub fn items(&self) -> &[T] {
+        &self.items
+    }
+
     /// The newest one that fits. It stays, and counts as just kept.
     pub fn touch(&mut self, fits: impl Fn(&T) -> bool) -> Option<&mut T> {
         let place = self.items.iter().rposition(fits)?;

@@ -1,0 +1,81 @@
+//! The bounds that hold for the whole process. They begin as those of the smallest gateway, and grow when a larger one starts.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use tokio::sync::Semaphore;
+
+use crate::shared::limits::{
+    BODY_BYTES_MAX, BODY_MEMORY_BYTES, BUFFERS_MAX, DOCUMENTS_BYTES, FETCHES_MAX, INDEX_BYTES, MEMORY_BYTES_MAX,
+    UPLOADS_MAX, WRITES_MAX,
+};
+use crate::shared::sizes::Sizes;
+
+/// A permit for each byte of an image in memory.
+pub static MEMORY: Budget = Budget::new(BODY_MEMORY_BYTES);
+/// A permit for each byte of the images that have their turn. The others stay in their sockets, which costs less than a file.
+pub static TURNS: Budget = Budget::new(BODY_MEMORY_BYTES / 2);
+/// A permit for each write of a body to its file.
+pub static WRITES: Budget = Budget::new(WRITES_MAX);
+/// A permit for each image that is being handed to the cluster. None is held while a client is waited for.
+pub static UPLOADS: Budget = Budget::new(UPLOADS_MAX);
+/// A further one if it is sent from a file on a connection of its own.
+pub static BUFFERS: Budget = Budget::new(BUFFERS_MAX);
+/// A permit for each chunk that is being fetched. None is held while a client is waited for.
+pub static FETCHES: Budget = Budget::new(FETCHES_MAX);
+/// A permit for each byte of the S3 documents that are being read.
+pub static DOCUMENTS: Budget = Budget::new(DOCUMENTS_BYTES);
+static S3_INDEX_BYTES: AtomicUsize = AtomicUsize::new(INDEX_BYTES);
+
+/// Permits whose number never falls.
+pub struct Budget {
+    pub permits: Semaphore,
+    size: AtomicUsize, // permits, free or not
+}
+
+impl Budget {
+    const fn new(size: usize) -> Budget {
+        Budget { permits: Semaphore::const_new(size), size: AtomicUsize::new(size) }
+    }
+
+    fn grow_to(&self, size: usize) {
+        let size = size.min(Semaphore::MAX_PERMITS);
+        let before = self.size.fetch_max(size, Ordering::Relaxed);
+        self.permits.add_permits(size.saturating_sub(before));
+    }
+}
+
+/// Makes every budget large enough for a gateway of these sizes.
+pub fn grow_to(sizes: &Sizes) {
+    MEMORY.grow_to(sizes.body_memory_bytes());
+    TURNS.grow_to(sizes.body_memory_bytes() / 2);
+    WRITES.grow_to(WRITES_MAX * sizes.connection_scale());
+    UPLOADS.grow_to(sizes.uploads());
+    BUFFERS.grow_to(BUFFERS_MAX * sizes.scale());
+    FETCHES.grow_to(FETCHES_MAX * sizes.scale());
+    DOCUMENTS.grow_to(DOCUMENTS_BYTES * sizes.scale());
+    S3_INDEX_BYTES.fetch_max(sizes.s3_index_bytes(), Ordering::Relaxed);
+}
+
+/// Bytes of one body that are kept in memory. A larger one waits in a file.
+pub fn body_bytes_max() -> usize {
+    let bodies = BODY_MEMORY_BYTES / MEMORY_BYTES_MAX;
+    (MEMORY.size.load(Ordering::Relaxed) / bodies).min(BODY_BYTES_MAX)
+}
+
+/// Bytes of all indexes by which the S3 API finds images.
+pub fn s3_index_bytes() -> usize {
+    S3_INDEX_BYTES.load(Ordering::Relaxed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn largest_size_counts_and_permits_in_use_stay_counted() {
+        let budget = Budget::new(4);
+        let _held = budget.permits.try_acquire_many(3);
+        [10, 6, 10].into_iter().for_each(|size| budget.grow_to(size));
+        assert_eq!(budget.permits.available_permits(), 7);
+    }
+}

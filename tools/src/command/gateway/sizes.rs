@@ -1,0 +1,122 @@
+//! The sizes of a gateway: from the machine, the limit of open files, and what the user has set.
+
+use ::gateway::{Settings, Sizes};
+use clap::Args;
+use client::Options;
+use disk::descriptors;
+use node::{NodeConfig, units};
+
+/// Descriptors of the process for each connection that a gateway on its own serves: a socket, a file, and a share of the connections to
+/// nodes.
+const DESCRIPTORS_ALONE: u64 = 3;
+/// The same beside a node, which needs most of them itself and ends if it gets none for its log.
+const DESCRIPTORS_BESIDE: u64 = 16;
+
+/// The flags of `helio gateway` that are also settings of a node.
+#[derive(Args, Debug)]
+pub struct SizeArguments {
+    /// Threads that serve HTTP and S3 [default: one for each CPU, from 2 to 64]
+    #[arg(long, value_name = "N")]
+    http_threads: Option<u16>,
+    /// Memory for images on their way [default: 16M for each thread, as memory allows]
+    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    http_memory_bytes: Option<u64>,
+    /// Maximum connections at a time [default: 2048 to 8192, by the size of the machine]
+    #[arg(long, value_name = "N")]
+    http_connections_max: Option<u32>,
+    /// Choose all sizes as on a machine with this many CPUs [default: those that the process may use]
+    #[arg(long, value_name = "N")]
+    machine_cpus: Option<u16>,
+    /// Choose all sizes as on a machine with this much memory [default: that of the machine or cgroup]
+    #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
+    machine_memory_bytes: Option<u64>,
+}
+
+impl SizeArguments {
+    /// A configuration with these values, and the defaults otherwise.
+    pub fn config(&self) -> NodeConfig {
+        NodeConfig {
+            http_threads: self.http_threads.unwrap_or(0),
+            http_memory_bytes: self.http_memory_bytes.unwrap_or(0),
+            http_connections_max: self.http_connections_max.unwrap_or(0),
+            machine_cpus: self.machine_cpus.unwrap_or(0),
+            machine_memory_bytes: self.machine_memory_bytes.unwrap_or(0),
+            ..NodeConfig::default()
+        }
+    }
+}
+
+/// What one gateway gets.
+#[derive(Clone, Copy, Debug)]
+pub struct Chosen {
+    pub sizes: Sizes,
+    /// As far as the limit of open files allows.
+    pub connections_max: usize,
+    connections_wanted: usize,
+    waiting_descriptors: usize,
+    descriptors: u64,
+}
+
+impl Chosen {
+    /// For the gateway of this node. Raises the limit of open files.
+    pub fn beside(config: &NodeConfig) -> Chosen {
+        let capacity = config.capacity();
+        let sizes = Sizes::of(capacity.cpus() / 2, config.gateway_bytes(&capacity));
+        let chosen = Chosen::fitted(config, sizes, DESCRIPTORS_BESIDE);
+        Chosen { waiting_descriptors: count(chosen.descriptors / DESCRIPTORS_BESIDE), ..chosen }
+    }
+
+    /// For a gateway without a node. It leaves half of the memory to the kernel, for sockets and files. Raises the limit of open files.
+    pub fn alone(config: &NodeConfig) -> Chosen {
+        let capacity = config.capacity();
+        Chosen::fitted(config, Sizes::of(capacity.cpus(), capacity.memory_bytes() / 2), DESCRIPTORS_ALONE)
+    }
+
+    fn fitted(config: &NodeConfig, mut sizes: Sizes, descriptors_each: u64) -> Chosen {
+        if config.http_threads > 0 {
+            sizes = sizes.with_threads(config.http_threads.into());
+        }
+        if config.http_memory_bytes > 0 {
+            sizes = sizes.with_body_memory(count(config.http_memory_bytes));
+        }
+        let connections_wanted = match config.http_connections_max {
+            0 => sizes.connections(),
+            set => count(set.into()),
+        };
+        let descriptors = descriptors::raise().or_else(|_| descriptors::limit()).unwrap_or(u64::MAX);
+        let connections_max = connections_wanted.min(count(descriptors / descriptors_each)).max(1);
+        // Waiting clients may have all but the socket and the file of each other connection.
+        let waiting_descriptors = count(descriptors).saturating_sub(2 * connections_max);
+        Chosen { sizes, connections_max, connections_wanted, waiting_descriptors, descriptors }
+    }
+
+    /// The default settings, with these sizes.
+    pub fn settings(&self, options: &Options) -> Settings {
+        let mut settings = Settings::sized(options, self.sizes);
+        settings.connections_max = self.connections_max;
+        settings.waiting_max = settings.waiting_max.min(self.waiting_descriptors);
+        settings
+    }
+
+    pub fn log(&self) {
+        let Chosen { sizes, connections_max, descriptors, .. } = *self;
+        if connections_max < self.connections_wanted {
+            tracing::info!(
+                "the limit of open files is {descriptors}, so {connections_max} clients may use HTTP at a time"
+            );
+        }
+        tracing::info!(
+            http_threads = sizes.threads(),
+            http_memory_bytes = sizes.body_memory_bytes(),
+            http_connections_max = connections_max,
+            uploads = sizes.uploads(),
+            decoders = sizes.decoders(),
+            s3_index_bytes = sizes.s3_index_bytes(),
+            "sizes of the gateway"
+        );
+    }
+}
+
+fn count(number: u64) -> usize {
+    usize::try_from(number).unwrap_or(usize::MAX)
+}
