@@ -1,11 +1,16 @@
-"""A cluster of one node, and a look into its inboxes."""
+"""A cluster in the chosen shape, and a look into its inboxes."""
 
+import configparser
 import http.client
 import json
+import re
 import shutil
+from pathlib import Path
 
 from processes import Failure, Process, wait_for
+from shape import chosen
 
+SHAPE = chosen()
 # Short times, so that the images of a killed worker come back within a seed.
 POOL_RULES = "lease_ms=3000&retry_after_ms=100&attempts=20"
 # A name that the node accepts in the header Host, without being told that it begins with a bucket.
@@ -13,41 +18,90 @@ HOST_NAME = "first.pictures.localhost"
 
 
 class Cluster:
+    """Node N listens at 127.0.0.N, on four ports from `port` on."""
+
     def __init__(self, port, inboxes):
         """`inboxes` tells for each name whether it is a pool, in the order in which pictures pass them."""
         self.inboxes = inboxes
-        self.data = f"data-{port}"
-        self.client, self.peer, self.http, self.s3 = (f"127.0.0.1:{port + offset}" for offset in range(4))
-        self.node = None
+        self.port = port
+        self.folder = Path(f"cluster-{port}")
+        self.hosts = {number: f"127.0.0.{number}" for number in range(1, SHAPE.nodes + 1)}
+        self.http = f"127.0.0.1:{port + 2}"
+        self.s3 = f"127.0.0.1:{port + 3}"
+        self.urls = [f"http://{host}:{port + 2}" for host in self.hosts.values()]
+        self.keys = self.folder / "keys" if SHAPE.keys else None
+        # For commands of `helio`.
+        self.flags = ["--nodes", ",".join(f"{host}:{port}" for host in self.hosts.values())]
+        self.headers = {}
+        self.nodes = {}
+        self.folder.mkdir()
+        if self.keys:
+            self.run("keys", "init", "--nodes", SHAPE.nodes, "--dir", self.keys)
+            self.flags += ["--key", self.keys / "admin.pem"]
         self.start()
+        if self.keys:
+            token = re.search(r"^Token: (.*)", self.key_file("tester", "--admin").read_text(), re.MULTILINE)[1]
+            self.headers = {"Authorization": f"Bearer {token}"}
+        if not SHAPE.history:
+            self.request("PUT", "/v1/retention?for_ms=0")
         for name, is_pool in inboxes.items():
             self.request("PUT", f"/v1/pools/{name}?{POOL_RULES}" if is_pool else f"/v1/inboxes/{name}")
 
+    def run(self, *arguments):
+        process = Process("administrator", "helio", *arguments)
+        if process.wait() != 0:
+            raise Failure(f"a command of the administrator fails:\n{process.log.read_text()}")
+
+    def key_file(self, user, *rights):
+        """Makes the user's key and S3 credentials at their first use."""
+        path = self.keys / f"{user}.pem"
+        if not path.exists():
+            rights = rights or ["--send-to", "*", "--send-as", "*", "--receive", "*", "--s3", "--s3-secret", self.keys / "s3.secret"]
+            self.run("keys", "client", user, *rights, "--out", path, *self.flags)
+        return path
+
+    def credentials(self, user):
+        """The id and the secret for S3."""
+        if not self.keys:
+            return user, "anything"
+        parsed = configparser.ConfigParser()
+        parsed.read(self.key_file(user).with_suffix(".s3"))
+        return parsed["default"]["aws_access_key_id"], parsed["default"]["aws_secret_access_key"]
+
+    def start_node(self, number):
+        members = [f"--member={other}={host}:{self.port},{host}:{self.port + 1}" for other, host in self.hosts.items()]
+        doors = ["--http", f"{self.hosts[number]}:{self.port + 2}", "--s3", f"{self.hosts[number]}:{self.port + 3}"]
+        keys = ["--key", self.keys / f"node-{number}.pem", "--s3-secret", self.keys / "s3.secret"] if self.keys else []
+        return Process(f"node{number}", "helio", "node", "--id", number, *SHAPE.flags(self.folder / f"data-{number}"),
+                       "--segment-bytes", "1M", *members, *doors, "--http-names", HOST_NAME, *keys)
+
     def start(self):
         def is_ready():
-            # The kernel frees the port (code 6) and the lock (code 5) of a killed node a little later.
-            if self.node is None or self.node.poll() in (5, 6):
-                self.node = Process("node", "helio", "node", "--id", 1, "--data", self.data, "--cores", 1, "--segment-bytes", "1M",
-                                    "--client", self.client, "--peer", self.peer, "--http", self.http, "--s3", self.s3,
-                                    "--http-names", HOST_NAME)
-            elif self.node.returncode is not None:
-                raise Failure(f"the node does not start:\n{self.node.log.read_text()}")
-            return self.attempt("GET", "/readyz")[0] == 200
+            for number in self.hosts:
+                node = self.nodes.get(number)
+                # The kernel frees the port (code 6) and the lock (code 5) of a killed node a little later.
+                if node is None or node.poll() in (5, 6):
+                    self.nodes[number] = self.start_node(number)
+                elif node.returncode is not None:
+                    raise Failure(f"node {number} does not start:\n{node.log.read_text()}")
+            return all(self.attempt("GET", "/readyz", address=url.removeprefix("http://"))[0] == 200 for url in self.urls)
 
-        wait_for("the node to start", is_ready)
+        wait_for("the nodes to start", is_ready)
 
     def kill(self):
-        self.node.end()
-        self.node = None
+        for node in self.nodes.values():
+            node.kill()
+        while self.nodes:
+            self.nodes.popitem()[1].wait()
 
     def discard(self):
         self.kill()
-        shutil.rmtree(self.data)
+        shutil.rmtree(self.folder)
 
-    def attempt(self, method, path, body=None):
-        connection = http.client.HTTPConnection(self.http, timeout=60)
+    def attempt(self, method, path, body=None, address=None):
+        connection = http.client.HTTPConnection(address or self.http, timeout=60)
         try:
-            connection.request(method, path, body)
+            connection.request(method, path, body, self.headers)
             response = connection.getresponse()
             return response.status, response.read()
         except (OSError, http.client.HTTPException):

@@ -30,8 +30,14 @@ COMMANDS = [
 
 
 def rclone(cluster, user):
+    key, secret = cluster.credentials(user)
     return ["rclone", "move", "-v", "--config=/dev/null", "--retries=1", "--low-level-retries=2", "--s3-provider=Other",
-            f"--s3-endpoint=http://{cluster.s3}", f"--s3-access-key-id={user}", "--s3-secret-access-key=anything"]
+            f"--s3-endpoint=http://{cluster.s3}", f"--s3-access-key-id={key}", f"--s3-secret-access-key={secret}"]
+
+
+def script(cluster, language):
+    key = ["env", f"KEY_FILE={cluster.key_file('script')}"] if cluster.keys else []
+    return [*key, *SCRIPTS[language], ",".join(cluster.urls)]
 
 
 class Program:
@@ -81,7 +87,7 @@ class Watcher(Program):
         if removal and self.stall_max < math.inf:
             removal += ["--remove-after", f"{self.stall_max}s"]
         other = random.choice([[], ["-r"], ["--hidden"], ["--in-flight", 1], ["--from", "other"], ["--journal", "journal"]])
-        return ["helio", "send", self.source.path, "--watch", "--to", "first", "--nodes", cluster.client, *self.flags, *removal, *other]
+        return ["helio", "send", self.source.path, "--watch", "--to", "first", *cluster.flags, *self.flags, *removal, *other]
 
     def photograph(self, random):
         for _ in range(random.randint(1, 4)):
@@ -113,8 +119,9 @@ class Uploader(Program):
             return [*rclone(cluster, self.camera), *flags, self.folder, ":s3:first"]
         if self.tool == "put":
             host = [] if is_careful else random.choice([[], ["first.localhost"], [HOST_NAME]])
-            return ["python", "users/put.py", cluster.s3, "first", self.folder, *host]
-        return [*SCRIPTS[self.tool], f"http://{cluster.http}", "send", "first", self.folder]
+            signing = ["env", f"CREDENTIALS={':'.join(cluster.credentials(self.camera))}"] if cluster.keys else []
+            return [*signing, "python", "users/put.py", cluster.s3, "first", self.folder, *host]
+        return [*script(cluster, self.tool), "send", "first", self.folder]
 
     def photograph(self, random):
         # These tools delete by name. A file that is written while they run could be lost with any server.
@@ -129,9 +136,9 @@ class Work(Program):
         super().__init__("work")
 
     def draw(self, random, cluster, is_careful):
-        script = COMMANDS[0] if is_careful else random.choice(COMMANDS)
+        command = COMMANDS[0] if is_careful else random.choice(COMMANDS)
         return ["helio", "work", "first", "--follow", "--result-to", "second", "--jobs", random.randint(1, 3),
-                "--nodes", cluster.client, "--", "sh", "-c", script, "sh", "{}"]
+                *cluster.flags, "--", "sh", "-c", command, "sh", "{}"]
 
 
 class Module(Program):
@@ -142,7 +149,7 @@ class Module(Program):
 
     def draw(self, random, cluster, is_careful):
         handler = "plain" if is_careful else random.choice(HANDLERS[self.language])
-        return [*SCRIPTS[self.language], f"http://{cluster.http}", *self.arguments, handler]
+        return [*script(cluster, self.language), *self.arguments, handler]
 
 
 class Inbox(Program):
@@ -160,7 +167,7 @@ class Inbox(Program):
         if is_careful or random.random() < 0.7:
             self.target = self.targets[cluster]
         flags = random.choice([[], ["--keep-paths"]])
-        return ["helio", "inbox", self.inbox, "--follow", "--out", self.target.path, "--nodes", cluster.client, *flags]
+        return ["helio", "inbox", self.inbox, "--follow", "--out", self.target.path, *cluster.flags, *flags]
 
     def drives(self):
         return [self.target] if self.pictures.among(contents(self.target.storage)) else []

@@ -6,11 +6,14 @@ import time
 from pathlib import Path
 from random import Random
 
-import steps
-from folders import system
-from processes import Failure, check_command_lines, pause
-from programs import REMOVE_AFTER_SECONDS
-from world import World
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+import steps  # noqa: E402
+from folders import system  # noqa: E402
+from processes import Failure, check_command_lines, pause  # noqa: E402
+from programs import REMOVE_AFTER_SECONDS  # noqa: E402
+from shape import discards  # noqa: E402
+from world import World  # noqa: E402
 
 MISTAKES = 12
 PAUSES = (0, 0.1, 0.3, 0.5, 0.8)
@@ -19,7 +22,7 @@ PAUSES = (0, 0.1, 0.3, 0.5, 0.8)
 def enter(helio, work, logs):
     home = Path(work, "world")
     system("ip", "link", "set", "lo", "up")
-    system("mount", "-t", "tmpfs", "-o", "size=4g", "world", home)
+    system("mount", "-t", "tmpfs", "-o", "size=16g", "world", home)
     os.chdir(home)
     for folder in ("bin", "mnt", "targets", "tmp"):
         os.mkdir(folder)
@@ -44,6 +47,8 @@ def play(seed):
         time.sleep(REMOVE_AFTER_SECONDS)
     world.check()
     check_command_lines()
+    if found := discards(Path("logs").glob("*-node*.log")):
+        raise Failure("\n".join(found))
     print(f"{world}: {len(world.pictures.written)} pictures, {len(world.delivered())} at their target, "
           f"{len(world.pictures.given_up)} given up by the person")
 

@@ -66,7 +66,7 @@ def run_twice_at_once(world, random):
     program.start()
 
 
-def kill_the_node(world, _random):
+def kill_the_nodes(world, _random):
     world.cluster().kill()
     world.cluster().start()
 
@@ -118,7 +118,7 @@ def mistype_a_limit(world, random):
     typed, meant = random.choice(LIMITS)
 
     def register(flags):
-        return Process("register", "helio", "register", inbox, "--nodes", cluster.client, *flags.split()).wait()
+        return Process("register", "helio", "register", inbox, *cluster.flags, *flags.split()).wait()
 
     for program in world.consumers:
         program.stop()
@@ -129,7 +129,7 @@ def mistype_a_limit(world, random):
         pause(2)
         wait_for("the backlog to age", lambda: cluster.page(inbox)["oldest_ms"] >= 2000)
     register(typed)
-    random.choice([take_pictures, take_pictures, kill_the_node, start_what_has_ended])(world, random)
+    random.choice([take_pictures, take_pictures, kill_the_nodes, start_what_has_ended])(world, random)
     pause(1)
     wait_for("the limit to be corrected", lambda: register(meant) == 0)
     start_what_has_ended(world, random)
@@ -149,7 +149,7 @@ def draw(world, random, count):
         start_what_has_ended: 3,
         run_twice_at_once: 2,
         kill_a_program: 2,
-        kill_the_node: 1,
+        kill_the_nodes: 1,
         switch_to_the_other_cluster: 1,
         throw_the_trial_away: 1,
         mistype_a_limit: 0.5,

@@ -1,13 +1,13 @@
-// A user's program for the TypeScript module: module.mjs URL send|receive|work|relay INBOX FOLDER [HANDLER]
+// A user's program for the TypeScript module: module.mjs URLS send|receive|work|relay INBOX FOLDER [HANDLER]
 //
-// A handler that runs to its end has saved the picture, or returned it as a result.
+// A handler that runs to its end has saved the picture, or returned it as a result. KEY_FILE names the key, if one is needed.
 
 import { randomUUID } from "node:crypto";
 import { readFile, readdir, unlink, writeFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Heliograph } from "heliograph";
 
-const [url, role, inbox, folder, handler] = process.argv.slice(2);
+const [urls, role, inbox, folder, handler] = process.argv.slice(2);
 let calls = 0;
 
 const save = (image) => writeFile(`${folder}/${randomUUID()}.jpg`, image.stream());
@@ -31,7 +31,7 @@ const handlers = {
   },
 };
 
-const helio = new Heliograph(url);
+const helio = new Heliograph(urls.split(","), { keyFile: process.env.KEY_FILE });
 if (role === "send") {
   for (const name of await readdir(folder)) {
     await helio.send(await readFile(`${folder}/${name}`), { from: "script", to: inbox, name });

@@ -1,17 +1,18 @@
-"""A user's program for the Python module: module.py URL send|receive|work|relay INBOX FOLDER [HANDLER]
+"""A user's program for the Python module: module.py URLS send|receive|work|relay INBOX FOLDER [HANDLER]
 
-A handler that runs to its end has saved the picture, or returned it as a result.
+A handler that runs to its end has saved the picture, or returned it as a result. KEY_FILE names the key, if one is needed.
 """
 
 import asyncio
 import itertools
+import os
 import sys
 import uuid
 from pathlib import Path
 
 from heliograph import Heliograph
 
-url, role, inbox, folder = sys.argv[1:5]
+urls, role, inbox, folder = sys.argv[1:5]
 calls = itertools.count(1)
 
 
@@ -48,7 +49,7 @@ async def async_generator(image):
     save(image)
 
 
-helio = Heliograph(url)
+helio = Heliograph(urls.split(","), key_file=os.environ.get("KEY_FILE"))
 if role == "send":
     for path in sorted(Path(folder).iterdir()):
         helio.send(path, sender="script", to=inbox)
