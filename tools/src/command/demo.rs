@@ -2,13 +2,14 @@
 //! half-way, and compares every byte.
 //!
 //! One receiver (`gallery`) is connected all the time. The other (`archive`) connects only after the killed node is
-//! back, so its images wait on disk until then. Both get every image.
+//! back, so its images wait on disk until then. Both get every image, and so does a pool with two workers.
 
 mod arguments;
 mod images;
 mod live;
 mod pair;
 mod pipeline;
+mod pool;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use client::{Client, MemorySource, Options, PendingImage, Receipt, Routing, Sender};
-use cluster::{Cluster, Ledger, Problem, Received, Setup};
+use cluster::{Cluster, Ledger, Problem, Received, Setup, Shape};
 use serde_json::json;
 
 pub use self::arguments::DemoArguments;
@@ -28,14 +29,17 @@ use crate::table::{Table, counted, grouped};
 
 use images::Photograph;
 use live::LiveInbox;
+use pool::{POOL, WORKERS, Workers};
 
 /// Receivers: the first is connected all the time, the second at the end.
 const RECEIVERS: [&str; 2] = ["gallery", "archive"];
 /// Time between two checks while waiting.
 const POLL: Duration = Duration::from_millis(1);
+/// Cores of each node, whatever the machine has: users' nodes have several.
+const CORES: u16 = 3;
 /// Small settings for the nodes, so that the demo needs little memory and disk space.
-const NODE_SETTINGS: [&str; 5] =
-    ["http = \"off\"", "cores = 1", "segment_bytes = 4194304", "cache_bytes = 16777216", "reserve_bytes = 67108864"];
+const NODE_SETTINGS: [&str; 4] =
+    ["http = \"off\"", "segment_bytes = 4194304", "cache_bytes = 16777216", "reserve_bytes = 67108864"];
 
 /// Runs the demo. Fails unless every image arrived exactly once, intact and in order.
 ///
@@ -79,7 +83,7 @@ fn stay(cluster: &mut Cluster, photographs: &[Photograph], interrupt: &Arc<Atomi
     let sender = Sender::connect(options.clone(), SENDER).map_err(cluster::problem("sender"))?;
     let mut ledger = Ledger::new();
     for photograph in 0..photographs.len() {
-        let flying = submit(&sender, &mut ledger, photographs, photograph)?;
+        let flying = submit(&sender, &mut ledger, photographs, photograph, &[])?;
         flying.pending.wait().map_err(cluster::problem("sending for visitors"))?;
     }
     pipeline::register(&options)?;
@@ -96,7 +100,7 @@ fn stay(cluster: &mut Cluster, photographs: &[Photograph], interrupt: &Arc<Atomi
 
 fn prepare(arguments: &DemoArguments, log: Option<&str>, interrupt: Arc<AtomicBool>) -> Result<Cluster, Problem> {
     let program: PathBuf = std::env::current_exe().map_err(cluster::problem("cannot find the own executable"))?;
-    let mut setup = Setup::new(program);
+    let mut setup = Setup::of_shape(program, Shape { cores: CORES, ..Shape::PLAIN });
     setup.settings = NODE_SETTINGS.map(str::to_owned).to_vec();
     setup.parent = arguments.dir.clone();
     setup.interrupt = interrupt;
@@ -155,7 +159,7 @@ impl<'a> Demo<'a> {
 
     fn run(mut self) -> Result<Outcome, Problem> {
         let folder = self.cluster.folder().display().to_string();
-        note!("starting three nodes in {folder}");
+        note!("starting three nodes with {CORES} cores each in {folder}");
         self.cluster.start_all()?;
         let leader = self.cluster.wait_ready(cluster::nodes::READY_PATIENCE)?.0;
         for number in self.cluster.numbers() {
@@ -164,6 +168,7 @@ impl<'a> Demo<'a> {
             note!("  n{number}  process {process}  {address}  {role}");
         }
         self.register()?;
+        let workers = Workers::start(self.options_any())?;
         let gallery = LiveInbox::open(self.options_any(), RECEIVERS[0])?;
 
         let half = self.photographs.len() / 2;
@@ -186,6 +191,8 @@ impl<'a> Demo<'a> {
         let archived = cluster::receive(self.options_any(), RECEIVERS[1], self.photographs.len(), PATIENCE)?;
         self.ledger.check(RECEIVERS[0], &live)?;
         self.ledger.check(RECEIVERS[1], &archived)?;
+        workers.finish(self.photographs)?;
+        note!("the workers of {POOL} have sent one result for each");
         let delivered = self.delivery_times(&live);
         let accepted = self.accepted.into_iter().map(|accepted| accepted.expect("the ledger checked all")).collect();
         Ok(Outcome { accepted, delivered, leader_killed: leader, leader_next: next, pause, flying: last - half })
@@ -223,7 +230,7 @@ impl<'a> Demo<'a> {
             self.senders[slot] = Some(sender.map_err(cluster::problem(format!("sender at n{via}")))?);
         }
         let sender = self.senders[slot].as_ref().expect("opened above");
-        submit(sender, &mut self.ledger, self.photographs, photograph)
+        submit(sender, &mut self.ledger, self.photographs, photograph, &[POOL])
     }
 
     fn wait(&mut self, flying: Flying, via: u64) -> Result<(), Problem> {
@@ -256,7 +263,7 @@ impl<'a> Demo<'a> {
                 let mut options = self.options_any();
                 options.nodes.sort_by_key(|address| *address != self.cluster.address(leader).client);
                 let sender = Sender::connect(options, SENDER).map_err(cluster::problem("sender at the leader"))?;
-                under.push((submit(&sender, &mut self.ledger, self.photographs, photograph)?, via));
+                under.push((submit(&sender, &mut self.ledger, self.photographs, photograph, &[POOL])?, via));
                 self.anywhere.push(sender);
             } else {
                 under.push((self.hand_over(photograph, via)?, via));
@@ -285,14 +292,16 @@ impl<'a> Demo<'a> {
     }
 }
 
+/// Sends a photograph to `RECEIVERS` and to `pools`.
 fn submit(
     sender: &Sender,
     ledger: &mut Ledger,
     photographs: &[Photograph],
     photograph: usize,
+    pools: &[&str],
 ) -> Result<Flying, Problem> {
     let Photograph { name, bytes } = &photographs[photograph];
-    let receivers = RECEIVERS.map(str::to_owned);
+    let receivers = Vec::from_iter(RECEIVERS.iter().chain(pools).map(|name| (*name).to_owned()));
     let number = ledger.begin(name, &receivers, bytes.clone());
     let source = Arc::new(MemorySource(bytes.clone()));
     let pending = sender.submit(source, name, &receivers).map_err(cluster::problem(format!("sending {name}")))?;
@@ -321,8 +330,8 @@ impl Outcome {
         }
         say!("{}", table.render());
         say!(
-            "{}, {}, arrived at {} exactly once, intact and in order; n{} was killed as leader with {} on the \
-             way, n{} led after {:.0} ms; {:.1} s in all",
+            "{}, {}, arrived at {} exactly once, intact and in order, and a pool made one result of each; n{} was \
+             killed as leader with {} on the way, n{} led after {:.0} ms; {:.1} s in all",
             counted(photographs.len() as u64, "image"),
             counted(bytes, "byte"),
             counted(RECEIVERS.len() as u64, "receiver"),
@@ -350,7 +359,8 @@ impl Outcome {
             "{}",
             json!({ "images": images, "receivers": RECEIVERS, "exactly_once": true, "leader_killed": self.leader_killed,
                 "leader_next": self.leader_next, "leaderless_ms": self.pause.as_secs_f64() * 1e3,
-                "in_flight_at_kill": self.flying, "seconds": elapsed.as_secs_f64() })
+                "in_flight_at_kill": self.flying, "seconds": elapsed.as_secs_f64(), "cores": CORES,
+                "pool": { "name": POOL, "workers": WORKERS, "results": photographs.len() } })
         );
     }
 }
