@@ -18,8 +18,8 @@ use proto::client::{NodeStatus, Target};
 
 use crate::filling::{Filling, Progress};
 use crate::load::Snapshot;
-use crate::node;
 use crate::numbers::{at_us, histogram, median, record, round, table};
+use crate::{node, shape};
 
 /// Time limit for a request to the cluster.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -78,6 +78,7 @@ pub struct BacklogArguments {
 pub fn run(arguments: &BacklogArguments) -> Result<(), String> {
     let names: Vec<String> = (1..=arguments.receivers.max(1)).map(|number| format!("receiver-{number}")).collect();
     let mut cluster = start(arguments, &names)?;
+    shape::print(shape::plain(arguments.cores));
     let empty_bytes = disk_bytes(cluster.folder());
     for _ in 0..arguments.turns.max(1) {
         let mut images = arguments.images;

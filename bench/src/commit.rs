@@ -10,7 +10,7 @@ use std::time::Duration;
 use ::node::units;
 use clap::{Args, ValueEnum};
 use client::{Client, Options, ProbeLoad, ProbePlan, Routing};
-use cluster::Cluster;
+use cluster::{Cluster, Shape};
 use hdrhistogram::Histogram;
 use proto::client::{NodeStatus, Target};
 use proto::limits::PROBE_BYTES_MAX;
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use crate::failure::failed;
 use crate::load::{Load, Snapshot};
 use crate::numbers::{PERCENTILES, at_us, histogram, percentiles_json, record, round, table};
-use crate::{loopback, node};
+use crate::{loopback, node, shape};
 
 /// Blocking flushes of each baseline.
 const FLOOR_COUNT: usize = 1000;
@@ -120,6 +120,7 @@ struct Step {
 struct Subject {
     // The nodes that this program started. Dropping it ends them.
     started: Option<Cluster>,
+    shape: Shape,
     address: String,
     leader: u64,
     processes: Vec<u32>,
@@ -142,8 +143,9 @@ pub fn run(arguments: &CommitArguments) -> Result<(), String> {
     let baseline = Baseline { before: first, after: last };
     let report = Report { arguments, leader: subject.leader, baseline, steps };
     if arguments.json {
-        println!("{:#}", report.json());
+        shape::print_json(subject.shape, report.json());
     } else {
+        shape::print(subject.shape);
         report.print();
     }
     Ok(())
@@ -182,12 +184,13 @@ fn start(arguments: &CommitArguments) -> Result<Subject, String> {
     let mut processes = vec![std::process::id()];
     processes.extend(cluster.numbers().into_iter().map(|number| cluster.process(number).id()));
     let address = cluster.address(via).client.clone();
-    Ok(Subject { started: Some(cluster), address, leader, processes })
+    Ok(Subject { started: Some(cluster), shape: shape::plain(arguments.cores), address, leader, processes })
 }
 
 fn running(arguments: &CommitArguments) -> Result<Subject, String> {
     let mut options = Options::new(arguments.nodes.iter().cloned());
     options.deadline = Some(PATIENCE);
+    let shape = shape::of_cluster(&options).map_err(|error| error.to_string())?;
     let status: NodeStatus =
         Client::new(options).and_then(|mut client| client.status()).map_err(|error| error.to_string())?;
     let leader = status.leader;
@@ -202,7 +205,7 @@ fn running(arguments: &CommitArguments) -> Result<Subject, String> {
         }
     };
     // The nodes may be on other machines: their CPU time counts as that of other processes.
-    Ok(Subject { started: None, address, leader: leader.0, processes: vec![std::process::id()] })
+    Ok(Subject { started: None, shape, address, leader: leader.0, processes: vec![std::process::id()] })
 }
 
 fn step(arguments: &CommitArguments, subject: &Subject, in_flight: usize) -> Result<Step, String> {

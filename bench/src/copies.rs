@@ -24,9 +24,9 @@ use proto::members::ClusterChange;
 use serde_json::json;
 
 use crate::failure::failed;
-use crate::images;
 use crate::numbers::{at_us, median, round, table};
 use crate::stream::{self, Audit, Plan};
+use crate::{images, shape};
 
 const PATIENCE: Duration = Duration::from_secs(600);
 /// The receiver of the images that wait.
@@ -257,8 +257,9 @@ impl Report {
                 "idle": { "copied_mb_per_second": round(idle), "met": idle >= BAR_SHARE * limit },
                 "steps": steps.collect::<Vec<_>>(), "audit": { "good": audit.is_good(), "text": audit.to_string() },
             });
-            return println!("{report:#}");
+            return shape::print_json(shape::plain(1), report);
         }
+        shape::print(shape::plain(1));
         println!("a sender of {} bytes, alone and beside the copying; latencies in microseconds", arguments.size);
         let row = |(in_flight, alone, beside): &(usize, Sending, Sending)| {
             let numbers = [

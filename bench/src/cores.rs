@@ -9,15 +9,15 @@ use std::time::Duration;
 use ::node::{cpus, units};
 use clap::Args;
 use client::{Client, ProbeLoad, ProbePlan, Routing};
-use cluster::Cluster;
+use cluster::{Cluster, Shape};
 use hdrhistogram::Histogram;
 use proto::client::Target;
 use serde_json::json;
 
 use crate::failure::failed;
-use crate::node;
 use crate::numbers::{at_us, histogram, percentiles_json, record, table};
 use crate::stream::{self, Audit, Plan};
+use crate::{node, shape};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Bytes of a record, as in `bench commit`.
@@ -119,6 +119,7 @@ fn measure(arguments: &CoresArguments, cluster: &Cluster, series: &mut Series) -
 }
 
 fn print(arguments: &CoresArguments, all: &[Series; 3]) {
+    let shape = Shape { nodes: 1, ..shape::plain(1) };
     let [default, _, polling] = all;
     let part = |of: fn(&Series) -> &Histogram<u64>| at_us(of(polling), 50.0) / at_us(of(default), 50.0).max(1e-9);
     let bars = [("commit", part(|series| &series.commits)), ("image", part(|series| &series.images))];
@@ -128,8 +129,9 @@ fn print(arguments: &CoresArguments, all: &[Series; 3]) {
                 "audit": { "good": series.audit.is_good(), "text": series.audit.to_string() } })
         });
         let bars = bars.map(|(what, found)| json!({ "of": what, "found": found, "limit": BAR, "met": found <= BAR }));
-        return println!("{:#}", json!({ "size": arguments.size, "series": series, "bars": bars }));
+        return shape::print_json(shape, json!({ "size": arguments.size, "series": series, "bars": bars }));
     }
+    shape::print(shape);
     println!("one node, one request in flight, images of {} bytes; latencies in microseconds", arguments.size);
     let rows = all.each_ref().map(|series| {
         let mut row = vec![series.name.to_owned()];

@@ -11,9 +11,9 @@ use cluster::ledger::bytes_of;
 use serde_json::json;
 
 use crate::failure::failed;
-use crate::images;
 use crate::numbers::{median, table};
 use crate::stream::{self, Plan};
+use crate::{node, shape};
 
 /// The share of one sender's rate that the crowd should reach.
 const BAR: f64 = 0.7;
@@ -39,6 +39,8 @@ pub struct CrowdArguments {
     /// Directory for the nodes' data, which is removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR")]
     dir: PathBuf,
+    #[arg(long, help = node::AS_DEPLOYED)]
+    as_deployed: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -49,10 +51,13 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
     if !(0.1..=3600.0).contains(&arguments.seconds) {
         return Err("--seconds: name a time between 0.1 s and an hour".to_owned());
     }
-    let cluster = images::start(&arguments.dir, 1)?;
+    let mut setup = node::setup(&arguments.dir, 1)?;
+    // With keys, the whole crowd shares one.
+    setup.settings.push("client_percent = 100".to_owned());
+    let started = node::start_as(setup, arguments.as_deployed)?;
     // Each of some thousand threads would fill megabytes of huge pages. The nodes have started, and keep theirs.
     rustix::thread::disable_transparent_huge_pages(true).map_err(failed("huge pages"))?;
-    let options = cluster.options(Routing::Home, Duration::from_secs(60));
+    let options = started.cluster.options(Routing::Home, Duration::from_secs(60));
     let receivers: Vec<String> = (0..arguments.clients).map(|number| format!("bench-{number}")).collect();
     let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;
     receivers.iter().try_for_each(|name| client.register(name).map(drop)).map_err(|error| error.to_string())?;
@@ -74,9 +79,9 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
     }
     let [many, single] = rates.map(|mut rates| median(&mut rates));
     if arguments.json {
-        println!(
-            "{:#}",
-            json!({ "clients": arguments.clients, "per_s": many, "one_sender_per_s": single, "bar": BAR })
+        shape::print_json(
+            started.shape,
+            json!({ "clients": arguments.clients, "per_s": many, "one_sender_per_s": single, "bar": BAR }),
         );
         return Ok(());
     }
@@ -84,6 +89,7 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
         vec![format!("{0} senders and {0} receivers", arguments.clients), format!("{many:.0}")],
         vec![format!("one sender with {IN_FLIGHT} in flight"), format!("{single:.0}")],
     ];
+    shape::print(started.shape);
     println!("{}", table(&["", "images/s"], &rows));
     println!("the crowd reaches {:.0} % of one sender's rate", many / single * 100.0);
     println!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 use ::node::units;
 use clap::Args;
 use client::{Client, Routing};
-use cluster::Cluster;
+use cluster::{Cluster, Shape};
 use serde_json::json;
 
-use crate::images;
 use crate::stream::{self, Audit, Plan};
+use crate::{node, shape};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long images flow before a kill.
@@ -57,6 +57,8 @@ pub struct FailoverArguments {
     /// Cores of each node.
     #[arg(long, default_value_t = 1, value_name = "N")]
     cores: u16,
+    #[arg(long, help = node::AS_DEPLOYED, conflicts_with_all = ["slow", "cores"])]
+    as_deployed: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -81,7 +83,8 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
         let (slow, dir) = (arguments.slow.clone(), arguments.dir.clone());
         return slow::run(&slow::Arguments { slow, rate, seconds, size, in_flight, dir, cores, json });
     }
-    let mut cluster = images::start(&arguments.dir, arguments.cores)?;
+    let mut started = node::start_as(node::setup(&arguments.dir, arguments.cores)?, arguments.as_deployed)?;
+    let cluster = &mut started.cluster;
     let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(|error| error.to_string())?;
     for number in 0..NAMES {
         client.register(&format!("bench-{number}")).map_err(|error| error.to_string())?;
@@ -91,14 +94,14 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
     for (victim, name, bar) in [(Victim::Leader, "leader", 100), (Victim::Home, "home", 300)] {
         let mut gaps = Vec::new();
         for _ in 0..arguments.kills.max(1) {
-            let (gap, found) = kill(&mut cluster, arguments, victim)?;
+            let (gap, found) = kill(cluster, arguments, victim)?;
             gaps.push(gap);
             audit.add(found);
         }
         gaps.sort_unstable();
         series.push(Series { name, gaps, bar: Duration::from_millis(bar) });
     }
-    print(arguments, &series, audit);
+    print(arguments, started.shape, &series, audit);
     if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
 }
 
@@ -143,7 +146,7 @@ fn kill(cluster: &mut Cluster, arguments: &FailoverArguments, victim: Victim) ->
     Ok((gap, outcome.audit))
 }
 
-fn print(arguments: &FailoverArguments, series: &[Series], audit: Audit) {
+fn print(arguments: &FailoverArguments, shape: Shape, series: &[Series], audit: Audit) {
     let ms = |gap: Duration| (gap.as_secs_f64() * 1e4).round() / 10.0;
     let median = |series: &Series| series.gaps[series.gaps.len() / 2];
     if arguments.json {
@@ -153,8 +156,9 @@ fn print(arguments: &FailoverArguments, series: &[Series], audit: Audit) {
                 "gaps_ms": series.gaps.iter().map(|gap| ms(*gap)).collect::<Vec<_>>() })
         });
         let audit = json!({ "good": audit.is_good(), "text": audit.to_string() });
-        return println!("{:#}", json!({ "series": series.collect::<Vec<_>>(), "audit": audit }));
+        return shape::print_json(shape, json!({ "series": series.collect::<Vec<_>>(), "audit": audit }));
     }
+    shape::print(shape);
     println!("longest time without an accepted image, at {} in flight, in milliseconds", arguments.in_flight);
     for series in series {
         let (found, most) = (median(series), series.gaps[series.gaps.len() - 1]);

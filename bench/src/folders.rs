@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::{Client, Options, Routing, Rules};
+use cluster::Shape;
 use cluster::ledger::bytes_of;
 use serde_json::json;
 
 use crate::failure::failed;
-use crate::node;
 use crate::numbers::{median, table};
 use crate::stream::{self, Plan};
+use crate::{node, shape};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const RECEIVER: &str = "bench";
@@ -44,6 +45,8 @@ pub struct FoldersArguments {
     /// Directory for the files and the nodes' data, which are removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR")]
     dir: PathBuf,
+    #[arg(long, help = node::AS_DEPLOYED)]
+    as_deployed: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -54,6 +57,7 @@ struct Ground {
     helio: PathBuf,
     folder: PathBuf,
     options: Options,
+    key: Option<PathBuf>,
 }
 
 /// A folder of pictures.
@@ -66,9 +70,14 @@ struct Source {
 /// Measures and prints.
 pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
     let helio = node::helio(arguments.helio.as_deref())?;
-    let cluster = node::start(node::setup(&arguments.dir, 1)?)?;
-    let ground =
-        Ground { helio, folder: cluster.folder().to_owned(), options: cluster.options(Routing::Home, PATIENCE) };
+    let started = node::start_as(node::setup(&arguments.dir, 1)?, arguments.as_deployed)?;
+    let cluster = &started.cluster;
+    let ground = Ground {
+        helio,
+        folder: cluster.folder().to_owned(),
+        options: cluster.options(Routing::Home, PATIENCE),
+        key: cluster.key_file("admin.pem"),
+    };
     let mut client = Client::new(ground.options.clone()).map_err(|error| error.to_string())?;
     client.register(RECEIVER).map_err(|error| error.to_string())?;
     client.configure(POOL, true, Rules::default(), "").map_err(failed("registering"))?;
@@ -93,11 +102,11 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
             limit.push(found.1);
         }
     }
-    print(arguments, rates.map(|both| both.map(|mut rates| median(&mut rates))));
+    print(arguments, started.shape, rates.map(|both| both.map(|mut rates| median(&mut rates))));
     Ok(())
 }
 
-fn print(arguments: &FoldersArguments, rates: [[f64; 2]; ROUTES.len()]) {
+fn print(arguments: &FoldersArguments, shape: Shape, rates: [[f64; 2]; ROUTES.len()]) {
     let (mut objects, mut rows) = (Vec::new(), Vec::new());
     for ((route, beside, bar), [own, limit]) in ROUTES.into_iter().zip(rates) {
         objects.push(json!({ "route": route, "per_s": own, "beside": beside, "beside_per_s": limit, "bar": bar }));
@@ -105,8 +114,9 @@ fn print(arguments: &FoldersArguments, rates: [[f64; 2]; ROUTES.len()]) {
         rows.push(vec![route.into(), format!("{own:.0}"), beside.into(), format!("{limit:.0}"), share]);
     }
     if arguments.json {
-        return println!("{:#}", json!({ "routes": objects }));
+        return shape::print_json(shape, json!({ "routes": objects }));
     }
+    shape::print(shape);
     println!("{}", table(&["", "files/s", "beside", "files/s", "share"], &rows));
     println!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
 }
@@ -181,6 +191,7 @@ impl Ground {
     fn helio(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.helio);
         command.args(arguments).env_clear().env("HELIO_NODES", self.options.nodes.join(",")).env("HOME", &self.folder);
+        command.envs(self.key.iter().map(|key| ("HELIO_KEY", key)));
         command
     }
 

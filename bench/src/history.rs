@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::{Client, Details, Forward, FoundImage, Inbox, Options, Query, Retention, Routing};
-use cluster::Cluster;
+use cluster::{Cluster, Shape};
 use proto::ids::InboxSeq;
 
 use crate::failure::failed;
 use crate::filling::Filling;
-use crate::node;
 use crate::numbers::{median, table};
+use crate::{node, shape};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The inbox with the history.
@@ -56,6 +56,8 @@ pub fn run(arguments: &HistoryArguments) -> Result<(), String> {
         return Err(format!("this needs {} MiB of free space: name another --dir, or fewer --images", needed >> 20));
     }
     let mut site = Site::start(arguments)?;
+    // The measured inbox has a retention of its own.
+    shape::print(Shape { has_history: true, ..shape::plain(1) });
     let archive = site.client.inbox(ARCHIVE).map_err(failed(ARCHIVE))?;
     let retention = Retention::new(None, Some(images * SMALL.size as u64));
     site.client.retain(&archive, Some(retention)).map_err(failed(ARCHIVE))?;

@@ -13,10 +13,12 @@ use std::path::PathBuf;
 
 use ::node::units;
 use clap::{Args, ValueEnum};
+use cluster::Shape;
 use serde_json::{Value, json};
 
 use self::ground::{Ground, Turn};
 use crate::numbers::{median, round, table};
+use crate::shape;
 use crate::stream::Audit;
 
 /// Part of the client's rate that sending by HTTP must reach.
@@ -134,8 +136,12 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
             "image_bytes": arguments.size, "client": own, "http": http, "bar": BAR, "routes": routes, "not_run": omitted,
             "waiting": waited.map(|waited| waited.json()),
         });
-        println!("{all:#}");
+        shape::print_json(shape::plain(1), all);
     } else {
+        shape::print(shape::plain(1));
+        if let Some(row) = rows.iter().find(|row| row.shape().has_keys) {
+            println!("shape for the cameras: {}", row.shape());
+        }
         if !rows.is_empty() {
             println!(
                 "images of {} bytes, {} in flight; medians of {} rounds",
@@ -193,6 +199,10 @@ fn measure(arguments: &HttpArguments, route: Route, ground: &Ground) -> Result<R
 }
 
 impl Row {
+    fn shape(&self) -> Shape {
+        Shape { has_keys: self.route == Route::Cameras, ..shape::plain(1) }
+    }
+
     fn is_met(&self) -> bool {
         match self.bar {
             Bar::Share(share) => self.found >= share * self.beside,
@@ -223,6 +233,7 @@ impl Row {
             "route": self.route.to_possible_value().map(|value| value.get_name().to_owned()), "unit": unit,
             "found": round(self.found), "yardstick": self.yardstick, "beside": round(self.beside), "bar": bar,
             "met": self.is_met(), "audit": { "good": self.audit.is_good(), "text": self.audit.to_string() },
+            "shape": shape::json(self.shape()),
         })
     }
 }

@@ -12,16 +12,18 @@ use ::disk::baseline::{FloorFile, flush_floor};
 use ::node::units;
 use clap::Args;
 use client::{Client, Options};
-use cluster::Cluster;
+use cluster::{Cluster, Shape};
 use hdrhistogram::Histogram;
 use seal::Keys;
 use serde_json::{Value, json};
 
 use crate::failure::failed;
 use crate::load::{Load, Snapshot};
+use crate::node::Started;
 use crate::numbers::{PERCENTILES, at_us, percentiles_json, round, table};
 use crate::stream::{self, Outcome, Plan};
-use crate::{ceiling, loopback, node, pool, routes, system_calls};
+use crate::threads::Threads;
+use crate::{ceiling, loopback, node, pool, routes, shape, system_calls};
 
 /// Durable writes of each baseline.
 const FLOOR_COUNT: usize = 300;
@@ -57,6 +59,8 @@ pub struct ImagesArguments {
     /// Receivers; each image goes to one of them, in turn.
     #[arg(long, default_value_t = 1, value_name = "N")]
     receivers: usize,
+    #[arg(long, help = node::AS_DEPLOYED, conflicts_with_all = ["nodes", "keys", "history", "cores"])]
+    as_deployed: bool,
     /// Encrypt all connections of the started nodes, with the keys that `helio keys init --nodes 3 --dir DIR` made.
     #[arg(long, value_name = "DIR", conflicts_with = "nodes")]
     keys: Option<PathBuf>,
@@ -123,6 +127,7 @@ struct Step {
     outcome: Outcome,
     seconds: f64,
     spent: Counts,
+    threads: Threads,
     system_calls: Option<f64>, // of the nodes, for each image
     ceiling: f64,              // images a second
     load: Load,
@@ -132,19 +137,16 @@ struct Step {
 pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     let contents = Arc::new(pictures(arguments)?);
     let mean = contents.iter().map(|content| content.len()).sum::<usize>() / contents.len();
-    let (mut cluster, options) = subject(arguments)?;
-    if arguments.history {
-        eprintln!("default history: on");
-    } else if cluster.is_none() {
-        let histories =
-            Client::new(options.clone()).and_then(|mut client| client.histories()).map_err(failed("--nodes"))?;
-        eprintln!("default history: {}", if histories.default_ms > 0 { "on" } else { "off" });
-    }
+    let (mut started, options) = subject(arguments)?;
+    let shape = match &started {
+        Some(started) => started.shape,
+        None => shape::of_cluster(&options).map_err(failed("--nodes"))?,
+    };
     if arguments.pool {
-        return pool::compare(&options, &contents, (arguments.workers, arguments.seconds), arguments.json);
+        return pool::compare(&options, shape, &contents, (arguments.workers, arguments.seconds), arguments.json);
     }
     let mut processes = vec![std::process::id()];
-    if let Some(cluster) = &mut cluster {
+    if let Some(Started { cluster, .. }) = &mut started {
         processes.extend(cluster.numbers().into_iter().map(|number| cluster.process(number).id()));
     }
     let receivers: Vec<String> = (0..arguments.receivers.max(1)).map(|number| format!("bench-{number}")).collect();
@@ -169,18 +171,20 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     };
     if let Some(rules) = arguments.rules {
         let plans = Vec::from_iter(arguments.in_flight.iter().copied().map(plan_of));
-        return routes::compare(&options, &plans, rules, arguments.json);
+        return routes::compare(&options, shape, &plans, rules, arguments.json);
     }
     let mut steps = Vec::new();
     for &in_flight in &arguments.in_flight {
         let plan = plan_of(in_flight);
         // Files, connections and caches are ready after this.
         stream::run(&options, &Plan { duration: plan.duration / 4, ..plan.clone() })?;
+        let threads = Threads::now(&processes[1..]);
         let (before, counts, begin) =
             (Snapshot::now(&processes), Counts::now(&processes[1..], &arguments.dir), Instant::now());
         let outcome = stream::run(&options, &plan)?;
         let seconds = outcome.times.last().map_or(begin.elapsed(), |last| *last).as_secs_f64();
         let spent = Counts::now(&processes[1..], &arguments.dir).since(counts);
+        let threads = Threads::now(&processes[1..]).since(&threads);
         let load = before.until(Snapshot::now(&processes));
         let counted = || stream::run(&options, &Plan { duration: plan.duration / 2, ..plan.clone() });
         let system_calls = match system_calls::during(&processes[1..], counted) {
@@ -194,15 +198,15 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
             plan.duration.min(CEILING_TIME),
         )
         .map_err(failed("the ceiling"))?;
-        steps.push(Step { in_flight, outcome, seconds, spent, system_calls, ceiling, load });
+        steps.push(Step { in_flight, outcome, seconds, spent, threads, system_calls, ceiling, load });
     }
     let costs = baseline(&arguments.dir, mean)?;
-    let report = Report { arguments, mean, costs, steps };
+    let report = Report { arguments, shape, mean, costs, steps };
     if let Some(path) = &arguments.html {
         fs::write(path, report.html()).map_err(failed(&path.display().to_string()))?;
     }
     if arguments.json {
-        println!("{:#}", report.json());
+        shape::print_json(shape, report.json());
     } else {
         report.print();
     }
@@ -231,16 +235,16 @@ fn pictures(arguments: &ImagesArguments) -> Result<Vec<Arc<Vec<u8>>>, String> {
     if contents.is_empty() { Err(format!("{name}: has no .jpg, .png or .webp files")) } else { Ok(contents) }
 }
 
-fn subject(arguments: &ImagesArguments) -> Result<(Option<Cluster>, Options), String> {
+fn subject(arguments: &ImagesArguments) -> Result<(Option<Started>, Options), String> {
     if !arguments.nodes.is_empty() {
         return Ok((None, Options::new(arguments.nodes.iter().cloned())));
     }
     let mut setup = node::setup(&arguments.dir, arguments.cores)?;
     setup.keys = arguments.keys.as_ref().map(std::path::absolute).transpose().map_err(failed("--keys"))?;
-    let cluster =
-        if arguments.history { Cluster::start(setup).map_err(|problem| problem.0)? } else { node::start(setup)? };
-    let options = cluster.options(client::Routing::Home, Duration::from_secs(60));
-    Ok((Some(cluster), options))
+    setup.has_history = arguments.history;
+    let started = node::start_as(setup, arguments.as_deployed)?;
+    let options = started.cluster.options(client::Routing::Home, Duration::from_secs(60));
+    Ok((Some(started), options))
 }
 
 /// Three nodes on loopback, ready.
@@ -344,6 +348,7 @@ impl Step {
 
 struct Report<'a> {
     arguments: &'a ImagesArguments,
+    shape: Shape,
     mean: usize,
     costs: Costs,
     steps: Vec<Step>,
@@ -365,6 +370,7 @@ impl Report<'_> {
     }
 
     fn print(&self) {
+        shape::print(self.shape);
         println!("images of {} bytes on average; latencies in milliseconds", self.mean);
         let head = ["in flight", "", "images/s", "MB/s", "p50", "p90", "p99", "p99.9", "max"];
         let row = |step: &Step, what: &str, found: &Histogram<u64>| {
@@ -410,6 +416,9 @@ impl Report<'_> {
             })
             .collect();
         println!("{}", table(&head, &rows));
+        for step in &self.steps {
+            step.threads.print(&format!("threads, {} in flight", step.in_flight), step.count());
+        }
         let Costs { image_write, log_write, hop, disk_mb_per_second, .. } = self.costs;
         println!(
             "baseline: durable write of an image {image_write:.0} us, of the log {log_write:.0} us, one hop over loopback {hop:.0} us"
@@ -439,7 +448,7 @@ impl Report<'_> {
                 "mb_per_second": round(step.megabytes()), "accepted": percentiles_json(&step.outcome.accepted),
                 "delivered": percentiles_json(&step.outcome.delivered), "ratio_to_baseline": round(self.ratio(step)),
                 "each": { "node_cpu_us": cpu, "client_cpu_us": client, "disk_writes": writes, "disk_flushes": flushes, "packets": packets,
-                    "node_system_calls": step.system_calls },
+                    "node_system_calls": step.system_calls, "node_threads": step.threads.json(step.count()) },
                 "audit": { "good": step.outcome.audit.is_good(), "text": step.outcome.audit.to_string() },
                 "ceiling_per_second": round(step.ceiling), "ceiling_share": (step.per_second() / step.ceiling * 1e3).round() / 1e3,
                 "load": step.load.json(), "disk_share": (self.disk_share(step) * 1e3).round() / 1e3,
@@ -505,10 +514,11 @@ impl Report<'_> {
         format!(
             "<!doctype html><meta charset=\"utf-8\"><title>Heliograph: images</title>\
              <style>body{{font:14px sans-serif;margin:2em}}td,th{{padding:2px 12px;text-align:right}}text{{font-size:12px}}</style>\
-             <h1>Images of {} bytes on average</h1><svg width=\"780\" height=\"450\">{grid}{curves}</svg>\
+             <h1>Images of {} bytes on average</h1><p>Shape: {}</p><svg width=\"780\" height=\"450\">{grid}{curves}</svg>\
              <table><tr><th>in flight<th>images/s<th>MB/s<th>node CPU us<th>disk writes<th>flushes<th>packets<th>audit{}</table>\
              <p>Baseline: durable write of an image {:.0} us, of the log {:.0} us, one hop {:.0} us.</p>",
             self.mean,
+            self.shape,
             rows.collect::<String>(),
             self.costs.image_write,
             self.costs.log_write,

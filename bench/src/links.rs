@@ -20,7 +20,7 @@ use serde_json::json;
 use crate::failure::failed;
 use crate::numbers::table;
 use crate::stream::{self, Outcome, Plan, There};
-use crate::{delay, node};
+use crate::{delay, node, shape};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const RECEIVERS: usize = 4;
@@ -119,7 +119,7 @@ fn prepare(arguments: &LinksArguments) -> Result<Cluster, String> {
 
 fn start(mut cluster: Cluster) -> Result<Cluster, String> {
     let ready = cluster.start_all().and_then(|()| cluster.wait_ready(PATIENCE));
-    ready.map(|_| cluster).map_err(|problem| problem.to_string()).and_then(node::without_history)
+    ready.map(|_| cluster).map_err(|problem| problem.to_string())
 }
 
 fn register(options: &Options, names: &[String]) -> Result<(), String> {
@@ -145,8 +145,12 @@ fn report(arguments: &LinksArguments, steps: &[Step]) {
             json!({ "what": step.what, "senders": step.senders, "images_per_second": rate(step), "share_of_local": local(step),
                 "bar": step.bar, "audit": step.outcome.audit.to_string() })
         });
-        return println!("{:#}", json!({ "image_bytes": arguments.size, "steps": steps.collect::<Vec<_>>() }));
+        return shape::print_json(
+            shape::plain(1),
+            json!({ "image_bytes": arguments.size, "steps": steps.collect::<Vec<_>>() }),
+        );
     }
+    shape::print(shape::plain(1));
     println!("images of {} bytes; a second ends when all are delivered", arguments.size);
     let rows = steps.iter().map(|step| {
         let mb = rate(step) * arguments.size as f64 / 1e6;

@@ -15,6 +15,7 @@ mod folders;
 mod history;
 mod http;
 mod images;
+mod keys;
 mod links;
 mod load;
 mod loopback;
@@ -25,15 +26,18 @@ mod pipeline;
 mod placement;
 mod pool;
 mod routes;
+mod shape;
 mod state;
 mod stream;
 mod system_calls;
+mod threads;
 mod watch;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::failure::failed;
@@ -45,6 +49,7 @@ Examples:
   bench commit --nodes HOST:PORT,...          the same for a running cluster
   bench commit --via any --size 1024 --in-flight 64 --seconds 10
   bench images                                images a second, latencies, and the cost of each, at 1 and 64 in flight
+  bench images --as-deployed --size 256K      the same with keys, the default history and the default cores
   bench images --pictures tools/images --html curves.html
   bench images --pool --size 256K             16 workers of a pool, beside one ordered receiver
   bench failover                              how long no image is accepted after a node was killed
@@ -129,7 +134,7 @@ enum Command {
 
 fn main() -> ExitCode {
     ::disk::memory::keep_huge_pages();
-    let outcome = match Arguments::parse().command {
+    let outcome = match arguments().command {
         Command::Disk(arguments) => disk::run(&arguments),
         Command::Ceiling(arguments) => ceiling::run(&arguments),
         Command::Backlog(arguments) => backlog::run(&arguments),
@@ -159,6 +164,18 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Parses the command line. For a command without `--as-deployed`, the error names those that have it.
+fn arguments() -> Arguments {
+    Arguments::try_parse().unwrap_or_else(|mut error| {
+        let flag = ContextValue::String("--as-deployed".to_owned());
+        if error.kind() == clap::error::ErrorKind::UnknownArgument && error.get(ContextKind::InvalidArg) == Some(&flag) {
+            let tip = "this command has a fixed shape; `images`, `failover`, `crowd`, `folders` and `watch` take --as-deployed";
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        }
+        error.exit()
+    })
 }
 
 /// Writes the manual pages, under the name that the program has once it is installed.

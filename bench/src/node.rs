@@ -2,15 +2,18 @@
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::Once;
 use std::thread;
 
 use ::node::{NodeConfig, StopHandle};
 use clap::Args;
-use cluster::{Cluster, Setup};
+use client::Routing;
+use cluster::nodes::READY_PATIENCE;
+use cluster::{Cluster, Setup, Shape};
 use signal_hook::consts::{SIGINT, SIGTERM};
+use tempfile::TempDir;
 
 use crate::failure::failed;
+use crate::{keys, shape};
 
 #[derive(Args, Debug)]
 pub struct NodeArguments {
@@ -24,25 +27,44 @@ pub struct NodeArguments {
     log: String,
 }
 
-/// Three such nodes, with their data below `dir`.
+/// The help of `--as-deployed`.
+pub const AS_DEPLOYED: &str = "Start the nodes as users deploy them: with keys, the default history, and the default cores. \
+    Their history may fill three tenths of the disk.";
+
+/// A cluster that runs.
+pub struct Started {
+    pub cluster: Cluster,
+    pub shape: Shape,
+    _keys: Option<TempDir>,
+}
+
+/// Nodes of `shape::plain`, with their data below `dir`. The default history would take a tenth of the disk for each node.
 pub fn setup(dir: &Path, cores: u16) -> Result<Setup, String> {
-    let mut setup = Setup::new(std::env::current_exe().map_err(failed("own executable"))?);
-    setup.settings = vec![format!("cores = {cores}")];
+    let mut setup = Setup::of_shape(std::env::current_exe().map_err(failed("own executable"))?, shape::plain(cores));
+    setup.settings.clear();
     (setup.parent, setup.log) = (Some(dir.to_owned()), "warn".to_owned());
     Ok(setup)
 }
 
-/// Starts a cluster that retains nothing.
+/// Starts a cluster, and waits until it is ready.
 pub fn start(setup: Setup) -> Result<Cluster, String> {
-    Cluster::start(setup).map_err(|problem| problem.0).and_then(without_history)
+    Cluster::start(setup).map_err(|problem| problem.0)
 }
 
-/// Turns off the default history, which would take a tenth of the disk for each node, and says so.
-pub fn without_history(mut cluster: Cluster) -> Result<Cluster, String> {
-    static SAID: Once = Once::new();
-    cluster.stop_retaining().map_err(|problem| problem.0)?;
-    SAID.call_once(|| eprintln!("default history: off"));
-    Ok(cluster)
+/// Like `start`. With `is_as_deployed`, the cluster has new keys, its default history, and the cores that its nodes choose.
+pub fn start_as(mut setup: Setup, is_as_deployed: bool) -> Result<Started, String> {
+    let keys = is_as_deployed.then(|| keys::make(setup.nodes)).transpose()?;
+    if let Some(keys) = &keys {
+        setup.keys = Some(keys.path().to_owned());
+        setup.has_history = true;
+        setup.cores = 0;
+    }
+    let has_history = setup.has_history;
+    let cluster = start(setup)?;
+    let found =
+        shape::of_cluster(&cluster.options(Routing::Any, READY_PATIENCE)).map_err(failed("the nodes' shape"))?;
+    // A new cluster may not have enabled its history yet.
+    Ok(Started { cluster, shape: Shape { has_history, ..found }, _keys: keys })
 }
 
 /// Runs until it is stopped. With `--exit-with-parent` it also ends when standard input closes.

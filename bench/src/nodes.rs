@@ -11,12 +11,12 @@ use ::node::units;
 use clap::Args;
 use client::{Client, Image, MemorySource, Options, Routing, Sender};
 use cluster::ledger::{Findings, bytes_of, receive_some};
-use cluster::{Cluster, Ledger, Problem, problem};
+use cluster::{Cluster, Ledger, Problem, Shape, problem};
 use proto::description::Description;
 
 use crate::load::{Snapshot, figure};
-use crate::node;
 use crate::numbers::{median, table};
+use crate::{node, shape};
 
 const FOUNDERS: u64 = 3;
 const RECEIVERS: usize = 50;
@@ -44,6 +44,7 @@ pub fn run(arguments: &NodesArguments) -> Result<(), String> {
     setup.spare = arguments.count - FOUNDERS;
     // Small segments, so that new nodes need a snapshot.
     setup.settings.extend(["segment_bytes = 1048576".to_owned(), "cache_bytes = 4194304".to_owned()]);
+    shape::print(Shape { nodes: arguments.count, ..shape::plain(1) });
     measure(&mut node::start(setup)?, arguments).map_err(|problem| problem.0)
 }
 

@@ -14,7 +14,7 @@ use serde_json::json;
 use self::turns::Turns;
 use crate::http::ground::Ground;
 use crate::numbers::{median, table};
-use crate::{delay, node};
+use crate::{delay, node, shape};
 
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 /// Each stage, and what it is compared with.
@@ -88,8 +88,9 @@ pub fn run(arguments: &PipelineArguments) -> Result<(), String> {
         rows.push(vec![stage.into(), format!("{own:.0}"), beside.into(), format!("{limit:.0}"), share]);
     }
     if arguments.json {
-        println!("{:#}", json!({ "stages": objects }));
+        shape::print_json(shape::plain(1), json!({ "stages": objects }));
     } else {
+        shape::print(shape::plain(1));
         println!("{}", table(&["", "images/s", "beside", "images/s", "share"], &rows));
         println!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
     }

@@ -6,10 +6,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::{Client, Inbox, MemorySource, Options, Rules, Sender, Worker};
+use cluster::Shape;
 use serde_json::json;
 
 use crate::failure::failed;
 use crate::numbers::{median, table};
+use crate::shape;
 
 const ROUNDS: usize = 3;
 /// Images between the sender and those who take them.
@@ -27,6 +29,7 @@ type Taken = Option<(usize, Instant)>;
 /// Measures and prints.
 pub fn compare(
     options: &Options,
+    shape: Shape,
     contents: &[Arc<Vec<u8>>],
     (workers, seconds): (u16, f64),
     is_json: bool,
@@ -53,11 +56,12 @@ pub fn compare(
     let [ordered, pool] = found.map(|figures| figures.map(|mut figure| median(&mut figure)));
     if is_json {
         let of = |[per_s, idle_ms]: [f64; 2]| json!({ "per_s": per_s, "idle_p50_ms": idle_ms });
-        println!("{:#}", json!({ "workers": workers, "ordered": of(ordered), "pool": of(pool), "bars": BARS }));
+        shape::print_json(shape, json!({ "workers": workers, "ordered": of(ordered), "pool": of(pool), "bars": BARS }));
         return Ok(());
     }
     let row = |who: String, [rate, ms]: [f64; 2]| vec![who, format!("{rate:.0}"), format!("{ms:.2}")];
     let rows = [row("one ordered receiver".to_owned(), ordered), row(format!("{workers} workers"), pool)];
+    shape::print(shape);
     println!("{}", table(&["", "images/s", "p50 ms until an idle one has it"], &rows));
     let percent = pool[0] / ordered[0] * 100.0;
     let times = pool[1] / ordered[1];

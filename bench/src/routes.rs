@@ -6,10 +6,12 @@
 use std::time::Duration;
 
 use client::{Client, Description, Details, DetailsError, Options, RouteRule};
+use cluster::Shape;
 use serde_json::{Value, json};
 
 use crate::failure::failed;
 use crate::numbers::{median, round, table};
+use crate::shape;
 use crate::stream::{self, Plan};
 
 /// Each way comes first equally often.
@@ -18,7 +20,7 @@ const ROUNDS: usize = 6;
 const NAMES_TRIED: usize = 10_000;
 
 /// Measures and prints each plan. All have the same single receiver.
-pub fn compare(options: &Options, plans: &[Plan], rules: u16, is_json: bool) -> Result<(), String> {
+pub fn compare(options: &Options, shape: Shape, plans: &[Plan], rules: u16, is_json: bool) -> Result<(), String> {
     let inbox = &plans[0].receivers[0];
     let mut client = Client::new(options.clone()).map_err(failed("client"))?;
     let ring = client.status().map_err(failed("status"))?.ring;
@@ -38,7 +40,7 @@ pub fn compare(options: &Options, plans: &[Plan], rules: u16, is_json: bool) -> 
     }
     let measured: Result<Vec<_>, _> = plans.iter().map(|plan| measure(options, plan, &ways, rules)).collect();
     ways[1..].iter().try_for_each(|(_, name)| client.remove_route(name)).map_err(failed("removing a route"))?;
-    print(&measured?.concat(), rules, is_json);
+    print(shape, &measured?.concat(), rules, is_json);
     Ok(())
 }
 
@@ -106,7 +108,7 @@ fn described(turn: u64, name: &str, stations: u16) -> Result<Description, Detail
     Description::new("", details)
 }
 
-fn print(steps: &[Step], rules: u16, is_json: bool) {
+fn print(shape: Shape, steps: &[Step], rules: u16, is_json: bool) {
     if is_json {
         let steps = steps.iter().map(|step| {
             json!({
@@ -114,11 +116,12 @@ fn print(steps: &[Step], rules: u16, is_json: bool) {
                 "percent_of_direct": round(step.percent),
             })
         });
-        return println!("{:#}", json!({ "rules": rules, "rounds": ROUNDS, "steps": Value::from_iter(steps) }));
+        return shape::print_json(shape, json!({ "rules": rules, "rounds": ROUNDS, "steps": Value::from_iter(steps) }));
     }
     let rows = steps.iter().map(|Step { in_flight, way, rate, percent }| {
         vec![in_flight.to_string(), way.to_string(), format!("{rate:.0}"), format!("{percent:.0} %")]
     });
+    shape::print(shape);
     println!("{rules} rules, medians of {ROUNDS} rounds; the target is 90 % of the direct rate");
     println!("{}", table(&["in flight", "", "images/s", "of direct"], &Vec::from_iter(rows)));
 }

@@ -14,8 +14,8 @@ use cluster::{Cluster, Process};
 use proto::ids::InboxSeq;
 
 use crate::failure::failed;
-use crate::node;
 use crate::numbers::{median, table};
+use crate::{node, shape};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const RECEIVER: &str = "bench";
@@ -46,6 +46,8 @@ pub struct WatchArguments {
     /// Directory for the files and the nodes' data, which are removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR")]
     dir: PathBuf,
+    #[arg(long, help = node::AS_DEPLOYED)]
+    as_deployed: bool,
 }
 
 struct Ground {
@@ -63,7 +65,9 @@ struct Sending {
 /// Measures and prints.
 pub fn run(arguments: &WatchArguments) -> Result<(), String> {
     let helio = node::helio(arguments.helio.as_deref())?;
-    let cluster = node::start(node::setup(&arguments.dir, 1)?)?;
+    let started = node::start_as(node::setup(&arguments.dir, 1)?, arguments.as_deployed)?;
+    shape::print(started.shape);
+    let cluster = started.cluster;
     let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(failed("client"))?;
     client.register(RECEIVER).map_err(failed(RECEIVER))?;
     let mut ground = Ground { helio, cluster, client };
@@ -131,6 +135,7 @@ impl Ground {
         let mut command = Command::new(&self.helio);
         command.args(["send", "-r", "--to", RECEIVER]).arg(source).args(flags).env_clear();
         command.env("HELIO_NODES", self.cluster.client_addresses().join(",")).env("HOME", self.cluster.folder());
+        command.envs(self.cluster.key_file("admin.pem").map(|key| ("HELIO_KEY", key)));
         if !flags.is_empty() {
             command
                 .arg(format!("--settle={}ms", SETTLE.as_millis()))

@@ -21,9 +21,9 @@ use hdrhistogram::Histogram;
 use serde_json::json;
 
 use crate::failure::failed;
-use crate::node;
 use crate::numbers::{at_us, histogram, percentiles_json, round, table};
 use crate::stream::{self, Audit, Plan};
+use crate::{node, shape};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Images flow for this long before anything is timed or slowed.
@@ -222,6 +222,7 @@ impl Series {
 }
 
 fn print(arguments: &Arguments, series: &[Series], audit: Audit) {
+    let shape = shape::plain(arguments.cores);
     if arguments.json {
         let phase = |phase: &Phase| json!({ "accepted": percentiles_json(&phase.accepted), "delivered": percentiles_json(&phase.delivered) });
         let series = series.iter().map(|series| {
@@ -230,8 +231,9 @@ fn print(arguments: &Arguments, series: &[Series], audit: Audit) {
         });
         let audit = json!({ "good": audit.is_good(), "text": audit.to_string() });
         let series: Vec<_> = series.collect();
-        return println!("{:#}", json!({ "slow": series, "rate": arguments.rate, "bar": BAR, "audit": audit }));
+        return shape::print_json(shape, json!({ "slow": series, "rate": arguments.rate, "bar": BAR, "audit": audit }));
     }
+    shape::print(shape);
     println!(
         "p99 in milliseconds at {} images/s of {} bytes: healthy, and from {} s after a node was slowed",
         arguments.rate,

@@ -1,9 +1,6 @@
 //! What a route is measured on: three nodes, a gateway that begins at the first, and one receiver.
 
-use std::fs::{OpenOptions, Permissions};
-use std::io::Write;
 use std::net::TcpListener;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,17 +11,14 @@ use cluster::Cluster;
 use cluster::ledger::bytes_of;
 use gateway::{Gateway, Running, serve};
 use proto::grants::Grant;
-use proto::ids::NodeId;
 use proto::members::ClusterChange;
-use proto::tunnel::{ADMINISTRATOR, ANY_NODE, name_of_node};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256};
 use rustix::thread::disable_transparent_huge_pages;
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::failure::failed;
-use crate::node;
 use crate::stream::{self, Audit, Outcome, Plan};
+use crate::{keys, node};
 
 /// Without progress for so long, a measurement fails.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -53,7 +47,7 @@ impl Ground {
         // Each camera takes several. If that fails, a connection says so.
         let _ = ::disk::descriptors::raise();
         let mut setup = node::setup(dir, 1)?;
-        let keys = has_keys.then(|| make_keys(setup.nodes)).transpose()?;
+        let keys = has_keys.then(|| keys::make(setup.nodes)).transpose()?;
         setup.keys = keys.as_ref().map(|keys| keys.path().to_owned());
         // The nodes inherit huge pages. The gateway runs without them, as `helio gateway` does.
         disable_transparent_huge_pages(false).map_err(failed("huge pages"))?;
@@ -105,32 +99,4 @@ impl Ground {
         };
         (0..count).map(grant).collect()
     }
-}
-
-/// A folder with the keys of nodes and an administrator, as `helio keys init` makes it.
-fn make_keys(nodes: u64) -> Result<TempDir, String> {
-    let folder = tempfile::Builder::new()
-        .permissions(Permissions::from_mode(0o700))
-        .tempdir()
-        .map_err(failed("a folder for keys"))?;
-    let mut params = CertificateParams::default();
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.distinguished_name.push(DnType::CommonName, "Authority of a benchmark");
-    let authority =
-        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).and_then(|pair| CertifiedIssuer::self_signed(params, pair));
-    let authority = authority.map_err(failed("make an authority"))?;
-    let text = |names: Vec<String>| {
-        let own = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let certificate = CertificateParams::new(names)?.signed_by(&own, &authority)?;
-        Ok::<_, rcgen::Error>([certificate.pem(), own.serialize_pem(), authority.pem()].concat())
-    };
-    let of_node = |node| (format!("node-{node}.pem"), vec![name_of_node(NodeId(node)), ANY_NODE.to_owned()]);
-    for (file, names) in (1..=nodes).map(of_node).chain([("admin.pem".to_owned(), vec![ADMINISTRATOR.to_owned()])]) {
-        write_secret(&folder.path().join(&file), &text(names).map_err(failed(&file))?).map_err(failed(&file))?;
-    }
-    Ok(folder)
-}
-
-fn write_secret(path: &Path, text: &str) -> std::io::Result<()> {
-    OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?.write_all(text.as_bytes())
 }
