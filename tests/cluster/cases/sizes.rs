@@ -1,0 +1,192 @@
+//! A node and a gateway choose their sizes by the machine, and really use them.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use cluster::address::{free_ports, own_address};
+use cluster::{Cluster, Problem, Process, Setup, Shape};
+use proto::ids::ImageId;
+use serde_json::{Value, json};
+
+use crate::setup::{HELIO, PATIENCE, helio, register};
+
+const LARGE: [&str; 4] = ["--machine-cpus", "64", "--machine-memory-bytes", "256G"];
+const SMALL: [&str; 4] = ["--machine-cpus", "1", "--machine-memory-bytes", "512M"];
+const MIB: u64 = 1 << 20;
+/// Requests at a time: more than one session of a gateway carries before it opens another.
+const CROWD: usize = 96;
+
+/// One node with its gateway.
+struct Site {
+    cluster: Cluster,
+    http: SocketAddr,
+    /// What `helio doctor` said before the start.
+    doctor: Value,
+}
+
+impl Site {
+    /// The node has these flags, and otherwise its defaults.
+    fn start(machine: &[&str]) -> Site {
+        let http = free_address();
+        let mut setup = Setup::of_shape(HELIO, Shape { nodes: 1, cores: 0, ..Shape::PLAIN });
+        setup.settings = vec![format!("http = \"{http}\""), "segment_bytes = \"1M\"".to_owned()];
+        setup.checks_discards = true;
+        let mut cluster = Cluster::prepare(setup).unwrap();
+        let config = cluster.config_path(1);
+        let doctor = helio("", &[&["doctor", "--json", "--config", config.to_str().unwrap()], machine].concat()).ok();
+        cluster.start_node_with(1, machine).unwrap();
+        cluster.wait_ready(PATIENCE).unwrap();
+        register(&cluster, &["gallery"]);
+        Site { cluster, http, doctor: serde_json::from_str(&doctor.stdout).unwrap() }
+    }
+
+    /// Checks that the node logs what `helio doctor` said, and runs with it. Returns its cores.
+    fn check_node(&mut self) -> u64 {
+        let (log, process) = (self.cluster.log_path(1), self.cluster.process(1).id());
+        for name in ["machine_memory_bytes", "cores", "core_bytes", "memory_bytes", "connections_max"] {
+            assert_eq!(self.doctor[name], logged(&log, "sizes of the node", name), "{name}");
+        }
+        for (name, size) in self.doctor["gateway"].as_object().unwrap() {
+            assert_eq!(*size, logged(&log, "sizes of the gateway", name), "{name}");
+        }
+        check_threads(process, self.doctor["gateway"]["http_threads"].as_u64().unwrap());
+        let loops: BTreeSet<String> = threads(process).filter(|name| name.starts_with("node-1-core-")).collect();
+        assert_eq!(self.doctor["cores"], loops.len(), "{loops:?}");
+        let budget = |cluster: &mut Cluster| {
+            let status = helio(&cluster.address(1).client, &["status", "--json"]).stdout;
+            let status: Value = serde_json::from_str(&status).unwrap_or_default();
+            let parts = ["image_bytes_max", "key_bytes_max"].map(|part| status["memory"][part].as_u64());
+            parts.into_iter().sum::<Option<u64>>().ok_or_else(|| Problem(status.to_string()))
+        };
+        assert_eq!(
+            self.doctor["memory_bytes"],
+            self.cluster.wait_for("the budget is known", PATIENCE, budget).unwrap()
+        );
+        loops.len() as u64
+    }
+
+    /// Starts `helio gateway`, and checks its threads and its memory for bodies. Its folder for files does not exist, so it
+    /// accepts only what it keeps in memory.
+    fn check_gateway(&mut self, flags: &[&str], threads: u64, memory_bytes: u64) -> (Process, SocketAddr) {
+        let address = free_address();
+        let log = self.cluster.folder().join(format!("gateway-{address}.log"));
+        let mut command = self.cluster.client_command(HELIO);
+        command.args(["gateway", "--log", "info", "--http", &address.to_string()]).args(flags);
+        let process = Process::start(command.env("TMPDIR", self.cluster.folder().join("absent")), &log).unwrap();
+        let is_live = |_: &mut Cluster| cluster::http::ask(address, "GET /livez", &[], b"");
+        self.cluster.wait_for("the gateway listens", PATIENCE, is_live).unwrap();
+        let sizes = ["http_threads", "http_memory_bytes"].map(|name| logged(&log, "sizes of the gateway", name));
+        assert_eq!(sizes, [threads, memory_bytes], "{flags:?}");
+        check_threads(process.id(), threads);
+        let body_bytes = (memory_bytes / 32).min(16 * MIB) as usize;
+        assert_eq!([body_bytes, body_bytes + 1].map(|bytes| send(address, bytes).status), [201, 503], "{flags:?}");
+        (process, address)
+    }
+}
+
+fn free_address() -> SocketAddr {
+    let ip = own_address();
+    SocketAddr::new(ip, free_ports(ip, 1).unwrap()[0])
+}
+
+/// The number of a field in the line of the log that has this message.
+fn logged(log: &Path, message: &str, name: &str) -> u64 {
+    let text = fs::read_to_string(log).unwrap();
+    let line = text.lines().find(|line| line.contains(message)).unwrap_or_else(|| panic!("{text}"));
+    let field = line.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('=')?.parse().ok());
+    field.unwrap_or_else(|| panic!("no {name} in {line}"))
+}
+
+fn threads(process: u32) -> impl Iterator<Item = String> {
+    let tasks = fs::read_dir(format!("/proc/{process}/task")).unwrap();
+    tasks.filter_map(|task| Some(fs::read_to_string(task.ok()?.path().join("comm")).ok()?.trim().to_owned()))
+}
+
+/// For a gateway that has had no work. One further thread accepts connections.
+fn check_threads(process: u32, expected: u64) {
+    let start = Instant::now();
+    // A thread names itself once it runs.
+    let count = || threads(process).filter(|name| name == "http").count() as u64;
+    while count() != expected + 1 && start.elapsed() < PATIENCE {
+        thread::sleep(Duration::from_millis(10));
+    }
+    assert_eq!(count(), expected + 1);
+}
+
+fn send(gateway: SocketAddr, bytes: usize) -> cluster::http::Answer {
+    cluster::http::ask(gateway, "POST /v1/images?from=camera&to=gallery", &[], &vec![7; bytes]).unwrap()
+}
+
+/// The sessions in which a gateway sends the images of one sender's crowd of requests.
+fn sessions(gateway: SocketAddr) -> usize {
+    let session = || {
+        let receipt: Value = serde_json::from_slice(&send(gateway, 100).body).unwrap();
+        receipt["image"].as_str().unwrap().parse::<ImageId>().unwrap().session
+    };
+    thread::scope(|scope| {
+        let requests: Vec<_> = (0..CROWD).map(|_| scope.spawn(|| [session(), session(), session()])).collect();
+        requests.into_iter().flat_map(|request| request.join().unwrap()).collect::<BTreeSet<_>>().len()
+    })
+}
+
+#[test]
+fn node_and_gateway_grow_on_a_machine_with_64_cpus_and_256_gb() {
+    let mut site = Site::start(&LARGE);
+    let cores = site.check_node();
+    let Site { doctor, http, .. } = &site;
+    // The limits of this user may cost cores, but never silently.
+    let warning = format!("limits give a new node {cores} cores, although its CPUs and memory would serve 32");
+    assert_eq!(cores < 32, doctor["findings"].to_string().contains(&warning), "{doctor}");
+    assert!((4..=32).contains(&cores), "{doctor}");
+    assert!((116 << 30..120 << 30).contains(&doctor["memory_bytes"].as_u64().unwrap()), "{doctor}");
+    let files = doctor["open_files_max"].as_u64().unwrap();
+    assert_eq!(doctor["connections_max"], (512 * cores).min(files / 8).max(4096));
+    let expected = json!({ "http_threads": 32, "http_memory_bytes": 512 * MIB, "http_connections_max": (files / 16).min(8192),
+        "uploads": 1024, "decoders": 8, "s3_index_bytes": 4096 * MIB });
+    assert_eq!(doctor["gateway"], expected);
+    let beside = *http;
+    let (_gateway, alone) = site.check_gateway(&LARGE, 64, 1024 * MIB);
+    for gateway in [beside, alone] {
+        let is_spread =
+            |_: &mut Cluster| if sessions(gateway) > 1 { Ok(()) } else { Err(Problem("one session".into())) };
+        site.cluster.wait_for("a busy sender uses several connections", PATIENCE, is_spread).unwrap();
+    }
+}
+
+#[test]
+fn node_and_gateway_stay_small_in_a_small_container_unless_sizes_are_set() {
+    let mut site = Site::start(&SMALL);
+    assert_eq!(site.check_node(), 1);
+    assert_eq!(site.doctor["memory_bytes"], 61 * MIB);
+    assert_eq!(site.doctor["connections_max"], 4096);
+    assert_eq!(site.doctor["gateway"]["http_threads"], 2);
+    assert_eq!(site.doctor["gateway"]["http_memory_bytes"], 32 * MIB);
+    assert_eq!(sessions(site.http), 1);
+    site.check_gateway(&SMALL, 2, 32 * MIB);
+    let set = ["--http-threads", "5", "--http-memory-bytes", "96M", "--http-connections-max", "7"];
+    site.check_gateway(&[&SMALL[..], &set].concat(), 5, 96 * MIB);
+    helio("127.0.0.1:1", &["gateway", "--http-memory-bytes", "512"]).fails(2, "must be at least 32M");
+
+    // The node takes the same settings.
+    assert!(site.cluster.stop(1).unwrap().success());
+    site.cluster.clear_log(1).unwrap();
+    site.cluster.start_node_with(1, &set).unwrap();
+    site.cluster.wait_ready(PATIENCE).unwrap();
+    check_threads(site.cluster.process(1).id(), 5);
+    let sizes = ["http_memory_bytes", "http_connections_max"]
+        .map(|name| logged(&site.cluster.log_path(1), "sizes of the gateway", name));
+    assert_eq!(sizes, [96 * MIB, 7]);
+}
+
+#[test]
+fn far_more_cores_than_cpus_can_be_forced() {
+    let mut cluster = Cluster::prepare(Setup::of_shape(HELIO, Shape { nodes: 1, cores: 5, ..Shape::PLAIN })).unwrap();
+    cluster.start_node_with(1, &["--machine-cpus", "1"]).unwrap();
+    cluster.wait_ready(PATIENCE).unwrap();
+    assert_eq!(cluster.status(1).unwrap().ring.members()[0].cores, 5);
+    assert!(fs::read_to_string(cluster.log_path(1)).unwrap().contains("5 cores will wait for each other"));
+}
