@@ -12,6 +12,7 @@ fn check(steps: &str) {
 fn every_flag_is_understood() {
     check(include_str!("238621f/bench_flags.steps"));
     check(include_str!("981ba18/bench_flags.steps"));
+    check(include_str!("93aacb89/bench_flags.steps"));
 }
 
 #[test]
@@ -22,6 +23,11 @@ fn commands_measure() {
 #[test]
 fn commands_of_the_second_release_measure() {
     check(include_str!("981ba18/bench.steps"));
+}
+
+#[test]
+fn commands_of_the_third_release_measure() {
+    check(include_str!("93aacb89/bench.steps"));
 }
 
 #[test]

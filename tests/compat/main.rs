@@ -22,6 +22,13 @@ mod frozen {
         mod signatures;
         mod types;
     }
+
+    #[path = "93aacb89"]
+    pub mod third {
+        pub mod library;
+        mod signatures;
+        mod types;
+    }
 }
 
 use std::fs;
@@ -173,6 +180,54 @@ mod second_release {
     }
 }
 
+/// What 93aacb89 added.
+mod third_release {
+    use super::{frozen, site};
+
+    #[test]
+    fn every_flag_is_understood() {
+        site().run(include_str!("93aacb89/flags.steps"));
+    }
+
+    #[test]
+    fn commands_route_find_replay_and_erase() {
+        site().run(include_str!("93aacb89/commands.steps"));
+    }
+
+    #[test]
+    fn every_key_of_the_configuration_is_understood() {
+        site().run(include_str!("93aacb89/config.steps"));
+    }
+
+    #[test]
+    fn every_route_answers() {
+        site().run(include_str!("93aacb89/http.steps"));
+    }
+
+    #[test]
+    fn every_s3_operation_answers() {
+        site().run(include_str!("93aacb89/s3.steps"));
+    }
+
+    #[test]
+    fn rust_program_works() {
+        frozen::third::library::run(site()).unwrap();
+    }
+
+    #[test]
+    fn stored_node_with_four_cores_opens_whole_and_empties_its_outboxes() {
+        let mut site = site();
+        site.run(include_str!("93aacb89/unpack.steps"));
+        site.run(include_str!("93aacb89/stored.steps"));
+        site.run(include_str!("93aacb89/cores.steps"));
+    }
+
+    #[test]
+    fn outboxes_that_were_mixed_up_lose_no_image() {
+        site().run(include_str!("93aacb89/mixed.steps"));
+    }
+}
+
 /// The lines that `sha256sum` prints for all files in `folder`.
 fn checksums(folder: &Path) -> Vec<String> {
     let lines = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).flat_map(|path| {
@@ -188,7 +243,8 @@ fn checksums(folder: &Path) -> Vec<String> {
 
 #[test]
 fn frozen_files_are_unchanged() {
-    let found = ["238621f", "3dc9b88", "981ba18"].map(|release| checksums(&Path::new(COMPAT).join(release))).concat();
+    let releases = ["238621f", "3dc9b88", "981ba18", "93aacb89"];
+    let found = releases.map(|release| checksums(&Path::new(COMPAT).join(release))).concat();
     let listed: Vec<String> = include_str!("SHA256SUMS").lines().map(str::to_owned).collect();
     let odd = found.iter().chain(&listed).filter(|line| !found.contains(line) || !listed.contains(line));
     let odd: Vec<&String> = odd.collect();
