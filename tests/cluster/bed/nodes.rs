@@ -1,4 +1,6 @@
 //! A cluster with keys whose nodes each have a host, and the users who run `helio` against it.
+//!
+//! Cores, drives and history are those of the run's shape. Nodes need keys to listen beyond loopback.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -8,10 +10,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::{KeySource, Options, Routing};
-use cluster::{Problem, Process, problem};
+use cluster::{Problem, Process, Shape, discards, problem};
 use proto::client::NodeStatus;
 use proto::ids::{ClusterId, NodeId};
 use proto::ring::Ring;
+use proto::versions::Version;
 
 use crate::hosts::{Host, Site};
 use crate::{Bed, ensure};
@@ -23,7 +26,7 @@ pub const PEER_PORT: u16 = 7500;
 const STATUS_PATIENCE: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 /// Many clusters run side by side.
-const SMALL: [&str; 4] = ["--cores=1", "--segment-bytes=1M", "--cache-bytes=8M", "--http=off"];
+const SMALL: [&str; 3] = ["--segment-bytes=1M", "--cache-bytes=8M", "--http=off"];
 
 /// Numbers the output files of commands.
 static COMMANDS: AtomicU64 = AtomicU64::new(1);
@@ -32,8 +35,11 @@ static COMMANDS: AtomicU64 = AtomicU64::new(1);
 pub struct Nodes<'a> {
     bed: &'a Bed,
     name: &'static str,
+    shape: Shape,
+    /// Whether the history is still to be turned off.
+    must_stop_retaining: bool,
     pub hosts: Vec<Host>,
-    /// Flags of every node, beside its id, files and addresses.
+    /// Flags of every node, beside its id, cores, files and addresses.
     pub flags: Vec<&'static str>,
     /// The administrator, on a fast line at the same site.
     operator: Host,
@@ -51,7 +57,17 @@ impl<'a> Nodes<'a> {
     /// Makes the keys; starts nothing.
     pub fn prepare(bed: &'a Bed, site: &Site, name: &'static str, hosts: Vec<Host>) -> Result<Nodes<'a>, Problem> {
         let processes = hosts.iter().map(|_| None).collect();
-        let nodes = Nodes { bed, name, hosts, flags: SMALL.to_vec(), operator: site.host()?, processes };
+        let shape = Shape::of_run()?;
+        let nodes = Nodes {
+            bed,
+            name,
+            shape,
+            must_stop_retaining: !shape.has_history,
+            hosts,
+            flags: SMALL.to_vec(),
+            operator: site.host()?,
+            processes,
+        };
         let (count, folder) = (nodes.hosts.len().to_string(), nodes.path("keys"));
         nodes.administrator().run(&["keys", "init", "--nodes", &count, "--dir", &folder])?;
         Ok(nodes)
@@ -86,7 +102,9 @@ impl<'a> Nodes<'a> {
         let mut command = self.host(number).command(&self.bed.arguments.helio);
         command.args(["node", "--id", &number.to_string(), "--data", &self.path(&number.to_string())]);
         command.args(["--key", &self.path(&format!("keys/node-{number}.pem"))]).args(&self.flags).args(flags);
-        command.env("RUST_LOG", self.bed.arguments.log.as_deref().unwrap_or("info"));
+        command.arg(format!("--cores={}", self.shape.cores));
+        command.args(self.further_drives(number).map(|drive| format!("--drive={drive}")));
+        command.env("RUST_LOG", discards::with_errors(self.bed.arguments.log.as_deref().unwrap_or("info")));
         let log = PathBuf::from(self.path(&format!("{number}.log")));
         let process = Process::start(&mut command, &log).map_err(problem(format!("cannot start node {number}")))?;
         self.processes[number as usize - 1] = Some(process);
@@ -105,9 +123,14 @@ impl<'a> Nodes<'a> {
         ensure(ended.is_some_and(|status| status.success()), || format!("node {number} after SIGTERM: {ended:?}"))
     }
 
-    /// Deletes the data directory of a node that does not run.
+    /// Deletes the data directory and the drives of a node that does not run.
     pub fn wipe(&self, number: u64) -> Result<(), Problem> {
-        fs::remove_dir_all(self.path(&number.to_string())).map_err(problem(format!("data of node {number}")))
+        let mut all = self.further_drives(number).chain([self.path(&number.to_string())]);
+        all.try_for_each(fs::remove_dir_all).map_err(problem(format!("data of node {number}")))
+    }
+
+    fn further_drives(&self, number: u64) -> impl Iterator<Item = String> {
+        (2..=self.shape.drives).map(move |drive| self.path(&format!("{number}-drive{drive}")))
     }
 
     fn take(&mut self, number: u64) -> Process {
@@ -130,7 +153,7 @@ impl<'a> Nodes<'a> {
     /// Waits until the running nodes count exactly each other as up, and have the same ring and leader. Returns what one says.
     pub fn wait_ready(&mut self) -> Result<NodeStatus, Problem> {
         let running: Vec<NodeId> = self.numbers().filter(|&at| self.process_id(at).is_some()).map(NodeId).collect();
-        self.wait_for("the nodes are ready", PATIENCE, |nodes| {
+        let status = self.wait_for("the nodes are ready", PATIENCE, |nodes| {
             let mut all = running.iter().map(|node| nodes.status(node.0)).collect::<Result<Vec<_>, _>>()?;
             for status in &all {
                 let (node, leader) = (status.node, status.leader);
@@ -140,7 +163,19 @@ impl<'a> Nodes<'a> {
                 ensure(agrees && running.contains(&leader), || format!("{node} knows {leader} as leader"))?;
             }
             Ok(all.remove(0))
-        })
+        })?;
+        if std::mem::take(&mut self.must_stop_retaining) {
+            self.stop_retaining()?;
+        }
+        Ok(status)
+    }
+
+    /// Turns off the default history. Older releases have none.
+    pub fn stop_retaining(&self) -> Result<(), Problem> {
+        if self.status(1)?.version >= Version::HISTORY {
+            self.administrator().run(&["cluster", "set", "--retain-for", "off"])?;
+        }
+        Ok(())
     }
 
     /// Checks a condition until it holds. Fails at once if a node ends.

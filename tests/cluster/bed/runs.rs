@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cluster::{Problem, problem};
+use cluster::{Problem, Shape, discards, problem};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use crate::{Arguments, Bed, Scenario, ensure};
@@ -26,7 +26,7 @@ use crate::{Arguments, Bed, Scenario, ensure};
 const POLL: Duration = Duration::from_millis(50);
 /// Between the starts of two scenarios: forming a cluster keeps a CPU and the disk busy for a moment.
 const START_GAP: Duration = Duration::from_millis(1_500);
-/// Each core of a node locks memory, and the usual limit of a user is enough for 30.
+/// Each core of a node locks memory, and the usual limit of a user is enough for 30. This is for nodes with one core.
 const JOBS_OF_USER: usize = 4;
 /// Lines shown of each log when a scenario failed.
 const LOG_TAIL_LINES: usize = 3;
@@ -50,7 +50,8 @@ pub fn outside(scenarios: &[&Scenario], arguments: &Arguments) -> Result<ExitCod
     let mut waiting = possible(scenarios);
     let not_run = scenarios.len() - waiting.len();
     let folder = tempfile::Builder::new().prefix("heliograph-bed-").tempdir().map_err(problem("no folder"))?;
-    let jobs = arguments.jobs.map_or(if is_root() { usize::MAX } else { JOBS_OF_USER }, usize::from);
+    let jobs_of_user = (JOBS_OF_USER / usize::from(Shape::of_run()?.cores)).max(1);
+    let jobs = arguments.jobs.map_or(if is_root() { usize::MAX } else { jobs_of_user }, usize::from);
     let (mut runs, mut passed, mut failed) = (Vec::<Run>::new(), 0, 0);
     let mut start_next = Instant::now();
     while !(stop.load(Ordering::Acquire) || waiting.is_empty() && runs.is_empty()) {
@@ -163,7 +164,8 @@ pub fn inside(scenario: &Scenario, bed: &Bed) -> Result<ExitCode, Problem> {
         print(panic);
         std::process::exit(1);
     }));
-    match (scenario.run)(bed) {
+    let outcome = (scenario.run)(bed);
+    match logs_in(&bed.folder).iter().try_for_each(|log| discards::check(log)).and(outcome) {
         Ok(seen) => {
             println!("{seen}");
             Ok(ExitCode::SUCCESS)
@@ -176,11 +178,15 @@ pub fn inside(scenario: &Scenario, bed: &Bed) -> Result<ExitCode, Problem> {
     }
 }
 
-fn show_logs(folder: &Path) {
+fn logs_in(folder: &Path) -> Vec<PathBuf> {
     let mut logs: Vec<PathBuf> = fs::read_dir(folder).into_iter().flatten().flatten().map(|file| file.path()).collect();
     logs.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
     logs.sort();
-    for path in logs {
+    logs
+}
+
+fn show_logs(folder: &Path) {
+    for path in logs_in(folder) {
         let text = String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).into_owned();
         let lines: Vec<&str> = text.lines().collect();
         for line in &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..] {

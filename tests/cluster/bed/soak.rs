@@ -20,7 +20,6 @@ use std::time::{Duration, Instant};
 
 use cluster::{Problem, problem};
 use proto::ids::NodeId;
-use proto::versions::Version;
 
 use self::flows::Plan;
 use self::meter::{Meter, Route};
@@ -58,11 +57,8 @@ pub fn soak(bed: &Bed) -> Result<String, Problem> {
     west.link_to(&east)?;
     east.link_to(&west)?;
     // History would grow throughout, and hide a leak.
-    for nodes in [&west, &east] {
-        if nodes.status(1)?.version >= Version::HISTORY {
-            nodes.administrator().run(&["cluster", "set", "--retain-for", "off"])?;
-        }
-    }
+    west.stop_retaining()?;
+    east.stop_retaining()?;
 
     let meter = Meter::new();
     let shelves = Shelves::fill(&mut west, &site, &meter)?;

@@ -5,17 +5,8 @@ use std::fs;
 use client::{Routing, Sender};
 use cluster::address::{free_ports, own_address};
 use cluster::{Cluster, Ledger, Problem, Setup};
-use tempfile::TempDir;
 
-use crate::setup::{HELIO, PATIENCE, helio, receive_and_check, register, send};
-
-/// Gives the nodes of `setup` keys, which last as long as the folder.
-pub fn add_keys(setup: &mut Setup) -> TempDir {
-    let (keys, nodes) = (tempfile::tempdir().unwrap(), (setup.nodes + setup.spare).to_string());
-    helio("", &["keys", "init", "--nodes", &nodes, "--dir", keys.path().to_str().unwrap()]).ok();
-    setup.keys = Some(keys.path().to_owned());
-    keys
-}
+use crate::setup::{PATIENCE, helio, receive_and_check, register, send, shaped, three_nodes};
 
 /// Sends one more image.
 fn send_one(cluster: &Cluster, ledger: &mut Ledger, name: &str) {
@@ -52,8 +43,7 @@ fn move_all(cluster: &mut Cluster) {
 
 #[test]
 fn cluster_works_again_when_all_nodes_have_moved_and_a_stale_list_does_no_harm() {
-    let mut setup = Setup { spare: 1, ..Setup::new(HELIO) };
-    let _keys = add_keys(&mut setup);
+    let setup = Setup { nodes: 3, spare: 1, ..shaped() };
     let (mut cluster, mut ledger) = (Cluster::start(setup).unwrap(), Ledger::default());
     cluster.join_node(4).unwrap();
     cluster.wait_ready(PATIENCE).unwrap();
@@ -71,7 +61,7 @@ fn cluster_works_again_when_all_nodes_have_moved_and_a_stale_list_does_no_harm()
 
 #[test]
 fn voters_that_joined_later_find_the_moved_cluster_by_their_join_address() {
-    let mut cluster = Cluster::start(Setup { nodes: 1, spare: 2, ..Setup::new(HELIO) }).unwrap();
+    let mut cluster = Cluster::start(Setup { nodes: 1, spare: 2, ..shaped() }).unwrap();
     [2, 3].into_iter().for_each(|number| cluster.join_node(number).unwrap());
     let all_vote = |cluster: &mut Cluster| {
         let voters = cluster.status(1)?.ring.members().iter().filter(|member| member.voter && member.up).count();
@@ -88,7 +78,7 @@ fn voters_that_joined_later_find_the_moved_cluster_by_their_join_address() {
 
 #[test]
 fn nodes_may_swap_their_addresses() {
-    let (mut cluster, mut ledger) = (crate::setup::cluster_with(&[]), Ledger::default());
+    let (mut cluster, mut ledger) = (three_nodes(), Ledger::default());
     register(&cluster, &["gallery"]);
     send_one(&cluster, &mut ledger, "before");
     cluster.stop_all().unwrap();
@@ -111,7 +101,7 @@ fn nodes_may_swap_their_addresses() {
 
 #[test]
 fn address_at_which_a_node_is_not_reached_is_named_on_both_sides() {
-    let mut cluster = Cluster::start(Setup { nodes: 1, spare: 1, ..Setup::new(HELIO) }).unwrap();
+    let mut cluster = Cluster::start(Setup { nodes: 1, spare: 1, ..shaped() }).unwrap();
     cluster.join_node(2).unwrap();
     cluster.wait_ready(PATIENCE).unwrap();
     cluster.stop_all().unwrap();

@@ -5,14 +5,15 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::sync::Arc;
 
-use client::{Description, Details, MemorySource, Options, Sender};
+use client::{Description, Details, MemorySource, Routing, Sender};
 use cluster::Process;
 use serde_json::{Value, json};
 
+use crate::setup::PATIENCE;
 use crate::watching::Ground;
 
 fn send(ground: &Ground, receiver: &str, all: impl IntoIterator<Item = Details>) {
-    let sender = Sender::connect(Options::new(ground.0.client_addresses()), "camera").unwrap();
+    let sender = Sender::connect(ground.0.options(Routing::Home, PATIENCE), "camera").unwrap();
     let submit = |details: Details| {
         let source = Arc::new(MemorySource(Arc::new(b"{}".to_vec())));
         let name = if details.path().is_some() { "" } else { "bare.jpg" };
@@ -33,7 +34,7 @@ fn labelled(path: &str, value: &str) -> Details {
 
 #[test]
 fn archive_gives_the_same_details_again_also_through_a_sealed_pool() {
-    let ground = Ground::lone();
+    let ground = Ground::new(&[]);
     ground.helio("register pool --pool --seal").ok();
     let long = "x".repeat(255);
     let paths = ["d/a.jpg", "d/a.jpg", "d/a.jpg.json", "d/a.jpg.json.json", "d/a.json", "b.json", "b", ".json", &long];
@@ -65,7 +66,7 @@ fn archive_gives_the_same_details_again_also_through_a_sealed_pool() {
 
 #[test]
 fn no_value_leads_out_of_the_folder_or_replaces_a_file() {
-    let ground = Ground::lone();
+    let ground = Ground::new(&[]);
     fs::create_dir_all(ground.path("out/trap")).unwrap();
     symlink("../in", ground.path("out/link")).unwrap();
     symlink("../../in/file", ground.path("out/trap/1970-01-01_a.json")).unwrap();
@@ -97,7 +98,7 @@ fn no_value_leads_out_of_the_folder_or_replaces_a_file() {
 
 #[test]
 fn killed_receiver_stores_each_picture_once_with_its_sidecar() {
-    let mut ground = Ground::lone();
+    let mut ground = Ground::new(&[]);
     let count = 60;
     let words = "archive --out in --layout {path}";
     for files in (1..2 * count).step_by(30) {

@@ -26,7 +26,7 @@ fn an_image_crosses_the_cluster_through_each_node() {
         }
     }
     let out = cluster.folder().join("received");
-    let ran = helio(&nodes[1], &["inbox", "gallery", "--out", out.to_str().unwrap()]).ok();
+    let ran = helio(&nodes[1 % nodes.len()], &["inbox", "gallery", "--out", out.to_str().unwrap()]).ok();
     assert_eq!(ran.stdout.lines().count(), sent.len(), "{ran:?}");
     let mut files: Vec<_> = fs::read_dir(&out).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.retain(|path| !path.file_name().unwrap().to_str().unwrap().starts_with('.'));
@@ -37,7 +37,7 @@ fn an_image_crosses_the_cluster_through_each_node() {
         assert!(fs::read(file).unwrap() == fs::read(sent).unwrap(), "{file:?} differs from {sent:?}");
     }
     // Acknowledged images do not come again.
-    let again = helio(&nodes[2], &["inbox", "gallery", "--out", out.to_str().unwrap()]).ok();
+    let again = helio(&nodes[2 % nodes.len()], &["inbox", "gallery", "--out", out.to_str().unwrap()]).ok();
     assert_eq!(again.stdout, "", "{again:?}");
     cluster.check_alive().unwrap();
 }
@@ -71,12 +71,12 @@ fn status_and_log_say_what_happened() {
     let nodes = cluster.client_addresses();
     let ran = helio(&nodes[0], &["status", "--json"]).ok();
     let status: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();
-    assert_eq!(status["nodes"].as_array().unwrap().len(), 3, "{status:#}");
+    assert_eq!(status["nodes"].as_array().unwrap().len(), nodes.len(), "{status:#}");
     let share: f64 = status["nodes"].as_array().unwrap().iter().map(|node| node["ring_share"].as_f64().unwrap()).sum();
     assert!((share - 1.0).abs() < 1e-6, "{status:#}");
-    assert!(status["leader"].as_u64().is_some_and(|leader| (1..=3).contains(&leader)), "{status:#}");
+    assert!(status["leader"].as_u64().is_some_and(|leader| cluster.numbers().contains(&leader)), "{status:#}");
     let table = helio(&nodes[0], &["status"]).ok();
-    assert!(table.stdout.contains("leader") && table.stdout.contains("follower"), "{table:?}");
+    assert!(table.stdout.contains("leader") && table.stdout.contains("follower") == (nodes.len() > 1), "{table:?}");
     let data = cluster.data_path(receipt.holders[0].address.node.0);
     let dump = helio(&nodes[0], &["log", "dump", data.to_str().unwrap(), "--json"]).ok();
     let ready = dump.stdout.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());

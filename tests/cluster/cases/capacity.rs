@@ -4,14 +4,15 @@ use std::fs;
 use std::path::PathBuf;
 
 use client::{Client, Image, Routing, SendError, Sender};
-use cluster::{Cluster, Ledger, Problem, Process, Setup};
+use cluster::{Cluster, Ledger, Problem, Process};
 use proto::error::Refusal;
 use serde_json::Value;
 
-use crate::setup::{HELIO, PATIENCE, hand_over, helio, receive_and_check, register, send, settle};
+use crate::setup::{HELIO, PATIENCE, hand_over, helio, receive_and_check, register, send, settle, shaped};
 
+/// One node, so that no peer has another copy of a page.
 fn lone_node(memory: &str) -> Cluster {
-    let mut setup = Setup::new(HELIO);
+    let mut setup = shaped();
     setup.nodes = 1;
     setup.settings.push(format!("memory_bytes = \"{memory}\""));
     let mut cluster = Cluster::start(setup).unwrap();
@@ -82,10 +83,8 @@ fn full_share_of_keys_refuses_only_new_keys() {
     send(&sender(&cluster), &mut Ledger::new(), "without a key", &["gallery"], 10);
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("watched.png"), "picture").unwrap();
-    let mut command = cluster::command(HELIO);
-    command
-        .args(["send", "--to", "gallery", "--remove", "--nodes", &cluster.address(1).client, "--watch"])
-        .arg(folder.path());
+    let mut command = cluster.client_command(HELIO);
+    command.args(["send", "--to", "gallery", "--remove", "--watch"]).arg(folder.path());
     let _watcher =
         Process::start(command.env("XDG_STATE_HOME", cluster.folder()), &cluster.folder().join("watcher.log")).unwrap();
     let is_sent = |_: &mut Cluster| {

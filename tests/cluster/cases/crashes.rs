@@ -5,7 +5,7 @@ use std::time::Duration;
 use client::{Routing, Sender};
 use cluster::{Cluster, Ledger};
 
-use crate::setup::{PATIENCE, cluster, hand_over, receive_and_check, register, send, settle};
+use crate::setup::{PATIENCE, cluster, hand_over, receive_and_check, register, send, settle, three_nodes};
 
 /// Enough for every node to be home of some (checked).
 const RECEIVERS: [&str; 6] = ["gallery", "archive", "press", "museum", "office", "cellar"];
@@ -22,7 +22,7 @@ fn send_to_each(cluster: &Cluster, ledger: &mut Ledger, round: &str) {
 
 #[test]
 fn kill_of_any_one_node_between_acceptance_and_receipt_loses_nothing() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &RECEIVERS);
     for victim in cluster.numbers() {
         let mut ledger = Ledger::new();
@@ -60,7 +60,7 @@ fn whole_cluster_delivers_waiting_images_after_a_stop_or_a_kill() {
 
 #[test]
 fn sender_goes_on_elsewhere_when_its_node_dies_in_the_middle() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &RECEIVERS);
     let mut ledger = Ledger::new();
     for victim in cluster.numbers() {
@@ -85,7 +85,7 @@ fn sender_goes_on_elsewhere_when_its_node_dies_in_the_middle() {
 
 #[test]
 fn leader_killed_again_and_again_under_load_loses_and_doubles_nothing() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &RECEIVERS);
     let mut ledger = Ledger::new();
     let sender = Sender::connect(cluster.options(Routing::Rotate, PATIENCE), "camera").unwrap();

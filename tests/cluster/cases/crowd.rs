@@ -7,7 +7,7 @@ use cluster::nodes::Place;
 use cluster::process::allow_files;
 use cluster::{Cluster, Ledger, Setup};
 
-use crate::setup::{HELIO, PATIENCE, receive_and_check, register, send};
+use crate::setup::{PATIENCE, receive_and_check, register, send, shaped};
 
 /// Maximum open files of each node.
 const LIMIT: usize = 200;
@@ -17,7 +17,8 @@ const CROWD: usize = 220;
 #[test]
 fn crowd_at_both_ports_leaves_descriptors_for_files() {
     allow_files(2048).unwrap();
-    let mut setup = Setup::new(HELIO);
+    // Under this limit, the peers of a node with more cores could not all connect.
+    let mut setup = Setup { cores: 1, ..shaped() };
     // Sets the soft and the hard limit: a node would raise the soft one to the hard one.
     let prefix = ["sh", "-c", &format!("ulimit -n {LIMIT} && exec \"$@\""), "sh"].map(str::to_owned).to_vec();
     setup.places = (0..setup.nodes).map(|_| Place { prefix: prefix.clone(), ..Place::default() }).collect();

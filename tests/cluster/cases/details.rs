@@ -36,15 +36,17 @@ fn largest_details_survive_a_snapshot_and_the_death_of_all_nodes() {
         pending.wait().unwrap();
     }
     drop(sender);
-    let has_snapshots = |cluster: &mut Cluster| match (1..=3)
+    let has_snapshots = |cluster: &mut Cluster| match cluster
+        .numbers()
+        .into_iter()
         .all(|node| cluster.status(node).is_ok_and(|status| status.snapshot_index.0 > 300))
     {
         true => Ok(()),
         false => Err(Problem("no snapshot".to_owned())),
     };
     cluster.wait_for("each node has a snapshot", PATIENCE, has_snapshots).unwrap();
-    (1..=3).for_each(|node| cluster.kill(node).unwrap());
-    (1..=3).for_each(|node| cluster.start_node(node).unwrap());
+    cluster.kill_together(&cluster.numbers()).unwrap();
+    cluster.start_all().unwrap();
 
     let page = Client::new(options.clone()).unwrap().waiting("gallery", InboxSeq(0), true).unwrap();
     assert_eq!((page.images.len(), &page.images[6].details), (WAITING_PAGE, largest(7).details()));

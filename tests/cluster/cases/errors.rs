@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use cluster::address::{free_ports, own_address};
 use cluster::ledger::bytes_of;
 use cluster::{Cluster, Setup};
+use proto::ring::core_of;
 
-use crate::setup::{HELIO, PATIENCE, cluster_with, helio, register, run};
+use crate::setup::{HELIO, PATIENCE, cluster_with, helio, register, run, shaped, start, three_nodes};
 
 #[test]
 fn mistakes_of_a_sender_are_one_line_each() {
@@ -59,7 +60,7 @@ fn mistakes_of_a_sender_are_one_line_each() {
 
 #[test]
 fn without_a_majority_every_command_says_so_and_shows_each_node() {
-    let mut cluster = cluster_with(&[]);
+    let mut cluster = three_nodes();
     // Its node will be down, so the command has to try all others.
     let ring = cluster.status(1).unwrap().ring;
     let is_there = |name: &String| ring.home(name).is_some_and(|home| home.node.0 == 3);
@@ -87,7 +88,7 @@ fn without_a_majority_every_command_says_so_and_shows_each_node() {
 
 #[test]
 fn a_starting_node_says_whom_it_waits_for() {
-    let mut cluster = Cluster::prepare(Setup::new(HELIO)).unwrap();
+    let mut cluster = Cluster::prepare(Setup { nodes: 3, ..shaped() }).unwrap();
     cluster.start_node(1).unwrap();
     let absent: Vec<String> = [2, 3].map(|number| format!("n{number} at {}", cluster.address(number).peer)).to_vec();
     let expected =
@@ -115,7 +116,8 @@ fn said(cluster: &mut Cluster, number: u64, part: &str) {
 
 #[test]
 fn damaged_files_are_named_with_a_remedy_that_works() {
-    let mut cluster = cluster_with(&[]);
+    // The image must be in the first chunk file of the data directory.
+    let mut cluster = start(Setup { drives: 1, ..shaped() }, &[]);
     register(&cluster, &["gallery"]);
     let nodes = cluster.client_addresses().join(",");
     let image = cluster.folder().join("cat.png");
@@ -131,7 +133,7 @@ fn damaged_files_are_named_with_a_remedy_that_works() {
         file.read_exact_at(&mut byte, 20).unwrap();
         file.write_all_at(&[byte[0] ^ 1], 20).unwrap();
     };
-    let start = |cluster: &Cluster, path: &Path, remedy: &str| {
+    let refuses = |cluster: &Cluster, path: &Path, remedy: &str| {
         let config = cluster.config_path(number);
         let ran = helio("", &["node", "--config", config.to_str().unwrap()]).fails(5, remedy);
         assert!(ran.stderr.contains(path.to_str().unwrap()), "{path:?} is not in {ran:?}");
@@ -139,14 +141,15 @@ fn damaged_files_are_named_with_a_remedy_that_works() {
 
     let identity = data.join("identity");
     flip(&identity);
-    start(&cluster, &identity, "restore this file");
+    refuses(&cluster, &identity, "restore this file");
     flip(&identity);
 
     // An intact header of another file: somebody renamed the file.
-    let chunks = data.join("core-0").join("0000000000000001.chk");
-    let stray = data.join("core-0").join("0000000000000007.chk");
+    let core = core_of("gallery", cluster.cores(number)).0;
+    let chunks = data.join(format!("core-{core}/0000000000000001.chk"));
+    let stray = data.join(format!("core-{core}")).join("0000000000000007.chk");
     fs::rename(&chunks, &stray).unwrap();
-    start(&cluster, &stray, "is chunk file 1 of core 0");
+    refuses(&cluster, &stray, &format!("is chunk file 1 of core {core}"));
     let verify = || helio("", &["log", "verify", data.to_str().unwrap()]);
     verify().fails(14, "put it back to where it belongs");
     fs::rename(&stray, &chunks).unwrap();
@@ -176,11 +179,14 @@ fn a_node_that_cannot_start_says_why_in_one_line() {
     let mut cluster = cluster_with(&[]);
     let folder = cluster.folder().to_path_buf();
     let taken = cluster.address(1).clone();
+    let cores = cluster.cores(1).to_string();
     let ports = free_ports(own_address(), 2).unwrap();
     let (client, peer) = (format!("127.0.0.1:{}", ports[0]), format!("127.0.0.1:{}", ports[1]));
     let node = |data: &str, client: &str, peer: &str, more: &[&str]| {
         let mut command = cluster::command(HELIO);
-        command.args(["node", "--id", "1", "--cores", "1", "--segment-bytes", "1M", "--data"]).arg(folder.join(data));
+        command
+            .args(["node", "--id", "1", "--cores", &cores, "--segment-bytes", "1M", "--data"])
+            .arg(folder.join(data));
         command.args(["--client", client, "--peer", peer]).args(more);
         run(command)
     };
@@ -214,7 +220,7 @@ fn a_node_that_cannot_start_says_why_in_one_line() {
     let status = cluster.stop(1).unwrap();
     assert!(status.success(), "{status}");
     let mut command = cluster::command(HELIO);
-    command.args(["node", "--id", "2", "--cores", "1", "--data"]).arg(folder.join("node1"));
+    command.args(["node", "--id", "2", "--cores", &cores, "--data"]).arg(folder.join("node1"));
     command.args(["--client", &client, "--peer", &peer]);
     run(command).fails(5, "node 1");
 }
@@ -225,8 +231,8 @@ fn output_that_nobody_reads_is_no_failure() {
     for arguments in [&["status"][..], &["status", "--json"], &["doctor"]] {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
-        let mut command = cluster::command(HELIO);
-        command.args(arguments).env("HELIO_NODES", cluster.client_addresses().join(",")).stdout(writer);
+        let mut command = cluster.client_command(HELIO);
+        command.args(arguments).stdout(writer);
         let output = command.env_remove("RUST_LOG").output().unwrap();
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(0) && stderr.is_empty(), "{arguments:?}: {:?} {stderr}", output.status);

@@ -5,11 +5,11 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use client::Sender;
-use cluster::{Cluster, Ledger};
+use cluster::{Cluster, Ledger, Setup};
 use proto::codec::Encoder;
 use proto::samples::Message;
 
-use crate::setup::{PATIENCE, cluster, receive_and_check, register, send};
+use crate::setup::{PATIENCE, cluster, receive_and_check, register, send, shaped, start};
 
 /// Bytes of one connection's garbage.
 const GARBAGE_BYTES: usize = 1 << 20;
@@ -70,7 +70,8 @@ fn ten_megabytes_of_random_bytes_to_both_ports_hurt_nobody() {
 
 #[test]
 fn every_truncation_of_valid_frames_to_both_ports_hurts_nobody() {
-    let mut cluster = cluster();
+    // With keys, no plain frame would reach a decoder. Some of the frames pose as those of a peer.
+    let mut cluster = start(Setup { makes_keys: false, checks_discards: false, ..shaped() }, &[]);
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     let mut encoder = Encoder::new();
@@ -79,8 +80,8 @@ fn every_truncation_of_valid_frames_to_both_ports_hurts_nobody() {
     let hello_client = frames[0].clone();
     for number in cluster.numbers() {
         let addresses = cluster.address(number).clone();
-        // Each node gets a third of the frames: cut off at every length, and complete in the wrong place.
-        for frame in frames.iter().skip(number as usize - 1).step_by(3) {
+        // Each node gets its share of the frames: cut off at every length, and complete in the wrong place.
+        for frame in frames.iter().skip(number as usize - 1).step_by(cluster.numbers().len()) {
             for length in 1..=frame.len() {
                 throw(&addresses.client, &frame[..length]);
                 throw(&addresses.peer, &frame[..length]);

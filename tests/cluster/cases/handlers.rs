@@ -6,28 +6,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Client, Ending, Fault, MemorySource, Options, Routing, Sender, Worker};
-use cluster::{Cluster, Setup};
+use cluster::Cluster;
 
-use crate::setup::{HELIO, PATIENCE, Ran, names, run, wait_enabled};
+use crate::setup::{HELIO, PATIENCE, Ran, cluster_with, names, run};
 
-/// One node with the pool `detect` and the receiver `review`.
+/// A cluster with the pool `detect` and the receiver `review`.
 pub struct Ground(Cluster);
 
 impl Ground {
     pub fn new() -> Ground {
-        let mut setup = Setup { nodes: 1, ..Setup::new(HELIO) };
-        setup.settings.push("image_bytes_max = 1048576".to_owned());
-        let mut ground = Ground(Cluster::start(setup).unwrap());
-        wait_enabled(&mut ground.0, 1);
+        let ground = Ground(cluster_with(&["image_bytes_max = 1048576"]));
         ground.helio("register detect --pool --attempts 1 --attempt-time 60s", &[]);
         ground.helio("register review", &[]);
         ground
     }
 
     pub fn helio(&self, words: &str, more: &[&str]) -> Ran {
-        let mut command = cluster::command(HELIO);
+        let mut command = self.0.client_command(HELIO);
         command.args(words.split(' ')).args(more).current_dir(self.0.folder());
-        command.env("HELIO_NODES", self.0.client_addresses().join(","));
         command.env("XDG_CONFIG_HOME", self.0.folder()).env("XDG_STATE_HOME", self.0.folder());
         run(command).ok()
     }

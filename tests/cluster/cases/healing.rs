@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use client::{Routing, Sender};
 use cluster::{Cluster, Ledger, Problem};
 
-use crate::setup::{PATIENCE, cluster, cluster_with, helio, receive_and_check, register, send, wait_settled};
+use crate::setup::{PATIENCE, helio, receive_and_check, register, send, three_nodes, three_nodes_with, wait_settled};
 
 /// Flips a bit of the node's log, at `thousandths` of the used part of its last segment.
 fn rot(cluster: &Cluster, number: u64, thousandths: usize) {
@@ -34,7 +34,7 @@ fn sender(cluster: &Cluster) -> Sender {
 
 #[test]
 fn a_node_with_a_rotten_log_heals_and_is_needed_for_the_next_majority() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     // In the middle, where later entries prove the loss; and in the last round, where only its identifier does.
@@ -76,7 +76,7 @@ fn a_node_with_a_rotten_log_heals_and_is_needed_for_the_next_majority() {
 
 #[test]
 fn a_leader_whose_log_rots_while_it_runs_hands_over_and_has_nothing_to_heal_afterwards() {
-    let mut cluster = cluster_with(&["scrub_seconds = 1"]);
+    let mut cluster = three_nodes_with(&["scrub_seconds = 1"]);
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     for image in 0..20 {
@@ -108,7 +108,7 @@ fn a_leader_whose_log_rots_while_it_runs_hands_over_and_has_nothing_to_heal_afte
 
 #[test]
 fn status_reports_rot_at_the_end_of_a_running_log_until_more_entries_follow() {
-    let mut cluster = cluster_with(&["scrub_seconds = 1"]);
+    let mut cluster = three_nodes_with(&["scrub_seconds = 1"]);
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     for image in 0..20 {
@@ -145,7 +145,7 @@ fn status_reports_rot_at_the_end_of_a_running_log_until_more_entries_follow() {
 
 #[test]
 fn a_log_restored_from_an_old_copy_is_healed_while_a_leader_remembers() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     for image in 0..10 {

@@ -3,9 +3,9 @@
 use std::fs;
 
 use client::{Routing, Sender};
-use cluster::{Cluster, Ledger, Problem};
+use cluster::{Cluster, Ledger, Problem, Setup};
 
-use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send};
+use crate::setup::{PATIENCE, cluster_with, helio, receive_and_check, register, send, shaped, start};
 
 /// Starts these nodes, and has them accept so many images.
 fn write_history(cluster: &mut Cluster, nodes: [u64; 2], name: &str, images: usize) -> Ledger {
@@ -35,7 +35,8 @@ fn wait_verdict(cluster: &mut Cluster, part: &str) {
 
 #[test]
 fn contradicted_node_keeps_its_pictures_for_salvage_and_rejoins() {
-    let mut cluster = cluster();
+    // The data directory is copied as a whole node.
+    let mut cluster = start(Setup { nodes: 3, drives: 1, ..shaped() }, &[]);
     register(&cluster, &["gallery"]);
     cluster.stop_all().unwrap();
     let copy = cluster.folder().join("copy");
@@ -54,7 +55,7 @@ fn contradicted_node_keeps_its_pictures_for_salvage_and_rejoins() {
     }
     wait_verdict(&mut cluster, "n2 has applied other log entries than n1");
 
-    let new = crate::setup::cluster();
+    let new = cluster_with(&[]);
     let nodes = new.client_addresses().join(",");
     let salvaged = helio("", &["salvage", cluster.data_path(2).to_str().unwrap(), "--nodes", &nodes]);
     assert!([0, 12].contains(&salvaged.code), "{}", salvaged.stderr);

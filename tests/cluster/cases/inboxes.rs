@@ -9,7 +9,7 @@ use cluster::{Cluster, Ledger, Problem};
 use proto::ids::InboxSeq;
 use serde_json::{Value, json};
 
-use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send};
+use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send, three_nodes};
 
 /// What `helio list` prints at a node.
 fn list(nodes: &str, pattern: &str) -> Vec<Value> {
@@ -25,7 +25,7 @@ fn stored_bytes(cluster: &Cluster) -> Result<u64, Problem> {
 
 #[test]
 fn inboxes_are_listed_and_are_emptied_or_removed_only_with_consent() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     cluster.stop_retaining().unwrap();
     let nodes = cluster.client_addresses();
     let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
@@ -117,7 +117,7 @@ fn receiver_continues_after_images_that_are_deleted_while_it_receives() {
 
 #[test]
 fn sender_is_told_when_all_receivers_have_an_image_even_if_a_node_dies() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     let receivers = ["gallery", "archive", "press", "museum"];
     register(&cluster, &receivers);
     let options = cluster.options(Routing::Any, PATIENCE);
@@ -165,7 +165,7 @@ fn send_waits_for_the_receivers_on_request() {
 
 #[test]
 fn waiting_images_are_looked_at_from_every_node_and_stay() {
-    let cluster = cluster();
+    let cluster = three_nodes();
     let nodes = cluster.client_addresses();
     register(&cluster, &["gallery"]);
     let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();

@@ -13,7 +13,7 @@ use proto::client::Target;
 use proto::ids::ImageId;
 use serde_json::Value;
 
-use crate::setup::{HELIO, PATIENCE, cluster, helio, receive_and_check, register, send, wait_settled};
+use crate::setup::{HELIO, PATIENCE, cluster, helio, receive_and_check, register, send, three_nodes, wait_settled};
 
 /// Images sent in each round while the log is followed.
 const IMAGES: usize = 20;
@@ -114,7 +114,7 @@ impl Following {
 
 #[test]
 fn a_followed_log_shows_each_entry_once_across_segments_and_restarts() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &["gallery", "archive"]);
     let mut ledger = Ledger::new();
     let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "scanner").unwrap();
@@ -273,7 +273,7 @@ fn events<'a>(trace: &'a Value, kind: &str) -> Vec<&'a Value> {
 
 #[test]
 fn an_image_is_traced_from_its_session_to_its_end() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     cluster.stop_retaining().unwrap();
     register(&cluster, &["gallery", "archive"]);
     let mut ledger = Ledger::new();

@@ -10,7 +10,7 @@ use client::Credentials;
 use cluster::{Cluster, Setup};
 use tempfile::TempDir;
 
-use crate::setup::{HELIO, Ran, run};
+use crate::setup::{HELIO, Ran, run, shaped};
 
 /// An administrator's home, with the keys of two clusters in `own` and `other`.
 struct Home {
@@ -35,7 +35,7 @@ impl Home {
 
     fn with_cluster() -> Home {
         let home = Home::new();
-        let setup = Setup { nodes: 1, keys: Some(home.path("own")), ..Setup::new(HELIO) };
+        let setup = Setup { nodes: 1, keys: Some(home.path("own")), ..shaped() };
         Home { cluster: Some(Cluster::start(setup).unwrap()), ..home }
     }
 

@@ -7,12 +7,7 @@ use client::Routing;
 use cluster::{Cluster, Problem, Setup};
 use serde_json::Value;
 
-use crate::setup::{HELIO, PATIENCE, helio};
-
-/// A cluster of one node, ready.
-fn lone() -> Cluster {
-    Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap()
-}
+use crate::setup::{HELIO, PATIENCE, cluster, helio, helio_words, link_words, shaped, start};
 
 /// What `helio link list` prints for the only link.
 fn listed(nodes: &str) -> Value {
@@ -20,9 +15,9 @@ fn listed(nodes: &str) -> Value {
 }
 
 /// Links `east` from `west`, and registers `gallery` in both.
-fn link(west: &str, east: &str) {
-    helio(east, &["register", "gallery"]).ok();
-    helio(west, &["link", "add", "east", east]).ok();
+fn link(west: &str, east: &Cluster) {
+    helio(&east.address(1).client, &["register", "gallery"]).ok();
+    helio_words(west, &format!("link add east {}", link_words(east))).ok();
     helio(west, &["register", "gallery@east"]).ok();
 }
 
@@ -34,17 +29,17 @@ fn names(cluster: &Cluster, count: usize) -> Vec<String> {
 
 #[test]
 fn receivers_of_other_clusters_are_refused_with_the_remedy_until_they_are_registered() {
-    let (west, east) = (lone(), lone());
-    let (nodes, there) = (&west.address(1).client, &east.address(1).client);
+    let (west, east) = (cluster(), cluster());
+    let nodes = &west.address(1).client;
     let picture = west.folder().join("a.png");
     fs::write(&picture, b"a picture").unwrap();
     let send = |to: &str| helio(nodes, &["send", picture.to_str().unwrap(), "--from", "camera", "--to", to]);
     helio(nodes, &["register", "gallery@east"]).fails(3, "helio link add east HOST:PORT");
     send("gallery@east").fails(3, "helio register gallery@east");
-    helio(nodes, &["link", "add", "self", nodes]).fails(3, "to another cluster");
-    helio(nodes, &["link", "add", "east", there]).ok();
+    helio_words(nodes, &format!("link add self {}", link_words(&west))).fails(3, "to another cluster");
+    helio_words(nodes, &format!("link add east {}", link_words(&east))).ok();
     helio(nodes, &["register", "gallery@east"]).fails(3, "register it there first");
-    link(nodes, there);
+    link(nodes, &east);
     helio(nodes, &["register", "archive"]).ok();
     send("gallery@east,archive").ok();
     assert_eq!(names(&east, 1), ["a.png"]);
@@ -62,11 +57,11 @@ fn receivers_of_other_clusters_are_refused_with_the_remedy_until_they_are_regist
 /// What was accepted arrives, although too much waits there. New images are refused until there is room again.
 #[test]
 fn senders_hear_that_too_much_waits_in_the_other_cluster() {
-    let (mut west, east) = (lone(), lone());
+    let (mut west, east) = (cluster(), cluster());
     let (nodes, there) = (west.address(1).client.clone(), &east.address(1).client);
     let picture = west.folder().join("a.png");
     fs::write(&picture, b"a picture").unwrap();
-    link(&nodes, there);
+    link(&nodes, &east);
     helio(there, &["cluster", "set", "--inbox-images-max", "2"]).ok();
     let send = || helio(&nodes, &["send", picture.to_str().unwrap(), "--from", "camera", "--to", "gallery@east"]);
     let mut accepted = 0;
@@ -95,9 +90,11 @@ fn senders_hear_that_too_much_waits_in_the_other_cluster() {
 /// The restored cluster gives an image the place of another one that it has forgotten.
 #[test]
 fn link_of_a_restored_cluster_stops_and_says_how_to_go_on() {
-    let (mut west, east) = (lone(), lone());
-    let (nodes, there) = (west.address(1).client.clone(), east.address(1).client.clone());
-    link(&nodes, &there);
+    // One data directory is the whole cluster, and is restored.
+    let mut west = start(Setup { nodes: 1, drives: 1, ..shaped() }, &[]);
+    let east = cluster();
+    let nodes = west.address(1).client.clone();
+    link(&nodes, &east);
     let folder = west.folder().to_path_buf();
     let send = |name: &str| {
         fs::write(folder.join(name), name).unwrap();
@@ -126,7 +123,7 @@ fn link_of_a_restored_cluster_stops_and_says_how_to_go_on() {
         if is_told { Ok(()) } else { Err(Problem(list.to_string())) }
     };
     west.wait_for("the list names the remedy", PATIENCE, stopped).unwrap();
-    helio(&nodes, &["link", "reset", "east", &there]).ok();
+    helio_words(&nodes, &format!("link reset east {}", link_words(&east))).ok();
     assert_eq!(names(&east, 1), ["later.png"]);
 }
 
@@ -144,34 +141,34 @@ fn copy_all(from: &Path, to: &Path) {
 
 #[test]
 fn pool_behind_a_link_gets_images_and_sends_its_results_back() {
-    let (west, east) = (lone(), lone());
+    let (west, east) = (cluster(), cluster());
     let (nodes, there) = (&west.address(1).client, &east.address(1).client);
     helio(there, &["register", "gallery", "--pool"]).ok();
-    link(nodes, there);
+    link(nodes, &east);
     helio(nodes, &["register", "gallery"]).ok();
-    helio(there, &["link", "add", "west", nodes]).ok();
+    helio_words(there, &format!("link add west {}", link_words(&west))).ok();
     helio(there, &["register", "gallery@west"]).ok();
     let picture = west.folder().join("a.png");
     fs::write(&picture, b"a picture").unwrap();
     helio(nodes, &["send", picture.to_str().unwrap(), "--to", "gallery@east"]).ok();
-    let mut work = cluster::command(HELIO);
-    work.args(["work", "gallery", "--follow", "--nodes", there, "--result-to", "gallery@west", "--", "cat"]);
+    let mut work = east.client_command(HELIO);
+    work.args(["work", "gallery", "--follow", "--result-to", "gallery@west", "--", "cat"]);
     let _worker = cluster::Process::start(&mut work, &east.folder().join("worker.log")).unwrap();
     assert_eq!(names(&west, 1), ["a.png"]);
 }
 
 #[test]
 fn outbox_survives_a_wrong_address_and_the_removal_of_its_link() {
-    let [west, mut east, stranger] = [lone(), lone(), lone()];
+    let [west, mut east, stranger] = [cluster(), cluster(), cluster()];
     let nodes = &west.address(1).client;
-    link(nodes, &east.address(1).client);
-    east.stop(1).unwrap();
+    link(nodes, &east);
+    east.stop_all().unwrap();
     let picture = west.folder().join("only.png");
     fs::write(&picture, "a picture").unwrap();
     helio(nodes, &["send", picture.to_str().unwrap(), "--to", "gallery@east"]).ok();
-    helio(nodes, &["link", "add", "east", &stranger.address(1).client]).fails(3, "reset");
+    helio_words(nodes, &format!("link add east {}", link_words(&stranger))).fails(3, "reset");
     helio(nodes, &["link", "forget", "east"]).ok();
     assert!(helio(nodes, &["link", "remove", "east"]).ok().stdout.contains("1 image still to be sent"));
-    east.start_node(1).unwrap();
+    east.start_all().unwrap();
     assert_eq!(names(&east, 1), ["only.png"]);
 }

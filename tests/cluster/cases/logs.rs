@@ -5,13 +5,13 @@ use std::io::{BufRead, BufReader, PipeReader};
 use std::net::TcpStream;
 use std::path::Path;
 
-use cluster::{Cluster, Process, Setup};
+use cluster::{Cluster, Process};
 
-use crate::setup::{HELIO, PATIENCE, helio};
+use crate::setup::{PATIENCE, helio, shaped};
 
 /// A cluster of one, not started yet, with this log level.
 fn alone(log: &str) -> Cluster {
-    let mut setup = Setup::new(HELIO);
+    let mut setup = shaped();
     (setup.nodes, setup.log) = (1, log.to_owned());
     Cluster::prepare(setup).unwrap()
 }

@@ -1,5 +1,7 @@
 //! Tests with real node processes: what must be true of the product, checked from outside.
 //!
+//! Clusters have the shape of `tests/shape` and `HELIO_SHAPE`, unless a test says why it needs another one.
+//!
 //! `HELIO_FULL=1` runs the long forms (50 pauses a node, 200 MiB). Every wait has a bound; each cluster has an address of
 //! its own with free ports; nodes end with their test, whatever happens to it.
 
@@ -9,6 +11,7 @@ mod addresses;
 mod archives;
 mod basics;
 mod capacity;
+mod cores;
 mod crashes;
 mod crowd;
 mod details;
@@ -44,6 +47,7 @@ mod sending;
 mod servers;
 mod setup;
 mod sidecars;
+mod sizes;
 mod slow;
 mod snapshots;
 mod stalls;

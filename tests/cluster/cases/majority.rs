@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use crate::setup::{PATIENCE, cluster, helio, register};
+use crate::setup::{PATIENCE, helio, register, three_nodes};
 
 #[test]
 fn nothing_is_accepted_until_there_is_a_majority_again() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let nodes = cluster.client_addresses().join(",");
     let path = cluster.folder().join("cat.png");
@@ -35,7 +35,7 @@ fn nothing_is_accepted_until_there_is_a_majority_again() {
 
 #[test]
 fn leader_that_is_asked_to_end_hands_leadership_over_first() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     let leader = cluster.wait_leader(PATIENCE).unwrap().0;
     assert!(cluster.stop(leader).unwrap().success());
     let log = fs::read_to_string(cluster.log_path(leader)).unwrap();

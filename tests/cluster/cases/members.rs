@@ -6,7 +6,7 @@ use client::{Options, Routing, Sender};
 use cluster::{Cluster, Problem, Process, Setup};
 use serde_json::Value;
 
-use crate::setup::{HELIO, PATIENCE, helio};
+use crate::setup::{HELIO, PATIENCE, helio, one_node, shaped, three_nodes_with};
 
 fn status(nodes: &str) -> Value {
     serde_json::from_str(&helio(nodes, &["status", "--json"]).ok().stdout).unwrap()
@@ -14,7 +14,7 @@ fn status(nodes: &str) -> Value {
 
 #[test]
 fn images_of_a_lost_node_get_new_copies_and_survive_the_next_loss() {
-    let mut cluster = Cluster::start(Setup { nodes: 3, ..Setup::new(HELIO) }).unwrap();
+    let mut cluster = Cluster::start(Setup { nodes: 3, ..shaped() }).unwrap();
     let nodes = cluster.client_addresses().join(",");
     let pictures: Vec<String> = (0..8)
         .map(|number| {
@@ -42,7 +42,7 @@ fn images_of_a_lost_node_get_new_copies_and_survive_the_next_loss() {
     wait(&mut cluster, "new copies", &|status| status["few_copies"] == 0 && status["nodes"][2]["gone"] == true);
 
     // Now nodes 1 and 2 have everything: node 3 comes back empty, and takes the place of node 1.
-    fs::remove_dir_all(cluster.data_path(3)).unwrap();
+    cluster.wipe(3).unwrap();
     cluster.start_node_with(3, &["--rejoin"]).unwrap();
     wait(&mut cluster, "node 3 to be up", &|status| status["nodes"][2]["up"] == true);
     cluster.kill(1).unwrap();
@@ -54,7 +54,8 @@ fn images_of_a_lost_node_get_new_copies_and_survive_the_next_loss() {
 
 #[test]
 fn settings_change_while_the_cluster_runs() {
-    let cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
+    // Two copies must be more than there are nodes.
+    let cluster = one_node();
     let nodes = &cluster.address(1).client;
     let picture = cluster.folder().join("a.png");
     fs::write(&picture, vec![7; 3000]).unwrap();
@@ -68,27 +69,26 @@ fn settings_change_while_the_cluster_runs() {
     send().ok();
 }
 
-/// Starts a node that is to join the cluster of node 1.
-fn join(cluster: &Cluster, node: &str) -> Process {
+/// Starts a spare node that is to join the cluster of node 1. It has flags in place of a configuration, and any ports.
+fn join(cluster: &Cluster, number: u64) -> Process {
     let mut command = cluster::command(HELIO);
-    command.env_remove("RUST_LOG").env_remove("HELIO_NODES").args(["node", "--exit-with-parent", "--cores", "1"]);
-    command.args(["--id", node, "--join", &cluster.address(1).client]).arg("--data").arg(cluster.folder().join(node));
-    command.args([
-        "--client",
-        "127.0.0.1:0",
-        "--peer",
-        "127.0.0.1:0",
-        "--segment-bytes",
-        "1M",
-        "--reserve-bytes",
-        "1M",
-    ]);
-    Process::start(&mut command, &cluster.folder().join(format!("{node}.log"))).unwrap()
+    command.env_remove("RUST_LOG").env_remove("HELIO_NODES").args(["node", "--exit-with-parent"]);
+    command.args(["--id", &number.to_string(), "--cores", &cluster.cores(number).to_string()]);
+    command.args(["--join", &cluster.address(1).client, "--client", "127.0.0.1:0", "--peer", "127.0.0.1:0"]);
+    command.args(["--segment-bytes", "1M", "--reserve-bytes", "1M"]);
+    for (drive, path) in cluster.drive_paths(number).iter().enumerate() {
+        command.arg(if drive == 0 { "--data" } else { "--drive" }).arg(path);
+    }
+    if let Some(key) = cluster.key_file(&format!("node-{number}.pem")) {
+        command.arg("--key").arg(key);
+    }
+    Process::start(&mut command, &cluster.log_path(number)).unwrap()
 }
 
 #[test]
 fn new_nodes_join_and_serve_clients_after_a_restart_at_other_ports_too() {
-    let mut cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
+    // A data directory is put aside as a whole node.
+    let mut cluster = Cluster::start(Setup { nodes: 1, spare: 2, drives: 1, ..shaped() }).unwrap();
     let nodes = cluster.address(1).client.clone();
     let wait = |cluster: &mut Cluster, up: &[u64]| {
         let look = |_: &mut Cluster| {
@@ -108,7 +108,7 @@ fn new_nodes_join_and_serve_clients_after_a_restart_at_other_ports_too() {
     let send = || helio(&nodes, &["send", picture.to_str().unwrap(), "--from", "camera", "--to", &all]).ok();
     send();
 
-    let (second, third) = (join(&cluster, "2"), join(&cluster, "3"));
+    let (second, third) = (join(&cluster, 2), join(&cluster, 3));
     wait(&mut cluster, &[1, 2, 3]);
     helio(&nodes, &["cluster", "set", "--copies", "3"]).ok();
     send();
@@ -126,14 +126,14 @@ fn new_nodes_join_and_serve_clients_after_a_restart_at_other_ports_too() {
     // Its ports are others from now on.
     second.kill().unwrap();
     wait(&mut cluster, &[1, 3]);
-    let _second = join(&cluster, "2");
+    let _second = join(&cluster, 2);
     wait(&mut cluster, &[1, 2, 3]);
     // Another one cannot take the place of node 3, whether that runs or not.
-    let (data, old) = (cluster.folder().join("3"), cluster.folder().join("old"));
+    let (data, old) = (cluster.data_path(3), cluster.folder().join("old"));
     let refused = |cluster: &mut Cluster, text: &str| {
-        fs::remove_file(cluster.folder().join("3.log")).unwrap();
-        let _impostor = join(cluster, "3");
-        let look = |cluster: &mut Cluster| match cluster.folder().join("3.log") {
+        cluster.clear_log(3).unwrap();
+        let _impostor = join(cluster, 3);
+        let look = |cluster: &mut Cluster| match cluster.log_path(3) {
             log if fs::read_to_string(&log).unwrap().contains(text) => Ok(()),
             log => Err(Problem(fs::read_to_string(log).unwrap())),
         };
@@ -145,7 +145,7 @@ fn new_nodes_join_and_serve_clients_after_a_restart_at_other_ports_too() {
     wait(&mut cluster, &[1, 2]);
     refused(&mut cluster, "the cluster already has a node 3: give the new one another --id");
     fs::rename(&old, &data).unwrap();
-    let _third = join(&cluster, "3");
+    let _third = join(&cluster, 3);
     wait(&mut cluster, &[1, 2, 3]);
     for name in &names {
         assert_eq!(cluster::receive(cluster.options(Routing::Any, PATIENCE), name, 2, PATIENCE).unwrap().len(), 2);
@@ -156,16 +156,16 @@ fn new_nodes_join_and_serve_clients_after_a_restart_at_other_ports_too() {
 /// have: while a voter does not answer it, its log stays incomplete.
 #[test]
 fn new_node_reaches_every_voter_of_a_cluster_of_three() {
-    let mut cluster = Cluster::start(Setup::new(HELIO)).unwrap();
-    let nodes = cluster.client_addresses().join(",");
+    let mut cluster = Cluster::start(Setup { nodes: 3, spare: 3, ..shaped() }).unwrap();
+    let nodes = cluster.client_addresses()[..3].join(",");
     let mut joined = Vec::new();
-    for (node, count) in [("4", 4), ("5", 5), ("6", 6)] {
+    for node in 4..=6 {
         joined.push(join(&cluster, node));
         let look = |_: &mut Cluster| {
             let status = status(&nodes);
             let is_whole = |node: &Value| node["up"] == true && node["healing"] == false;
             let found = status["nodes"].as_array().unwrap().iter().filter(|node| is_whole(node)).count();
-            if found == count { Ok(()) } else { Err(Problem(status.to_string())) }
+            if found as u64 == node { Ok(()) } else { Err(Problem(status.to_string())) }
         };
         cluster.wait_for("the new node", PATIENCE, look).unwrap();
     }
@@ -173,7 +173,7 @@ fn new_node_reaches_every_voter_of_a_cluster_of_three() {
 
 #[test]
 fn node_with_weight_0_serves_nobody_and_stores_nothing_new() {
-    let cluster = Cluster::start(Setup { nodes: 3, ..Setup::new(HELIO) }).unwrap();
+    let cluster = Cluster::start(Setup { nodes: 3, ..shaped() }).unwrap();
     let nodes = cluster.client_addresses().join(",");
     let set = |arguments: &[&str]| helio(&nodes, &[&["cluster", "set"], arguments].concat());
     set(&["--node", "2", "--weight", "0", "--zone", "cellar"]).ok();
@@ -216,15 +216,16 @@ fn voters(status: &Value) -> Vec<u64> {
 /// A cluster that began with one node does not depend on it any more once it has three.
 #[test]
 fn cluster_that_grew_from_one_node_survives_its_loss_and_removes_it() {
-    let mut cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
+    let mut cluster = Cluster::start(Setup { nodes: 1, spare: 3, ..shaped() }).unwrap();
     let first = cluster.address(1).client.clone();
-    let joined = ["2", "3", "4"].map(|node| join(&cluster, node));
+    let joined = [2, 3, 4].map(|node| join(&cluster, node));
     wait(&mut cluster, &first, "three voters", |status| {
         voters(status).len() == 3 && status["nodes"].as_array().unwrap().len() == 4
     });
     let listed: Value = serde_json::from_str(&helio(&first, &["cluster", "list", "--json"]).ok().stdout).unwrap();
     let addresses = listed["nodes"].as_array().unwrap().iter().map(|node| node["client"].as_str().unwrap());
     let others = addresses.skip(1).collect::<Vec<_>>().join(",");
+    others.split(',').for_each(|address| cluster.serve_at(address));
     let shown: Value = serde_json::from_str(&helio(&first, &["cluster", "set", "--json"]).ok().stdout).unwrap();
     assert_eq!((&shown["copies"], &shown["voters"]), (&2.into(), &3.into()));
 
@@ -252,14 +253,17 @@ fn cluster_that_grew_from_one_node_survives_its_loss_and_removes_it() {
     cluster.wait_for("node 3 to end with code 0", PATIENCE, &mut look).unwrap();
     send();
     for name in names {
-        let options = Options { deadline: Some(PATIENCE), ..Options::new(others.split(',').map(str::to_owned)) };
+        let options = Options {
+            nodes: others.split(',').map(str::to_owned).collect(),
+            ..cluster.options(Routing::Home, PATIENCE)
+        };
         assert_eq!(cluster::receive(options, name, 4, PATIENCE).unwrap().len(), 4);
     }
 }
 
 #[test]
 fn node_with_the_only_copies_is_not_reported_as_drained() {
-    let cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
+    let cluster = one_node();
     helio(&cluster.address(1).client, &["register", "gallery"]).ok();
     let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
     sender.send_bytes(vec![7; 100], "only.png", &["gallery".to_owned()]).unwrap();
@@ -269,7 +273,7 @@ fn node_with_the_only_copies_is_not_reported_as_drained() {
 
 #[test]
 fn stopped_node_with_the_only_copy_is_not_removed() {
-    let mut cluster = crate::setup::cluster_with(&["copies = 1"]);
+    let mut cluster = three_nodes_with(&["copies = 1"]);
     let nodes = cluster.client_addresses().join(",");
     helio(&nodes, &["register", "gallery"]).ok();
     let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();

@@ -10,15 +10,17 @@ use std::time::{Duration, Instant};
 use cluster::address::{free_ports, own_address};
 use cluster::{Cluster, Process, Setup};
 
-use crate::setup::{HELIO, PATIENCE, Ran, helio, run};
+use crate::setup::{HELIO, PATIENCE, Ran, helio, run, shape, shaped};
 
-/// A command for a small node at free ports, with its client address.
+/// A command for a small node at free ports, with its client address. As in a first trial, it has no key and one drive.
 fn node(id: &str, data: &Path, more: &[&str]) -> (Command, String) {
     let ip = own_address();
     let ports = free_ports(ip, 2).unwrap();
     let (client, peer) = (format!("{ip}:{}", ports[0]), format!("{ip}:{}", ports[1]));
     let mut command = cluster::command(HELIO);
-    command.args(["node", "--id", id, "--cores", "1", "--segment-bytes", "1M", "--data"]).arg(data);
+    command
+        .args(["node", "--id", id, "--cores", &shape().cores.to_string(), "--segment-bytes", "1M", "--data"])
+        .arg(data);
     command.args(["--client", &client, "--peer", &peer]).args(more).env_remove("RUST_LOG");
     (command, client)
 }
@@ -35,6 +37,7 @@ fn serves((mut command, client): (Command, String), folder: &Path) -> String {
     }
     process.terminate().unwrap();
     assert!(process.wait(PATIENCE).unwrap().unwrap().success());
+    cluster::discards::check(&log).unwrap();
     fs::read_to_string(&log).unwrap()
 }
 
@@ -78,7 +81,7 @@ fn a_node_that_is_alone_says_so_and_only_node_1_may_be() {
 
 #[test]
 fn a_node_that_formed_a_cluster_of_its_own_is_named_in_both_logs() {
-    let mut cluster = Cluster::prepare(Setup::new(HELIO)).unwrap();
+    let mut cluster = Cluster::prepare(Setup { nodes: 3, ..shaped() }).unwrap();
     // Node 1 was started without the list of members.
     let config = fs::read_to_string(cluster.config_path(1)).unwrap();
     fs::write(cluster.config_path(1), config.split("[[members]]").next().unwrap()).unwrap();
@@ -128,7 +131,8 @@ fn an_unreachable_node_is_reported_at_once_and_tried_again() {
 
 #[test]
 fn status_fails_if_its_nodes_belong_to_different_clusters() {
-    let clusters = [(); 2].map(|()| Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap());
+    // No key is admitted by two clusters.
+    let clusters = [(); 2].map(|()| Cluster::start(Setup { makes_keys: false, ..shaped() }).unwrap());
     let nodes = clusters.each_ref().map(|cluster| cluster.address(1).client.clone()).join(",");
     helio(&nodes, &["status"]).fails(3, "different clusters");
 }
@@ -152,7 +156,8 @@ fn unresolvable() -> String {
 
 #[test]
 fn doctor_finds_in_a_configuration_what_would_keep_its_node_from_starting() {
-    let mut cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
+    // The configurations under test have no list of members.
+    let mut cluster = Cluster::start(Setup { nodes: 1, ..shaped() }).unwrap();
     // The node that runs has the ports.
     assert!(doctor(&cluster, &[]).ok().stdout.contains(cluster.data_path(1).to_str().unwrap()));
     assert!(cluster.stop(1).unwrap().success());
@@ -164,9 +169,10 @@ fn doctor_finds_in_a_configuration_what_would_keep_its_node_from_starting() {
     let taken = TcpListener::bind((own_address(), 0)).unwrap();
     let taken = taken.local_addr().unwrap().to_string();
     let elsewhere = |name: &str| format!("{:?}", cluster.folder().join(name));
+    let cores = cluster.cores(1);
     for (changes, expected) in [
         (&[("node", "2")][..], "belongs to node 1"),
-        (&[("cores", "2")], "was made for `cores = 1`"),
+        (&[("cores", &(cores + 1).to_string())], &format!("was made for `cores = {cores}`")),
         (&[("data", &elsewhere("keys"))], "not a data directory"),
         (&[("data", &elsewhere("new")), ("node", "2")], "node 2 has no cluster"),
         (&[("key", &key("absent.pem"))], "absent.pem"),

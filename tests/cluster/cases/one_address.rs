@@ -14,8 +14,7 @@ use proto::codec::{Encoder, encode_client_request};
 use proto::ids::{ClusterId, NodeId};
 use proto::limits::PROTOCOL_VERSION_MIN;
 
-use crate::addresses::add_keys;
-use crate::setup::{HELIO, PATIENCE, helio, register, run, send};
+use crate::setup::{HELIO, PATIENCE, cluster, helio, helio_words, link_words, register, send, shaped};
 
 /// Passes each connection to the next of its targets, until it is dropped.
 struct Balancer {
@@ -51,7 +50,7 @@ impl Drop for Balancer {
     }
 }
 
-/// Three nodes of two cores, and one way to them.
+/// Three nodes, and one way to them.
 struct Hidden {
     cluster: Cluster,
     holes: Vec<TcpListener>, // what the nodes advertise; nobody serves these
@@ -60,10 +59,8 @@ struct Hidden {
 
 impl Hidden {
     /// The way leads to the nodes in `reached`.
-    fn start(mut setup: Setup, reached: &[u64]) -> Hidden {
-        setup.settings.retain(|line| !line.starts_with("cores"));
-        setup.settings.push("cores = 2".to_owned());
-        let mut cluster = Cluster::prepare(setup).unwrap();
+    fn start(setup: Setup, reached: &[u64]) -> Hidden {
+        let mut cluster = Cluster::prepare(Setup { nodes: 3, ..setup }).unwrap();
         let holes: Vec<TcpListener> = (0..3).map(|_| TcpListener::bind((own_address(), 0)).unwrap()).collect();
         for (hole, number) in holes.iter().zip(1..) {
             hole.set_nonblocking(true).unwrap();
@@ -83,6 +80,7 @@ impl Hidden {
         };
         cluster.wait_for("all nodes know the advertised addresses", PATIENCE, is_hidden).unwrap();
         let way = Balancer::new(reached.iter().map(|&number| cluster.address(number).client.clone()).collect());
+        cluster.serve_at(&way.address.to_string());
         Hidden { cluster, holes, way }
     }
 
@@ -127,7 +125,7 @@ fn take(inbox: &mut Inbox) -> String {
 
 #[test]
 fn receiver_behind_a_tunnel_is_served_by_its_home_wherever_that_is() {
-    let mut hidden = Hidden::start(Setup::new(HELIO), &[1]);
+    let mut hidden = Hidden::start(shaped(), &[1]);
     let names = hidden.receivers();
     hidden.check_sending_and_receiving(&names);
     let (sender, mut ledger) = (Sender::connect(hidden.options(), "camera").unwrap(), Ledger::default());
@@ -155,7 +153,7 @@ fn receiver_behind_a_tunnel_is_served_by_its_home_wherever_that_is() {
 
 #[test]
 fn commands_gateway_and_link_work_through_one_address() {
-    let hidden = Hidden::start(Setup::new(HELIO), &[1]);
+    let hidden = Hidden::start(shaped(), &[1]);
     let (name, way, folder) = (&hidden.receivers()[2], hidden.way.address.to_string(), hidden.cluster.folder());
     let (picture, out) = (folder.join("a.png"), folder.join("out"));
     fs::write(&picture, b"a picture").unwrap();
@@ -165,7 +163,7 @@ fn commands_gateway_and_link_work_through_one_address() {
 
     let start = |arguments: &[&str]| {
         let log = folder.join(format!("{}.log", arguments[0]));
-        Process::start(cluster::command(HELIO).args(arguments).env("HELIO_NODES", &way), &log).unwrap()
+        Process::start(cluster::command_at(HELIO, &way).args(arguments), &log).unwrap()
     };
     let _inbox = start(&["inbox", name, "--follow", "--out", out.to_str().unwrap()]);
     helio(&way, &["send", picture, "--to", name, "--wait", "received"]).ok();
@@ -173,7 +171,8 @@ fn commands_gateway_and_link_work_through_one_address() {
     let ip = own_address();
     let http = SocketAddr::new(ip, free_ports(ip, 1).unwrap()[0]);
     let _gateway = start(&["gateway", "--http", &http.to_string()]);
-    let mut west = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
+    hidden.cluster.authorize(http).unwrap();
+    let mut west = cluster();
     west.wait_for("the gateway listens", PATIENCE, |_| cluster::http::ask(http, "GET /livez", &[], b"")).unwrap();
     let ask = |line: &str, body: &[u8]| cluster::http::ask(http, line, &[], body).unwrap();
     assert_eq!(ask("GET /readyz", b"").status, 200);
@@ -182,7 +181,8 @@ fn commands_gateway_and_link_work_through_one_address() {
     assert_eq!(ask("GET /v1/inboxes/web/1", b"").body, b"by HTTP");
 
     let (nodes, remote) = (&west.address(1).client, format!("{name}@east"));
-    helio(nodes, &["link", "add", "east", &way]).ok();
+    let target = link_words(&hidden.cluster).replace(&hidden.cluster.address(1).client, &way);
+    helio_words(nodes, &format!("link add east {target}")).ok();
     helio(nodes, &["register", &remote]).ok();
     helio(nodes, &["send", picture, "--to", &remote]).ok();
     let arrived = |_: &mut Cluster| {
@@ -195,26 +195,17 @@ fn commands_gateway_and_link_work_through_one_address() {
 
 #[test]
 fn client_behind_a_balancer_keeps_exactly_the_rights_of_its_key() {
-    let mut setup = Setup::new(HELIO);
-    let keys = add_keys(&mut setup);
-    let hidden = Hidden::start(setup, &[1, 2, 3]);
+    let hidden = Hidden::start(Setup { makes_keys: true, ..shaped() }, &[1, 2, 3]);
     let names = hidden.receivers();
     hidden.check_sending_and_receiving(&names);
 
-    let administer = |arguments: &[&str]| {
-        let mut command = cluster::command(HELIO);
-        command.args(arguments).env("HELIO_KEY", keys.path().join("admin.pem"));
-        command.env("HELIO_NODES", &hidden.cluster.address(1).client);
-        run(command).ok();
-    };
-    let file = keys.path().join("client.pem");
-    administer(&["keys", "client", &names[1], "--out", file.to_str().unwrap()]);
+    let file = hidden.cluster.client_key(&names[1], &[]).unwrap().unwrap();
     // Node 1 is the home of neither name.
     let options = Options { key: Some(KeySource::File(file)), ..hidden.cluster.options_of(1, PATIENCE) };
     let error = Inbox::open(options.clone(), &names[2]).map(drop).unwrap_err().to_string();
     assert!(error.contains("may not receive"), "{error}");
     let mut inbox = Inbox::open(options, &names[1]).unwrap();
-    administer(&["keys", "revoke", &names[1]]);
+    helio(&hidden.cluster.address(1).client, &["keys", "revoke", &names[1]]).ok();
     let error = inbox.receive(PATIENCE).map(drop).unwrap_err().to_string();
     assert!(error.contains("revoked"), "{error}");
 

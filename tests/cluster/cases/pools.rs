@@ -10,7 +10,7 @@ use cluster::{Cluster, Problem, Process};
 use proto::inboxes::InboxStatus;
 use serde_json::{Value, json};
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster, helio, names, run, wait_settled};
+use crate::setup::{HELIO, PATIENCE, Ran, cluster, helio, names, run, shape, wait_settled};
 
 struct Ground {
     cluster: Cluster,
@@ -33,10 +33,10 @@ impl Ground {
     }
 
     fn work(&self, words: &str, script: &str) -> std::process::Command {
-        let mut command = cluster::command(HELIO);
+        let mut command = self.cluster.client_command(HELIO);
         command.arg("work").args(words.split(' ')).args(["--", "sh", "-c", script, "sh", "{}"]);
         command.env("HELIO_KNOWN_RECEIVERS", self.path("known"));
-        command.env("HELIO_NODES", &self.nodes).current_dir(self.cluster.folder());
+        command.current_dir(self.cluster.folder());
         command
     }
 
@@ -201,13 +201,16 @@ fn inbox_refuses_drops_or_expires_by_its_rules_and_the_sender_hears_of_it() {
 }
 
 #[test]
-fn images_of_a_pool_are_on_all_nodes_and_idle_workers_cost_no_records() {
+fn images_of_a_pool_are_on_all_cores_of_all_nodes_and_idle_workers_cost_no_records() {
     let mut ground = Ground::new();
     ground.helio("register detect idle --pool").ok();
-    ground.send("detect", &["x"; 60]);
+    ground.send("detect", &vec!["x"; 30 * usize::from(shape().cores) + 30]);
     for number in ground.cluster.numbers() {
-        let cores = ground.cluster.status(number).unwrap().cores;
-        assert!(cores.iter().all(|core| core.images > 0), "{cores:?}");
+        let is_spread = |cluster: &mut Cluster| match cluster.status(number)?.cores {
+            cores if cores.iter().all(|core| core.images > 0) => Ok(()),
+            cores => Err(Problem(format!("{cores:?}"))),
+        };
+        ground.cluster.wait_for("each core has images", PATIENCE, is_spread).unwrap();
     }
     let workers = if crate::setup::is_full() { 1000 } else { 50 };
     cluster::process::allow_files(8 * workers).unwrap();
@@ -311,7 +314,7 @@ fn image_that_does_not_fit_into_the_temporary_folder_fails_alone() {
     fs::write(ground.path("large.png"), vec![1; 100_000]).unwrap();
     ground.helio(&format!("send {} --to detect", ground.path("large.png").display())).ok();
     ground.send("detect", &["small"]);
-    let mut limited = cluster::command("sh");
+    let mut limited = ground.cluster.client_command("sh");
     limited.args([
         "-c",
         r#"trap '' XFSZ; ulimit -f 16; exec "$0" work detect --nodes "$1" -- true"#,
@@ -333,7 +336,7 @@ fn follower_outlasts_a_script_that_is_being_rewritten() {
     let log = ground.path("log");
     fs::write(&script, "#!/bin/sh\n").unwrap();
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
-    let mut command = cluster::command(HELIO);
+    let mut command = ground.cluster.client_command(HELIO);
     command.args(["work", "detect", "--follow", "--nodes", &ground.nodes, "--"]).arg(&script);
     let _worker = Process::start(&mut command, &log).unwrap();
     ground.wait_until("detect", |status| status.images == 0);
@@ -359,7 +362,6 @@ fn closed_standard_output_ends_the_worker_and_costs_no_attempt() {
 #[test]
 fn folder_takes_batches_and_only_the_image_that_it_cannot_open_fails() {
     let mut ground = Ground::new();
-    (1..=3).for_each(|number| crate::setup::wait_enabled(&mut ground.cluster, number));
     ground.helio("register detect --pool --attempts 1").ok();
     let options = ground.cluster.options(Routing::Home, PATIENCE);
     let sender = Sender::connect(options.clone(), "camera").unwrap();

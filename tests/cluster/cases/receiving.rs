@@ -7,9 +7,9 @@ use std::process::Command;
 
 use client::{Routing, Sender};
 use cluster::ledger::bytes_of;
-use cluster::{Cluster, Ledger, Problem, Process};
+use cluster::{Cluster, Ledger, Problem, Process, Setup};
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster, hand_over, helio, register, settle};
+use crate::setup::{HELIO, PATIENCE, Ran, cluster, hand_over, helio, register, settle, shaped, start};
 
 fn nodes(cluster: &Cluster) -> String {
     cluster.client_addresses().join(",")
@@ -23,9 +23,9 @@ fn inbox(cluster: &Cluster, name: &str, directory: &Path) -> Ran {
 /// `helio inbox NAME --follow --out DIRECTORY`, printing into `NAME.out` in the folder of the cluster.
 fn follow(cluster: &Cluster, name: &str, directory: &Path) -> (Process, PathBuf) {
     let printed = cluster.folder().join(format!("{name}.out"));
-    let mut command = cluster::command(HELIO);
+    let mut command = cluster.client_command(HELIO);
     command.args(["inbox", name, "--follow", "--out"]).arg(directory);
-    command.env("HELIO_NODES", nodes(cluster)).env_remove("RUST_LOG");
+    command.env_remove("RUST_LOG");
     (Process::start(&mut command, &printed).unwrap(), printed)
 }
 
@@ -75,7 +75,7 @@ fn printed(cluster: &mut Cluster, printed: &Path, lines: usize) {
 fn form_anew(cluster: &mut Cluster) {
     cluster.stop_all().unwrap();
     for number in cluster.numbers() {
-        fs::remove_dir_all(cluster.data_path(number)).unwrap();
+        cluster.wipe(number).unwrap();
     }
     cluster.start_all().unwrap();
     cluster.wait_ready(PATIENCE).unwrap();
@@ -130,7 +130,8 @@ fn directory_of_a_former_cluster_is_refused_and_nothing_is_acknowledged() {
 
 #[test]
 fn places_that_a_restored_cluster_gave_to_other_images_are_received_again() {
-    let mut cluster = cluster();
+    // One node is stopped, and data directories are copied as whole nodes.
+    let mut cluster = start(Setup { nodes: 3, drives: 1, ..shaped() }, &[]);
     register(&cluster, &["a"]);
     let out = cluster.folder().join("out");
     let mut sent = send(&cluster, "a", 0..2, 5000);

@@ -3,9 +3,9 @@
 use std::fs;
 
 use client::{Routing, Sender};
-use cluster::{Cluster, Ledger, Problem};
+use cluster::{Cluster, Ledger, Problem, Setup};
 
-use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send};
+use crate::setup::{PATIENCE, helio, receive_and_check, register, send, shape, shaped, start, three_nodes};
 
 fn sender(cluster: &Cluster) -> Sender {
     Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap()
@@ -49,7 +49,7 @@ fn listing(path: &std::path::Path) -> Vec<(String, u64)> {
 
 #[test]
 fn a_node_without_its_directory_rejoins_and_is_needed_for_the_next_majority() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     let (victim, other) = (2, 3);
@@ -57,7 +57,7 @@ fn a_node_without_its_directory_rejoins_and_is_needed_for_the_next_majority() {
         send(&sender(&cluster), &mut ledger, &format!("before-{image}"), &["gallery"], 20_000);
     }
     cluster.kill(victim).unwrap();
-    fs::remove_dir_all(cluster.data_path(victim)).unwrap();
+    cluster.wipe(victim).unwrap();
 
     // Without `--rejoin` it takes no part, and the others work without it.
     cluster.start_node(victim).unwrap();
@@ -89,7 +89,7 @@ fn a_node_without_its_directory_rejoins_and_is_needed_for_the_next_majority() {
 
 #[test]
 fn a_directory_without_its_votes_or_log_is_set_aside_and_an_intact_one_is_left_alone() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     for image in 0..5 {
@@ -131,15 +131,17 @@ fn a_directory_without_its_votes_or_log_is_set_aside_and_an_intact_one_is_left_a
 fn the_only_voter_cannot_rejoin() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
+    let cores = shape().cores.to_string();
     let ports = ["--client", "127.0.0.1:0", "--peer", "127.0.0.1:0"];
-    let arguments = ["node", "--id", "1", "--data", data.to_str().unwrap(), "--rejoin"];
+    let arguments = ["node", "--id", "1", "--data", data.to_str().unwrap(), "--rejoin", "--cores", &cores];
     helio("", &[&arguments[..], &ports[..]].concat()).fails(5, "only voter");
     assert!(!data.exists());
 }
 
 #[test]
 fn a_node_with_a_replaced_directory_takes_no_part() {
-    let mut cluster = cluster();
+    // Data directories are swapped as whole nodes.
+    let mut cluster = start(Setup { nodes: 3, drives: 1, ..shaped() }, &[]);
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     let (victim, other) = (2, 3);

@@ -38,7 +38,7 @@ fn image_without_an_intact_copy_keeps_its_place_and_its_sender_is_told() {
     site.helio(&["register", "camera"]).ok();
     site.send("card", &["gallery"], &[5000; 3]);
     site.stop();
-    assert_eq!(flip(&site.path("node1/core-0"), &site.sent["card/1.png"], 9), 1);
+    assert_eq!(flip(&site.path("node1"), &site.sent["card/1.png"], 9), 1);
     site.start(&[1]);
     for (name, place) in [("gallery", 2), ("camera", 1)] {
         assert_eq!(site.helio(&["inbox", name, "--out", name]).code, 16);
@@ -136,7 +136,7 @@ fn fill_drive(site: &mut Site) {
 fn node_confirms_nothing_in_deleted_files_and_rescues_what_they_had() {
     let mut site = Site::new(1);
     fill_drive(&mut site);
-    shell(&site.path(""), "rm drive/core-0/*.chk");
+    shell(&site.path(""), "rm drive/core-*/*.chk");
     wait_status(&mut site, |status| {
         status["health"]["troubles"][0]["kind"] == "failed_drive" && status["nodes"][0]["repairs"] == 0
     });
@@ -153,7 +153,10 @@ fn pictures_that_were_delivered_as_damaged_are_salvaged_when_their_files_turn_up
     let mut site = Site::new(1);
     site.send("card", &["gallery"], &[5000; 3]);
     site.stop();
-    shell(&site.path(""), "mkdir -p found/core-0; mv node1/core-0/*.chk found/core-0");
+    shell(
+        &site.path(""),
+        "cd node1; for core in core-*; do mkdir -p ../found/$core; mv $core/*.chk ../found/$core; done",
+    );
     site.start(&[1]);
     assert_eq!(site.helio(&["inbox", "gallery", "--out", "gallery"]).code, 16);
     site.stop();

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use client::{Routing, Sender};
 use cluster::Ledger;
 
-use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send};
+use crate::setup::{PATIENCE, helio, receive_and_check, register, send, three_nodes};
 
 /// Every file below a folder except LOCK, which names the process that last used it.
 fn contents(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -35,7 +35,7 @@ fn tear(data: &Path) {
 
 #[test]
 fn repair_says_what_a_start_would_do_and_does_it_with_yes() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();

@@ -9,7 +9,7 @@ use std::process::Stdio;
 
 use client::{Options, Routing, Sender};
 
-use crate::setup::{HELIO, PATIENCE, cluster, names, register, wait_enabled};
+use crate::setup::{HELIO, PATIENCE, names, register, three_nodes};
 use crate::trees::{Desk, field};
 
 const SEND: &str = "send -r card --to gallery --idempotency-key seven";
@@ -98,8 +98,7 @@ fn what_the_last_release_accepted_is_not_sent_again() {
 
 #[test]
 fn many_files_arrive_once_each_and_in_order_when_the_command_and_the_leader_are_killed() {
-    let mut cluster = cluster();
-    wait_enabled(&mut cluster, 1);
+    let cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let mut desk = Desk { home: cluster.folder().join("home"), cluster };
     // A large file now and then lets the later ones be whole before it.
@@ -107,9 +106,9 @@ fn many_files_arrive_once_each_and_in_order_when_the_command_and_the_leader_are_
     (0..400)
         .for_each(|number| drop(desk.write(format!("card/{}/{:03}.jpg", number / 100, number % 100), content(number))));
     for (lines, is_command_killed) in [(50, true), (150, true), (250, false)] {
-        let mut command = cluster::command(HELIO);
+        let mut command = desk.cluster.client_command(HELIO);
         command.args(SEND.split(' ')).current_dir(&desk.home).env("HOME", &desk.home).stdout(Stdio::piped());
-        let mut child = command.env("HELIO_NODES", desk.cluster.client_addresses().join(",")).spawn().unwrap();
+        let mut child = command.spawn().unwrap();
         let mut said = BufReader::new(child.stdout.take().unwrap()).lines();
         assert_eq!(said.by_ref().take(lines).count(), lines);
         if is_command_killed {

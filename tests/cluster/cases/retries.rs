@@ -11,7 +11,7 @@ use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, Fingerprint, ImageId, LogIndex, RequestId, Sequence, SessionId};
 
-use crate::setup::{PATIENCE, cluster, register};
+use crate::setup::{PATIENCE, register, three_nodes};
 
 /// The final answer of a node to a `Begin` and its bytes.
 #[derive(Debug, PartialEq, Eq)]
@@ -24,7 +24,13 @@ fn connect(cluster: &Cluster, number: u64) -> (Connection, ClusterId) {
     let address = &cluster.address(number).client;
     let start = Instant::now();
     loop {
-        match Connection::open(address, None, Target::Any, ClusterId::UNKNOWN, Duration::from_secs(5)) {
+        match Connection::open(
+            address,
+            cluster.administrator().as_ref(),
+            Target::Any,
+            ClusterId::UNKNOWN,
+            Duration::from_secs(5),
+        ) {
             Ok((connection, welcome)) => return (connection, welcome.cluster),
             Err(failure) => assert!(start.elapsed() < PATIENCE, "node {number}: {failure:?}"),
         }
@@ -110,7 +116,7 @@ fn inbox(cluster: &Cluster, receiver: &str, count: usize) -> Vec<cluster::Receiv
 
 #[test]
 fn an_image_id_that_is_sent_again_is_answered_but_not_delivered_twice() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &["gallery", "archive"]);
     let bytes = cluster::ledger::bytes_of(1, 100_000);
     let receivers = ["gallery", "archive"];
@@ -155,7 +161,7 @@ fn an_image_id_that_is_sent_again_is_answered_but_not_delivered_twice() {
 
 #[test]
 fn an_unknown_session_is_refused() {
-    let cluster = cluster();
+    let cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let image = ImageId { session: SessionId(1 << 40), sequence: Sequence(1) };
     let verdict = attempt(&cluster, 2, image, &["gallery"], b"bytes");
@@ -171,7 +177,7 @@ fn unregister(cluster: &Cluster, name: &str) {
 
 #[test]
 fn retry_does_not_reach_a_later_inbox_of_the_same_name() {
-    let cluster = cluster();
+    let cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let (mut connection, _) = connect(&cluster, 1);
     let image = ImageId { session: open_session(&mut connection), sequence: Sequence(1) };
@@ -187,7 +193,7 @@ fn retry_does_not_reach_a_later_inbox_of_the_same_name() {
 
 #[test]
 fn upload_to_a_name_that_is_unregistered_is_refused_at_once_and_stays_refused() {
-    let cluster = cluster();
+    let cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let (mut connection, id) = connect(&cluster, 1);
     let image = ImageId { session: open_session(&mut connection), sequence: Sequence(1) };

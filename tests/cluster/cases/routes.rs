@@ -7,18 +7,21 @@ use std::thread;
 
 use client::{MemorySource, Routing, Sender};
 use cluster::address::free_ports;
-use cluster::{Cluster, Problem, Setup};
+use cluster::{Cluster, Problem};
 use serde_json::{Value, json};
 
-use crate::setup::{HELIO, PATIENCE, Ran, names, run, wait_enabled};
+use crate::setup::{HELIO, PATIENCE, Ran, cluster, link_words, names, one_node, run};
 
 /// A cluster with the inboxes `archive`, `gallery` and `review`, and the files `a.jpg`, `b.png` and `c.jpg`.
 struct Site(Cluster);
 
 impl Site {
-    fn new(nodes: u64) -> Site {
-        let mut cluster = Cluster::start(Setup { nodes, ..Setup::new(HELIO) }).unwrap();
-        (1..=nodes).for_each(|number| wait_enabled(&mut cluster, number));
+    /// With one node: the tests search at once for what they sent, and a follower might lag.
+    fn new() -> Site {
+        Site::on(one_node())
+    }
+
+    fn on(cluster: Cluster) -> Site {
         for name in ["a.jpg", "b.png", "c.jpg"] {
             fs::write(cluster.folder().join(name), name).unwrap();
         }
@@ -57,15 +60,14 @@ impl Site {
 }
 
 fn helio(cluster: &Cluster, words: &str) -> Ran {
-    let mut command = cluster::command(HELIO);
+    let mut command = cluster.client_command(HELIO);
     command.args(words.split(' ')).current_dir(cluster.folder()).env("XDG_STATE_HOME", cluster.folder());
-    command.env("HELIO_NODES", cluster.client_addresses().join(","));
     run(command)
 }
 
 #[test]
 fn take_over_keeps_the_order_of_a_running_sender() {
-    let site = Site::new(3);
+    let site = Site::on(cluster());
     let sender = Sender::connect(site.0.options(Routing::Any, PATIENCE), "camera").unwrap();
     let mut sent = Vec::new();
     let mut send_some = || {
@@ -97,7 +99,7 @@ fn take_over_keeps_the_order_of_a_running_sender() {
 
 #[test]
 fn refused_image_is_accepted_once_under_its_key_and_counts_survive_a_restart() {
-    let mut site = Site::new(1);
+    let mut site = Site::new();
     let send = "send a.jpg b.png c.jpg --from camera --to line --idempotency-key k";
     site.hears("route add line --path *.JPG --to archive,gallery", "are refused");
     site.helio("route test line b.png").fails(3, "--default");
@@ -113,13 +115,14 @@ fn refused_image_is_accepted_once_under_its_key_and_counts_survive_a_restart() {
     let own = [&site.0.address(1).client, &site.0.address(1).peer].map(|text| text.parse::<SocketAddr>().unwrap());
     let mut free = free_ports(own[0].ip(), 3).unwrap().into_iter().map(|port| SocketAddr::new(own[0].ip(), port));
     let http = free.find(|address| !own.contains(address)).unwrap();
-    site.0.start_node_with(1, &["--http", &http.to_string()]).unwrap();
+    site.0.start_node_with(1, &["--http", &http.to_string(), "--metrics-inboxes", "100"]).unwrap();
     site.0.wait_ready(PATIENCE).unwrap();
     site.helio(send).ok();
     assert_eq!(site.json("route list line"), before);
     assert_eq!(site.finds("archive"), ["a.jpg", "c.jpg"]);
     assert_eq!(site.finds("review"), ["b.png"]);
 
+    site.0.authorize(http).unwrap();
     let page = String::from_utf8(cluster::http::ask(http, "GET /metrics", &[], b"").unwrap().body).unwrap();
     let last = before["senders"][0]["last_ms"].as_u64().unwrap() / 1000;
     for line in [
@@ -135,20 +138,21 @@ fn refused_image_is_accepted_once_under_its_key_and_counts_survive_a_restart() {
 
 #[test]
 fn bytes_are_not_stored_again_for_each_target() {
-    let site = Site::new(1);
+    let site = Site::new();
     let targets: Vec<String> = (0..20).map(|number| format!("inbox-{number}")).collect();
     site.helio(&format!("register {}", targets.join(" "))).ok();
     site.helio(&format!("route add line --to {}", targets.join(","))).ok();
     site.helio("route add line --from helio --to inbox-7").ok();
     site.helio("send a.jpg --to line,inbox-7").ok();
     site.hears("list", "20 images waiting");
-    let stored: Vec<u64> = site.0.status(1).unwrap().cores.iter().map(|core| core.images).collect();
+    let cores = site.0.numbers().into_iter().flat_map(|number| site.0.status(number).unwrap().cores);
+    let stored: Vec<u64> = cores.map(|core| core.images).collect();
     assert_eq!(stored.iter().max(), Some(&1), "{stored:?}");
 }
 
 #[test]
 fn changes_say_what_they_mean_and_mistakes_change_nothing() {
-    let site = Site::new(1);
+    let site = Site::new();
     site.helio("route add line --sender cam* --label verdict=fail --to review,archive").ok();
     site.hears("route add line --from cam* --label verdict=fail --to archive,review", "rule 1: from cam*");
     site.helio("route add line --origin scanner --modified-since 2020-01-01 --to gallery").ok();
@@ -191,7 +195,7 @@ fn changes_say_what_they_mean_and_mistakes_change_nothing() {
 
 #[test]
 fn other_commands_tell_a_route_from_an_inbox_and_spare_its_targets() {
-    let site = Site::new(1);
+    let site = Site::new();
     site.helio("route add line --to archive").ok();
     site.helio("send a.jpg b.png --from camera --to line,gallery").ok();
     site.hears("list line", "line is a route");
@@ -226,10 +230,10 @@ fn other_commands_tell_a_route_from_an_inbox_and_spare_its_targets() {
 
 #[test]
 fn route_sends_over_a_link_to_a_route_where_an_unmatched_image_waits_for_its_rule() {
-    let mut west = Site::new(1);
-    let mut east = Site::new(1);
-    west.helio(&format!("link add east {}", east.0.address(1).client)).ok();
-    east.helio(&format!("link add west {}", west.0.address(1).client)).ok();
+    let mut west = Site::new();
+    let mut east = Site::new();
+    west.helio(&format!("link add east {}", link_words(&east.0))).ok();
+    east.helio(&format!("link add west {}", link_words(&west.0))).ok();
     east.helio("register gallery@west").ok();
     east.helio("route add line --from *@west --path *.jpg --to archive,gallery@west").ok();
     west.helio("route add out --to line@east").fails(3, "helio register line@east");
@@ -251,7 +255,7 @@ fn route_sends_over_a_link_to_a_route_where_an_unmatched_image_waits_for_its_rul
 
 #[test]
 fn new_target_catches_up_without_a_duplicate() {
-    let site = Site::new(1);
+    let site = Site::new();
     for words in [
         "route add line --to archive",
         "send a.jpg --to line",

@@ -12,7 +12,7 @@ use std::process::Stdio;
 use serde_json::Value;
 
 use self::site::{MODIFIED_NS, Site, files, flip, lines, overwrite, salvage, send_as, shell, text};
-use crate::setup::{HELIO, PATIENCE};
+use crate::setup::{HELIO, PATIENCE, helio_words, link_words};
 
 const COMPAT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/compat");
 
@@ -25,7 +25,7 @@ fn single_node_that_cannot_start_names_salvage_which_saves_its_pictures() {
     site.helio(&["salvage", "node1", "--out", "out"]).fails(5, "stop its node");
     site.stop();
     assert!(flip(&site.path("node1/log"), b"old/1.png", 0) > 0);
-    assert_eq!(flip(&site.path("node1/core-0"), &site.sent["new/2.png"], -500), 1, "its only slot");
+    assert_eq!(flip(&site.path("node1"), &site.sent["new/2.png"], -500), 1, "its only slot");
     for loss in ["true", "rm vote", "rm identity", "echo >HELIOGRAPH"] {
         shell(&site.path("node1"), loss);
         site.helio(&["log", "verify", "node1"]).fails(14, "`helio salvage node1 --out");
@@ -110,8 +110,9 @@ fn salvage_overwrites_nothing_stays_in_its_folder_and_resumes_without_duplicates
 #[test]
 fn new_cluster_gets_each_picture_once_and_in_order_although_salvage_is_killed() {
     let mut east = Site::new(1);
+    let words = format!("link add east {}", link_words(&east.cluster));
     let link = |site: &Site| {
-        site.helio(&["link", "add", "east", &east.nodes()]).ok();
+        helio_words(&site.nodes(), &words).ok();
         site.helio(&["register", "gallery@east"]).ok();
     };
     let mut old = Site::new(1);
@@ -132,7 +133,7 @@ fn new_cluster_gets_each_picture_once_and_in_order_although_salvage_is_killed() 
     let data = old.cluster.data_path(1);
     let arguments = ["salvage", text(&data), "--json", "--progress", "progress", "--nodes", &new.nodes()];
     for count in [3, 15, 30] {
-        let mut command = cluster::command(HELIO);
+        let mut command = new.cluster.client_command(HELIO);
         command.args(arguments).current_dir(new.path("")).env("XDG_CONFIG_HOME", new.path("config"));
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         std::io::BufRead::lines(std::io::BufReader::new(child.stdout.take().unwrap())).nth(count);
@@ -166,7 +167,7 @@ fn no_picture_of_either_history_is_missed() {
     site.send("first", &["gallery"], &[1000; 3]);
     site.stop();
     let first = std::mem::take(&mut site.waiting);
-    shell(&site.path(""), "mv node1 other; mv backup node1; mkdir bare; cp -r other/core-0 bare");
+    shell(&site.path(""), "mv node1 other; mv backup node1; mkdir bare; cp -r other/core-* bare");
     site.start(&[1]);
     site.send("second", &["gallery"], &[1000; 4]);
     site.receive("gallery");

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use client::{Routing, Sender};
-use cluster::{Cluster, Problem, Setup};
+use cluster::{Cluster, Problem};
 use memchr::memmem;
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster, helio, run};
+use crate::setup::{HELIO, PATIENCE, Ran, cluster, helio, helio_words, link_words, run};
 
 /// In the picture and in its name.
 const MARKER: &str = "meadow-at-dawn";
@@ -26,8 +26,8 @@ impl Machine {
     }
 
     fn helio(&self, arguments: &[&str]) -> Ran {
-        let mut command = cluster::command(HELIO);
-        command.args(arguments).current_dir(&self.home).env("HELIO_NODES", &self.nodes).env("HOME", &self.home);
+        let mut command = cluster::command_at(HELIO, &self.nodes);
+        command.args(arguments).current_dir(&self.home).env("HOME", &self.home);
         command.env_remove("XDG_CONFIG_HOME").env_remove("XDG_STATE_HOME");
         run(command)
     }
@@ -53,7 +53,8 @@ fn picture(length: usize) -> Vec<u8> {
 
 /// Whether a file of any node has these bytes.
 fn is_stored(cluster: &Cluster, wanted: &str) -> bool {
-    let mut folders: Vec<PathBuf> = cluster.numbers().into_iter().map(|number| cluster.data_path(number)).collect();
+    let mut folders: Vec<PathBuf> =
+        cluster.numbers().into_iter().flat_map(|number| cluster.drive_paths(number)).collect();
     let finder = memmem::Finder::new(wanted);
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).unwrap() {
@@ -133,8 +134,7 @@ fn wrong_lost_and_changed_keys_are_errors_that_say_what_to_do() {
 
 #[test]
 fn cluster_that_claims_another_id_gets_no_picture_that_should_be_sealed() {
-    let lone = || Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
-    let (honest, lying) = (lone(), lone());
+    let (honest, lying) = (cluster(), cluster());
     let (mut camera, thief) = (Machine::new(&honest, "camera"), Machine::new(&lying, "thief"));
     Machine::new(&honest, "gallery").seal("gallery");
     camera.write("a.png", &picture(1000));
@@ -188,11 +188,10 @@ fn program_that_is_sending_seals_as_soon_as_its_receiver_has_a_key() {
 
 #[test]
 fn image_for_another_cluster_is_sealed_for_the_key_that_its_receiver_has_there() {
-    let lone = || Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
-    let (mut west, east) = (lone(), lone());
+    let (mut west, east) = (cluster(), cluster());
     let (camera, gallery) = (Machine::new(&west, "camera"), Machine::new(&east, "gallery"));
     gallery.seal("gallery");
-    camera.helio(&["link", "add", "east", &gallery.nodes]).ok();
+    helio_words(&camera.nodes, &format!("link add east {}", link_words(&east))).ok();
     camera.helio(&["register", "gallery@east"]).ok();
     camera.write("a.png", &picture(1000));
     camera.helio(&["send", "a.png", "--to", "gallery@east"]).ok();

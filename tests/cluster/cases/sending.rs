@@ -6,22 +6,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use cluster::{Cluster, Setup};
+use cluster::Cluster;
 
-use crate::setup::{HELIO, PATIENCE, helio, register, run};
+use crate::setup::{HELIO, PATIENCE, cluster, helio, register, run};
 
-/// A cluster of one, ready, with a receiver.
-fn alone() -> Cluster {
-    let mut setup = Setup::new(HELIO);
-    setup.nodes = 1;
-    let cluster = Cluster::start(setup).unwrap();
+/// A cluster with a receiver.
+fn with_gallery() -> Cluster {
+    let cluster = cluster();
     register(&cluster, &["gallery"]);
     cluster
 }
 
 #[test]
-fn a_file_that_is_being_rewritten_fails_alone() {
-    let cluster = alone();
+fn a_file_that_is_being_rewritten_fails_with_gallery() {
+    let cluster = with_gallery();
     let nodes = cluster.address(1).client.clone();
     let path = |name: &str| cluster.folder().join(name).to_str().unwrap().to_owned();
     let length = 12 << 20;
@@ -60,7 +58,7 @@ fn a_file_that_is_being_rewritten_fails_alone() {
 
 #[test]
 fn a_directory_is_sent_in_order_of_names_without_hidden_files() {
-    let cluster = alone();
+    let cluster = with_gallery();
     let nodes = cluster.address(1).client.clone();
     let folder = cluster.folder().join("pictures");
     fs::create_dir_all(folder.join("2025/may")).unwrap();
@@ -89,12 +87,12 @@ fn a_directory_is_sent_in_order_of_names_without_hidden_files() {
 
 #[test]
 fn standard_input_is_an_image() {
-    let cluster = alone();
+    let cluster = with_gallery();
     let nodes = cluster.address(1).client.clone();
     let send = |bytes: &[u8], more: &[&str]| {
         let path = cluster.folder().join("input");
         fs::write(&path, bytes).unwrap();
-        let mut command = cluster::command(HELIO);
+        let mut command = cluster.client_command(HELIO);
         command.args(["send", "-", "--to", "gallery", "--nodes", &nodes]).args(more).stdin(File::open(&path).unwrap());
         run(command)
     };
@@ -110,7 +108,7 @@ fn standard_input_is_an_image() {
 
 #[test]
 fn a_command_that_is_repeated_with_its_key_sends_each_image_once() {
-    let cluster = alone();
+    let cluster = with_gallery();
     let nodes = cluster.address(1).client.clone();
     let path = |name: &str| cluster.folder().join(name).to_str().unwrap().to_owned();
     fs::write(path("a.png"), "first").unwrap();
@@ -145,7 +143,7 @@ fn a_command_that_is_repeated_with_its_key_sends_each_image_once() {
 
 #[test]
 fn an_image_that_was_refused_never_arrives() {
-    let cluster = alone();
+    let cluster = with_gallery();
     let nodes = cluster.address(1).client.clone();
     let image = cluster.folder().join("small.png").to_str().unwrap().to_owned();
     fs::write(&image, "small").unwrap();

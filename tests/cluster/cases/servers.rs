@@ -5,14 +5,13 @@ use std::path::PathBuf;
 
 use client::{Routing, Sender};
 use cluster::{Cluster, Ledger, Problem, Setup};
+use proto::ring::core_of;
 
-use crate::setup::{HELIO, PATIENCE, helio, receive_and_check, register, run, send};
+use crate::setup::{HELIO, PATIENCE, helio, receive_and_check, register, run, send, shaped};
 
 const IMAGE_BYTES: usize = 100_000;
 
-fn prepare(nodes: u64, settings: &[&str]) -> Cluster {
-    let mut setup = Setup::new(HELIO);
-    setup.nodes = nodes;
+fn prepare(mut setup: Setup, settings: &[&str]) -> Cluster {
     setup.settings.extend(settings.iter().map(|line| (*line).to_owned()));
     Cluster::prepare(setup).unwrap()
 }
@@ -52,7 +51,8 @@ fn wait_stored(cluster: &mut Cluster, is_right: impl Fn(&[u64]) -> bool) {
 
 #[test]
 fn images_are_spread_over_added_drives_and_a_lost_drive_is_filled_from_other_nodes() {
-    let mut cluster = prepare(3, &["copies = 3"]);
+    // The test adds the drives itself.
+    let mut cluster = prepare(Setup { nodes: 3, drives: 1, ..shaped() }, &["copies = 3"]);
     cluster.start_all().unwrap();
     cluster.wait_ready(PATIENCE).unwrap();
     cluster.stop_retaining().unwrap();
@@ -63,7 +63,8 @@ fn images_are_spread_over_added_drives_and_a_lost_drive_is_filled_from_other_nod
     cluster.stop(1).unwrap();
     start(&mut cluster, 1, &["b", "c"], &[]);
     cluster.wait_ready(PATIENCE).unwrap();
-    let has_files = |cluster: &mut Cluster| match cluster.status(1)?.cores[0].chunk_files {
+    let core = usize::from(core_of("gallery", cluster.cores(1)).0);
+    let has_files = |cluster: &mut Cluster| match cluster.status(1)?.cores[core].chunk_files {
         3.. => Ok(()),
         few => Err(Problem(format!("{few} chunk files"))),
     };
@@ -80,7 +81,8 @@ fn images_are_spread_over_added_drives_and_a_lost_drive_is_filled_from_other_nod
         .iter()
         .map(|receipt| helio("", &["trace", &receipt.image.to_string(), "--data", &data, "--json"]));
     let traces: String = traces.map(|ran| ran.ok().stdout).collect();
-    assert!(["/b/core-0/0001", "/c/core-0/0002"].iter().all(|file| traces.contains(file)), "{traces}");
+    let files = [format!("/b/core-{core}/0001"), format!("/c/core-{core}/0002")];
+    assert!(files.iter().all(|file| traces.contains(file)), "{traces}");
     refused(&cluster, &["c"], "is not in `drives`");
     refused(&cluster, &["b", "c", "b"], "name each drive once");
     fs::remove_dir_all(drive(&cluster, "b")).unwrap();
@@ -112,7 +114,8 @@ fn threads(process: u32) -> Vec<(String, String)> {
 fn polling_node_has_its_cpu_for_the_event_loop_alone_and_works() {
     let allowed = node::cpus::allowed().unwrap();
     let cpu = allowed[allowed.len() - 1].to_string();
-    let mut cluster = prepare(1, &["flush = \"mmap\""]);
+    // Each event loop needs a CPU of its own, and the machine may have only one.
+    let mut cluster = prepare(Setup { nodes: 1, cores: 1, ..shaped() }, &["flush = \"mmap\""]);
     let config = cluster.config_path(1).display().to_string();
     helio("", &["node", "--config", &config, "--cpus", "1023"]).fails(7, "cannot run on CPU 1023");
     start(&mut cluster, 1, &[], &["--cpus", &cpu, "--poll"]);

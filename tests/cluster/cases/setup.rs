@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Client, MemorySource, PendingImage, Receipt, SendError, Sender};
-use cluster::{Cluster, Ledger, Problem, Setup};
+use cluster::{Cluster, Ledger, Problem, Setup, Shape};
 use proto::versions::Version;
 
 /// The executable under test.
@@ -18,14 +18,43 @@ pub fn is_full() -> bool {
     std::env::var_os("HELIO_FULL").is_some()
 }
 
-/// A cluster of three, ready.
+/// The shape of this run.
+pub fn shape() -> Shape {
+    Shape::of_run().unwrap()
+}
+
+/// A setup with that shape. A test pins a dimension with `Setup { drives: 1, ..shaped() }`, and says why.
+pub fn shaped() -> Setup {
+    Setup::shaped(HELIO)
+}
+
+/// A cluster of that shape, ready.
 pub fn cluster() -> Cluster {
     cluster_with(&[])
 }
 
-/// A cluster of three with further lines in each node's configuration, ready.
+/// The same with further lines in each node's configuration.
 pub fn cluster_with(settings: &[&str]) -> Cluster {
-    let mut setup = Setup::new(HELIO);
+    start(shaped(), settings)
+}
+
+/// For a test that loses a node, or compares nodes with each other.
+pub fn three_nodes() -> Cluster {
+    three_nodes_with(&[])
+}
+
+/// The same with further lines in each node's configuration.
+pub fn three_nodes_with(settings: &[&str]) -> Cluster {
+    start(Setup { nodes: 3, ..shaped() }, settings)
+}
+
+/// For a test that needs a node without peers; the caller says why.
+pub fn one_node() -> Cluster {
+    start(Setup { nodes: 1, ..shaped() }, &[])
+}
+
+/// Starts a cluster with further lines in each node's configuration, and waits until it is ready.
+pub fn start(mut setup: Setup, settings: &[&str]) -> Cluster {
     setup.settings.extend(settings.iter().map(|line| (*line).to_owned()));
     let mut cluster = Cluster::start(setup).unwrap();
     // Until then the nodes write reports of their versions, so the log of an idle cluster grows.
@@ -99,11 +128,26 @@ pub struct Ran {
     pub stderr: String,
 }
 
-/// Runs `helio` with these arguments; `nodes` is passed in the environment.
+/// Runs `helio` with these arguments; `nodes` is passed in the environment. It has the key for the nodes that it asks.
 pub fn helio(nodes: &str, arguments: &[&str]) -> Ran {
-    let mut command = cluster::command(HELIO);
+    let named = arguments.iter().skip_while(|word| **word != "--nodes").nth(1);
+    let mut command = cluster::command_at(HELIO, named.unwrap_or(&nodes));
     command.args(arguments).env("HELIO_NODES", nodes);
     run(command)
+}
+
+/// The same for arguments that are separated by blanks.
+pub fn helio_words(nodes: &str, words: &str) -> Ran {
+    helio(nodes, &words.split(' ').collect::<Vec<_>>())
+}
+
+/// The last words of `helio link add NAME`: the address of `target`, and a key for it if it asks for one.
+pub fn link_words(target: &Cluster) -> String {
+    let address = &target.address(1).client;
+    match target.client_key("linked", &["--link"]).unwrap() {
+        Some(key) => format!("{address} --access {}", key.display()),
+        None => address.clone(),
+    }
 }
 
 /// Runs a command to its end.

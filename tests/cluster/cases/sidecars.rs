@@ -2,9 +2,10 @@
 
 use std::fs::{self, File};
 
-use client::{Client, Options, RouteRule};
+use client::{Client, RouteRule, Routing};
 use serde_json::Value;
 
+use crate::setup::PATIENCE;
 use crate::watching::{Ground, end};
 
 const REMOVE: &str = "--sidecar json --remove --remove-after 0";
@@ -29,7 +30,7 @@ fn until_left(ground: &mut Ground, names: &[&str]) {
 
 #[test]
 fn file_that_cannot_get_its_labels_is_reported_and_holds_up_no_other() {
-    let ground = Ground::lone();
+    let ground = Ground::new(&[]);
     let large = " ".repeat(70_000);
     let faults = [
         ("1_ok", "{", "JSON object"),
@@ -56,7 +57,7 @@ fn file_that_cannot_get_its_labels_is_reported_and_holds_up_no_other() {
 
 #[test]
 fn sidecar_may_be_early_late_half_written_or_shared_and_goes_with_its_last_picture() {
-    let mut ground = Ground::lone();
+    let mut ground = Ground::new(&[]);
     write(&ground, 1, &[("early.json", r#"{"n":1}"#), ("late.jpg", "x"), ("half.jpg", "x"), ("half.json", r#"{"n""#)]);
     write(
         &ground,
@@ -85,7 +86,7 @@ fn sidecar_may_be_early_late_half_written_or_shared_and_goes_with_its_last_pictu
 
 #[test]
 fn sidecar_is_removed_only_as_it_was_sent_and_a_restart_sends_nothing_twice() {
-    let mut ground = Ground::lone();
+    let mut ground = Ground::new(&[]);
     for name in ["aside.jpg", "changed.jpg", "gone.json", "stale.jpg"] {
         write(&ground, 1, &[(name, "x"), (&format!("{name}.json"), r#"{"n":1}"#)]);
     }
@@ -117,8 +118,8 @@ fn sidecar_is_removed_only_as_it_was_sent_and_a_restart_sends_nothing_twice() {
 
 #[test]
 fn watcher_follows_a_route_that_takes_over_its_receiver_and_does_not_feed_itself() {
-    let mut ground = Ground::lone();
-    let mut client = Client::new(Options::new(ground.0.client_addresses())).unwrap();
+    let mut ground = Ground::new(&[]);
+    let mut client = Client::new(ground.0.options(Routing::Home, PATIENCE)).unwrap();
     client.register("review").unwrap();
     let mut route_to = |target: &str, verdict: &str| {
         let mut rule = RouteRule::to([target]);

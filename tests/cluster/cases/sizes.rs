@@ -190,3 +190,21 @@ fn far_more_cores_than_cpus_can_be_forced() {
     assert_eq!(cluster.status(1).unwrap().ring.members()[0].cores, 5);
     assert!(fs::read_to_string(cluster.log_path(1)).unwrap().contains("5 cores will wait for each other"));
 }
+
+#[test]
+fn doctor_names_sizes_that_cannot_hold() {
+    let mut setup = Setup::of_shape(HELIO, Shape { nodes: 1, cores: 2, ..Shape::PLAIN });
+    setup.settings = vec![format!("http = \"{}\"", free_address()), "http_memory_bytes = \"3G\"".to_owned()];
+    let mut cluster = Cluster::prepare(setup).unwrap();
+    cluster.start_node_with(1, &["--machine-memory-bytes", "4G"]).unwrap();
+    cluster.wait_ready(PATIENCE).unwrap();
+    assert!(cluster.stop(1).unwrap().success());
+    let warning = "HTTP bodies may take 3072 MiB of the 4096 MiB";
+    assert!(fs::read_to_string(cluster.log_path(1)).unwrap().contains(warning));
+    let (config, data) = (cluster.config_path(1), cluster.data_path(1));
+    let doctor = helio("", &["doctor", "--config", config.to_str().unwrap(), "--machine-memory-bytes", "4G"]).ok();
+    assert!(doctor.stdout.contains(warning), "{}", doctor.stdout);
+    let doctor = helio("", &["doctor", "--data", data.to_str().unwrap(), "--cores", "3"]);
+    assert!(doctor.stdout.contains("was made for `cores = 2`, not 3"), "{}", doctor.stdout);
+    doctor.fails(7, "a node cannot run here");
+}

@@ -9,11 +9,11 @@ use cluster::{Ledger, Problem};
 use proto::ids::NodeId;
 use serde_json::Value;
 
-use crate::setup::{PATIENCE, cluster, helio, is_full, receive_and_check, register, send, wait_enabled};
+use crate::setup::{PATIENCE, helio, is_full, receive_and_check, register, send, three_nodes, wait_enabled};
 
 #[test]
 fn leader_that_keeps_pausing_loses_its_lead_its_receivers_and_new_images() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     wait_enabled(&mut cluster, 1);
     let slow = cluster.wait_ready(PATIENCE).unwrap();
     let witness = cluster.options_of(slow.0 % 3 + 1, PATIENCE);

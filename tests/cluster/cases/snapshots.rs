@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use client::{Client, Routing, Sender};
 use cluster::{Cluster, Ledger, Problem};
 
-use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send};
+use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send, three_nodes};
 
 /// The files with this extension in a folder of the node's data directory, ascending.
 fn files(cluster: &Cluster, number: u64, folder: &str, extension: &str) -> Vec<PathBuf> {
@@ -39,7 +39,7 @@ fn flip(path: &PathBuf, at: u64) {
 
 #[test]
 fn a_node_that_was_away_for_too_long_gets_a_snapshot_and_is_needed_for_the_next_majority() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &["gallery", "album"]);
     let mut ledger = Ledger::new();
     for image in 0..10 {
@@ -91,7 +91,7 @@ fn healed(cluster: &mut Cluster, number: u64) -> Result<(), Problem> {
 
 #[test]
 fn a_start_needs_no_bad_snapshots_and_no_entries_that_a_good_one_covers() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     for image in 0..10 {
@@ -156,7 +156,7 @@ fn snapshots_that_cannot_be_opened_prevent_the_start_and_nothing_is_lost() {
         let segments = files(cluster, number, "log", "seg");
         segments.into_iter().map(|path| (fs::read(&path).unwrap(), path)).collect::<Vec<_>>()
     };
-    for number in 1..=3 {
+    for number in cluster.numbers() {
         // A link to itself cannot be opened, as without permission, even by root.
         let snapshots = files(&cluster, number, "snapshots", "snap");
         assert_eq!(snapshots.len(), 2);

@@ -5,13 +5,13 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use client::{Client, Routing, Sender};
-use cluster::Ledger;
+use cluster::{Ledger, Setup};
 use proto::client::{ChunkHead, ClientRequest, Target};
 use proto::codec::{Encoder, encode_client_request};
 use proto::ids::{ClusterId, ImageId, InboxSeq, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 
-use crate::setup::{cluster, hand_over, receive_and_check, register, send, settle};
+use crate::setup::{hand_over, receive_and_check, register, send, settle, shaped, start, three_nodes};
 
 /// Time without progress. It is less than a node waits for a dead connection, so that the end of one does not rescue a case.
 const DEADLINE: Duration = Duration::from_secs(25);
@@ -20,7 +20,7 @@ const DEADLINE: Duration = Duration::from_secs(25);
 fn images_that_are_only_looked_at_do_not_stop_fetches() {
     const IMAGES: u64 = 200;
     const BYTES: usize = 256 << 10;
-    let cluster = cluster();
+    let cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let (sender, mut ledger) =
         (Sender::connect(cluster.options(Routing::Home, DEADLINE), "camera").unwrap(), Ledger::new());
@@ -41,7 +41,8 @@ fn images_that_are_only_looked_at_do_not_stop_fetches() {
 
 #[test]
 fn uploads_that_stall_in_a_chunk_do_not_stop_a_sender() {
-    let cluster = cluster();
+    // The stalled uploads are plain frames on sockets.
+    let cluster = start(Setup { makes_keys: false, ..shaped() }, &[]);
     register(&cluster, &["gallery"]);
     let options = cluster.options_of(1, DEADLINE);
     let (version_min, version_max, credentials) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MAX, Vec::new());
@@ -49,7 +50,7 @@ fn uploads_that_stall_in_a_chunk_do_not_stop_a_sender() {
         version_min,
         version_max,
         cluster: ClusterId::UNKNOWN,
-        target: Target::Any,
+        target: Target::Client("gallery".to_owned()), // They crowd the core that the sender needs.
         credentials,
     };
     let image = ImageId { session: SessionId(1), sequence: Sequence(1) };
@@ -72,7 +73,7 @@ fn uploads_that_stall_in_a_chunk_do_not_stop_a_sender() {
 
 #[test]
 fn bytes_that_wait_for_a_silent_holder_do_not_keep_their_senders_credit() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let (sender, mut ledger) =
         (Sender::connect(cluster.options(Routing::Home, DEADLINE), "camera").unwrap(), Ledger::new());

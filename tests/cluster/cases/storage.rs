@@ -6,7 +6,7 @@ use client::{Routing, Sender};
 use cluster::{Cluster, Ledger, Problem};
 use serde_json::Value;
 
-use crate::setup::{PATIENCE, cluster, helio, is_full, receive_and_check, register, send};
+use crate::setup::{PATIENCE, cluster, helio, is_full, receive_and_check, register, send, three_nodes};
 
 const IMAGE_BYTES: usize = 1 << 20;
 /// A node reports what it holds twice a second, and asks about bytes it cannot judge after some seconds.
@@ -29,7 +29,7 @@ fn held(cluster: &Cluster) -> Result<Vec<u64>, Problem> {
 #[test]
 fn exactly_copies_nodes_hold_the_bytes_and_the_log_takes_less_than_a_kibibyte_an_image() {
     let images = if is_full() { 200 } else { 12 };
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     cluster.stop_retaining().unwrap();
     register(&cluster, &["gallery"]);
     let sender = Sender::connect(cluster.options(Routing::Rotate, PATIENCE), "camera").unwrap();

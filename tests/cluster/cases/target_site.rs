@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use client::{Client, Routing, Sender};
-use cluster::{Cluster, Problem, Process, Setup};
+use cluster::{Cluster, Problem, Process};
 
-use crate::setup::{HELIO, PATIENCE, Ran, names, run, wait_enabled};
+use crate::setup::{HELIO, PATIENCE, Ran, cluster, names, run};
 
 /// An ordered inbox and a pool.
 pub const RECEIVERS: [&str; 2] = ["gallery", "pool"];
 
-/// A cluster of one with the `RECEIVERS`.
+/// A cluster with the `RECEIVERS`.
 pub struct Site {
     cluster: Cluster,
     /// The user's home and working directory.
@@ -21,8 +21,10 @@ pub struct Site {
 
 impl Site {
     pub fn new(home: &Path) -> Site {
-        let mut cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
-        wait_enabled(&mut cluster, 1);
+        Site::on(cluster(), home)
+    }
+
+    pub fn on(cluster: Cluster, home: &Path) -> Site {
         let site = Site { cluster, home: home.to_owned() };
         site.shell("helio register gallery && helio register pool --pool --attempts 1").ok();
         site
@@ -31,9 +33,9 @@ impl Site {
     /// A script that finds `helio`.
     pub fn command(&self, script: &str) -> Command {
         let programs = Path::new(HELIO).parent().unwrap();
-        let mut command = cluster::command("sh");
+        let mut command = self.cluster.client_command("sh");
         command.args(["-ec", &format!("PATH=$0:$PATH; {script}")]).arg(programs).current_dir(&self.home);
-        command.env("HELIO_NODES", &self.cluster.address(1).client).env("HOME", &self.home);
+        command.env("HOME", &self.home);
         command.env_remove("XDG_CONFIG_HOME").env_remove("XDG_STATE_HOME").env_remove("HELIO_KNOWN_FOLDERS");
         command
     }

@@ -9,7 +9,7 @@ use proto::ids::InboxSeq;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::setup::{PATIENCE, cluster};
+use crate::setup::{PATIENCE, cluster, three_nodes};
 
 fn run(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -18,7 +18,7 @@ fn run(test: impl Future<Output = ()>) {
 
 #[test]
 fn tasks_send_and_receive_in_order_although_calls_are_cancelled_and_a_node_dies() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     let options = cluster.options(Routing::Home, PATIENCE);
     let picture = |number: u64| bytes_of(number, if number.is_multiple_of(5) { 9 << 20 } else { 5000 });
     run(async {

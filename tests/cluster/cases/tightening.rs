@@ -50,8 +50,8 @@ impl Ground {
         let mut keyboard = File::from(openpt(flags).unwrap());
         unlockpt(&keyboard).unwrap();
         let terminal = || ioctl_tiocgptpeer(&keyboard, flags).unwrap();
-        let mut command = cluster::command(HELIO);
-        command.args(words.split(' ')).env("HELIO_NODES", self.cluster.client_addresses().join(","));
+        let mut command = self.cluster.client_command(HELIO);
+        command.args(words.split(' '));
         command.stdin(terminal()).stdout(terminal()).stderr(terminal());
         writeln!(keyboard, "{answer}").unwrap();
         command.status().unwrap().code()
@@ -73,8 +73,8 @@ fn mistyped_limit_in_a_script_deletes_nothing_until_it_is_corrected_or_due() {
     ground.says("register other --keep-for 6M", &["waited for 6 minutes", "no waiting image"]);
     ground.says("register gallery --keep-for 1", &["waited for 1 second", "3 of 3 waiting images", "10 more minutes"]);
     ground.says("list", &["in 10 minutes: keeps for 1s"]);
-    (1..=3).for_each(|number| ground.cluster.stop(number).map(drop).unwrap());
-    (1..=3).for_each(|number| ground.cluster.start_node(number).unwrap());
+    ground.cluster.stop_all().unwrap();
+    ground.cluster.start_all().unwrap();
     ground.cluster.wait_ready(PATIENCE).unwrap();
     let found = ground.listed();
     assert_eq!(

@@ -12,11 +12,11 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use cluster::Cluster;
 use cluster::random::Random;
-use cluster::{Cluster, Setup};
 use serde_json::{Value, json};
 
-use crate::setup::{HELIO, Ran, is_full, register, run, wait_enabled};
+use crate::setup::{HELIO, Ran, cluster, is_full, link_words, register, run};
 
 const WORDS: [&str; 24] = [
     "DCIM",
@@ -45,7 +45,7 @@ const WORDS: [&str; 24] = [
     "-100%?*",
 ];
 
-/// A cluster of one with the receiver `gallery`, and a user whose home is the working directory.
+/// A cluster with the receiver `gallery`, and a user whose home is the working directory.
 pub struct Desk {
     pub cluster: Cluster,
     pub home: PathBuf,
@@ -53,8 +53,7 @@ pub struct Desk {
 
 impl Desk {
     pub fn new() -> Desk {
-        let mut cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
-        wait_enabled(&mut cluster, 1);
+        let cluster = cluster();
         register(&cluster, &["gallery"]);
         let home = cluster.folder().join("home");
         fs::create_dir(&home).unwrap();
@@ -63,9 +62,9 @@ impl Desk {
 
     /// Runs `helio` with the words of `line`.
     pub fn helio(&self, line: impl AsRef<[u8]>) -> Ran {
-        let mut command = cluster::command(HELIO);
+        let mut command = self.cluster.client_command(HELIO);
         command.args(line.as_ref().split(|&byte| byte == b' ').map(OsStr::from_bytes)).current_dir(&self.home);
-        command.env("HELIO_NODES", &self.cluster.address(1).client).env("HOME", &self.home);
+        command.env("HOME", &self.home);
         command.env_remove("XDG_CONFIG_HOME").env_remove("XDG_STATE_HOME");
         run(command)
     }
@@ -177,7 +176,7 @@ fn sealed_tree_arrives_with_its_names_and_times() {
 #[test]
 fn tree_crosses_a_link_with_its_names_and_times() {
     let (west, east) = (Desk::new(), Desk::new());
-    west.helio(format!("link add east {}", east.cluster.address(1).client)).ok();
+    west.helio(format!("link add east {}", link_words(&east.cluster))).ok();
     west.helio("register gallery@east").ok();
     check_tree(&west, "gallery@east", &east);
 }

@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::Path;
 
+use cluster::Cluster;
 use cluster::nodes::READY_PATIENCE;
-use cluster::{Cluster, Setup};
 use serde_json::Value;
 
-use crate::setup::{HELIO, Ran, helio, run};
+use crate::setup::{HELIO, Ran, cluster_with, helio, run, shaped};
 
 type Editor = fn(&str) -> Vec<u8>;
 
@@ -37,9 +37,9 @@ fn node_with_keys(editor: Editor, folder: &Path) -> Cluster {
     // Without the line for people, the byte order mark stands right before the certificate.
     let https = folder.join("gateway-localhost.pem");
     fs::write(&https, fs::read_to_string(&https).unwrap().split_once('\n').unwrap().1).unwrap();
-    let mut setup = Setup::new(HELIO);
+    let mut setup = shaped();
     (setup.nodes, setup.keys) = (1, Some(folder.to_owned()));
-    setup.settings = vec!["cores = 1".into(), "http = \"127.0.0.1:0\"".into(), format!("https_cert = {https:?}")];
+    setup.settings = vec!["http = \"127.0.0.1:0\"".into(), format!("https_cert = {https:?}")];
     let mut cluster = Cluster::prepare(setup).unwrap();
     for path in [cluster.config_path(1), folder.join("node-1.pem"), folder.join("admin.pem"), https] {
         save(editor, &path);
@@ -97,10 +97,7 @@ fn file_in_an_unknown_encoding_is_refused_with_its_line() {
 
 #[test]
 fn sizes_and_durations_reach_the_cluster_in_its_own_units() {
-    let mut setup = Setup::new(HELIO);
-    setup.nodes = 1;
-    setup.settings.push("image_bytes_max = \"1.5M\"".to_owned());
-    let cluster = Cluster::start(setup).unwrap();
+    let cluster = cluster_with(&["image_bytes_max = \"1.5M\""]);
     let set = |flags: &str| {
         let line = format!("cluster set --json --timeout 1m {flags}");
         helio(&cluster.address(1).client, &line.split_whitespace().collect::<Vec<_>>())

@@ -12,7 +12,7 @@ use proto::members::ClusterChange;
 use proto::versions::{Report, Span, Version};
 use serde_json::{Value, json};
 
-use crate::setup::{HELIO, PATIENCE, cluster, helio, wait_enabled};
+use crate::setup::{PATIENCE, helio, shaped, three_nodes, wait_enabled};
 
 fn client(cluster: &Cluster) -> Client {
     Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap()
@@ -26,7 +26,7 @@ fn floor_of(cluster: &Cluster, number: u64) -> (u8, u8) {
 
 #[test]
 fn new_cluster_enables_its_version_and_shows_it() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     let nodes = cluster.client_addresses().join(",");
     assert_eq!(helio(&nodes, &["cluster", "upgraded"]).ok().stdout.trim(), "version 9 is enabled");
     (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
@@ -49,7 +49,7 @@ fn new_cluster_enables_its_version_and_shows_it() {
 
 #[test]
 fn request_that_needs_a_later_version_names_the_nodes_to_upgrade() {
-    let cluster = cluster();
+    let cluster = three_nodes();
     let later = Version(Version::OWN.0 + 1);
     let error = client(&cluster).change_cluster(ClusterChange::Require(later)).unwrap_err();
     assert!(matches!(error, ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }), "{error:?}");
@@ -63,7 +63,7 @@ fn request_that_needs_a_later_version_names_the_nodes_to_upgrade() {
 
 #[test]
 fn node_that_joins_later_gets_the_floor() {
-    let mut cluster = Cluster::start(Setup { spare: 1, ..Setup::new(HELIO) }).unwrap();
+    let mut cluster = Cluster::start(Setup { nodes: 3, spare: 1, ..shaped() }).unwrap();
     (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
     cluster.join_node(4).unwrap();
     wait_enabled(&mut cluster, 4);
@@ -72,7 +72,7 @@ fn node_that_joins_later_gets_the_floor() {
 
 #[test]
 fn node_without_room_for_its_floor_keeps_running_and_raises_it_later() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     cluster.stop(3).unwrap();
     let path = cluster.data_path(3).join("identity");
     let identity = Identity::decode(&fs::read(&path).unwrap()).unwrap();

@@ -10,26 +10,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use cluster::{Cluster, Problem, Process, Setup};
+use cluster::{Cluster, Problem, Process};
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster_with, register, run, wait_enabled};
+use crate::setup::{HELIO, PATIENCE, Ran, cluster_with, register, run};
 
 pub struct Ground(pub Cluster);
 
 impl Ground {
-    fn new(settings: &[&str]) -> Ground {
-        Ground::on(cluster_with(settings))
-    }
-
-    /// With a single node.
-    pub fn lone() -> Ground {
-        let mut cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
-        wait_enabled(&mut cluster, 1);
-        Ground::on(cluster)
-    }
-
-    fn on(cluster: Cluster) -> Ground {
-        let ground = Ground(cluster);
+    pub fn new(settings: &[&str]) -> Ground {
+        let ground = Ground(cluster_with(settings));
         register(&ground.0, &["archive"]);
         fs::create_dir(ground.path("in")).unwrap();
         ground
@@ -40,8 +29,8 @@ impl Ground {
     }
 
     pub fn command(&self, words: &str) -> std::process::Command {
-        let mut command = cluster::command(HELIO);
-        command.args(words.split_whitespace()).env("HELIO_NODES", self.0.client_addresses().join(","));
+        let mut command = self.0.client_command(HELIO);
+        command.args(words.split_whitespace());
         command.env("XDG_CONFIG_HOME", self.path("config")).current_dir(self.0.folder());
         command
     }
@@ -239,7 +228,7 @@ fn full_inbox_and_absent_cluster_are_waited_for_and_unfit_files_are_passed_over(
     ground.helio("register archive --max-images 0").ok();
     ground.until_idle();
 
-    ground.0.kill_together(&[1, 2, 3]).unwrap();
+    ground.0.kill_together(&ground.0.numbers()).unwrap();
     ground.write("new.jpg", "four", 6);
     ground.until_metric("held_up", 1);
     ground.write("old.jpg", "three", 5);

@@ -21,7 +21,8 @@ const SETTLED: usize = 16;
 /// Runs all rounds on one cluster. Each begins where the last one ended, with all nodes healed.
 pub fn run(folder: &Path, random: &mut Random, rounds: u64, sector_bytes: u64) -> Result<bool, Problem> {
     let start = Instant::now();
-    let mut setup = Setup::new(HELIO);
+    // One data directory is damaged, and two nodes must go on without it.
+    let mut setup = Setup { nodes: 3, drives: 1, ..Setup::shaped(HELIO) };
     setup.parent = Some(folder.to_owned());
     let mut cluster = Cluster::start(setup)?;
     let (mut accepted, mut stayed_out, mut found) = (0, 0, Findings::default());

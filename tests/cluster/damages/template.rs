@@ -10,7 +10,7 @@ use client::{Client, Inbox, MemorySource, PendingImage, ProbeLoad, ProbePlan, Ro
 use cluster::ledger::bytes_of;
 use cluster::nodes::READY_PATIENCE;
 use cluster::random::Random;
-use cluster::{Cluster, Problem, Setup, problem};
+use cluster::{Cluster, Problem, Setup, Shape, problem};
 use proto::client::Target;
 
 use crate::HELIO;
@@ -166,7 +166,8 @@ impl Template {
     /// Writes all files below `directory`, and replaces old ones.
     pub fn lay_out(&self, directory: &Path) -> Result<(), Problem> {
         // Parts of a directory may be empty.
-        for folder in ["log", "snapshots", "core-0"] {
+        let cores = (0..Shape::of_run()?.cores).map(|core| format!("core-{core}"));
+        for folder in cores.chain(["log", "snapshots"].map(str::to_owned)) {
             fs::create_dir_all(directory.join(folder)).map_err(problem("cannot make a folder"))?;
         }
         let laid = self.files.iter().try_for_each(|file| file.lay_out(directory));
@@ -176,8 +177,8 @@ impl Template {
 
 /// Kills a whole cluster under load, `moments` times, and captures the directories of all nodes each time.
 pub fn make(folder: &Path, random: &mut Random, nodes: u64, moments: u64) -> Result<Vec<Template>, Problem> {
-    let mut setup = Setup::new(HELIO);
-    setup.nodes = nodes;
+    // Trials start a copy of one directory elsewhere, without further drives or key files.
+    let mut setup = Setup { nodes, drives: 1, makes_keys: false, ..Setup::shaped(HELIO) };
     setup.parent = Some(folder.to_owned());
     let mut cluster = Cluster::start(setup)?;
     let receivers = ["gallery", "archive"].map(str::to_owned);

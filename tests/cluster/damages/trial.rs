@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use client::{ClientError, status_of};
 use cluster::address::{free_ports, own_address};
 use cluster::random::Random;
-use cluster::{Problem, Process, problem};
+use cluster::{Problem, Process, Shape, discards, problem};
 use proto::error::Refusal;
 use proto::ids::ClusterId;
 use serde_json::Value;
@@ -44,6 +44,7 @@ pub struct Bench {
     folder: PathBuf,
     ip: String,
     nobody: Vec<u16>,
+    cores: u16,
 }
 
 impl Bench {
@@ -51,7 +52,7 @@ impl Bench {
         fs::create_dir_all(&folder).map_err(problem("cannot make a folder"))?;
         let ip = own_address();
         let nobody = free_ports(ip, 6).map_err(problem("no ports"))?;
-        Ok(Bench { folder, ip: ip.to_string(), nobody })
+        Ok(Bench { folder, ip: ip.to_string(), nobody, cores: Shape::of_run()?.cores })
     }
 
     /// Where the directory is.
@@ -111,26 +112,32 @@ impl Bench {
 
     /// Starts the node alone: nothing listens at the addresses of the others.
     fn start(&self, who: (u64, u64), ending: Ending, is_state_lost: bool) -> Result<Seen, Problem> {
+        let log = self.folder.join("node.log");
+        let seen = self.run_node(who, ending, is_state_lost, &log)?;
+        discards::check(&log)?;
+        Ok(seen)
+    }
+
+    fn run_node(&self, who: (u64, u64), ending: Ending, is_state_lost: bool, log: &Path) -> Result<Seen, Problem> {
         let config = self.folder.join("node.toml");
         fs::write(&config, self.config(who)).map_err(problem("cannot write a configuration"))?;
-        let log = self.folder.join("node.log");
         if log.exists() {
-            fs::remove_file(&log).map_err(problem("cannot remove the last log"))?;
+            fs::remove_file(log).map_err(problem("cannot remove the last log"))?;
         }
         let mut command = cluster::command(HELIO);
         command.env_remove("RUST_LOG").args(["node", "--exit-with-parent", "--config"]).arg(&config);
-        let mut process = Process::start(&mut command, &log).map_err(problem("cannot start a node"))?;
+        let mut process = Process::start(&mut command, log).map_err(problem("cannot start a node"))?;
         let begun = Instant::now();
         let mut seen = Seen::default();
         if let Ending::Early(after) = ending {
             thread::sleep(after);
             process.kill().map_err(problem("cannot kill a node"))?;
-            seen.log = fs::read_to_string(&log).map_err(problem("a node's log"))?;
+            seen.log = fs::read_to_string(log).map_err(problem("a node's log"))?;
             return Ok(seen);
         }
         loop {
             let ended = process.ended().map_err(problem("a node"))?;
-            seen.log = fs::read_to_string(&log).map_err(problem("a node's log"))?;
+            seen.log = fs::read_to_string(log).map_err(problem("a node's log"))?;
             if let Some(status) = ended {
                 seen.code = status.code().or(Some(-1));
                 return Ok(seen);
@@ -158,14 +165,15 @@ impl Bench {
                 other => seen.trouble = Some(format!("it does not stop cleanly: {other:?}")),
             }
         }
-        seen.log = fs::read_to_string(&log).map_err(problem("a node's log"))?;
+        seen.log = fs::read_to_string(log).map_err(problem("a node's log"))?;
         Ok(seen)
     }
 
     fn config(&self, (node, nodes): (u64, u64)) -> String {
         let (ip, data) = (&self.ip, self.data());
         let mut text = format!("node = {node}\ndata = {data:?}\nclient = \"{ip}:0\"\npeer = \"{ip}:0\"\n");
-        text.push_str("cores = 1\nsegment_bytes = 1048576\ncache_bytes = 8388608\nreserve_bytes = 67108864\n");
+        text.push_str(&format!("cores = {}\n", self.cores));
+        text.push_str("segment_bytes = 1048576\ncache_bytes = 8388608\nreserve_bytes = 67108864\n");
         for (member, ports) in self.nobody.chunks(2).take(nodes as usize).enumerate() {
             let (number, client, peer) = (member + 1, ports[0], ports[1]);
             text.push_str(&format!(

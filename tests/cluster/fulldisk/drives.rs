@@ -5,7 +5,7 @@ use std::path::Path;
 use client::{Routing, Sender};
 use cluster::{Cluster, Ledger, Setup};
 
-use crate::setup::{HELIO, PATIENCE, receive_and_check, register, send};
+use crate::setup::{PATIENCE, receive_and_check, register, send, shaped};
 
 /// Room for one chunk file beside the reserve.
 pub const FILESYSTEM_BYTES: u64 = 150 << 20;
@@ -14,8 +14,8 @@ const IMAGE_BYTES: usize = 8 << 20;
 const IMAGES: usize = 20;
 
 pub fn run(folder: &Path) {
-    let mut setup = Setup::new(HELIO);
-    setup.nodes = 1;
+    // The small drive has room for the file of one core of one node.
+    let mut setup = Setup { nodes: 1, cores: 1, drives: 1, ..shaped() };
     setup.settings.push(format!("drives = [{folder:?}]"));
     let cluster = Cluster::start(setup).unwrap();
     register(&cluster, &["gallery"]);

@@ -13,7 +13,7 @@ use cluster::{Cluster, Problem, Setup, problem};
 use proto::error::Refusal;
 use proto::ids::InboxSeq;
 
-use crate::setup::{HELIO, PATIENCE, is_full, names, register, run, wait_enabled};
+use crate::setup::{PATIENCE, is_full, names, register, run, shaped, wait_enabled};
 
 /// Only for configurations and the nodes' output.
 pub const FILESYSTEM_BYTES: u64 = 16 << 20;
@@ -37,10 +37,11 @@ struct Site {
 impl Site {
     fn new(folder: &Path) -> Site {
         let nodes = if is_full() { 3 } else { 1 };
-        let bytes = VOLUME_BYTES[usize::from(is_full())];
+        let bytes = VOLUME_BYTES[usize::from(is_full())] + crate::further_files_bytes();
         let places = (1..=nodes).map(|number| volume(&folder.join(number.to_string()), bytes)).collect();
         let mut cluster =
-            Cluster::start(Setup { nodes, places, parent: Some(folder.into()), ..Setup::new(HELIO) }).unwrap();
+            Cluster::start(Setup { nodes, places, has_history: true, parent: Some(folder.into()), ..shaped() })
+                .unwrap();
         wait_enabled(&mut cluster, 1);
         register(&cluster, &["gallery", "absent", "away", "offline"]);
         let options = cluster.options(Routing::Home, PATIENCE);

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod cores;
 mod drives;
 mod files;
 mod history;
@@ -28,7 +29,8 @@ const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
 /// A name, the bytes of the filesystem, and what runs on it.
 type Test = (&'static str, u64, fn(&Path));
 
-const TESTS: [Test; 11] = [
+const TESTS: [Test; 12] = [
+    ("emptied_disk_takes_images_for_the_inboxes_of_all_four_cores", cores::FILESYSTEM_BYTES, cores::run),
     ("ten_volumes_pass_through_default_history_without_a_refusal", history::FILESYSTEM_BYTES, history::passing),
     ("default_history_gives_way_to_a_backlog", history::FILESYSTEM_BYTES, history::yielding),
     ("retention_set_by_hand_is_kept_and_new_images_are_refused", history::FILESYSTEM_BYTES, history::kept),
@@ -56,6 +58,20 @@ const ROOT: Needs = (
     &["--mount", "--pid", "--fork", "--mount-proc"],
     "losetup --find && ls /dev/fuse && mkfs.ext4 -V && bindfs --version",
 );
+
+/// Each core keeps a chunk file on each drive. Returns the bytes that these take on a node, beyond the first one.
+fn further_files_bytes() -> u64 {
+    let shape = setup::shape();
+    (u64::from(shape.cores) * u64::from(shape.drives) - 1) * (64 << 20)
+}
+
+/// Gives a filesystem of `bytes`, which so many nodes share, the room for their further files.
+fn resize(folder: &Path, bytes: u64, nodes: u64) {
+    let mut command = Command::new("mount");
+    let option = format!("remount,size={}", bytes + nodes * further_files_bytes());
+    command.args(["--options-mode", "ignore", "-o", &option]).arg(folder);
+    setup::run(command).ok();
+}
 
 fn main() -> ExitCode {
     if let Some(folder) = env::var_os(FOLDER) {

@@ -10,13 +10,11 @@ use cluster::{Cluster, Ledger, Setup};
 use proto::client::Target;
 use proto::error::Refusal;
 
-use crate::setup::{HELIO, PATIENCE, hand_over, receive_and_check, send, settle};
+use crate::setup::{PATIENCE, hand_over, receive_and_check, send, settle, shaped};
 
 /// Three nodes share them.
 pub const FILESYSTEM_BYTES: u64 = 700 << 20;
 const IMAGE_BYTES: usize = 8 << 20;
-/// More images than fit.
-const IMAGES_MAX: usize = 100;
 /// Probes of 1,000 bytes each: eight times as many as a log segment of these nodes holds.
 const PROBES: u64 = 8000;
 
@@ -30,7 +28,8 @@ fn fill(path: &Path) -> io::Result<()> {
 }
 
 pub fn run(folder: &Path) {
-    let mut setup = Setup::new(HELIO);
+    let mut setup = Setup { nodes: 3, ..shaped() };
+    crate::resize(folder, FILESYSTEM_BYTES, setup.nodes);
     setup.parent = Some(PathBuf::from(folder));
     let mut cluster = Cluster::start(setup).unwrap();
     let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap();
@@ -39,7 +38,8 @@ pub fn run(folder: &Path) {
     client.configure("detect", true, Rules::default(), "").unwrap();
     (0..3).for_each(|_| _ = sender.send_bytes(vec![7; 1000], "a.png", &["detect".to_owned()]).unwrap());
     let mut ledger = Ledger::new();
-    let refusal = (0..IMAGES_MAX).find_map(|image| {
+    let images_max = (FILESYSTEM_BYTES + 3 * crate::further_files_bytes()) / IMAGE_BYTES as u64;
+    let refusal = (0..images_max).find_map(|image| {
         let flying = hand_over(&sender, &mut ledger, &format!("image-{image}"), &["gallery"], IMAGE_BYTES);
         settle(flying, &mut ledger).err()
     });

@@ -5,14 +5,14 @@ use std::path::Path;
 use client::{Routing, Sender};
 use cluster::{Cluster, Ledger, Problem, Setup};
 
-use crate::setup::{HELIO, PATIENCE, hand_over, receive_and_check, register, send, settle};
+use crate::setup::{PATIENCE, hand_over, receive_and_check, register, send, settle, shaped};
 
 /// For one chunk file, and for two.
 pub const FILESYSTEM_BYTES: [u64; 2] = [170 << 20, 235 << 20];
 
 pub fn run(folder: &Path) {
-    let mut setup = Setup::new(HELIO);
-    setup.nodes = 1;
+    // The images of both receivers must be mixed in the same one or two files.
+    let mut setup = Setup { nodes: 1, cores: 1, drives: 1, ..shaped() };
     setup.parent = Some(folder.to_owned());
     let mut cluster = Cluster::start(setup).unwrap();
     cluster.stop_retaining().unwrap();

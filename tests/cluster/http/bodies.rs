@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use cluster::http::Answer;
+use cluster::http::{Answer, authorization};
 use cluster::{Cluster, Setup};
 use flate2::Compression;
 use flate2::write::{GzEncoder, ZlibEncoder};
@@ -14,12 +14,12 @@ use ring::digest::{SHA256, SHA512, digest};
 use serde_json::json;
 
 use crate::ground::{Judge, ask, gateway};
-use crate::setup::{HELIO, PATIENCE, wait_enabled};
+use crate::setup::{PATIENCE, shaped, start};
 
 pub const SEND: &str = "POST /v1/images?from=camera&to=gallery";
 pub const LIMIT: usize = 3 << 20;
 
-/// One node with the receiver `gallery`, and a gateway.
+/// One node with the receiver `gallery`, and a gateway. The tests read at once what they wrote, and a follower might lag.
 pub struct Gallery {
     pub door: Running,
     pub cluster: Cluster,
@@ -31,10 +31,16 @@ impl Gallery {
     }
 
     pub fn with(settings: &[&str]) -> Gallery {
-        let mut setup = Setup { nodes: 1, ..Setup::new(HELIO) };
-        setup.settings.extend(settings.iter().map(|line| (*line).to_owned()));
-        let mut cluster = Cluster::start(setup).unwrap();
-        wait_enabled(&mut cluster, 1);
+        Gallery::of(shaped(), settings)
+    }
+
+    /// For tests that find or read what was received.
+    pub fn retaining() -> Gallery {
+        Gallery::of(Setup { has_history: true, ..shaped() }, &[&format!("image_bytes_max = {LIMIT}")])
+    }
+
+    pub fn of(setup: Setup, settings: &[&str]) -> Gallery {
+        let cluster = start(Setup { nodes: 1, ..setup }, settings);
         let door = gateway(&cluster, 1);
         assert_eq!(ask(&door, "PUT /v1/inboxes/gallery", &[], b"").status, 200);
         Gallery { door, cluster }
@@ -62,7 +68,8 @@ impl Gallery {
     pub fn begin(&self, line: &str, headers: &str, body: &[u8]) -> TcpStream {
         let mut stream = TcpStream::connect(self.door.address()).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        let head = format!("{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n");
+        let token = authorization(self.door.address());
+        let head = format!("{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{token}{headers}\r\n");
         stream.write_all(&[head.as_bytes(), body].concat()).unwrap();
         stream
     }

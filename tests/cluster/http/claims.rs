@@ -10,7 +10,7 @@ use gateway::Running;
 use serde_json::Value;
 
 use crate::ground::{Judge, ask, gateway};
-use crate::setup::{PATIENCE, cluster, helio, register};
+use crate::setup::{PATIENCE, cluster, helio, register, three_nodes};
 
 /// The stream of a claim on the inbox of `gallery`.
 struct Claim(BufReader<TcpStream>);
@@ -21,7 +21,9 @@ impl Claim {
         let mut stream = TcpStream::connect(door.address()).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         // As nginx asks. The answer has no chunks then.
-        let head = "POST /v1/inboxes/gallery/claim HTTP/1.0\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n";
+        let token = cluster::http::authorization(door.address());
+        let head =
+            format!("POST /v1/inboxes/gallery/claim HTTP/1.0\r\nHost: localhost\r\n{token}Content-Length: 0\r\n\r\n");
         stream.write_all(head.as_bytes()).unwrap();
         let mut claim = Claim(BufReader::new(stream));
         let head: Vec<String> =
@@ -90,7 +92,7 @@ fn newest_receiver_ends_the_one_before_it_at_any_gateway_or_node() {
 
 #[test]
 fn claim_is_lost_with_its_home_or_its_inbox_and_never_returns_by_itself() {
-    let mut cluster = cluster();
+    let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let home = cluster.status(1).unwrap().ring.home("gallery").unwrap().node.0;
     let door = gateway(&cluster, home % 3 + 1);

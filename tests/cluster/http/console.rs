@@ -4,12 +4,12 @@ use std::net::TcpListener;
 use std::sync::Arc;
 
 use client::Routing;
-use cluster::Cluster;
+use cluster::{Cluster, Setup};
 use gateway::{Decoder, Gateway, Running, Settings, serve_with};
 use serde_json::{Value, json};
 
 use crate::ground::{Judge, ask, gateway, header};
-use crate::setup::{PATIENCE, cluster};
+use crate::setup::{PATIENCE, cluster, shaped, start};
 
 const CAT: &[u8] = include_bytes!("../../../tools/images/chelsea.png");
 
@@ -20,12 +20,15 @@ fn decoding_with(cluster: &Cluster, program: &str, arguments: &[&str]) -> Runnin
     settings.decoder = Some(Decoder { program: program.into(), arguments, environment: Vec::new() });
     let gateway =
         Gateway { options, spool, names: Vec::new(), report: Arc::new(|| json!({})), node: None, metrics: None };
-    serve_with(TcpListener::bind("127.0.0.1:0").unwrap(), gateway, settings).unwrap()
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    cluster.authorize(listener.local_addr().unwrap()).unwrap();
+    serve_with(listener, gateway, settings).unwrap()
 }
 
 #[test]
 fn thumbnail_is_made_by_a_process_whose_fate_the_gateway_survives() {
-    let cluster = cluster();
+    // Retained images have thumbnails, too.
+    let cluster = start(Setup { has_history: true, ..shaped() }, &[]);
     let real = decoding_with(&cluster, env!("CARGO_BIN_EXE_helio"), &["thumbnail"]);
     ask(&real, "PUT /v1/inboxes/gallery", &[], b"");
     // The third has several chunks, and its decoder reads none of them.
@@ -123,6 +126,10 @@ fn image_is_found_and_sent_on_once_with_all_its_details() {
         any(&format!("POST /v1/pools/review/images/3/result?from=anna&to=approved&{inbox}&file_name=../d.txt"), b"ok");
     assert_eq!((renamed.status, header(&renamed, "heliograph-note").contains("changed")), (201, true), "{renamed:?}");
     assert!(!any("GET /v1/inboxes/approved", b"").json()["images"][1]["name"].as_str().unwrap().contains('/'));
-    any("POST /v1/sign-in", b"anything").fails(404, "no keys");
+    let sign_in = any("POST /v1/sign-in", b"anything");
+    match cluster.administrator() {
+        Some(_) => assert_eq!(sign_in.status, 400, "{sign_in:?}"),
+        None => sign_in.fails(404, "no keys"),
+    }
     assert_eq!(any("GET /v1/rights", b"").json()["administer"], true);
 }

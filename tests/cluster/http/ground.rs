@@ -39,11 +39,17 @@ pub fn ask(gateway: &Running, line: &str, headers: &[(&str, &str)], body: &[u8])
     cluster::http::ask(gateway.address(), line, headers, body).unwrap()
 }
 
-/// A gateway that begins at this node.
+/// Options that begin at this node, or at the only one.
+pub fn options_at(cluster: &Cluster, number: u64) -> Options {
+    let address = cluster.address(number.min(cluster.numbers().len() as u64));
+    Options { nodes: vec![address.client.clone()], ..cluster.options(Routing::Any, PATIENCE) }
+}
+
+/// A gateway that begins there. Requests to it have an administrator's token, if the cluster has keys.
 pub fn gateway(cluster: &Cluster, number: u64) -> Running {
-    let options =
-        Options { nodes: vec![cluster.address(number).client.clone()], ..cluster.options(Routing::Any, PATIENCE) };
+    let options = options_at(cluster, number);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (spool, names, report) = (cluster.folder().to_owned(), Vec::new(), Arc::new(|| json!({})));
+    cluster.authorize(listener.local_addr().unwrap()).unwrap();
     serve(listener, Gateway { options, spool, names, report, node: None, metrics: None }).unwrap()
 }

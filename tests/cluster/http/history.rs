@@ -60,7 +60,7 @@ fn fields<const N: usize>(value: &Value, names: [&str; N]) -> Value {
 
 #[test]
 fn acknowledged_images_are_found_and_read_only_as_history() {
-    let site = Gallery::new();
+    let site = Gallery::retaining();
     let bytes: Vec<u8> = (0..1_200_000u32).map(|at| (at % 251) as u8).collect();
     for day in 1..=4 {
         let line = format!("{SEND}&path=trip/{day}.png&label=odd={}&modified=2026-03-0{day}T00:00:00Z", day % 2);
@@ -111,7 +111,7 @@ fn acknowledged_images_are_found_and_read_only_as_history() {
 
 #[test]
 fn repeated_steps_of_a_replay_send_each_image_once_and_report_the_same_gaps() {
-    let site = Gallery::new();
+    let site = Gallery::retaining();
     let sender = Sender::connect(site.cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
     let start = |length| sender.start(Image::from_bytes(vec![7; length], "a").to(["gallery"])).unwrap();
     for pending in (1..=600).map(start).collect::<Vec<_>>() {
@@ -154,7 +154,7 @@ fn repeated_steps_of_a_replay_send_each_image_once_and_report_the_same_gaps() {
 
 #[test]
 fn replay_of_places_waits_for_a_full_receiver_and_refuses_what_is_unclear() {
-    let site = Gallery::new();
+    let site = Gallery::retaining();
     for bytes in ["a", "bb", "ccc"] {
         succeeded(&site.ask(SEND, &[], bytes.as_bytes()));
     }
@@ -183,7 +183,7 @@ fn replay_of_places_waits_for_a_full_receiver_and_refuses_what_is_unclear() {
 
 #[test]
 fn finished_images_are_retained_and_lead_to_their_results() {
-    let site = Gallery::new();
+    let site = Gallery::retaining();
     site.ok("PUT /v1/pools/detect");
     let send = |_| succeeded(&site.ask("POST /v1/images?from=camera&to=detect&path=a/b.png", &[], b"cat"));
     let sent: Vec<Value> = (1..=9).map(send).collect();
@@ -225,7 +225,7 @@ fn finished_images_are_retained_and_lead_to_their_results() {
 
 #[test]
 fn deleting_over_http_needs_proof_and_retains_nothing() {
-    let site = Gallery::new();
+    let site = Gallery::retaining();
     site.ok("PUT /v1/inboxes/other");
     let sent: Vec<Value> =
         (1..=6).map(|_| succeeded(&site.ask(&format!("{SEND},other&name=a.png"), &[], b"cat"))).collect();
@@ -250,7 +250,7 @@ fn deleting_over_http_needs_proof_and_retains_nothing() {
 
 #[test]
 fn replay_that_begins_again_does_not_count_what_was_passed_over() {
-    let site = Gallery::new();
+    let site = Gallery::retaining();
     for bytes in ["a", "bb"] {
         succeeded(&site.ask(SEND, &[], bytes.as_bytes()));
     }

@@ -13,7 +13,7 @@ use crate::setup::{PATIENCE, cluster, helio};
 #[test]
 fn image_sent_by_http_is_seen_and_acknowledged_at_every_node() {
     let cluster = cluster();
-    let doors: Vec<Running> = cluster.numbers().into_iter().map(|number| gateway(&cluster, number)).collect();
+    let doors: Vec<Running> = (1..=3).map(|number| gateway(&cluster, number)).collect();
     assert_eq!(ask(&doors[0], "PUT /v1/inboxes/gallery", &[], b"").status, 200);
     let picture: Vec<u8> = [&b"\x89PNG\r\n\x1a\n"[..], &vec![7; 2_500_000]].concat();
     let to = "POST /v1/images?from=camera&to=gallery&name=B%C3%A4ume%20im%20Herbst.png";
@@ -143,7 +143,8 @@ fn new_images_are_told_to_whoever_watches() {
     send("old.png");
     let mut stream = TcpStream::connect(door.address()).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    let request = format!("GET /v1/inboxes/gallery/events HTTP/1.1\r\nHost: {}\r\n\r\n", door.address());
+    let token = cluster::http::authorization(door.address());
+    let request = format!("GET /v1/inboxes/gallery/events HTTP/1.1\r\nHost: {}\r\n{token}\r\n", door.address());
     stream.write_all(request.as_bytes()).unwrap();
     let mut heard = String::new();
     let mut wait_for = |part: &str| {

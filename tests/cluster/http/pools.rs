@@ -179,9 +179,9 @@ fn worker_that_has_closed_its_connection_gets_no_image() {
     let gateway = gateway(&cluster, 1);
     ask(&gateway, "PUT /v1/pools/detect", &[], b"").json();
     let mut worker = std::net::TcpStream::connect(gateway.address()).unwrap();
-    worker
-        .write_all(b"PUT /v1/pools/detect/leases/0000000000000001?wait_ms=20000 HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        .unwrap();
+    let token = cluster::http::authorization(gateway.address());
+    let line = "PUT /v1/pools/detect/leases/0000000000000001?wait_ms=20000";
+    worker.write_all(format!("{line} HTTP/1.1\r\nHost: localhost\r\n{token}\r\n").as_bytes()).unwrap();
     let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap();
     let waits = |_| {
         thread::sleep(Duration::from_millis(50));

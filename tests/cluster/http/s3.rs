@@ -5,21 +5,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Client, Fate, Query, Routing};
-use cluster::Cluster;
 use cluster::http::{Answer, ask};
+use cluster::{Cluster, Setup};
 use gateway::{Gateway, Running, S3Door, Settings, serve_s3};
 
 use crate::bodies::Gallery;
-use crate::ground::{Judge, header};
+use crate::ground::{Judge, header, options_at};
 use crate::routes::add_rule;
-use crate::setup::{PATIENCE, cluster, helio};
+use crate::setup::{PATIENCE, helio, shaped, start};
 
 /// Of "cat".
 const MD5: &str = "\"d077f244def8a70e5ea758bd8352fcd8\"";
 
+/// With keys, each request would need a signature.
+fn without_keys() -> Setup {
+    Setup { makes_keys: false, ..shaped() }
+}
+
 fn door(cluster: &Cluster, number: u64) -> Running {
-    let mut options = cluster.options(Routing::Any, PATIENCE);
-    options.nodes = vec![cluster.address(number).client.clone()];
+    let options = options_at(cluster, number);
     let (listener, mut settings) = (TcpListener::bind("127.0.0.1:0").unwrap(), Settings::of(&options));
     settings.s3 = Some(S3Door { listener, secret: None, upload_idle: Duration::from_secs(60) });
     settings.s3_domains = vec!["s3.example".to_owned()];
@@ -39,7 +43,7 @@ struct Pool {
 
 impl Pool {
     fn new() -> Pool {
-        let cluster = cluster();
+        let cluster = start(without_keys(), &[]);
         let door = door(&cluster, 1);
         assert_eq!(s3(door.address(), "PUT /pool", "").status, 200);
         Pool { door, cluster }
@@ -89,7 +93,7 @@ fn all(answer: &Answer, name: &str) -> Vec<String> {
 
 #[test]
 fn repetition_at_any_door_arrives_once_and_is_found_after_it_was_received() {
-    let cluster = cluster();
+    let cluster = start(without_keys(), &[]);
     let (doors, nodes) = ([1, 2].map(|number| door(&cluster, number)), cluster.client_addresses().join(","));
     let [one, other] = doors.each_ref().map(Running::address);
     assert_eq!(all(&s3(one, "PUT /pool/a/b.jpg", "cat"), "Code"), ["NoSuchBucket"]);
@@ -112,7 +116,7 @@ fn repetition_at_any_door_arrives_once_and_is_found_after_it_was_received() {
 
 #[test]
 fn deleting_takes_the_image_that_was_read_and_counts_as_received() {
-    let cluster = cluster();
+    let cluster = start(without_keys(), &[]);
     let (door, nodes) = (door(&cluster, 1), cluster.client_addresses().join(","));
     let s3 = |line: &str, body: &str| s3(door.address(), line, body);
     s3("PUT /pool", "");
@@ -138,7 +142,7 @@ fn deleting_takes_the_image_that_was_read_and_counts_as_received() {
 
 #[test]
 fn list_has_each_key_and_folder_once_whatever_the_size_of_its_pages() {
-    let cluster = cluster();
+    let cluster = start(without_keys(), &[]);
     let doors = [1, 2].map(|number| door(&cluster, number));
     let [one, other] = doors.each_ref().map(Running::address);
     s3(one, "PUT /pool", "");
@@ -168,7 +172,7 @@ fn list_has_each_key_and_folder_once_whatever_the_size_of_its_pages() {
 
 #[test]
 fn what_is_not_offered_or_not_allowed_says_so_and_stores_nothing() {
-    let cluster = cluster();
+    let cluster = start(without_keys(), &[]);
     let door = door(&cluster, 1);
     s3(door.address(), "PUT /pool", "");
     for (line, headers, body, code) in [
@@ -341,7 +345,7 @@ fn form_is_confirmed_only_if_its_one_file_is_accepted() {
 
 #[test]
 fn erased_place_is_not_listed_and_deleted_image_is_retained() {
-    let site = Gallery::new();
+    let site = Gallery::of(Setup { has_history: true, ..without_keys() }, &[]);
     let doors = [(); 2].map(|()| door(&site.cluster, 1));
     let [early, late] = doors.each_ref().map(Running::address);
     let mut client = Client::new(site.cluster.options(Routing::Any, PATIENCE)).unwrap();
@@ -372,7 +376,7 @@ fn erased_place_is_not_listed_and_deleted_image_is_retained() {
 
 #[test]
 fn route_is_a_bucket_that_takes_uploads_and_shows_only_their_slips() {
-    let site = Gallery::new();
+    let site = Gallery::of(without_keys(), &[]);
     add_rule(&site.cluster, "pool", "gallery");
     let mut route = Pool { door: door(&site.cluster, 1), cluster: site.cluster };
     let address = route.door.address();
@@ -395,7 +399,7 @@ fn route_is_a_bucket_that_takes_uploads_and_shows_only_their_slips() {
 
 #[test]
 fn upload_that_a_route_sent_elsewhere_is_not_mistaken_for_an_image_in_the_inbox_of_that_name() {
-    let site = Gallery::new();
+    let site = Gallery::of(without_keys(), &[]);
     site.ask("PUT /v1/pools/pool", &[], b"");
     site.ask("POST /v1/images?from=camera&to=pool&name=by-http", &[], b"older");
     let mut pool = Pool { door: door(&site.cluster, 1), cluster: site.cluster };

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::details::told;
 use crate::ground::{Judge, gateway, header};
-use crate::setup::{HELIO, PATIENCE, register, wait_enabled};
+use crate::setup::{HELIO, PATIENCE, cluster, register, shaped, wait_enabled};
 
 const BYTES: (&str, &str) = ("Content-Type", "application/offset+octet-stream");
 const ROUTE: [(&str, &str); 2] = [("from", "camera"), ("to", "gallery")];
@@ -58,7 +58,8 @@ impl Tus {
     fn raw(self, start: &str, rest: &[u8]) -> TcpStream {
         let mut stream = TcpStream::connect(self.0).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        write!(stream, "{start}\r\nHost: localhost\r\nConnection: close\r\nTus-Resumable: 1.0.0\r\n").unwrap();
+        let token = cluster::http::authorization(self.0);
+        write!(stream, "{start}\r\nHost: localhost\r\n{token}Connection: close\r\nTus-Resumable: 1.0.0\r\n").unwrap();
         stream.write_all(rest).unwrap();
         stream
     }
@@ -122,10 +123,9 @@ fn rest_of(mut stream: TcpStream) -> String {
     text
 }
 
-/// One node with the receiver `gallery`, and a gateway without a node.
+/// A cluster with the receiver `gallery`, and a gateway without a node.
 fn lone() -> (Cluster, Running, Tus) {
-    let mut cluster = Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap();
-    wait_enabled(&mut cluster, 1);
+    let cluster = cluster();
     register(&cluster, &["gallery"]);
     let door = gateway(&cluster, 1);
     let tus = Tus(door.address());
@@ -134,7 +134,7 @@ fn lone() -> (Cluster, Running, Tus) {
 
 /// Three nodes with the receiver `gallery`. The first two serve HTTP, at another address than clients.
 fn members(setup: Setup) -> (Cluster, [Tus; 2]) {
-    let mut cluster = Cluster::prepare(setup).unwrap();
+    let mut cluster = Cluster::prepare(Setup { nodes: 3, ..setup }).unwrap();
     let doors = [1, 2].map(|number| {
         cluster.start_node_with(number, &["--http", "127.0.0.1:0"]).unwrap();
         let address = cluster.wait_for("HTTP is served", PATIENCE, |cluster| {
@@ -147,6 +147,7 @@ fn members(setup: Setup) -> (Cluster, [Tus; 2]) {
     cluster.start_node(3).unwrap();
     cluster.wait_ready(PATIENCE).unwrap();
     register(&cluster, &["gallery"]);
+    doors.iter().for_each(|tus| cluster.authorize(tus.0).unwrap());
     (cluster, doors)
 }
 
@@ -314,7 +315,7 @@ fn metadata_of_a_sealed_upload_does_not_reach_the_cluster() {
 
 #[test]
 fn details_stay_with_an_upload_that_continues_at_another_node() {
-    let (mut cluster, [first, second]) = members(Setup::new(HELIO));
+    let (mut cluster, [first, second]) = members(shaped());
     (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
     let metadata = metadata(&[("filetype", "image/png"), ("label.verdict", "ok")]);
     let line = "POST /v1/uploads?from=a&to=gallery&path=trip/a.png&modified=2026-03-01T10:30:00Z&label=line=3";
@@ -379,7 +380,7 @@ fn new_request_takes_an_upload_over() {
 
 #[test]
 fn upload_continues_at_another_node_and_at_a_lone_gateway() {
-    let (cluster, [first, second]) = members(Setup::new(HELIO));
+    let (cluster, [first, second]) = members(shaped());
     let door = gateway(&cluster, 3);
     let lone = Tus(door.address());
     let bytes = bytes_of(2, 32 << 20);
@@ -395,7 +396,7 @@ fn upload_continues_at_another_node_and_at_a_lone_gateway() {
 
 #[test]
 fn relay_reaches_only_gateways_of_members_and_gives_up_on_a_silent_one() {
-    let (mut cluster, [first, second]) = members(Setup::new(HELIO));
+    let (mut cluster, [first, second]) = members(shaped());
     let client_address = cluster.address(1).client.parse::<SocketAddr>().unwrap();
     let bystander = TcpListener::bind((client_address.ip(), 0)).unwrap();
     bystander.set_nonblocking(true).unwrap();
@@ -422,7 +423,7 @@ fn key_that_may_only_send_hears_of_a_misspelt_receiver_and_alone_continues_its_u
         assert!(output.as_ref().unwrap().status.success(), "{output:?}");
     };
     helio(&["keys", "init", "--nodes", "3", "--dir", "."]);
-    let (cluster, [first, second]) = members(Setup { keys: Some(keys.path().to_owned()), ..Setup::new(HELIO) });
+    let (cluster, [first, second]) = members(Setup { keys: Some(keys.path().to_owned()), ..shaped() });
     let [own, other] = ["camera", "other"].map(|name| {
         helio(&["keys", "client", name, "--out", name, "--send-to=gal*", "--nodes", &cluster.address(1).client]);
         let text = std::fs::read_to_string(keys.path().join(name)).unwrap();

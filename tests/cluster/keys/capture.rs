@@ -24,7 +24,8 @@ pub fn run(_: bool) -> Result<String, Problem> {
     drop(listener);
     let ground = Ground::make(&[])?;
     let secret = marked(ground.cluster.options(Routing::Any, PATIENCE), "secret", None)?;
-    let open = Cluster::start(Setup::new(HELIO))?;
+    // For comparison.
+    let open = Cluster::start(Setup { makes_keys: false, ..Setup::shaped(HELIO) })?;
     let readable = marked(open.options(Routing::Any, PATIENCE), "open", None)?;
     let sealed = marked(open.options(Routing::Any, PATIENCE), "sealed", Some(&Keys::generate()))?;
     ensure(sealed == 0, || format!("the marker of a sealed image was sent {sealed} times"))?;

@@ -35,7 +35,7 @@ impl Ground {
     pub fn make(settings: &[&str]) -> Result<Ground, Problem> {
         let keys = folder()?;
         helio(&["keys", "init", "--nodes", "3", "--dir", text(keys.path())])?;
-        let mut setup = Setup::new(HELIO);
+        let mut setup = Setup { nodes: 3, ..Setup::shaped(HELIO) };
         setup.settings.extend(settings.iter().map(|line| (*line).to_owned()));
         setup.keys = Some(keys.path().to_owned());
         Ok(Ground { cluster: Cluster::start(setup)?, keys })

@@ -34,7 +34,7 @@ const IN_FLIGHT: usize = 12;
 const OUTAGE: Duration = Duration::from_secs(12);
 
 /// Which clusters have links to which.
-struct Shape {
+struct Topology {
     name: &'static str,
     links: &'static [(usize, usize)],
     /// How long nodes are killed.
@@ -42,13 +42,14 @@ struct Shape {
     outages: usize,
 }
 
-const SHORT: [Shape; 1] = [Shape { name: "pair", links: &[(0, 1), (1, 0)], time: Duration::from_secs(8), outages: 0 }];
+const SHORT: [Topology; 1] =
+    [Topology { name: "pair", links: &[(0, 1), (1, 0)], time: Duration::from_secs(8), outages: 0 }];
 
-const FULL: [Shape; 4] = [
-    Shape { name: "line", links: &[(0, 1), (1, 0), (1, 2), (2, 1)], time: Duration::from_secs(90), outages: 1 },
-    Shape { name: "ring", links: &[(0, 1), (1, 2), (2, 0)], time: Duration::from_secs(90), outages: 1 },
-    Shape { name: "diamond", links: &[(0, 1), (0, 2), (1, 3), (2, 3)], time: Duration::from_secs(90), outages: 1 },
-    Shape {
+const FULL: [Topology; 4] = [
+    Topology { name: "line", links: &[(0, 1), (1, 0), (1, 2), (2, 1)], time: Duration::from_secs(90), outages: 1 },
+    Topology { name: "ring", links: &[(0, 1), (1, 2), (2, 0)], time: Duration::from_secs(90), outages: 1 },
+    Topology { name: "diamond", links: &[(0, 1), (0, 2), (1, 3), (2, 3)], time: Duration::from_secs(90), outages: 1 },
+    Topology {
         name: "mesh",
         links: &[(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)],
         time: Duration::from_secs(90),
@@ -56,7 +57,7 @@ const FULL: [Shape; 4] = [
     },
 ];
 
-/// What a shape did.
+/// What a topology did.
 #[derive(Default)]
 struct Outcome {
     images: usize,
@@ -69,25 +70,25 @@ fn main() -> ExitCode {
     let is_full = std::env::args().any(|argument| argument == "--full");
     println!("\nrunning {} tests", if is_full { FULL.len() } else { SHORT.len() });
     let (mut passed, mut failed, start) = (0, 0, Instant::now());
-    for shape in if is_full { &FULL[..] } else { &SHORT[..] } {
-        let outcome = run(shape);
+    for topology in if is_full { &FULL[..] } else { &SHORT[..] } {
+        let outcome = run(topology);
         let is_right = match &outcome {
             Ok(outcome) => {
                 let Findings { received, lost, twice, out_of_order, first, .. } = &outcome.found;
                 println!(
                     "{}: {} images, {received} deliveries, {} nodes killed; lost {lost}, duplicates {twice}, out of order \
                      {out_of_order}, forwards {}",
-                    shape.name, outcome.images, outcome.kills, outcome.forwards
+                    topology.name, outcome.images, outcome.kills, outcome.forwards
                 );
                 first.iter().for_each(|first| println!("{first}"));
                 outcome.found.wrong() == 0 && outcome.forwards == 0
             }
             Err(Problem(text)) => {
-                println!("{}: {text}", shape.name);
+                println!("{}: {text}", topology.name);
                 false
             }
         };
-        println!("test {} ... {}", shape.name, if is_right { "ok" } else { "FAILED" });
+        println!("test {} ... {}", topology.name, if is_right { "ok" } else { "FAILED" });
         if is_right { passed += 1 } else { failed += 1 }
     }
     let (result, seconds) = (if failed == 0 { "ok" } else { "FAILED" }, start.elapsed().as_secs_f64());
@@ -102,16 +103,20 @@ fn name_of(cluster: usize) -> String {
     format!("c{cluster}")
 }
 
-fn run(shape: &Shape) -> Result<Outcome, Problem> {
-    let count = 1 + shape.links.iter().map(|&(from, to)| from.max(to)).max().unwrap_or(0);
-    let mut clusters = (0..count).map(|_| Cluster::start(Setup::new(HELIO))).collect::<Result<Vec<Cluster>, _>>()?;
+fn run(topology: &Topology) -> Result<Outcome, Problem> {
+    let count = 1 + topology.links.iter().map(|&(from, to)| from.max(to)).max().unwrap_or(0);
+    // Each cluster must go on while one of its nodes is killed.
+    let start = |_| Cluster::start(Setup { nodes: 3, ..Setup::shaped(HELIO) });
+    let mut clusters = (0..count).map(start).collect::<Result<Vec<Cluster>, _>>()?;
     for cluster in &clusters {
         client_of(cluster)?.register(RECEIVER).map_err(problem("register"))?;
     }
-    for &(from, to) in shape.links {
+    for &(from, to) in topology.links {
         let mut client = client_of(&clusters[from])?;
         let address = &clusters[to].address(1).client;
-        let link = find_link(&name_of(to), address, "", PATIENCE).map_err(problem("find the other cluster"))?;
+        let key = clusters[to].client_key(&name_of(from), &["--link"])?;
+        let access = key.map(std::fs::read_to_string).transpose().map_err(problem("read a key"))?.unwrap_or_default();
+        let link = find_link(&name_of(to), address, &access, PATIENCE).map_err(problem("find the other cluster"))?;
         client.change_link(LinkAction::Add, link).map_err(problem("add a link"))?;
         client.register(&format!("{RECEIVER}@{}", name_of(to))).map_err(problem("register a remote receiver"))?;
     }
@@ -120,14 +125,14 @@ fn run(shape: &Shape) -> Result<Outcome, Problem> {
     let is_over = Arc::new(AtomicBool::new(false));
     let senders: Vec<_> = (0..count)
         .map(|from| {
-            let targets = shape.links.iter().filter(|link| link.0 == from).map(|link| link.1).collect();
+            let targets = topology.links.iter().filter(|link| link.0 == from).map(|link| link.1).collect();
             let sender = Sender::connect(clusters[from].options(Routing::Home, PATIENCE), &format!("camera{from}"));
             let (ledger, is_over) = (ledgers[from].clone(), is_over.clone());
             let sender = sender.map_err(problem("connect a sender"))?;
             Ok(thread::spawn(move || send(&sender, from, targets, &ledger, &is_over)))
         })
         .collect::<Result<_, Problem>>()?;
-    let mut outcome = Outcome { kills: torment(&mut clusters, shape)?, ..Outcome::default() };
+    let mut outcome = Outcome { kills: torment(&mut clusters, topology)?, ..Outcome::default() };
     is_over.store(true, Ordering::Relaxed);
     for sender in senders {
         outcome.images += sender.join().map_err(|_| Problem("a sender panicked".into()))??;
@@ -144,7 +149,7 @@ fn run(shape: &Shape) -> Result<Outcome, Problem> {
     for (at, received) in received.into_iter().enumerate() {
         outcome.found.add(judge(&ledgers, &name_of(at), received?));
     }
-    outcome.forwards = forwards(&clusters, shape, &ledgers)?;
+    outcome.forwards = forwards(&clusters, topology, &ledgers)?;
     Ok(outcome)
 }
 
@@ -191,14 +196,14 @@ fn send(
 }
 
 /// Kills nodes and starts them again. At the end all run.
-fn torment(clusters: &mut [Cluster], shape: &Shape) -> Result<usize, Problem> {
-    let mut random = Random::new(std::process::id().into(), shape.name);
+fn torment(clusters: &mut [Cluster], topology: &Topology) -> Result<usize, Problem> {
+    let mut random = Random::new(std::process::id().into(), topology.name);
     let (start, mut kills, mut outages) = (Instant::now(), 0, 0);
-    while start.elapsed() < shape.time {
+    while start.elapsed() < topology.time {
         let at = random.between(0, clusters.len() as u64 - 1) as usize;
         let cluster = &mut clusters[at];
-        let share = shape.time / (shape.outages as u32 + 1);
-        if outages < shape.outages && start.elapsed() >= share * (outages as u32 + 1) {
+        let share = topology.time / (topology.outages as u32 + 1);
+        if outages < topology.outages && start.elapsed() >= share * (outages as u32 + 1) {
             outages += 1;
             let all = cluster.running();
             cluster.kill_together(&all)?;
@@ -247,11 +252,11 @@ fn judge(ledgers: &[Arc<Mutex<Ledger>>], key: &str, received: Vec<Received>) -> 
 }
 
 /// Images that waited in outboxes without having been sent by the cluster's own senders.
-fn forwards(clusters: &[Cluster], shape: &Shape, ledgers: &[Arc<Mutex<Ledger>>]) -> Result<u64, Problem> {
+fn forwards(clusters: &[Cluster], topology: &Topology, ledgers: &[Arc<Mutex<Ledger>>]) -> Result<u64, Problem> {
     let mut forwards = 0;
     for (from, cluster) in clusters.iter().enumerate() {
         let page = client_of(cluster)?.inboxes("@", "").map_err(problem("list the outboxes"))?;
-        for &(_, to) in shape.links.iter().filter(|link| link.0 == from) {
+        for &(_, to) in topology.links.iter().filter(|link| link.0 == from) {
             let its = page.inboxes.iter().filter(|outbox| link_of(&outbox.name) == Some(&name_of(to)));
             let places: u64 = its.map(|outbox| outbox.acked.0 + outbox.images).sum();
             forwards += places - lock(&ledgers[from]).due(&name_of(to)) as u64;

@@ -5,7 +5,9 @@ use std::fs;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::setup::Ran;
+use cluster::Setup;
+
+use crate::setup::{Ran, shaped, start};
 use crate::target_site::Site;
 
 pub struct User {
@@ -17,7 +19,9 @@ impl User {
     pub fn new() -> User {
         let home = tempfile::tempdir().unwrap();
         ["a", "b", "c"].into_iter().for_each(|name| fs::write(home.path().join(name), name).unwrap());
-        User { site: Site::new(home.path()), home }
+        // The tests search at once for what they sent, and a follower might lag.
+        let cluster = start(Setup { nodes: 1, has_history: true, ..shaped() }, &[]);
+        User { site: Site::on(cluster, home.path()), home }
     }
 
     pub fn helio(&self, words: &str) -> Ran {

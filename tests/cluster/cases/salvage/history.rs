@@ -65,7 +65,7 @@ fn check_intact(site: &Site) {
 
 #[test]
 fn forwards_are_saved_retained_images_on_request_and_erased_ones_never() {
-    let mut site = Site::new(1);
+    let mut site = Site::retaining();
     let ids = with_history(&mut site);
     site.stop();
     check_intact(&site);
@@ -94,7 +94,7 @@ fn forwards_are_saved_retained_images_on_request_and_erased_ones_never() {
 
 #[test]
 fn lost_record_neither_hides_a_forward_nor_brings_back_an_erased_image() {
-    let mut site = Site::new(1);
+    let mut site = Site::retaining();
     with_history(&mut site);
     // Forwards take places, so that the next acknowledgement could seem to cover `last`.
     site.send("more", &["detect"], &[1000; 3]);
@@ -126,13 +126,13 @@ fn lost_record_neither_hides_a_forward_nor_brings_back_an_erased_image() {
 
 #[test]
 fn erasing_counts_for_a_stale_directory_but_not_for_other_bytes_under_that_id() {
-    let mut site = Site::new(1);
+    let mut site = Site::retaining();
     site.stop();
     shell(&site.path(""), "cp -r node1 backup");
     site.start(&[1]);
     site.send("first", &["gallery"], &[1000]);
     site.stop();
-    shell(&site.path(""), "mkdir other; mv node1/core-0 other; rm -r node1; mv backup node1");
+    shell(&site.path(""), "mkdir other; mv node1/core-* other; rm -r node1; mv backup node1");
     site.start(&[1]);
     site.send("second", &["gallery"], &[1000]);
     site.stop();
@@ -146,7 +146,7 @@ fn erasing_counts_for_a_stale_directory_but_not_for_other_bytes_under_that_id() 
 
 #[test]
 fn name_that_one_directory_has_lost_does_not_double_its_picture() {
-    let mut site = Site::new(1);
+    let mut site = Site::retaining();
     with_history(&mut site);
     (0..3).for_each(|_| site.fill_log());
     site.stop();
@@ -158,7 +158,7 @@ fn name_that_one_directory_has_lost_does_not_double_its_picture() {
 
 #[test]
 fn log_and_trace_show_history() {
-    let mut site = Site::new(1);
+    let mut site = Site::retaining();
     let ids = with_history(&mut site);
     site.receive("detect");
     let mut client = site.client();

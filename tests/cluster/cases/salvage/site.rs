@@ -10,7 +10,7 @@ use cluster::random::Random;
 use cluster::{Cluster, Setup};
 use serde_json::Value;
 
-use crate::setup::{HELIO, PATIENCE, Ran, helio, names, run, wait_enabled, wait_settled};
+use crate::setup::{HELIO, PATIENCE, Ran, helio, names, run, shaped, start, wait_settled};
 
 pub const MODIFIED_NS: i64 = 1_500_000_000_123_456_789;
 
@@ -27,16 +27,27 @@ pub struct Site {
 impl Site {
     /// Has the receivers `gallery` and `album`, and the pool `detect`.
     pub fn new(nodes: u64) -> Site {
-        let site = Site::bare(nodes);
-        site.helio(&["register", "gallery", "album"]).ok();
-        site.helio(&["register", "detect", "--pool"]).ok();
-        site
+        Site::bare(nodes).with_receivers()
+    }
+
+    /// One node that retains what was received, with the same receivers.
+    pub fn retaining() -> Site {
+        Site::start_bare(Setup { nodes: 1, has_history: true, ..shaped() }).with_receivers()
     }
 
     pub fn bare(nodes: u64) -> Site {
-        let mut cluster = Cluster::start(Setup { nodes, ..Setup::new(HELIO) }).unwrap();
-        (1..=nodes).for_each(|number| wait_enabled(&mut cluster, number));
-        Site { cluster, sent: BTreeMap::new(), waiting: Pictures::new() }
+        Site::start_bare(Setup { nodes, ..shaped() })
+    }
+
+    /// The tests damage and move data directories as whole nodes. Those that need a further drive add it themselves.
+    fn start_bare(setup: Setup) -> Site {
+        Site { cluster: start(Setup { drives: 1, ..setup }, &[]), sent: BTreeMap::new(), waiting: Pictures::new() }
+    }
+
+    fn with_receivers(self) -> Site {
+        self.helio(&["register", "gallery", "album"]).ok();
+        self.helio(&["register", "detect", "--pool"]).ok();
+        self
     }
 
     pub fn nodes(&self) -> String {
@@ -45,8 +56,8 @@ impl Site {
 
     /// Runs a command whose home is in the cluster's folder.
     pub fn helio(&self, arguments: &[&str]) -> Ran {
-        let mut command = cluster::command(HELIO);
-        command.args(arguments).env("HELIO_NODES", self.nodes()).current_dir(self.cluster.folder());
+        let mut command = self.cluster.client_command(HELIO);
+        command.args(arguments).current_dir(self.cluster.folder());
         command.env("XDG_STATE_HOME", self.path("state")).env("XDG_CONFIG_HOME", self.path("config"));
         run(command)
     }

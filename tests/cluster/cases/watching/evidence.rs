@@ -3,17 +3,18 @@
 use std::os::unix::fs::symlink;
 
 use client::{Routing, Sender};
+use cluster::Setup;
 use proto::checksum::{crc32, crc64};
 
 use super::*;
-use crate::setup::wait_enabled;
+use crate::setup::{PATIENCE, shaped, wait_enabled};
 
 const NOTHING: [&str; 0] = [];
 
 impl Ground {
+    /// One data directory is the whole cluster, so that another can take its place.
     fn of_one_node() -> Ground {
-        let mut ground = Ground(Cluster::start(Setup { nodes: 1, ..Setup::new(HELIO) }).unwrap());
-        wait_enabled(&mut ground.0, 1);
+        let ground = Ground(crate::setup::start(Setup { nodes: 1, drives: 1, ..shaped() }, &[]));
         register(&ground.0, &["archive", "other"]);
         ground.write("a.jpg", "one", 1);
         ground

@@ -34,7 +34,7 @@ fn send_one(cluster: &client::Options, settings: &Settings) -> Result<Vec<String
 #[test]
 fn library_continues_the_journal_of_the_command_and_removes_nothing_without_receivers() {
     let mut ground = Ground::new(&[]);
-    let cluster = client::Options::new(ground.0.client_addresses());
+    let cluster = ground.0.options(client::Routing::Home, PATIENCE);
     let mut settings = Settings::new(ground.path("in"), ["archive"], JournalPlace::In(ground.path("journal")));
     settings.settle = Duration::from_millis(50);
     settings.remove_after = Some(Duration::ZERO);

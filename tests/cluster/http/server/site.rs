@@ -17,7 +17,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion};
 use tempfile::TempDir;
 
-use crate::setup::{HELIO, PATIENCE, Ran, helio};
+use crate::setup::{HELIO, PATIENCE, Ran, helio, shaped};
 
 pub type Tls = StreamOwned<ClientConnection, TcpStream>;
 
@@ -32,8 +32,7 @@ impl Site {
     /// `prepare` may change the keys, and returns further arguments for the nodes.
     pub fn start(nodes: u64, prepare: impl FnOnce(&Site) -> Vec<String>) -> Site {
         let keys = tempfile::tempdir().unwrap();
-        let cluster =
-            Cluster::prepare(Setup { nodes, keys: Some(keys.path().to_owned()), ..Setup::new(HELIO) }).unwrap();
+        let cluster = Cluster::prepare(Setup { nodes, keys: Some(keys.path().to_owned()), ..shaped() }).unwrap();
         let mut site = Site { cluster, doors: Vec::new(), keys };
         for _ in 0..nodes {
             site.doors.push(site.free_address());

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use cluster::Cluster;
+
 use super::operator::Operator;
 use crate::setup::PATIENCE;
 
@@ -66,8 +68,11 @@ fn full_node_has_room_again_when_images_are_dropped_or_received() {
     operator.restart(1, &FULL_DISK);
     operator.healthy();
     let out = operator.cluster.folder().join("out");
+    // An image goes to any core that has room for it.
+    let most_room =
+        |cluster: &Cluster| cluster.status(1).unwrap().cores.iter().map(|core| core.room_bytes).max().unwrap();
     for remedy in ["drop gallery 1 --yes", &format!("inbox gallery --out {}", out.display())] {
-        while let room @ 1_048_576.. = operator.cluster.status(1).unwrap().cores[0].room_bytes {
+        while let room @ 1_048_576.. = most_room(&operator.cluster) {
             operator.send(1, (room as usize / 4).min(16 << 20));
         }
         assert_eq!(operator.sees("full", "receive or drop")["state"], "stopped");
@@ -79,8 +84,12 @@ fn full_node_has_room_again_when_images_are_dropped_or_received() {
 /// Stops a node, and deletes its images but not its log.
 fn lose_images(operator: &mut Operator, number: u64) {
     operator.cluster.kill(number).unwrap();
-    for entry in fs::read_dir(operator.cluster.data_path(number).join("core-0")).unwrap() {
-        fs::remove_file(entry.unwrap().path()).unwrap();
+    for drive in operator.cluster.drive_paths(number) {
+        for core in 0..operator.cluster.cores(number) {
+            for entry in fs::read_dir(drive.join(format!("core-{core}"))).unwrap() {
+                fs::remove_file(entry.unwrap().path()).unwrap();
+            }
+        }
     }
 }
 

@@ -4,10 +4,10 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use cluster::Cluster;
+use cluster::{Cluster, Setup};
 
 use super::operator::{Operator, health_of};
-use crate::setup::wait_settled;
+use crate::setup::{link_words, shaped, wait_settled};
 
 #[test]
 fn nodes_that_do_not_run_are_started() {
@@ -123,16 +123,23 @@ fn late_scrub_gets_more_time() {
 }
 
 #[test]
-fn other_cluster_is_told_apart_and_its_failing_link_is_explained() {
-    let mut west = Operator::start(1);
-    let mut east = Operator::start(1);
+fn other_cluster_is_told_apart() {
+    // No key is admitted by two clusters.
+    let [mut west, mut east] = [(); 2].map(|()| Operator::of(Setup { nodes: 1, makes_keys: false, ..shaped() }));
+    west.form();
+    east.form();
     let there = east.cluster.address(1).client.clone();
     let both = format!("{},{there}", west.cluster.address(1).client);
     assert_eq!(health_of(&both)["troubles"][0]["kind"], "mixed_clusters");
     west.helio(&format!("status --nodes {both}")).fails(3, &there);
     west.healthy();
+}
 
-    west.helio(&format!("link add east {there}")).ok();
+#[test]
+fn failing_link_is_explained() {
+    let mut west = Operator::start(1);
+    let mut east = Operator::start(1);
+    west.helio(&format!("link add east {}", link_words(&east.cluster))).ok();
     west.helio("register gallery@east").ok();
     east.cluster.kill(1).unwrap();
     west.helio(&format!("send {} --to gallery@east", west.cluster.config_path(1).display())).ok();

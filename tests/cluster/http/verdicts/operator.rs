@@ -4,7 +4,7 @@ use client::{Routing, Sender};
 use cluster::{Cluster, Ledger, Problem, Setup};
 use serde_json::Value;
 
-use crate::setup::{HELIO, PATIENCE, Ran, helio, receive_and_check, register, send, wait_enabled};
+use crate::setup::{PATIENCE, Ran, helio, receive_and_check, register, send, shaped, wait_enabled};
 
 pub struct Operator {
     pub cluster: Cluster,
@@ -14,7 +14,12 @@ pub struct Operator {
 impl Operator {
     /// Starts no node.
     pub fn prepare(nodes: u64) -> Operator {
-        let cluster = Cluster::prepare(Setup { nodes, spare: 1, ..Setup::new(HELIO) }).unwrap();
+        Operator::of(Setup { nodes, ..shaped() })
+    }
+
+    /// Starts no node.
+    pub fn of(setup: Setup) -> Operator {
+        let cluster = Cluster::prepare(Setup { spare: 1, ..setup }).unwrap();
         Operator { cluster, ledger: Ledger::new() }
     }
 
@@ -26,6 +31,7 @@ impl Operator {
 
     pub fn form(&mut self) {
         self.start_all();
+        self.cluster.wait_ready(PATIENCE).unwrap();
         wait_enabled(&mut self.cluster, 1);
         register(&self.cluster, &["gallery"]);
     }
