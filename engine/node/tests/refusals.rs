@@ -10,7 +10,7 @@ use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 use client::{Client, Inbox, Options, Sender};
-use harness::{Cluster, image, own_host};
+use harness::{Cluster, image, own_host, shape};
 use node::{ErrorKind, NodeConfig, NodeError, StopHandle, run};
 use proto::client::{ClientRequest, Target};
 use proto::codec::{Encoder, decode_peer_welcome, encode_client_request, encode_peer_hello, encode_peer_message};
@@ -28,7 +28,7 @@ fn config(dir: &tempfile::TempDir) -> NodeConfig {
     NodeConfig {
         client: format!("{host}:0"),
         peer: format!("{host}:0"),
-        cores: 1,
+        cores: shape().cores,
         segment_bytes: 1 << 20,
         ..NodeConfig::new(1, dir.path().join("data"))
     }
@@ -81,7 +81,8 @@ fn directory_in_use_of_another_node_of_other_cores_or_not_ours_is_refused() {
     stop.stop();
     running.join().unwrap().unwrap();
     check(NodeConfig { node: 2, ..own.clone() }, ErrorKind::Data, "belongs to node 1");
-    check(NodeConfig { cores: 2, ..own.clone() }, ErrorKind::Data, "start the node with `cores = 1`");
+    let remedy = format!("start the node with `cores = {}`", own.cores);
+    check(NodeConfig { cores: own.cores + 1, ..own.clone() }, ErrorKind::Data, &remedy);
     run_once(&own);
 
     let foreign = dir.path().join("foreign");
@@ -113,7 +114,7 @@ fn configuration_and_lost_identity_are_refused() {
 
 #[test]
 fn node_survives_garbage_and_every_truncation_of_valid_frames() {
-    let cluster = Cluster::start(1, 2);
+    let cluster = Cluster::start_for_hostile_peers(1);
     let (client, peer) = (cluster.client_addresses().remove(0), cluster.peer_addresses().remove(0));
     let options = || Options { deadline: Some(PATIENCE), ..Options::new([client.clone()]) };
     Client::new(options()).unwrap().register("bob").unwrap();
@@ -151,7 +152,7 @@ fn node_survives_garbage_and_every_truncation_of_valid_frames() {
 /// A member of two clusters by mistake: its messages have the right form and the wrong meaning.
 #[test]
 fn peer_of_another_cluster_is_refused_with_its_request_and_one_of_this_cluster_is_served() {
-    let mut cluster = Cluster::start(3, 1);
+    let mut cluster = Cluster::start_for_hostile_peers(3);
     cluster.wait_until("the cluster is formed", |status| status.iter().all(|node| node.leader.0 != 0));
     // From now on this test speaks for node 3.
     cluster.stop_node(2);
@@ -181,7 +182,7 @@ fn peer_of_another_cluster_is_refused_with_its_request_and_one_of_this_cluster_i
 /// A newcomer's link is there before the node knows it as a member. From then on its messages count.
 #[test]
 fn messages_of_a_newcomer_count_once_it_is_a_member_on_the_link_that_it_has() {
-    let cluster = Cluster::start(1, 1);
+    let cluster = Cluster::start_for_hostile_peers(1);
     cluster.wait_until("the node leads", |status| status[0].leader == NodeId(1));
     let (at, ours) = (cluster.peer_addresses().remove(0), cluster.status().remove(0).cluster);
     let hello = hello_of(9, ours, NodeId(1));
@@ -229,7 +230,7 @@ fn register_as_peer(at: &str, hello: PeerHello, name: &str) -> (PeerWelcome, Tcp
 
 #[test]
 fn client_that_does_not_read_its_answers_is_closed_and_the_others_are_served() {
-    let cluster = Cluster::start(1, 1);
+    let cluster = Cluster::start_for_hostile_peers(1);
     let client = cluster.client_addresses().remove(0);
     let options = || Options { deadline: Some(PATIENCE), ..Options::new([client.clone()]) };
     Client::new(options()).unwrap().register("bob").unwrap();
@@ -268,7 +269,7 @@ fn status_frame() -> Vec<u8> {
 }
 
 fn peer_hello() -> Vec<u8> {
-    let target = Address { node: NodeId(1), core: CoreId(1) };
+    let target = Address { node: NodeId(1), core: CoreId(shape().cores - 1) };
     hello_bytes(&PeerHello { target, ..hello_of(9, ClusterId(5), NodeId(1)) })
 }
 

@@ -7,7 +7,7 @@ mod harness;
 use std::time::Duration;
 
 use client::{Client, Inbox, Options, Sender};
-use harness::{Cluster, image};
+use harness::{Cluster, image, shape};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -21,7 +21,7 @@ fn receive(inbox: &mut Inbox) -> client::Delivery {
 
 #[test]
 fn images_of_all_sizes_cross_the_cluster_in_order_and_are_freed_after_acknowledgement() {
-    let cluster = Cluster::start(3, 2);
+    let cluster = Cluster::start(shape().nodes);
     let nodes = cluster.client_addresses();
     let mut client = Client::new(options(nodes.clone())).unwrap();
     client.retain_by_default(Duration::ZERO).unwrap();
@@ -33,7 +33,7 @@ fn images_of_all_sizes_cross_the_cluster_in_order_and_are_freed_after_acknowledg
     for (seed, &bytes) in sizes.iter().enumerate() {
         let receipt = sender.send_bytes(image(seed as u64, bytes), &format!("{seed}.jpg"), &receivers).unwrap();
         assert_eq!(receipt.fingerprint.length, bytes as u64);
-        assert!(receipt.holders.len() >= 2, "{:?}", receipt.holders);
+        assert!(receipt.holders.len() >= nodes.len().min(2), "{:?}", receipt.holders);
     }
     let mut inbox = Inbox::open(options(nodes.clone()), "bob").unwrap();
     for (seed, &bytes) in sizes.iter().enumerate() {
@@ -52,7 +52,7 @@ fn images_of_all_sizes_cross_the_cluster_in_order_and_are_freed_after_acknowledg
 
 #[test]
 fn undelivered_images_survive_a_stop_of_the_whole_cluster() {
-    let mut cluster = Cluster::start(3, 1);
+    let mut cluster = Cluster::start(shape().nodes);
     let nodes = cluster.client_addresses();
     Client::new(options(nodes.clone())).unwrap().register("bob").unwrap();
     let sender = Sender::connect(options(nodes), "alice").unwrap();
@@ -72,7 +72,7 @@ fn undelivered_images_survive_a_stop_of_the_whole_cluster() {
 #[test]
 fn any_one_node_may_stop_between_acceptance_and_receipt() {
     for gone in 0..3 {
-        let mut cluster = Cluster::start(3, 1);
+        let mut cluster = Cluster::start(3);
         let nodes = cluster.client_addresses();
         Client::new(options(nodes.clone())).unwrap().register("bob").unwrap();
         let sender = Sender::connect(options(nodes.clone()), "alice").unwrap();
@@ -93,7 +93,7 @@ fn any_one_node_may_stop_between_acceptance_and_receipt() {
 
 #[test]
 fn stopped_node_has_released_its_ports_and_directory() {
-    let mut cluster = Cluster::start(1, 2);
+    let mut cluster = Cluster::start(1);
     for _ in 0..8 {
         assert_eq!(cluster.status().len(), 1);
         cluster.stop_node(0);
@@ -108,7 +108,7 @@ fn stopped_node_has_released_its_ports_and_directory() {
 
 #[test]
 fn one_node_alone_is_a_cluster() {
-    let cluster = Cluster::start(1, 2);
+    let cluster = Cluster::start(1);
     let nodes = cluster.client_addresses();
     Client::new(options(nodes.clone())).unwrap().register("bob").unwrap();
     let sender = Sender::connect(options(nodes.clone()), "alice").unwrap();

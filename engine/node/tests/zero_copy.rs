@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use client::{Client, Inbox, Options, Sender};
-use harness::{Cluster, image};
+use harness::{Cluster, UNEXPECTED_DISCARD, image};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const CHUNKS: usize = 3;
@@ -36,6 +36,7 @@ impl Collected {
     /// The steps of each buffer, told apart by thread and number, with the address at each step.
     fn walks(&self) -> BTreeMap<(String, String), Vec<(String, String)>> {
         let text = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
+        assert_eq!(text.lines().find(|line| line.contains(UNEXPECTED_DISCARD)), None);
         let mut walks: BTreeMap<(String, String), Vec<(String, String)>> = BTreeMap::new();
         for line in text.lines().filter(|line| line.contains("node::walk")) {
             let field = |name: &str| {
@@ -61,7 +62,8 @@ fn chunk_is_stored_and_sent_from_the_address_it_was_received_at() {
         .with_thread_names(true)
         .with_writer(move || writer.clone())
         .init();
-    let cluster = Cluster::start(3, 1);
+    // The bytes must go on to another node.
+    let cluster = Cluster::start(3);
     let options = || Options { deadline: Some(PATIENCE), ..Options::new(cluster.client_addresses()) };
     Client::new(options()).unwrap().register("bob").unwrap();
     let sender = Sender::connect(options(), "alice").unwrap();

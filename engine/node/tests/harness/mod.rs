@@ -1,7 +1,14 @@
 //! Runs nodes as threads of the test, on their own ports and in a temporary directory.
+//!
+//! They have the cores, drives and history of the run's shape, and no keys: only the program `helio` makes those.
 
 #![allow(clippy::unwrap_used, dead_code, reason = "each test file uses a part of it")]
 
+#[path = "../../../../tests/cluster/src/shape.rs"]
+mod shape;
+
+use std::io;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -9,6 +16,42 @@ use std::time::{Duration, Instant};
 use client::{Client, Options, Routing};
 use node::{Listeners, MemberConfig, NodeConfig, NodeError, StopHandle, run_with};
 use proto::client::NodeStatus;
+use tracing_subscriber::EnvFilter;
+
+use self::shape::Shape;
+
+/// A node logs an error with these words when it discards a message for a reason that should never occur.
+pub const UNEXPECTED_DISCARD: &str = "unexpected discard";
+
+/// Such lines, of all nodes in this process.
+static DISCARDS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+/// What is wrong with the words of a shape.
+#[derive(Debug)]
+pub struct Problem(pub String);
+
+/// The shape of this run.
+pub fn shape() -> Shape {
+    Shape::of_run().unwrap()
+}
+
+/// Prints each line of the log, and keeps those about unexpected discards.
+struct Log;
+
+impl io::Write for Log {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let line = String::from_utf8_lossy(bytes);
+        print!("{line}");
+        if line.contains(UNEXPECTED_DISCARD) {
+            DISCARDS.lock().unwrap().push(line.into_owned());
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
 
 /// A running node.
 struct Running {
@@ -20,22 +63,25 @@ struct Running {
 pub struct Cluster {
     configs: Vec<NodeConfig>,
     nodes: Vec<Option<Running>>,
+    checks_discards: bool,
     _dir: tempfile::TempDir,
 }
 
 impl Cluster {
-    /// Starts `count` nodes with `cores` cores each. They form a cluster by themselves.
-    pub fn start(count: u64, cores: u16) -> Cluster {
+    /// Starts `count` nodes. They form a cluster by themselves. An unexpected discard fails the test.
+    pub fn start(count: u64) -> Cluster {
         // `RUST_LOG=debug` shows the logs of the nodes; the first test of the process sets it for all.
-        let filter = tracing_subscriber::EnvFilter::from_default_env();
-        let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
+        let filter = EnvFilter::new(format!("error,{}", std::env::var("RUST_LOG").unwrap_or_default()));
+        let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| Log).try_init();
         let dir = tempfile::tempdir().unwrap();
         let host = own_host();
+        let shape = shape();
         let mut configs: Vec<NodeConfig> = (1..=count)
             .map(|node| NodeConfig {
                 client: format!("{host}:0"),
                 peer: format!("{host}:0"),
-                cores,
+                cores: shape.cores,
+                drives: (2..=shape.drives).map(|drive| dir.path().join(format!("node-{node}-drive{drive}"))).collect(),
                 segment_bytes: 1 << 20,
                 cache_bytes: 8 << 20,
                 reserve_bytes: 8 << 20,
@@ -57,7 +103,20 @@ impl Cluster {
             config.members = members.clone();
         }
         let nodes = configs.iter().zip(listeners).map(|(config, bound)| Some(start_node(config, bound))).collect();
-        Cluster { configs, nodes, _dir: dir }
+        let cluster = Cluster { configs, nodes, checks_discards: true, _dir: dir };
+        if !shape.has_history {
+            let options =
+                Options { deadline: Some(Duration::from_secs(30)), ..Options::new(cluster.client_addresses()) };
+            Client::new(options).unwrap().retain_by_default(Duration::ZERO).unwrap();
+        }
+        cluster
+    }
+
+    /// The same for tests that pose as peers. All tests of a file share one log, so all must use this.
+    pub fn start_for_hostile_peers(count: u64) -> Cluster {
+        let mut cluster = Cluster::start(count);
+        cluster.checks_discards = false;
+        cluster
     }
 
     /// Where clients reach the nodes.
@@ -137,6 +196,10 @@ impl Drop for Cluster {
             if std::thread::panicking() {
                 eprintln!("a node ended: {ended:?}");
             }
+        }
+        if self.checks_discards && !std::thread::panicking() {
+            let discards = std::mem::take(&mut *DISCARDS.lock().unwrap());
+            assert!(discards.is_empty(), "{}", discards.concat());
         }
     }
 }
