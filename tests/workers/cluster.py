@@ -1,4 +1,4 @@
-"""Nodes with keys, on loopback addresses of their own, and their administrator."""
+"""Nodes in a given shape, on loopback addresses of their own, and their administrator."""
 
 import http.client
 import json
@@ -10,6 +10,8 @@ import subprocess
 import threading
 import time
 from urllib.parse import urlencode
+
+from shape import discards
 
 #: Only a failing test waits so long.
 TIMEOUT = 90
@@ -34,11 +36,14 @@ def equal(found, expected):
 
 
 class Cluster:
-    def __init__(self, helio, folder, size=1):
+    def __init__(self, helio, folder, shape):
         folder.mkdir()
         self.helio = helio
         self.folder = folder
-        self.hosts = ["127." + ".".join(str(random.randint(2, 250)) for _ in range(3)) for _ in range(size)]
+        self.shape = shape
+        self.hosts = ["127." + ".".join(str(random.randint(2, 250)) for _ in range(3)) for _ in range(shape.nodes)]
+        self.urls = [f"{'https' if shape.keys else 'http'}://{host}:7480" for host in self.hosts]
+        self.headers = {}
         self.nodes = []
         self.environment = {
             "PATH": os.environ["PATH"],
@@ -48,10 +53,15 @@ class Cluster:
 
     def __enter__(self):
         try:
-            self.run("keys", "init", "--nodes", str(len(self.hosts)))
+            if self.shape.keys:
+                self.run("keys", "init", "--nodes", str(len(self.hosts)))
             self.start()
-            self.run("keys", "client", "tester", "--admin", "--timeout", str(TIMEOUT))
-            self.token = re.search(r"^Token: (.*)", (self.folder / "tester.pem").read_text(), re.M)[1]
+            if self.shape.keys:
+                self.run("keys", "client", "tester", "--admin", "--timeout", str(TIMEOUT))
+                token = re.search(r"^Token: (.*)", (self.folder / "tester.pem").read_text(), re.M)[1]
+                self.headers = {"Authorization": f"Bearer {token}"}
+            if not self.shape.history:
+                self.request("PUT", "retention", for_ms=0)
         except BaseException:
             self.kill()
             raise
@@ -60,11 +70,16 @@ class Cluster:
     def __exit__(self, *_):
         self.kill()
 
+    def discards(self):
+        return discards(sorted(self.folder.glob("node-*.log")))
+
     def start(self):
         members = [f"--member={number}={host}:7400,{host}:7500" for number, host in enumerate(self.hosts, 1)]
         for number, host in enumerate(self.hosts, 1):
-            own = [f"--id={number}", f"--data=data-{number}", f"--key=heliograph-keys/node-{number}.pem", f"--http={host}:7480"]
-            command = [self.helio, "node", *own, *members, "--cores=1", "--segment-bytes=4M", "--image-bytes-max=1M"]
+            own = [f"--id={number}", *self.shape.flags(f"data-{number}"), f"--http={host}:7480"]
+            if self.shape.keys:
+                own.append(f"--key=heliograph-keys/node-{number}.pem")
+            command = [self.helio, "node", *own, *members, "--segment-bytes=4M", "--image-bytes-max=1M"]
             with open(self.folder / f"node-{number}.log", "a") as log:
                 self.nodes.append(subprocess.Popen(command, cwd=self.folder, env=self.environment, stdout=log, stderr=log))
 
@@ -75,13 +90,13 @@ class Cluster:
             self.nodes.pop().wait()
 
     def run(self, *arguments):
-        environment = {**self.environment, "HELIO_KEY": "heliograph-keys/admin.pem"}
+        environment = {**self.environment, **({"HELIO_KEY": "heliograph-keys/admin.pem"} if self.shape.keys else {})}
         ended = subprocess.run([self.helio, *arguments], cwd=self.folder, env=environment, capture_output=True, text=True)
         assert ended.returncode == 0, f"helio {arguments}: {ended.stderr}"
 
     def request(self, method, path, body=None, /, **query):
         """The body of the answer, as soon as the cluster is there."""
-        headers = {"Authorization": f"Bearer {self.token}", "Idempotency-Key": secrets.token_hex(16)}
+        headers = {**self.headers, "Idempotency-Key": secrets.token_hex(16)}
 
         def attempt():
             connection = http.client.HTTPConnection(self.hosts[0], 7480, timeout=TIMEOUT)

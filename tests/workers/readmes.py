@@ -106,8 +106,9 @@ def readme_examples_run(stage):
         assert language in PROGRAMS, f"nothing runs this block of {language}:\n{code}"
         imports.update(dict.fromkeys(re.findall(r"^(?:import|from) .*", code, re.M)))
         key, check = ("gpu-1.pem", check_worker) if ".work(" in code else ("gallery.pem", check_client)
-        command = PROGRAMS[language](stage, imports, code, f"https://{stage.cluster.hosts[0]}:7480", key)
+        command = PROGRAMS[language](stage, imports, code, stage.cluster.urls[0], key)
         check(stage, command, code, picture)
 
 
-EXAMPLES = [Scenario(readme_examples_run, ("python", "typescript"), has_own_cluster=True)]
+# The READMEs prescribe keys, and the examples must work with exactly those rights.
+EXAMPLES = [Scenario(readme_examples_run, ("python", "typescript"), has_own_cluster=True, needs_keys=True)]

@@ -27,12 +27,13 @@ LONGER_SECONDS = 9
 #: The timeout of ordinary calls, where an outage must last longer.
 PATIENCE = 3
 
-Scenario = namedtuple("Scenario", "play kinds has_own_cluster")
+#: `needs_keys` is for scenarios about keys: their cluster has keys in any shape.
+Scenario = namedtuple("Scenario", "play kinds has_own_cluster needs_keys")
 TABLE = []
 
 
-def scenario(kinds=KINDS, has_own_cluster=False):
-    return lambda play: TABLE.append(Scenario(play, kinds, has_own_cluster))
+def scenario(kinds=KINDS, has_own_cluster=False, needs_keys=False):
+    return lambda play: TABLE.append(Scenario(play, kinds, has_own_cluster, needs_keys))
 
 
 def matches(text, pattern):
@@ -162,8 +163,8 @@ def receiver_outlasts_outages_and_stops_in_one(stage):
 @scenario(PYTHON, has_own_cluster=True)
 def stream_arrives_once_and_in_order_through_a_kill(stage):
     site = stage.folder.parent
-    settings = {"ADDRESS": f"https://{stage.cluster.hosts[0]}:7480", "SENDER": stage.client, "RESULTS": stage.receiver}
-    sender = stage.spawn([site / "python/bin/python", site / "programs/sending.py", stage.kind], HELIO_KEY=stage.key, **settings)
+    settings = {"ADDRESS": stage.cluster.urls[0], "SENDER": stage.client, "RESULTS": stage.receiver}
+    sender = stage.spawn([site / "python/bin/python", site / "programs/sending.py", stage.kind], **settings)
     stage.until("keys that are used again", lambda: stage.cluster.page(stage.receiver, limit=1)["waiting"] > 150)
     stage.cluster.kill()
     stage.release("end")
@@ -376,7 +377,7 @@ def system_exit_costs_an_attempt_and_ctrl_c_none(stage):
 # Keys, stops and lasting errors.
 
 
-@scenario()
+@scenario(needs_keys=True)
 def worker_takes_up_new_keys(stage):
     worker = stage.start(jobs=3, patience=PATIENCE)
     stage.works("first")
@@ -397,7 +398,7 @@ def worker_takes_up_new_keys(stage):
     worker.stop()
 
 
-@scenario()
+@scenario(needs_keys=True)
 def receiver_takes_up_new_keys(stage):
     stage.allow("--receive", stage.receiver)
     receiver = stage.start_receiver(patience=PATIENCE)
@@ -414,7 +415,7 @@ def receiver_takes_up_new_keys(stage):
     receiver.stop()
 
 
-@scenario()
+@scenario(needs_keys=True)
 def refused_key_is_an_error_at_the_start(stage):
     stage.allow("--receive", "*", "--send-to", "*")
     stage.revoke_key()
@@ -479,7 +480,7 @@ def unknown_receiver_ends_the_worker_and_costs_no_attempt(stage):
 # Results, files and secrets.
 
 
-@scenario()
+@scenario(needs_keys=True)
 def result_has_the_details_of_its_image_and_the_sender_of_the_key(stage):
     stage.start()
     stage.works("cat")
@@ -522,7 +523,7 @@ def route_sorts_a_passed_image_and_a_second_attempt_repeats_no_crop(stage):
     equal(stage.cluster.request("GET", f"inboxes/{stage.receiver}/3"), name.encode())
 
 
-@scenario(MODULES)
+@scenario(MODULES, needs_keys=True)
 def result_comes_from_the_pool_if_the_key_allows_that(stage):
     stage.allow(*stage.rights, "--send-as", "*")
     stage.start()

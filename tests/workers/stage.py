@@ -1,4 +1,4 @@
-"""What one scenario has: a pool, a receiver of results, a key for both, and processes of one kind of worker.
+"""What one scenario has: a pool, a receiver of results, a key for both if the cluster has keys, and processes of one kind of worker.
 
 All five programs act alike. An image is named TAG.STEP.STEP; the handler appends "TAG ATTEMPT PID" to the file $CALLS, takes the
 steps, and returns "seen " and the image's bytes.
@@ -120,7 +120,7 @@ class Stage:
         # Tests that lose no attempt need only one. A slow machine must not cost it.
         self.rules(attempts=1, retry_after_ms=100, lease_ms=60_000)
         self.cluster.request("PUT", f"inboxes/{self.receiver}")
-        self.replace_key()
+        self.allow(*self.rights)
         return self
 
     def __exit__(self, *_):
@@ -147,6 +147,8 @@ class Stage:
 
     def spawn(self, command, **environment):
         own = {"HOME": str(self.folder), "TMPDIR": str(self.folder / "tmp"), "LC_ALL": "C.UTF-8"}
+        if self.cluster.shape.keys:
+            own["HELIO_KEY"] = str(self.key)
         log = self.folder / f"process-{len(self.processes) + 1}.log"
         self.processes.append(Process(command, log, {**self.cluster.environment, **own, **environment}))
         return self.processes[-1]
@@ -162,8 +164,7 @@ class Stage:
             "patience": 60,
             "calls": self.folder / "calls",
             "batches": self.folder / "batches",
-            "helio_key": self.key,
-            "addresses": ",".join(f"https://{host}:7480" for host in self.cluster.hosts),
+            "addresses": ",".join(self.cluster.urls),
             **({"batch": self.batch} if self.batch else {}),
             **chosen,
         }
@@ -181,8 +182,10 @@ class Stage:
         return self.start(role="receive", inbox=self.receiver, **settings)
 
     def allow(self, *rights):
+        """Without keys, everything is allowed."""
         self.rights = rights
-        self.replace_key()
+        if self.cluster.shape.keys:
+            self.replace_key()
 
     def send(self, *names, to=None, picture=None):
         for name in names:

@@ -9,7 +9,7 @@ from os import environ
 from heliograph import Output, PassOn, RejectedError, Result
 
 ADDRESSES = environ["ADDRESSES"].split(",")
-CLIENT = {"key_file": environ["HELIO_KEY"], "patience": float(environ["PATIENCE"])}
+CLIENT = {"key_file": environ.get("HELIO_KEY"), "patience": float(environ["PATIENCE"])}
 WORK = {"result_to": environ["RESULTS"], "worker": environ.get("WORKER")}
 WORK.update({name: int(environ[name.upper()]) for name in ("batch", "prefetch") if name.upper() in environ})
 if "BATCH_WAIT_MS" in environ:
