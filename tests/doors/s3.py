@@ -2,6 +2,8 @@
 
 s3.py HELIO [PART ...]    with the Python that has boto3 and awscrt; the other tools must be beside it, the SDK in the
                           node_modules of its prefix, and node and haproxy on PATH
+
+The shape gives cores, drives and history. Signatures need keys, and the balancer and the kills need three nodes.
 """
 
 import base64
@@ -34,6 +36,10 @@ from botocore.exceptions import ClientError
 from s3_model import Coverage
 from urllib3 import encode_multipart_formdata
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+import shape  # noqa: E402
+
+SHAPE = shape.chosen()
 HELIO = str(Path(sys.argv[1]).resolve())
 HERE = Path(__file__).resolve().parent
 PICTURES = Path(__file__).parents[2] / "tools/images"
@@ -64,9 +70,9 @@ def spawn(name: str, *command, **more) -> subprocess.Popen:
 
 def start_node(number: int) -> None:
     members = [f"--member={n}={NET}.{n}:7400,{NET}.{n}:7500" for n in (1, 2, 3)]
-    flags = f"--id {number} --data n{number} --cores 1 --http off --s3 {NET}.{number}:9000 --upload-idle-seconds 15"
+    flags = f"--id {number} --http off --s3 {NET}.{number}:9000 --upload-idle-seconds 15"
     flags += f" --key heliograph-keys/node-{number}.pem --s3-secret heliograph-keys/s3.secret --s3-domains s3.test"
-    nodes[number] = spawn(f"n{number}", HELIO, "node", *members, *flags.split())
+    nodes[number] = spawn(f"n{number}", HELIO, "node", *members, *SHAPE.flags(f"n{number}"), *flags.split())
 
 
 def until(what: str, condition) -> None:
@@ -345,11 +351,16 @@ def objects() -> None:
 
 
 def keyless() -> None:
-    """Any credentials work, also at a gateway on its own."""
+    """Without keys any credentials work, also at a gateway on its own."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("HELIO_")}
-    spawn("alone", HELIO, "node", "--id=1", "--data=alone", "--http=off", f"--member=1={NET}.5:7400,{NET}.5:7500", env=environment)
+    numbers = range(1, SHAPE.nodes + 1)
+    members = [f"--member={n}={NET}.{4 + n}:7400,{NET}.{4 + n}:7500" for n in numbers]
+    for n in numbers:
+        spawn(f"keyless{n}", HELIO, "node", f"--id={n}", *SHAPE.flags(f"keyless{n}"), "--http=off", *members, env=environment)
     spawn("gateway", HELIO, "gateway", "--http=off", f"--nodes={NET}.5:7400", f"--s3={NET}.5:9000", env=environment)
     until("the gateway is ready", lambda: is_ready(KEYLESS))
+    if not SHAPE.history:
+        run(HELIO, "cluster", "set", "--retain-for=off", f"--nodes={NET}.5:7400", env=environment)
     key, picture = ("anybody", "any-secret"), PICTURES / "chelsea.png"
     tool(KEYLESS, key, "mc", "mb", "door/pool")
     tool(KEYLESS, key, "mc", "cp", picture, "door/pool/mc.png")
@@ -587,9 +598,13 @@ with tempfile.TemporaryDirectory() as work, ExitStack() as running:
     user = make_key("user", "--send-to", "*", "--receive", "*")
     os.environ |= {"AWS_CA_BUNDLE": f"{work}/user.pem", "SSL_CERT_FILE": f"{work}/user.pem"}
     until("all nodes are ready", lambda: all(is_ready(f"http://{NET}.{number}:9000") for number in (1, 2, 3)))
+    if not SHAPE.history:
+        helio("cluster", "set", "--retain-for=off")
     spawn("haproxy", "haproxy", "-f", "haproxy.cfg")
     until("haproxy is ready", lambda: is_ready(PROXY))
     for part in [part for part in PARTS if part.__name__ in sys.argv[2:] or not sys.argv[2:]]:
         since = time.monotonic()
         part()
+        discards = shape.discards(Path().glob("*.log"))
+        assert not discards, discards
         print(f"ok: S3, {part.__name__} ({time.monotonic() - since:.0f} s)", flush=True)

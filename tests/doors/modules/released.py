@@ -3,6 +3,9 @@
     released.py HELIO RELEASED FOLDER
 
 FOLDER has user.mjs, and the TypeScript module beside it. This program needs the Python module.
+
+The shape is that of the first release, in any run: it has no further drives and no history, and released programs fail with several
+cores. One node without keys is enough for what requests say across versions; tests/compat/upgrade upgrades whole clusters.
 """
 
 import base64
@@ -17,6 +20,10 @@ import time
 import urllib.error
 import urllib.request
 from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from shape import discards  # noqa: E402
 
 helio, released, folder = sys.argv[1:]
 ip = f"127.253.{random.randrange(2, 250)}.{random.randrange(2, 250)}"  # Of this run alone.
@@ -36,7 +43,7 @@ def ask(address, method, path, headers=None, body=None):
 
 @contextlib.contextmanager
 def serving(address, *command):
-    with subprocess.Popen([*command, "--http", address.removeprefix("http://")], stderr=subprocess.DEVNULL) as process:
+    with open("servers.log", "a") as log, subprocess.Popen([*command, "--http", address.removeprefix("http://")], stderr=log) as process:
         try:
             for _ in range(600):
                 with contextlib.suppress(OSError):
@@ -117,3 +124,4 @@ with tempfile.TemporaryDirectory() as work:
         before_the_upgrade()
     with node(helio), gateway(released):
         after_the_upgrade()
+    assert not discards(["servers.log"]), discards(["servers.log"])

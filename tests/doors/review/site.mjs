@@ -1,11 +1,14 @@
 // Three nodes with keys on loopback, and browsers that visit them.
+//
+// The shape gives cores and drives. The rest is the subject: people sign in with keys, search history, and see nodes fail.
 
 import assert from "node:assert/strict";
-import { execFile, spawn } from "node:child_process";
+import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
+import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import axe from "axe-core";
@@ -15,9 +18,10 @@ export const [program, images, out, executablePath] = process.argv.slice(2);
 export const work = await mkdtemp(join(tmpdir(), "review-"));
 export const adminKey = join(work, "heliograph-keys/admin.pem");
 export const processes = [];
-/** What pages did that they must not: errors of scripts, dialogs of the browser, violations of the policy. */
+/** What pages did that they must not: errors of scripts, dialogs of the browser, violations of the policy. Also unexpected discards of nodes. */
 export const faults = [];
 
+const shape = join(images, "../../tests/shape.py");
 const part = () => 2 + Math.floor(Math.random() * 250);
 const net = `127.${part()}.${part()}`;
 const env = { ...process.env, XDG_CONFIG_HOME: join(work, "config"), HELIO_NODES: [1, 2, 3].map((node) => `${net}.${node}:7400`).join(), HELIO_KEY: adminKey };
@@ -38,8 +42,13 @@ export function background(...words) {
 
 export function start(node) {
   const members = [1, 2, 3].map((id) => `--member=${id}=${net}.${id}:7400,${net}.${id}:7500`);
-  const own = [`--id=${node}`, `--data=n${node}`, "--cores=1", `--key=heliograph-keys/node-${node}.pem`, `--http=${net}.${node}:7480`];
-  processes[node] = spawn(program, ["node", "--log=error", ...own, ...members], { cwd: work, stdio: "inherit" });
+  const flags = execFileSync(shape, ["flags", `n${node}`], { encoding: "utf8" }).trim().split("\n");
+  const own = [`--id=${node}`, ...flags, `--key=heliograph-keys/node-${node}.pem`, `--http=${net}.${node}:7480`];
+  processes[node] = spawn(program, ["node", "--log=error", ...own, ...members], { cwd: work, stdio: ["ignore", "inherit", "pipe"] });
+  createInterface({ input: processes[node].stderr }).on("line", (line) => {
+    console.error(line);
+    if (line.includes("unexpected discard")) faults.push(line);
+  });
 }
 
 export async function kill(node) {

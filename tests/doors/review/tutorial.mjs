@@ -1,4 +1,5 @@
 // Carries out docs/tutorial.md: its blocks in one Bash, and its clicks in Chromium. Only the address and the home folder are others.
+// So its node has the shape that the page gives it.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -68,6 +69,7 @@ export async function tutorial() {
     await until(() => checkFolders(taken));
     await follow(stop);
     assert.deepEqual(shell.ran, blocks(text, "sh"));
+    assert.equal(/.*unexpected discard.*/.exec(await readFile(at("node.log"), "utf8"))?.[0], undefined);
   } catch (error) {
     console.error(shell.said);
     for (const log of await files(".", /^[\w-]+\.log$/)) console.error(`${log}:\n${(await readFile(at(log), "utf8")).slice(-2000)}`);
