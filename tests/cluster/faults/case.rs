@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use cluster::ledger::Findings;
 use cluster::nodes::Place;
-use cluster::{Cluster, Problem, Setup};
+use cluster::{Cluster, Problem, Setup, Shape};
 
 use crate::HELIO;
 use crate::load::{Load, PATIENCE, Plan, Tally};
@@ -33,6 +33,8 @@ pub struct Case {
     pub is_full: bool,
     /// What it may do to the machine.
     pub rights: Rights,
+    /// The shape of this run.
+    pub shape: Shape,
     /// The folder for its files.
     pub folder: PathBuf,
     /// Depends on the seed and the name.
@@ -100,9 +102,10 @@ impl Case {
         if self.is_full { full } else { short }
     }
 
-    /// The setup for clusters of this part.
+    /// The setup for clusters of this part, in the shape of the run. Most faults need a certain number of nodes; the others pass
+    /// `shape.nodes`.
     pub fn setup(&self, nodes: u64, places: Vec<Place>) -> Setup {
-        let mut setup = Setup::new(HELIO);
+        let mut setup = Setup::shaped(HELIO);
         setup.nodes = nodes;
         setup.places = places;
         setup.parent = Some(self.folder.clone());
@@ -112,9 +115,14 @@ impl Case {
         setup
     }
 
-    /// Three nodes here, ready.
+    /// Three nodes here, ready: the fewest that go on without one of them.
     pub fn cluster(&self) -> Result<Cluster, Problem> {
         self.start(self.setup(3, Vec::new()))
+    }
+
+    /// A cluster for faults that hit no node, ready.
+    pub fn any_cluster(&self) -> Result<Cluster, Problem> {
+        self.start(self.setup(self.shape.nodes, Vec::new()))
     }
 
     /// Starts a cluster and waits longer than tests do: the machine may be busy.

@@ -73,7 +73,7 @@ pub fn connections(case: &mut Case) -> Result<(), Problem> {
 
 fn open(cluster: &Cluster, number: u64) -> Result<Connection, Problem> {
     let address = &cluster.address(number).client;
-    Connection::open(address, None, Target::Any, ClusterId::UNKNOWN, ANSWER_PATIENCE)
+    Connection::open(address, cluster.administrator().as_ref(), Target::Any, ClusterId::UNKNOWN, ANSWER_PATIENCE)
         .map(|(connection, _)| connection)
         .map_err(|failure| Problem(format!("connecting to node {number}: {failure:?}")))
 }
@@ -96,7 +96,9 @@ fn ping(connection: &mut Connection) -> Result<(), Problem> {
 pub fn slow_receivers(case: &mut Case) -> Result<(), Problem> {
     // Resident memory of a node with one core. Its cache has 8 MiB; the images for the stalled receiver are many times that.
     const MEMORY_BYTES_MAX: u64 = 400 << 20;
-    let mut cluster = case.cluster()?;
+    // What each further core may add.
+    const CORE_BYTES_MAX: u64 = 32 << 20;
+    let mut cluster = case.any_cluster()?;
     let names = ["slow".to_owned(), "stalled".to_owned()];
     register(&cluster, &names)?;
     let load = case.load(&cluster, Plan::usual(50))?;
@@ -126,7 +128,7 @@ pub fn slow_receivers(case: &mut Case) -> Result<(), Problem> {
         memory = memory.max(resident_bytes(cluster.process(number).id())?);
     }
     case.outcome.notes.push(format!("largest node beside slow receivers: {} MiB of memory", memory >> 20));
-    if memory > MEMORY_BYTES_MAX {
+    if memory > MEMORY_BYTES_MAX + u64::from(case.shape.cores - 1) * CORE_BYTES_MAX {
         return Err(Problem(format!("a node takes {memory} bytes of memory beside slow receivers")));
     }
     // The stalled receiver leaves, and another one takes over its inbox.
@@ -186,9 +188,10 @@ fn resident_bytes(process: u32) -> Result<u64, Problem> {
 /// in part.
 pub fn killed_clients(case: &mut Case) -> Result<(), Problem> {
     const UPLOAD_IDLE: &str = "upload_idle_seconds = 3";
-    let mut setup = case.setup(3, Vec::new());
+    let mut setup = case.setup(case.shape.nodes, Vec::new());
     setup.settings.push(UPLOAD_IDLE.to_owned());
     let mut cluster = case.start(setup)?;
+    // Without history, all bytes that stay are those of unfinished images.
     cluster.stop_retaining()?;
     register(&cluster, &["gallery".to_owned()])?;
     let (sent, out) = (case.path("sent"), case.path("received"));
@@ -260,8 +263,8 @@ fn accept(ledger: &mut Ledger, number: usize, tally: &mut Tally) {
 }
 
 pub fn command(cluster: &Cluster, arguments: &[&str]) -> Command {
-    let mut command = cluster::command(HELIO);
-    command.args(arguments).env("HELIO_NODES", cluster.client_addresses().join(",")).env_remove("RUST_LOG");
+    let mut command = cluster.client_command(HELIO);
+    command.args(arguments).env_remove("RUST_LOG");
     command.stdout(Stdio::null());
     command
 }

@@ -16,6 +16,7 @@ use crate::HELIO;
 use crate::case::Case;
 use crate::filesystems::outrun;
 use crate::load::{PATIENCE, Plan};
+use crate::rot::files_below;
 use crate::verdict::wait_troubles;
 
 const VOLUME_BYTES: u64 = 400 << 20;
@@ -24,7 +25,6 @@ const BATCH: u64 = 4;
 /// Three chunks, so that a picture is on both drives.
 const PICTURE_BYTES: usize = 2_200_000;
 const ALL_SECTORS: Option<&[u8]> = Some(&[]);
-const CHUNK_FILE_ON_DRIVE: &str = "core-0/0001000000000001.chk";
 
 /// A cluster whose node 1 has a further drive, or its data directory, on a volume of ours.
 struct Site {
@@ -41,6 +41,8 @@ impl Site {
         let data = has_data_there.then(|| folder.join("mounted/node"));
         let mut setup = case.setup(nodes, vec![Place { data, ..Place::default() }]);
         setup.others.clear();
+        // The only further drive is the one that fails.
+        setup.drives = 1;
         setup.settings.extend(["scrub_seconds = 1".to_owned(), format!("copies = {nodes}")]);
         let mut site = Site { cluster: Cluster::prepare(setup)?, volume: None, folder, sent: 0 };
         site.cluster.keep_folder();
@@ -125,8 +127,9 @@ impl Site {
     /// Waits for the condition of node 1, and the number of its repairs.
     fn wait(&mut self, what: &str, holds: impl Fn(&Condition, u64) -> bool) -> Result<Condition, Problem> {
         self.cluster.wait_for(what, PATIENCE, |cluster| {
+            let key = cluster.administrator();
             let report =
-                client::report_of(&cluster.address(1).client, None, ClusterId::UNKNOWN, Duration::from_secs(2));
+                client::report_of(&cluster.address(1).client, key.as_ref(), ClusterId::UNKNOWN, Duration::from_secs(2));
             let report = report.map_err(problem("status"))?;
             let condition = report.condition.unwrap_or_default();
             let repairs = report.status.cores.iter().map(|core| core.repairs).sum();
@@ -169,7 +172,7 @@ pub fn read_errors(case: &mut Case) -> Result<(), Problem> {
     site.wait_clear()?;
     case.count("drive that failed its reads, and came back");
 
-    site.break_start_of(&site.path().join(CHUNK_FILE_ON_DRIVE))?;
+    site.break_start_of(&chunk_files(&[site.path()])?[0])?;
     site.start(&[])?;
     site.wait_stranded()?;
     helio(&site.cluster, &["cluster", "give-up", "1", "--yes"])?;
@@ -216,7 +219,7 @@ fn unreadable_log(case: &mut Case) -> Result<(), Problem> {
     let volume = site.volume.as_ref().expect("it is mounted");
     site.cluster.wait_for("the scrub reaches the drive", PATIENCE, |cluster| {
         volume.fail_reads(ALL_SECTORS)?;
-        let output = cluster::command(HELIO).args(["status", "--nodes", &cluster.address(1).client]).output();
+        let output = cluster.client_command(HELIO).arg("status").output();
         let said = String::from_utf8_lossy(&output.map_err(problem("helio status"))?.stdout).into_owned();
         if said.contains("degraded") { Ok(()) } else { Err(Problem(said)) }
     })?;
@@ -292,13 +295,8 @@ pub fn scrub_restarts(case: &mut Case) -> Result<(), Problem> {
     helio(&cluster, &["register", "archive"])?;
     send(&cluster, 0)?;
     cluster.kill(1)?;
-    let path = cluster.data_path(1).join("core-0/0000000000000001.chk");
     // In one of the last chunks.
-    File::options()
-        .write(true)
-        .open(path)
-        .and_then(|file| file.write_all_at(b"wrong", 19 << 19))
-        .map_err(problem("a chunk"))?;
+    overwrite(&cluster.drive_paths(1), &bytes_of(BATCH - 1, PICTURE_BYTES)[3 << 19..][..32])?;
     let begun = Instant::now();
     loop {
         cluster.start_node(1)?;
@@ -313,6 +311,26 @@ pub fn scrub_restarts(case: &mut Case) -> Result<(), Problem> {
     }
 }
 
+fn chunk_files(drives: &[PathBuf]) -> Result<Vec<PathBuf>, Problem> {
+    let mut files = Vec::new();
+    drives.iter().try_for_each(|drive| files_below(drive, &mut files))?;
+    files.retain(|path| path.extension().is_some_and(|extension| extension == "chk"));
+    files.sort();
+    Ok(files)
+}
+
+/// Overwrites these bytes of an image, whichever core and drive store them.
+fn overwrite(drives: &[PathBuf], bytes: &[u8]) -> Result<(), Problem> {
+    for path in chunk_files(drives)? {
+        let stored = fs::read(&path).map_err(problem(path.display()))?;
+        if let Some(offset) = stored.windows(bytes.len()).position(|found| found[0] == bytes[0] && found == bytes) {
+            let file = File::options().write(true).open(&path);
+            return file.and_then(|file| file.write_all_at(b"wrong", offset as u64)).map_err(problem(path.display()));
+        }
+    }
+    Err(Problem("no chunk file has the image".into()))
+}
+
 /// Sends a batch of pictures, numbered from `first`.
 fn send(cluster: &Cluster, first: u64) -> Result<(), Problem> {
     let folder = cluster.folder().join(format!("pictures-{first}"));
@@ -325,8 +343,6 @@ fn send(cluster: &Cluster, first: u64) -> Result<(), Problem> {
 }
 
 fn helio(cluster: &Cluster, arguments: &[&str]) -> Result<(), Problem> {
-    let mut command = cluster::command(HELIO);
-    command.args(arguments).env("HELIO_NODES", cluster.client_addresses().join(","));
-    let output = command.output().map_err(problem("cannot run helio"))?;
+    let output = cluster.client_command(HELIO).args(arguments).output().map_err(problem("cannot run helio"))?;
     if output.status.success() { Ok(()) } else { Err(Problem(format!("helio {arguments:?}: {output:?}"))) }
 }

@@ -93,11 +93,13 @@ fn live(case: &mut Case, kinds: &[(&str, Option<&str>)], flush: &str) -> Result<
         cluster.kill_together(&cluster.numbers())?;
         let copy = |from: &Path, to: &Path| run("cp", &["-r", &from.to_string_lossy(), &to.to_string_lossy()]);
         let aside = case.path("aside");
-        for ((kind, _), point) in kinds.iter().zip(&points) {
-            copy(&point.join("data"), &aside)?;
+        for (number, ((kind, _), point)) in (1..).zip(kinds.iter().zip(&points)) {
+            let drives = cluster.drive_paths(number);
+            std::fs::create_dir(&aside).map_err(problem("cannot make a folder"))?;
+            drives.iter().try_for_each(|drive| copy(drive, &aside))?;
             drop(disks.remove(0));
             disks.push(Disk::new(kind, sector_bytes, point)?);
-            copy(&aside, &point.join("data"))?;
+            copy(&aside.join("."), point)?;
             std::fs::remove_dir_all(&aside).map_err(problem("cannot remove a copy"))?;
             case.count(&format!("directory copied to a disk with sectors of {sector_bytes} bytes"));
         }
@@ -128,7 +130,9 @@ pub fn outrun(cluster: &Cluster) -> Result<(), Problem> {
 
 fn check_doctor(config: &Path, warning: Option<&str>) -> Result<(), Problem> {
     let (code, said) = helio(&["doctor", "--config"], config)?;
-    let of_disk = said.lines().find(|line| line.starts_with("warning: ") && line.contains(": is on "));
+    // A node's further drives share its filesystem here.
+    let mut warnings = said.lines().filter(|line| line.starts_with("warning: ") && !line.contains("same filesystem"));
+    let of_disk = warnings.find(|line| line.contains(": is on "));
     let is_expected = warning.map_or(of_disk.is_none(), |part| of_disk.is_some_and(|line| line.contains(part)));
     if code == 0 && is_expected { Ok(()) } else { Err(Problem(format!("doctor, code {code}: {said}"))) }
 }

@@ -14,7 +14,7 @@ use crate::case::{Case, Rights};
 use crate::load::{PATIENCE, Tally, register};
 use cluster::random::Random;
 
-/// All three nodes share it.
+/// All nodes share it.
 const FILESYSTEM_MIB: u64 = 640;
 const IMAGE_BYTES: usize = 3 << 20;
 /// More images than fit.
@@ -47,7 +47,7 @@ pub fn full_disks(case: &mut Case) -> Result<(), Problem> {
         run("mount", &["-t", "tmpfs", "-o", &format!("size={FILESYSTEM_MIB}m"), "heliograph", &target])?;
     }
     let _small = Mounted::at(&point);
-    let mut setup = case.setup(3, Vec::new());
+    let mut setup = case.setup(case.shape.nodes, Vec::new());
     setup.parent = Some(point);
     let mut cluster = case.start(setup)?;
     register(&cluster, &RECEIVERS.map(str::to_owned))?;

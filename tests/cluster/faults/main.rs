@@ -10,6 +10,9 @@
 //! repeats the choices of a run (not the timing of the machine), `--only PART` runs one part, `--keep` keeps the files. With
 //! `--other PROGRAM` each cluster has nodes of two versions. Exit code 0 only if nothing was lost, doubled, changed, reordered or given up.
 //!
+//! Clusters have the shape in `tests/shape`, or in `HELIO_SHAPE`. A fault that needs a certain number of nodes names it. A released
+//! program in `--other` needs a shape that it supports, such as `cores=1`.
+//!
 //! Without any of these arguments nothing is run, so that `cargo test --workspace` stays short.
 
 mod case;
@@ -29,6 +32,7 @@ mod replay;
 mod report;
 mod rot;
 mod routes;
+mod unequal;
 mod verdict;
 mod watched;
 mod writers;
@@ -41,7 +45,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use clap::{Parser, ValueEnum};
-use cluster::{Problem, problem};
+use cluster::{Problem, Shape, problem};
 
 use crate::case::{Case, Outcome, Rights};
 use crate::report::Part;
@@ -113,11 +117,12 @@ enum PartName {
     Routes,
     WatchedFolder,
     WatchedDrives,
+    Unequal,
 }
 
 type Run = fn(&mut Case) -> Result<(), Problem>;
 
-const PARTS: [(PartName, &str, Run); 22] = [
+const PARTS: [(PartName, &str, Run); 23] = [
     (PartName::Kills, "kills", kills::kills),
     (PartName::Pauses, "pauses", kills::pauses),
     (PartName::Partitions, "partitions", partitions::partitions),
@@ -140,6 +145,7 @@ const PARTS: [(PartName, &str, Run); 22] = [
     (PartName::Routes, "routes", routes::routes),
     (PartName::WatchedFolder, "watched-folder", watched::folder),
     (PartName::WatchedDrives, "watched-drives", watched::drives),
+    (PartName::Unequal, "unequal", unequal::unequal),
 ];
 
 fn main() -> ExitCode {
@@ -177,6 +183,7 @@ fn main() -> ExitCode {
 /// Chooses the seed, makes the folder, and runs the inner half.
 fn outer(arguments: Arguments) -> Result<bool, Problem> {
     let seed = arguments.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
+    let shape = Shape::of_run()?;
     let (rights, reason) = ground::rights();
     let folder = tempfile::Builder::new().prefix("heliograph-faults-").tempdir().map_err(problem("no folder"))?;
     let form = if arguments.short { "--short" } else { "--full" };
@@ -187,6 +194,7 @@ fn outer(arguments: Arguments) -> Result<bool, Problem> {
         Rights::None => "none",
     };
     println!("faults {form} --seed {seed}: {cpus} CPUs, rights {rights_text}");
+    println!("shape: {shape}");
     if rights < Rights::Root {
         println!("not everything can run here: {reason}");
     }
@@ -225,6 +233,7 @@ fn inner(arguments: Arguments) -> Result<bool, Problem> {
     };
     let folder = arguments.inside.expect("the inner half gets it");
     let seed = arguments.seed.expect("the outer half passes it");
+    let shape = Shape::of_run()?;
     let interrupt = ground::arrive(rights)?;
     let mut parts = Vec::new();
     for (part, name, run) in PARTS {
@@ -235,6 +244,7 @@ fn inner(arguments: Arguments) -> Result<bool, Problem> {
             name,
             is_full: arguments.full,
             rights,
+            shape,
             folder: folder.join(name),
             random: Random::new(seed, name),
             interrupt: interrupt.clone(),
@@ -257,7 +267,7 @@ fn inner(arguments: Arguments) -> Result<bool, Problem> {
         return Ok(false);
     }
     let images_min = if arguments.full && arguments.only.is_empty() { IMAGES_MIN_FULL } else { 0 };
-    Ok(report::summary(&parts, seed, images_min))
+    Ok(report::summary(&parts, seed, shape, images_min))
 }
 
 fn run_part(mut case: Case, run: Run, is_kept: bool) -> Result<Part, Problem> {
@@ -267,7 +277,8 @@ fn run_part(mut case: Case, run: Run, is_kept: bool) -> Result<Part, Problem> {
     let problem = match caught {
         Ok(Ok(())) => None,
         Ok(Err(problem)) => Some(problem),
-        Err(_) => Some(Problem("panicked, see above".into())),
+        // A cluster panics at its end if a node has logged an unexpected discard.
+        Err(panic) => Some(Problem(panic.downcast::<String>().map_or("panicked, see above".into(), |text| *text))),
     };
     if problem.is_some() && !is_set(&case.interrupt) {
         show_logs(&case.folder);

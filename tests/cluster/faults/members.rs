@@ -1,7 +1,6 @@
 //! Nodes that are lost for good, one after the other: the images that wait get new copies in between. And a cluster whose nodes join, are
 //! drained and removed, move, and are killed while all this happens.
 
-use std::fs;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -180,7 +179,7 @@ fn settle(shelf: &mut Ledger, flying: &mut Flying) -> Result<(), Problem> {
 /// A node and its disk are gone, and the operator says so.
 pub fn destroy(case: &mut Case, cluster: &mut Cluster, victim: u64) -> Result<(), Problem> {
     cluster.kill(victim)?;
-    fs::remove_dir_all(cluster.data_path(victim)).map_err(problem("cannot remove a data directory"))?;
+    cluster.wipe(victim)?;
     case.count("a node lost with its disk");
     let change = ClusterChange::Gone(NodeId(victim));
     cluster.wait_for("the cluster to notice that a node is down", PATIENCE, |cluster| {

@@ -60,7 +60,7 @@ pub fn receivers(case: &mut Case) -> Result<(), Problem> {
         case.outcome.not_run.push(format!("power cuts of receivers: {reason}"));
         return Ok(());
     }
-    let mut cluster = case.cluster()?;
+    let mut cluster = case.any_cluster()?;
     register(&cluster, &[RECEIVER.to_owned()])?;
     let mut machine = Machine::new(case)?;
     let (mut ledger, mut tally) = (Ledger::new(), Tally::default());
@@ -98,18 +98,18 @@ fn copied(
 ) -> Result<(), Problem> {
     send(case, cluster, 30, ledger, tally)?;
     let original = case.path("original");
-    let saved = |number: u64| case.path(&format!("saved-{number}"));
+    let drives = Vec::from_iter(cluster.numbers().into_iter().flat_map(|number| cluster.drive_paths(number)));
+    let saved = |drive: &Path| drive.with_extension("saved");
     let copy = |from: &Path, to: &Path| run("cp", &["-r", &from.to_string_lossy(), &to.to_string_lossy()]);
     cluster.stop_all()?;
-    cluster.numbers().into_iter().try_for_each(|number| copy(&cluster.data_path(number), &saved(number)))?;
+    drives.iter().try_for_each(|drive| copy(drive, &saved(drive)))?;
     cluster.start_all()?;
     cluster.wait_ready(PATIENCE)?;
     receive(cluster, &original)?;
     cluster.stop_all()?;
-    for number in cluster.numbers() {
-        let data = cluster.data_path(number);
-        fs::remove_dir_all(&data)
-            .and_then(|()| fs::rename(saved(number), &data))
+    for drive in &drives {
+        fs::remove_dir_all(drive)
+            .and_then(|()| fs::rename(saved(drive), drive))
             .map_err(problem("restoring a node"))?;
     }
     cluster.start_all()?;

@@ -26,6 +26,8 @@ pub fn replay(case: &mut Case) -> Result<(), Problem> {
     let images = case.scale(50_000, 2000);
     let mut setup = case.setup(3, Vec::new());
     setup.others.clear();
+    // The replay takes its images from there.
+    setup.has_history = true;
     let mut cluster = case.start(setup)?;
     let options = cluster.options(Routing::Any, PATIENCE);
     let mut client = Client::new(options.clone()).map_err(problem("client"))?;

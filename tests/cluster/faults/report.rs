@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cluster::Problem;
 use cluster::ledger::Findings;
+use cluster::{Problem, Shape};
 
 use crate::case::Outcome;
 
@@ -68,7 +68,7 @@ fn counts(findings: &Findings) -> String {
 }
 
 /// Prints the sums. Returns whether no part failed and at least `images_min` images were judged.
-pub fn summary(parts: &[Part], seed: u64, images_min: usize) -> bool {
+pub fn summary(parts: &[Part], seed: u64, shape: Shape, images_min: usize) -> bool {
     let mut all = Outcome::default();
     for part in parts {
         all.accepted += part.outcome.accepted;
@@ -102,7 +102,7 @@ pub fn summary(parts: &[Part], seed: u64, images_min: usize) -> bool {
     }
     let is_good = failed.is_empty() && is_enough;
     println!(
-        "{}: {} images under {faults} faults: {}; seed {seed}, {seconds:.0} s{}",
+        "{}: {} images under {faults} faults: {}; seed {seed}, {shape}, {seconds:.0} s{}",
         if is_good { "good" } else { "FAILED" },
         all.accepted,
         counts(&all.findings),

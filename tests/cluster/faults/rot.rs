@@ -20,6 +20,8 @@ use crate::load::{Load, PATIENCE, Plan, register};
 const SHELF: &str = "shelf";
 /// Sectors in which a round flips a bit.
 const FLIPS_MAX: u64 = 24;
+/// Chunk files in which a round flips bits. Each core has one on each drive, and searching them all would take minutes.
+const CHUNK_FILES_MAX: usize = 2;
 /// Files are searched for data in units of this size.
 const SECTOR: usize = 512;
 /// What direct reads and writes are aligned to.
@@ -113,7 +115,7 @@ fn hit(case: &mut Case, cluster: &mut Cluster, load: &Load, kind: Kind, victims:
     }
     let mut flipped = 0;
     for &victim in &hit {
-        flipped += flip(case, &cluster.data_path(victim), kind)?;
+        flipped += flip(case, &cluster.drive_paths(victim), kind)?;
     }
     if flipped > 0 {
         case.count(kind.name());
@@ -133,15 +135,19 @@ fn hit(case: &mut Case, cluster: &mut Cluster, load: &Load, kind: Kind, victims:
 }
 
 /// Flips one bit in each of some sectors that hold data.
-fn flip(case: &mut Case, data: &Path, kind: Kind) -> Result<u64, Problem> {
+fn flip(case: &mut Case, drives: &[PathBuf], kind: Kind) -> Result<u64, Problem> {
     let mut files = Vec::new();
-    files_below(data, &mut files)?;
+    drives.iter().try_for_each(|drive| files_below(drive, &mut files))?;
     files.retain(|path| kind.is_of(path));
     files.sort();
+    if matches!(kind, Kind::Chunks | Kind::LiveChunks) {
+        case.random.shuffle(&mut files);
+        files.truncate(CHUNK_FILES_MAX);
+    }
     let mut used = Vec::new();
     for path in &files {
         let bytes = fs::read(path).map_err(problem("cannot read a file that is to rot"))?;
-        let sectors = bytes.chunks(SECTOR).enumerate().filter(|(_, sector)| sector.iter().any(|&byte| byte != 0));
+        let sectors = bytes.chunks(SECTOR).enumerate().filter(|(_, sector)| **sector != [0; SECTOR][..sector.len()]);
         used.extend(sectors.map(|(number, _)| (path, number * SECTOR)));
     }
     let count = case.random.between(1, FLIPS_MAX).min(used.len() as u64);
@@ -169,7 +175,8 @@ fn flip_bit(path: &Path, at: u64, bit: u8) -> Result<(), Problem> {
     file.write_all_at(block, offset).map_err(problem("cannot flip a bit"))
 }
 
-fn files_below(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), Problem> {
+/// Adds all files below a folder.
+pub fn files_below(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), Problem> {
     for entry in fs::read_dir(folder).map_err(problem("cannot look into a data directory"))? {
         let path = entry.map_err(problem("cannot look into a data directory"))?.path();
         if path.is_dir() { files_below(&path, files)? } else { files.push(path) }

@@ -11,16 +11,23 @@ use crate::load::PATIENCE;
 /// Kinds that a busy machine causes by itself.
 const IGNORED: [&str; 2] = ["slow", "late_scrub"];
 
+/// The troubles of the verdict.
+pub fn troubles(cluster: &Cluster) -> Result<Vec<Value>, Problem> {
+    let output = cluster.client_command(HELIO).args(["status", "--json"]).output().map_err(problem("helio status"))?;
+    let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    status["health"]["troubles"].as_array().cloned().ok_or_else(|| Problem(format!("helio status: {output:?}")))
+}
+
 /// Waits until the verdict has these kinds of troubles and no others.
 pub fn wait_troubles(cluster: &mut Cluster, situation: &str, expected: &[&str]) -> Result<(), Problem> {
     cluster.wait_for(&format!("{situation}: the troubles are {expected:?}"), PATIENCE, |cluster| {
-        let nodes = cluster.client_addresses().join(",");
-        let output = cluster::command(HELIO).args(["status", "--json", "--nodes", &nodes]).output();
-        let status: Value =
-            serde_json::from_slice(&output.map_err(problem("helio status"))?.stdout).unwrap_or_default();
-        let troubles = status["health"]["troubles"].as_array().ok_or_else(|| Problem(status.to_string()))?;
+        let troubles = troubles(cluster)?;
         let kinds = troubles.iter().filter_map(|trouble| trouble["kind"].as_str());
         let kinds: BTreeSet<&str> = kinds.filter(|kind| !IGNORED.contains(kind)).collect();
-        if kinds == expected.iter().copied().collect() { Ok(()) } else { Err(Problem(status["health"].to_string())) }
+        if kinds == expected.iter().copied().collect() {
+            Ok(())
+        } else {
+            Err(Problem(Value::from(troubles).to_string()))
+        }
     })
 }

@@ -37,13 +37,13 @@ pub fn folder(case: &mut Case) -> Result<(), Problem> {
     let mut network = Network::make(WATCHER)?;
     let mut places = network.places();
     let host = places.pop().expect("there are four").prefix;
-    let mut cluster = start_cluster(case, places)?;
+    let mut cluster = start_cluster(case, 3, places)?;
     let (work, source) = (case.path("work"), case.path("source"));
     [&work, &source].into_iter().try_for_each(fs::create_dir).map_err(problem("folder"))?;
     let _ftp = writers::start_ftp(&work, &source)?;
     let (nodes, journal, log) = (cluster.client_addresses().join(","), case.path("journal"), case.path("watcher.txt"));
     let watch = || {
-        let mut command = cluster::command(&host[0]);
+        let mut command = cluster::command_at(&host[0], &nodes);
         command.args(&host[1..]).args([
             crate::HELIO,
             "send",
@@ -55,9 +55,7 @@ pub fn folder(case: &mut Case) -> Result<(), Problem> {
             "--timeout",
             "3",
         ]);
-        command
-            .args(["--nodes", &nodes, "--settle", &SETTLE.as_secs().to_string(), "--journal"])
-            .args([&journal, &source]);
+        command.args(["--settle", &SETTLE.as_secs().to_string(), "--journal"]).args([&journal, &source]);
         Process::start(&mut command, &log).map_err(problem("helio send"))
     };
     let mut receiving = command(&cluster, &["inbox", "archive", "--keep-paths", "--follow", "--out"]);
@@ -110,7 +108,7 @@ pub fn drives(case: &mut Case) -> Result<(), Problem> {
         case.outcome.not_run.push(format!("a watched folder on FUSE, and its power cuts: {reason}"));
         return Ok(());
     }
-    let mut cluster = start_cluster(case, Vec::new())?;
+    let mut cluster = start_cluster(case, case.shape.nodes, Vec::new())?;
     let mut written = power_cuts(case, &mut cluster)?;
     if Command::new("bindfs").arg("--version").output().is_ok() {
         written.extend(without_events(case, &mut cluster)?);
@@ -219,8 +217,8 @@ fn wait_until_said(cluster: &mut Cluster, log: &Path, part: &str, count: usize) 
     })
 }
 
-fn start_cluster(case: &mut Case, places: Vec<cluster::nodes::Place>) -> Result<Cluster, Problem> {
-    let mut setup = case.setup(3, places);
+fn start_cluster(case: &mut Case, nodes: u64, places: Vec<cluster::nodes::Place>) -> Result<Cluster, Problem> {
+    let mut setup = case.setup(nodes, places);
     setup.others.clear();
     setup.settings.extend(["session_idle_seconds = 2", "upload_idle_seconds = 2"].map(str::to_owned));
     let cluster = case.start(setup)?;

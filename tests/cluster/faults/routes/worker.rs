@@ -5,7 +5,7 @@ use std::sync::mpsc::channel;
 use std::{io, thread};
 
 use client::shell::worker::{Outcome, Output};
-use client::{Fault, Job, Options, Worker};
+use client::{Fault, Job, KeySource, Options, Worker};
 use cluster::{Cluster, Problem, Process, problem};
 
 use super::rules::{Item, POOL, Part, SORTED};
@@ -19,6 +19,7 @@ pub fn start(case: &Case, cluster: &Cluster) -> Result<Process, Problem> {
     // A build may have replaced the program's file.
     let mut command = Command::new("/proc/self/exe");
     command.arg(format!("--work={}", cluster.client_addresses().join(",")));
+    command.env_remove("HELIO_KEY").envs(cluster.key_file("admin.pem").map(|key| ("HELIO_KEY", key)));
     Process::start(&mut command, &case.path(LOG)).map_err(problem("worker"))
 }
 
@@ -36,7 +37,8 @@ pub fn check_alive(case: &Case, workers: &mut [Process]) -> Result<(), Problem> 
 pub fn run(nodes: &str) -> Result<(), Problem> {
     let (teller, endings) = channel();
     for teller in vec![teller.clone(); JOBS] {
-        let options = Options::new(nodes.split(','));
+        let mut options = Options::new(nodes.split(','));
+        options.key = std::env::var_os("HELIO_KEY").map(|path| KeySource::File(path.into()));
         thread::spawn(move || teller.send(work(options)));
     }
     thread::spawn(move || teller.send(io::read_to_string(io::stdin()).map(drop).map_err(problem("standard input"))));
