@@ -122,6 +122,7 @@ pub struct RelaySession {
     home_failures: u32,         // connections in a row that the own node closed
     news_at: u64,               // when something last moved
     unreached_at: Option<u64>,  // since when the other cluster cannot be reached although images wait
+    is_overtaken: bool,         // the outbox has moved on since the last image came, so no trouble is current
     enabled: Version,           // at the other cluster, when this connection began
     status: RelayStatus,
 }
@@ -159,6 +160,7 @@ impl RelaySession {
             home_failures: 0,
             news_at: 0,
             unreached_at: None,
+            is_overtaken: false,
             enabled: Version::FIRST,
             status,
         }
@@ -217,7 +219,7 @@ impl RelaySession {
     pub fn status(&self) -> RelayStatus {
         let troubles = self.line.troubles();
         let text = match troubles.last() {
-            _ if self.failures == 0 && self.unreached_at.is_none() => String::new(),
+            _ if self.is_overtaken || self.failures == 0 && self.unreached_at.is_none() => String::new(),
             Some(trouble) if self.status.text.is_empty() => format!("{}: {}", trouble.address, trouble.text),
             _ => self.status.text.clone(),
         };
@@ -233,6 +235,7 @@ impl RelaySession {
             }
             ClientReply::InboxOpened { inbox, acked_upto } => {
                 (self.home, self.home_failures) = (Home::Open(inbox), 0);
+                self.is_overtaken |= acked_upto > self.mark;
                 self.mark = acked_upto;
             }
             ClientReply::Head(head) if self.skips.is_none() => self.on_head(now_us, head, actions),
@@ -255,6 +258,7 @@ impl RelaySession {
 
     fn on_head(&mut self, now_us: u64, head: ImageHead, actions: &mut Actions) {
         let (seq, length) = (head.seq, head.fingerprint.length);
+        self.is_overtaken = false;
         if self.incoming.is_some_and(|incoming| incoming.seq != seq) {
             // The rest of an acknowledged image was freed. Its credit would let more bytes pass than the other cluster permits.
             return self.start_over(now_us, "", actions);
@@ -458,7 +462,7 @@ impl RelaySession {
         }
         let event = self.line.advance(now_us, receiver.as_deref(), actions);
         self.on_line(now_us, event, actions);
-        if self.line.up().is_none() {
+        if self.line.up().is_none() && self.is_busy() {
             let since = self.unreached_at.get_or_insert(now_us);
             if now_us.saturating_sub(*since) >= RELAY_STUCK_US {
                 *since = now_us;

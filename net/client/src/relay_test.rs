@@ -14,7 +14,7 @@ const SESSION: SessionId = SessionId(9);
 ///
 /// From its own node: `welcome`, `opened UPTO`, `head PLACE BYTES`, `damaged PLACE`, `chunk PLACE OFFSET`, `acked UPTO`, `closed`.
 /// From the other cluster, besides those of `Links`: `session`, `from PLACE BYTES`, `accepted PLACE [FULL...]`,
-/// `refused PLACE REASON`.
+/// `refused PLACE REASON`. The line `status` asks whether it gets through.
 fn play(script: &str) -> String {
     let link = Link { name: "c".into(), addresses: vec!["a".into()], cluster: CLUSTER, key: 1, ..Link::default() };
     let relay = Relay { outbox: "@c/3".to_owned(), link, source: ClusterId(7) };
@@ -22,6 +22,10 @@ fn play(script: &str) -> String {
         (RelaySession::new(relay, 1), Links::default(), 0, String::new());
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let words: Vec<&str> = line.split_whitespace().collect();
+        if words == ["status"] {
+            said += if relay.status().up { "status\n> works\n" } else { "status\n> fails\n" };
+            continue;
+        }
         let image = |place: &str| ImageId { session: SESSION, sequence: Sequence(number(place)) };
         let there = |reply| RelayInput::Link(LinkInput::Reply { link: links.link(), reply, body: None });
         let input = match words[..] {
@@ -276,4 +280,21 @@ fn relay_starts_over_when_its_node_leaves_out_the_rest_of_an_acknowledged_image(
          > close
          > Event(Open)",
     );
+}
+
+const FIRST_IMAGE: &str = "wait 1\nwelcome\nopened 6\nhead 7 10\nup 1\nsession";
+
+#[test]
+fn empty_outbox_has_no_trouble_when_the_other_cluster_falls_silent() {
+    let silence = "wait 1000000\n".repeat(60);
+    let said = play(&format!("{FIRST_IMAGE}\naccepted 7\nacked 7\n{silence}status"));
+    assert!(said.contains("> close") && said.ends_with("> works\n"), "{said}");
+}
+
+#[test]
+fn trouble_ends_when_another_node_has_emptied_the_outbox() {
+    for (upto, verdict) in [(6, "> fails\n"), (7, "> works\n")] {
+        let said = play(&format!("{FIRST_IMAGE}\nrefused 7 NoSpace\nwait 90000\nwelcome\nopened {upto}\nstatus"));
+        assert!(said.ends_with(verdict), "{said}");
+    }
 }
