@@ -131,7 +131,12 @@ pub(crate) fn file_create(core: &Rc<Core>, file: FileId, reserve_bytes: u64) {
         };
         let _operation = own.drives[&drive_of(file)].writing.begin();
         match own.chunks.create(file, signature).await {
-            Ok(result) => own.inputs.push(Input::FileCreated { file, result: result.map(|()| signature) }),
+            Ok(result) => {
+                if result.is_ok() {
+                    own.writes.note_new_file(drive_of(file));
+                }
+                own.inputs.push(Input::FileCreated { file, result: result.map(|()| signature) });
+            }
             Err(error) => failed_in(&own, file, "create a chunk file", &error),
         }
     });

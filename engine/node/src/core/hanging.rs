@@ -59,6 +59,16 @@ impl Writes {
         self.drives[&DriveId(0)].hangs_at(self.clock.now().mono_us)
     }
 
+    /// A file was made on this drive, which shows that it works.
+    pub(crate) fn note_new_file(&self, drive: DriveId) {
+        self.drives[&drive].news_us.store(self.clock.now().mono_us, Ordering::Release);
+    }
+
+    /// How long no core has had news of this drive.
+    pub(crate) fn silent_us(&self, drive: DriveId) -> u64 {
+        self.clock.now().mono_us.saturating_sub(self.drives[&drive].news_us.load(Ordering::Acquire))
+    }
+
     /// No core may confirm a write on this drive any more. Returns whether that is news.
     pub(crate) fn retire(&self, drive: DriveId) -> bool {
         !self.drives[&drive].is_retired.swap(true, Ordering::AcqRel)
@@ -96,11 +106,25 @@ impl Drop for Write<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::Ordering::Relaxed;
+
     use logic::seam::io::DriveId;
     use logic::seam::limits::DISK_HANGS_US;
 
     use super::Writes;
     use crate::core::clock::Clock;
+
+    #[test]
+    fn work_of_any_core_ends_the_silence_of_a_drive() {
+        let writes = Writes::new(Clock::start(), [DriveId(0), DriveId(1), DriveId(2)]);
+        let other_core = writes.clone();
+        std::thread::sleep(std::time::Duration::from_millis(2));
+        drop(other_core.begin(DriveId(1)));
+        other_core.note_new_file(DriveId(2));
+        let [idle, written, extended] = [0, 1, 2].map(|id| writes.drives[&DriveId(id)].news_us.load(Relaxed));
+        assert!(idle < written && idle < extended);
+        assert!(writes.silent_us(DriveId(0)) >= 2000);
+    }
 
     #[test]
     fn disk_hangs_when_writes_are_under_way_and_none_ends() {

@@ -56,7 +56,8 @@ pub(crate) fn on_tick(core: &Core) {
         }
         if core.writes.is_retired(id) {
             tell_retired(core, id);
-        } else if drive.writing.hangs() {
+        } else if drive.writing.hangs() && core.writes.silent_us(id) >= DRIVE_HANGS_US {
+            // One core's wait alone proves nothing: the drive may be busy with the others.
             fail(core, id, &format!("it has finished no write for {} s", DRIVE_HANGS_US / 1_000_000));
         }
     }
