@@ -24,8 +24,17 @@ impl Run {
     pub fn deliveries_stall(&mut self) -> Done {
         self.warm_up();
         self.settle();
+        self.send_away(true);
         self.world.cut_fetches(true);
-        self.submit(24);
+        // A home that is cut off misses the images of that time.
+        for node in self.world.nodes() {
+            self.world.isolate(node, true);
+            self.submit_one(100_000);
+            self.pass(NOTICED_US);
+            self.world.isolate(node, false);
+            self.pass(NOTICED_US / 3);
+        }
+        self.send_away(false);
         self.pass(NOTICED_US);
         self.expect_trouble(|trouble| matches!(trouble, Trouble::Stalled { uploads: 0, deliveries: 1.., .. }));
         self.world.cut_fetches(false);
