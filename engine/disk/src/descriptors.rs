@@ -91,7 +91,7 @@ pub(crate) fn judge(limit: u64, cores: u16, clients: u32) -> Option<Finding> {
     if limit < needed + SPARE {
         let what = format!(
             "the limit of open files is {limit}, of which {cores} cores need {needed}: few are \
-             left for clients and chunk files"
+             left for clients and chunk files, and {fitting} clients may connect at a time"
         );
         return Some(Finding::warning(what, REMEDY));
     }

@@ -125,7 +125,10 @@ pub enum DirError {
         node: u64,
     },
     /// It was made for another number of cores.
-    #[error("{path}: was made for `cores = {found}`, not {cores}: start the node with `cores = {found}`")]
+    #[error(
+        "{path}: was made for `cores = {found}`, not {cores}: start the node with `cores = {found}`. To change the number, see \
+         \"Cores and CPUs\" in docs/configuration.md"
+    )]
     OtherCores {
         /// The directory.
         path: PathBuf,

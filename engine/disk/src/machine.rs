@@ -45,7 +45,7 @@ pub fn check_cpus(cores: u16, cpus: usize, is_made: bool) -> Option<Finding> {
         let remedy = "allow the process more CPUs; the number of cores stays for the life of the data directory";
         return Some(Finding::warning(format!("{cores} cores wait for each other, {allowed}"), remedy));
     }
-    let remedy = format!("start the node with --cores {cpus}");
+    let remedy = format!("a data directory keeps its number of cores, so make a new one with --cores {cpus}");
     Some(Finding::warning(format!("{cores} cores will wait for each other, {allowed}"), remedy))
 }
 
@@ -293,7 +293,7 @@ mod tests {
             check_cpus(3, 2, false),
             Some((Severity::Warning, "3 cores will wait for each other, this process may use 2")),
         );
-        check_finding(check_cpus(32, 2, false), Some((Severity::Warning, "start the node with --cores 2")));
+        check_finding(check_cpus(32, 2, false), Some((Severity::Warning, "make a new one with --cores 2")));
         check_finding(check_cpus(9, 2, true), Some((Severity::Warning, "allow the process more CPUs")));
     }
 

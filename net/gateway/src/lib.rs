@@ -155,6 +155,19 @@ pub fn serve_s3(gateway: Gateway, settings: Settings) -> Result<Running, StartEr
     start(None, gateway, settings)
 }
 
+/// Whether so many more threads can run. If one of tokio's cannot, it panics and then waits for the others for ever.
+fn check_threads(count: usize) -> std::io::Result<()> {
+    let gate = std::sync::RwLock::new(());
+    let started = thread::scope(|scope| {
+        let _closed = gate.write();
+        (0..count).try_for_each(|_| thread::Builder::new().spawn_scoped(scope, || drop(gate.read())).map(drop))
+    });
+    started.map_err(|error| {
+        let remedy = "lower http_threads, or raise the limits of processes and memory";
+        std::io::Error::new(error.kind(), format!("{count} threads do not start ({error}): {remedy}"))
+    })
+}
+
 fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) -> Result<Running, StartError> {
     let Settings { certificates, plain, connections_max, waiting_max, silence, s3, s3_domains, decoder, sizes } =
         settings;
@@ -188,6 +201,7 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
     let is_reloading = tls.is_some();
     let server = Server { doors, tls, plain, has_keys, silence, connections_max, waiting };
     let (entrance, passed) = mpsc::channel(PASSED_MAX);
+    check_threads(sizes.threads() + 1)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(sizes.threads())
         .max_blocking_threads(sizes.blocking_threads())

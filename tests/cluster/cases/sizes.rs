@@ -208,3 +208,13 @@ fn doctor_names_sizes_that_cannot_hold() {
     assert!(doctor.stdout.contains("was made for `cores = 2`, not 3"), "{}", doctor.stdout);
     doctor.fails(7, "a node cannot run here");
 }
+
+#[test]
+fn gateway_whose_threads_cannot_start_ends_with_the_remedy() {
+    let script = r#"ulimit -v 2000000 && exec timeout -s KILL 60 "$0" gateway --nodes 127.0.0.1:1 --http-threads 1024 --http "$1""#;
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", script, HELIO, &free_address().to_string()]).env_remove("RUST_MIN_STACK");
+    let ran = shell.output().unwrap();
+    let said = String::from_utf8_lossy(&ran.stderr);
+    assert!(ran.status.code() == Some(6) && said.contains("lower http_threads"), "{}: {said}", ran.status);
+}

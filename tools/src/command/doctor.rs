@@ -67,8 +67,10 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
         Some(_) => 0,
     };
     findings.extend(node::machine_obstacles(&config, cores, bytes));
+    let warnings = gateway.iter().flat_map(Chosen::warnings);
+    findings.extend(warnings.map(|text| Finding { severity: Severity::Warning, text }));
     if file.is_some() || arguments.data.is_some() {
-        findings.extend(check_directory(data));
+        findings.extend(check_directory(data, cores));
     }
     if file.is_none() {
         findings.extend(check_drives(&config));
@@ -78,7 +80,7 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
         findings.extend(keys.into_iter().filter_map(|path| check_key_reader(&config, path)));
         findings.extend(check_http(&config));
     }
-    // Two checks notice an empty directory.
+    // Two checks notice an empty directory, and one for other cores.
     findings.dedup();
     let refusals = findings.iter().filter(|finding| finding.severity == Severity::Refusal).count();
     let memlock = machine::memlock_limit().ok();
@@ -129,7 +131,7 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
 fn print_sizes(sizes: &Sizes, gateway: Option<&Chosen>) {
     let mebibytes = |bytes: u64| format!("{} MiB", grouped(bytes >> 20));
     say!(
-        "memory {}: up to {} for each core, {} for waiting and retained images; {}",
+        "memory {}: up to {} for each core, {} for waiting and retained images; up to {}",
         mebibytes(sizes.machine_memory_bytes),
         mebibytes(sizes.core_bytes),
         mebibytes(sizes.memory_bytes),
@@ -232,7 +234,7 @@ fn check_http(config: &NodeConfig) -> Option<Finding> {
 }
 
 /// What keeps a node from starting in this directory, or needs a word from the operator.
-fn check_directory(data: &Path) -> Option<Finding> {
+fn check_directory(data: &Path, cores: u16) -> Option<Finding> {
     let refusal = |error: DirError| Some(Finding { severity: Severity::Refusal, text: error.to_string() });
     if DataDir::is_empty(data) {
         let remedy = "if its volume is not mounted, mount it; for a new node, add --new to the first start";
@@ -240,6 +242,9 @@ fn check_directory(data: &Path) -> Option<Finding> {
         return Some(Finding { severity: Severity::Warning, text });
     }
     match (DataDirView::open(data), data.parent()) {
+        (Ok(view), _) if view.cores() != cores => {
+            refusal(DirError::OtherCores { path: data.to_owned(), found: view.cores(), cores })
+        }
         (Ok(_), _) => None,
         (Err(DirError::Missing { .. }), Some(parent)) if parent.is_dir() || parent == Path::new(PACKAGE_STATE) => None,
         (Err(DirError::Missing { .. }), Some(parent)) => refusal(DirError::ParentMissing { parent: parent.to_owned() }),

@@ -55,6 +55,9 @@ pub struct Chosen {
     connections_wanted: usize,
     waiting_descriptors: usize,
     descriptors: u64,
+    descriptors_each: u64,
+    are_connections_set: bool,
+    machine_memory_bytes: u64,
 }
 
 impl Chosen {
@@ -87,7 +90,37 @@ impl Chosen {
         let connections_max = connections_wanted.min(count(descriptors / descriptors_each)).max(1);
         // Waiting clients may have all but the socket and the file of each other connection.
         let waiting_descriptors = count(descriptors).saturating_sub(2 * connections_max);
-        Chosen { sizes, connections_max, connections_wanted, waiting_descriptors, descriptors }
+        Chosen {
+            sizes,
+            connections_max,
+            connections_wanted,
+            waiting_descriptors,
+            descriptors,
+            descriptors_each,
+            are_connections_set: config.http_connections_max > 0,
+            machine_memory_bytes: config.capacity().memory_bytes(),
+        }
+    }
+
+    /// Settings that the machine cannot honour, each with its remedy.
+    pub fn warnings(&self) -> Vec<String> {
+        let Chosen { connections_max, connections_wanted, descriptors, .. } = *self;
+        let mut warnings = Vec::new();
+        if self.are_connections_set && connections_max < connections_wanted {
+            let needed = connections_wanted as u64 * self.descriptors_each;
+            warnings.push(format!(
+                "the limit of open files is {descriptors}: {connections_max} clients may use HTTP at a time, not \
+                 {connections_wanted}: raise it with `ulimit -n {needed}` or `LimitNOFILE={needed}`, or lower http_connections_max"
+            ));
+        }
+        let (bodies, machine) = (self.sizes.body_memory_bytes() as u64 >> 20, self.machine_memory_bytes >> 20);
+        if bodies > machine / 2 {
+            warnings.push(format!(
+                "HTTP bodies may take {bodies} MiB of the {machine} MiB that this process may use, which leaves too little for the \
+                 rest: lower http_memory_bytes"
+            ));
+        }
+        warnings
     }
 
     /// The default settings, with these sizes.
@@ -100,7 +133,8 @@ impl Chosen {
 
     pub fn log(&self) {
         let Chosen { sizes, connections_max, descriptors, .. } = *self;
-        if connections_max < self.connections_wanted {
+        self.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+        if !self.are_connections_set && connections_max < self.connections_wanted {
             tracing::info!(
                 "the limit of open files is {descriptors}, so {connections_max} clients may use HTTP at a time"
             );
