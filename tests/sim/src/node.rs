@@ -235,7 +235,7 @@ impl World {
         group.read_vote().map_or((0, 0), |vote| group.snapshots.count(vote.cluster))
     }
 
-    /// Starts the process of a node. `false` if it refuses because its log or vote is damaged. Any other refusal panics.
+    /// Starts the process of a node. `false` if it refuses because its log or vote is damaged, or it was removed. Any other refusal panics.
     pub fn start(&mut self, id: NodeId) -> bool {
         let members = self.members_for(id);
         let cores = self.cores_of(id);
@@ -267,6 +267,12 @@ impl World {
                 {
                     self.trace.add(self.now_us, || format!("{id} refuses to start: {}", error.text));
                     node.is_lost = true;
+                    return false;
+                }
+                // It ended between storing its removal and saying so.
+                Err(error) if error.text.contains("was removed") && !self.checks.members().contains(&id) => {
+                    node.lives.is_removed = true;
+                    self.removed += 1;
                     return false;
                 }
                 Err(error) => panic!("{id} does not start: {}", error.text),

@@ -1,7 +1,7 @@
 //! Runs a seed and returns a violation as an error; reduces a failing run to fewer kinds of faults and less time.
 
 use std::any::Any;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Once;
 
@@ -25,6 +25,8 @@ pub struct Failure {
 
 thread_local! {
     static PLACE: RefCell<String> = const { RefCell::new(String::new()) };
+    /// Other panics, such as a test's own, are printed as usual.
+    static IS_GUARDED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Runs a seed. A panic of any part, ours or raft's, is a violation.
@@ -50,12 +52,18 @@ pub fn try_with<T>(seed: u64, limits: Limits, does: impl FnOnce(&mut Run) -> T) 
 fn guarded<T>(limits: Limits, does: impl FnOnce() -> T) -> Result<T, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
-        panic::set_hook(Box::new(|info| {
+        let usual = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            if !IS_GUARDED.get() {
+                return usual(info);
+            }
             let place = info.location().map(ToString::to_string).unwrap_or_default();
             PLACE.with(|kept| *kept.borrow_mut() = place);
         }));
     });
+    let was_guarded = IS_GUARDED.replace(true);
     let result = panic::catch_unwind(AssertUnwindSafe(|| limits.mutant.while_planted(does)));
+    IS_GUARDED.set(was_guarded);
     result.map_err(|panic| {
         let place = PLACE.with(|place| place.borrow().clone());
         format!("{} ({place})", text_of(panic.as_ref()))
