@@ -117,19 +117,21 @@ fn status_reports_rot_at_the_end_of_a_running_log_until_more_entries_follow() {
     let leader = cluster.wait_leader(PATIENCE).unwrap().0;
     let victim = cluster.numbers().into_iter().find(|number| *number != leader).unwrap();
     wait_settled(&mut cluster);
-    rot(&cluster, victim, 999);
-    let wait = |cluster: &mut Cluster, is_rotten: bool| {
-        let tells = |cluster: &mut Cluster| match cluster.status(victim)? {
-            status if status.log_rotten == is_rotten => Ok(()),
-            status => Err(Problem(format!("{status:?}"))),
-        };
-        cluster.wait_for("the node to report the state of its log", PATIENCE, tells).unwrap();
-    };
-    wait(&mut cluster, true);
     let nodes = cluster.client_addresses().join(",");
-    let shown = helio(&nodes, &["status"]).ok().stdout;
-    assert_eq!(shown.matches("follower, rot").count(), 1, "{shown}");
-    let told: serde_json::Value = serde_json::from_str(&helio(&nodes, &["status", "--json"]).ok().stdout).unwrap();
+    // On a busy machine the leader probes the disks. Each such entry writes the damaged block again.
+    let mut rotten_at = None;
+    let tells = |cluster: &mut Cluster| {
+        let last = cluster.status(victim)?.last;
+        if rotten_at.replace(last) != Some(last) {
+            rot(cluster, victim, 999);
+        }
+        let shown = helio(&nodes, &["status"]).stdout;
+        let told: serde_json::Value = serde_json::from_str(&helio(&nodes, &["status", "--json"]).stdout).unwrap();
+        let status = cluster.status(victim)?;
+        let is_shown = shown.matches("follower, rot").count() == 1;
+        if status.log_rotten && status.last == last && is_shown { Ok(told) } else { Err(Problem(shown)) }
+    };
+    let told = cluster.wait_for("the node to report the rot", PATIENCE, tells).unwrap();
     let rotten: Vec<u64> = (told["nodes"].as_array().unwrap().iter())
         .filter(|node| node["log_rotten"] == true)
         .map(|node| node["node"].as_u64().unwrap())
@@ -138,7 +140,11 @@ fn status_reports_rot_at_the_end_of_a_running_log_until_more_entries_follow() {
     for image in 0..20 {
         send(&sender(&cluster), &mut ledger, &format!("afterwards-{image}"), &["gallery"], 2000);
     }
-    wait(&mut cluster, false);
+    let is_mended = |cluster: &mut Cluster| match cluster.status(victim)? {
+        status if status.log_rotten => Err(Problem(format!("{status:?}"))),
+        _ => Ok(()),
+    };
+    cluster.wait_for("the node to replace the rot", PATIENCE, is_mended).unwrap();
     receive_and_check(&cluster, &ledger, "gallery");
     cluster.check_alive().unwrap();
 }
