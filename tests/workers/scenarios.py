@@ -547,6 +547,16 @@ def files_are_private_and_nothing_outlives_a_kill(stage):
     stage.until("an empty TMPDIR", lambda: not list(temporary.iterdir()))
 
 
+@scenario(["command"])
+def command_ends_with_a_worker_that_is_killed_while_it_starts_it(stage):
+    for number in range(5):
+        stage.send(f"first-{number}")
+        command = ["sh", "-c", "kill -9 $PPID; sleep 3600"]
+        worker = stage.spawn([stage.cluster.helio, "work", stage.pool, "--prefetch=0", "--", *command])
+        equal(worker.exit_code(), -signal.SIGKILL)
+        stage.until("the end of all its processes", lambda worker=worker: not worker.session())
+
+
 @scenario(NATIVE)
 def details_of_a_sealed_image_are_revealed_only_on_request(stage):
     key = stage.folder / "seal-key"

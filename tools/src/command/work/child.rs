@@ -4,9 +4,8 @@ use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use client::{Fault, Job};
@@ -41,7 +40,8 @@ pub struct Task<'a> {
 impl Task<'_> {
     /// Returns why the attempt failed, if it did, and the same without the command's words. An error is none of this image.
     pub fn run(&self, overtime: impl Fn() -> Option<Duration>) -> io::Result<Option<(Fault, String)>> {
-        let (end, said) = Running::new(self.spawn()?, self.output, self.guard).finish(overtime)?;
+        let (child, ward) = self.guard.spawn(&mut self.command()?, self.scratch)?;
+        let (end, said) = Running::new(child, ward, self.output).finish(overtime)?;
         let (code, summary) = match end {
             End::Exited(status) => (status.code(), status.to_string()),
             End::Killed(reason) => (None, reason),
@@ -57,7 +57,7 @@ impl Task<'_> {
         Ok(Some((fault, summary)))
     }
 
-    fn spawn(&self) -> io::Result<Child> {
+    fn command(&self) -> io::Result<Command> {
         let head = &self.job.head;
         let labels: Map<String, Value> =
             head.details.labels().map(|(key, value)| (key.to_owned(), value.into())).collect();
@@ -77,8 +77,8 @@ impl Task<'_> {
             // Not the file itself: whoever opens /dev/stdout would truncate that, and it does not show when the last writer has left.
             command.stdout(Stdio::piped());
         }
-        // In a group of its own, Ctrl-C does not reach it.
-        command.stdin(File::open(self.input)?).stderr(Stdio::piped()).process_group(0).spawn()
+        command.stdin(File::open(self.input)?).stderr(Stdio::piped());
+        Ok(command)
     }
 }
 

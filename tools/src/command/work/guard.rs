@@ -1,8 +1,11 @@
 //! A second process, which ends the commands of a worker that was killed, and their children.
 //!
-//! The worker writes a line with the running process groups whenever they change. The pipe closes however the worker ends.
+//! The worker writes a line with its commands whenever they change. The pipe closes however the worker ends.
+//!
+//! A command runs before the worker knows its process group. Until then the line has the name of its scratch folder, which the guard
+//! finds in the command's environment.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
@@ -11,10 +14,13 @@ use std::time::Duration;
 
 use rustix::process::Pid;
 
-use super::{killing, scratch};
+use super::killing;
+use super::scratch::{self, Scratch};
 
 /// For the commands to end, and the worker's locks to be released.
 const SETTLE: Duration = Duration::from_millis(100);
+/// Before the name of a scratch folder. No number begins with it.
+const STARTING: char = '@';
 
 /// The worker's side. The process starts with the first command, and again if it has died.
 #[derive(Default)]
@@ -22,19 +28,47 @@ pub struct Guard(Mutex<Guarded>);
 
 #[derive(Default)]
 struct Guarded {
-    groups: BTreeSet<i32>,
+    /// By the names of their scratch folders. One that is starting has no group yet.
+    commands: BTreeMap<String, Option<Pid>>,
     process: Option<Child>,
 }
 
+/// While this lives, a command ends with the worker.
+pub struct Ward<'a> {
+    guard: &'a Guard,
+    name: String,
+    group: Pid,
+}
+
 impl Guard {
-    /// Says whether a process group must end with this worker.
-    pub fn set(&self, group: Pid, is_running: bool) {
+    /// Starts a command in a process group of its own, which Ctrl-C does not reach. Its environment must name a file in `scratch`.
+    pub fn spawn(&self, command: &mut Command, scratch: &Scratch) -> io::Result<(Child, Ward<'_>)> {
+        let name = scratch.name();
+        self.change(|commands| commands.insert(name.clone(), None));
+        let child = command.process_group(0).spawn().inspect_err(|_| self.change(|commands| commands.remove(&name)))?;
+        let group = Pid::from_child(&child);
+        self.change(|commands| commands.insert(name.clone(), Some(group)));
+        Ok((child, Ward { guard: self, name, group }))
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut BTreeMap<String, Option<Pid>>) -> T) {
         let mut guarded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let group = group.as_raw_nonzero().get();
-        _ = if is_running { guarded.groups.insert(group) } else { guarded.groups.remove(&group) };
+        change(&mut guarded.commands);
         if let Err(error) = guarded.tell().or_else(|_| guarded.tell()) {
             note!("helio: commands would outlive a killed worker, since their guard does not run: {error}");
         }
+    }
+}
+
+impl Ward<'_> {
+    pub fn group(&self) -> Pid {
+        self.group
+    }
+}
+
+impl Drop for Ward<'_> {
+    fn drop(&mut self) {
+        self.guard.change(|commands| commands.remove(&self.name));
     }
 }
 
@@ -42,9 +76,13 @@ impl Guarded {
     fn tell(&mut self) -> io::Result<()> {
         let process = self.process.take().map_or_else(start, Ok)?;
         let pipe = self.process.insert(process).stdin.as_mut().expect("it was started with one");
-        let groups: Vec<String> = self.groups.iter().map(i32::to_string).collect();
-        // The line fits into PIPE_BUF, so it arrives whole or not at all.
-        pipe.write_all((groups.join(" ") + "\n").as_bytes()).inspect_err(|_| self.end())
+        let word = |(name, group): (&String, &Option<Pid>)| match group {
+            Some(group) => group.as_raw_nonzero().to_string(),
+            None => format!("{STARTING}{name}"),
+        };
+        let words: Vec<String> = self.commands.iter().map(word).collect();
+        // With 256 jobs the line still fits into PIPE_BUF, so it arrives whole or not at all.
+        pipe.write_all((words.join(" ") + "\n").as_bytes()).inspect_err(|_| self.end())
     }
 
     fn end(&mut self) {
@@ -73,6 +111,13 @@ pub fn run() {
     // Group 1 would mean every process.
     let groups = last.split(' ').filter_map(|group| group.parse().ok()).filter(|group| *group > 1);
     groups.filter_map(Pid::from_raw).for_each(killing::kill);
+    let starting: Vec<String> =
+        last.split(' ').filter_map(|word| word.strip_prefix(STARTING)).map(scratch::folder_name).collect();
+    if !starting.is_empty() {
+        // The pipe may close in the middle of `exec`, before the kernel shows the new environment.
+        std::thread::sleep(SETTLE);
+        killing::groups_that_mention(&starting).into_iter().for_each(killing::kill);
+    }
     std::thread::sleep(SETTLE);
     scratch::sweep();
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, getpid, kill_process_group};
 
 struct Process {
     parent: i32,
@@ -13,8 +13,7 @@ struct Process {
 
 /// Kills a process group, and those that its children lead in the same session, as `timeout` does.
 pub fn kill(group: Pid) {
-    let all: BTreeMap<i32, Process> =
-        fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| read(&entry)).collect();
+    let all = processes();
     let mut groups = BTreeSet::from([group.as_raw_nonzero().get()]);
     while let Some((&leader, _)) = all.iter().find(|&(id, process)| {
         let is_ours = |parent: &Process| groups.contains(&parent.group) && parent.session == process.session;
@@ -26,6 +25,25 @@ pub fn kill(group: Pid) {
         // It fails only if they have just ended.
         let _ = kill_process_group(group, Signal::KILL);
     }
+}
+
+/// The other process groups of this session in which an environment contains one of these texts.
+pub fn groups_that_mention(texts: &[String]) -> Vec<Pid> {
+    let all = processes();
+    let Some(own) = all.get(&getpid().as_raw_nonzero().get()) else { return Vec::new() };
+    let mentions = |id: i32| {
+        let environment = fs::read(format!("/proc/{id}/environ")).unwrap_or_default();
+        let environment = String::from_utf8_lossy(&environment);
+        texts.iter().any(|text| environment.contains(text))
+    };
+    // Group 1 would mean every process.
+    let is_near = |process: &Process| process.session == own.session && process.group != own.group && process.group > 1;
+    let found = all.iter().filter(|&(&id, process)| is_near(process) && mentions(id));
+    found.filter_map(|(_, process)| Pid::from_raw(process.group)).collect()
+}
+
+fn processes() -> BTreeMap<i32, Process> {
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| read(&entry)).collect()
 }
 
 fn read(entry: &fs::DirEntry) -> Option<(i32, Process)> {

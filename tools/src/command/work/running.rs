@@ -14,7 +14,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, pidfd_open, test_kill_process_group};
 
-use super::guard::Guard;
+use super::guard::Ward;
 
 /// What a pipe holds.
 const PIPE_BYTES: usize = 1 << 16;
@@ -42,8 +42,7 @@ pub enum End {
 /// A command that leads its own process group.
 pub struct Running<'a> {
     child: Child,
-    guard: &'a Guard,
-    group: Option<Pid>, // none once it is empty, since its id may then be reused
+    ward: Option<Ward<'a>>, // none once the group is empty, since its id may then be reused
     exit: Option<(ExitStatus, Instant)>,
     output: Option<Output<'a>>,
     output_bytes: u64,
@@ -52,20 +51,17 @@ pub struct Running<'a> {
 
 impl<'a> Running<'a> {
     /// The child's standard error is a pipe; with `output`, so is its standard output.
-    pub fn new(child: Child, output: Option<Output<'a>>, guard: &'a Guard) -> Running<'a> {
-        let group = Pid::from_child(&child);
-        guard.set(group, true);
-        Running { group: Some(group), child, guard, exit: None, output, output_bytes: 0, said: Vec::new() }
+    pub fn new(child: Child, ward: Ward<'a>, output: Option<Output<'a>>) -> Running<'a> {
+        Running { child, ward: Some(ward), exit: None, output, output_bytes: 0, said: Vec::new() }
     }
 
     /// Waits for its end, and kills it once it is in `overtime`. Also returns the end of its standard error.
     pub fn finish(mut self, overtime: impl Fn() -> Option<Duration>) -> io::Result<(End, Vec<u8>)> {
         let end = self.follow(overtime);
-        if let Some(group) = self.group {
-            if !matches!(end, Ok(End::Exited(_))) {
-                super::killing::kill(group);
-            }
-            self.guard.set(group, false);
+        if let Some(ward) = self.ward.take()
+            && !matches!(end, Ok(End::Exited(_)))
+        {
+            super::killing::kill(ward.group());
         }
         self.child.wait()?;
         Ok((end?, self.said))
@@ -90,10 +86,8 @@ impl<'a> Running<'a> {
                 self.exit = Some((self.child.wait()?, Instant::now()));
             }
             let Some((status, exited)) = self.exit else { continue };
-            if let Some(empty) = self.group.take_if(|group| test_kill_process_group(*group) == Err(Errno::SRCH)) {
-                self.guard.set(empty, false);
-            }
-            let is_working = self.child.stdout.is_some() || self.child.stderr.is_some() && self.group.is_some();
+            self.ward.take_if(|ward| test_kill_process_group(ward.group()) == Err(Errno::SRCH));
+            let is_working = self.child.stdout.is_some() || self.child.stderr.is_some() && self.ward.is_some();
             if !status.success() || !is_working {
                 return Ok(End::Exited(status));
             }

@@ -28,6 +28,12 @@ impl Scratch {
         self.folder.path().join(name)
     }
 
+    /// What tells this folder from others: a few letters and digits.
+    pub fn name(&self) -> String {
+        let whole = self.folder.path().file_name().unwrap_or_default().to_string_lossy();
+        whole.trim_start_matches(PREFIX).to_owned()
+    }
+
     pub fn create(&self, name: &str) -> io::Result<File> {
         File::options().read(true).write(true).create_new(true).mode(0o600).open(self.path(name))
     }
@@ -42,6 +48,11 @@ impl Scratch {
         folder.path().metadata()?;
         Ok(Scratch { folder, _lock: lock })
     }
+}
+
+/// The last part of the path of the folder with this [`Scratch::name`].
+pub fn folder_name(name: &str) -> String {
+    format!("{PREFIX}{name}")
 }
 
 /// Removes the folders of this user's dead workers. They hold only copies.
