@@ -86,6 +86,7 @@ def start_node(machine: Machine, owner: Machine, number: int, configuration: str
 def single_node(alone: Machine) -> None:
     for command in ["helio COMMAND --help", "helio doctor --data DIR", "ulimit -l", "ulimit -Hn"]:
         follow(alone, command, put={"COMMAND": "send", "DIR": "/srv/new"})
+    follow_block(alone, "--machine-cpus")
     follow_block(alone, "journalctl")
     follow_block(alone, "--out pictures")
     alone.run("cmp cat.png pictures/*1-cat.png")
