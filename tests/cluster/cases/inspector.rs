@@ -8,7 +8,7 @@ use std::process::{Child, Stdio};
 use std::time::Instant;
 
 use client::{ProbeLoad, ProbePlan, Receipt, Routing, Sender};
-use cluster::{Cluster, Ledger, Process};
+use cluster::{Cluster, Ledger, Problem, Process};
 use proto::client::Target;
 use proto::ids::ImageId;
 use serde_json::Value;
@@ -285,8 +285,14 @@ fn an_image_is_traced_from_its_session_to_its_end() {
     let all: Vec<String> = cluster.numbers().into_iter().map(|number| data(&cluster, number)).collect();
     wait_settled(&mut cluster);
 
-    // While the nodes run: accepted, not yet received, and its holders have all bytes.
-    let told = trace(&image, &all);
+    // While the nodes run: accepted, not yet received, and its holders have all bytes. Nodes add records of their own at any time, also
+    // between the readings of two logs.
+    let equal_logs = |_: &mut Cluster| {
+        let told = trace(&image, &all);
+        let is_equal = (1..all.len()).all(|at| told["directories"][at]["last"] == told["directories"][0]["last"]);
+        if is_equal { Ok(told) } else { Err(Problem(format!("{told:#}"))) }
+    };
+    let told = cluster.wait_for("logs of one length", PATIENCE, equal_logs).unwrap();
     assert_eq!((&told["found"], &told["name"], &told["sender"]), (&true.into(), &"cat.png".into(), &"camera".into()));
     assert_eq!(events(&told, "session")[0]["index"], receipt.image.session.0, "{told:#}");
     let ready = events(&told, "ready")[0];
