@@ -92,16 +92,22 @@ fn readers_that_stall_do_not_stop_others() {
     assert!(gallery.ask(READ, &[], b"").body == cat);
 }
 
+/// A connection to the node itself.
+fn connect(gallery: &Gallery) -> Connection {
+    let address = &gallery.cluster.address(1).client;
+    let key = gallery.cluster.administrator();
+    Connection::open(address, key.as_ref(), Target::Any, ClusterId::UNKNOWN, PATIENCE).unwrap().0
+}
+
 /// A client may ask 500 questions a second, and 1,000 at once. A node answers more with "busy", which a gateway would hide by
 /// asking again, so the requests are made directly.
 #[test]
 fn reading_images_and_hearing_of_them_is_not_rationed_like_questions() {
     let gallery = Gallery::new();
     gallery.ask(SEND, &[], b"picture");
-    let address = &gallery.cluster.address(1).client;
     let (request, name) = (RequestId(1), "gallery".to_owned());
     let is_ever_busy = |asked: ClientRequest| {
-        let (mut node, _) = Connection::open(address, None, Target::Any, ClusterId::UNKNOWN, PATIENCE).unwrap();
+        let mut node = connect(&gallery);
         // Far faster than 500 a second, even on a crowded machine.
         (0..200).any(|_| {
             (0..16).for_each(|_| node.send(&asked, &[]).unwrap());
@@ -120,8 +126,7 @@ fn reading_images_and_hearing_of_them_is_not_rationed_like_questions() {
 #[test]
 fn listing_waits_until_its_inbox_changes_or_its_time_is_up() {
     let gallery = Gallery::new();
-    let address = &gallery.cluster.address(1).client;
-    let (mut node, _) = Connection::open(address, None, Target::Any, ClusterId::UNKNOWN, PATIENCE).unwrap();
+    let mut node = connect(&gallery);
     // The answer to a listing that waits, which must come before that to a question after `change`.
     let mut after_change = |after, change: &dyn Fn()| {
         let (name, after) = ("gallery".to_owned(), InboxSeq(after));
@@ -159,6 +164,7 @@ fn listing_waits_until_its_inbox_changes_or_its_time_is_up() {
         assert!(inbox.acknowledge(place).and_then(|()| inbox.flush(PATIENCE)).unwrap());
     };
     assert_eq!(after_change(2, &receive), Ok((2, 0)));
+    let address = &gallery.cluster.address(1).client;
     let unregister = || drop(helio(address, &["unregister", "gallery", "--yes"]).ok());
     assert_eq!(after_change(2, &unregister), Err(Refusal::UnknownReceiver));
 }

@@ -112,8 +112,16 @@ fn each_content_type_is_found_and_is_a_replay_of_its_own() {
         let found = get(&site, &format!("inboxes/source/history?content_type={pattern}"));
         assert_eq!(found["images"][0]["content_type"], kind);
         let line = format!("POST /v1/inboxes/source/replay?from=a&to=gallery&content_type={pattern}");
-        let step = |body: Value| site.ask(&line, &[("Idempotency-Key", "same")], body.to_string().as_bytes()).json();
-        assert_eq!(step(json!({ "next": step(json!({}))["next"] }))["stage"], "done");
+        let step = |body: Value| {
+            let answer = site.ask(&line, &[("Idempotency-Key", "same")], body.to_string().as_bytes());
+            assert_eq!(answer.status, 200, "{}", answer.json());
+            answer.json()
+        };
+        // Each step ends after a second, however little it has done.
+        let steps = std::iter::successors(Some(step(json!({}))), |last| {
+            (!last["next"].is_null()).then(|| step(json!({ "next": last["next"] })))
+        });
+        assert_eq!(steps.take(20).last().unwrap()["stage"], "done");
         site.has(&[("a", kind.as_bytes())]);
     }
 }

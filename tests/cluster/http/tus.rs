@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::details::told;
 use crate::ground::{Judge, gateway, header};
-use crate::setup::{HELIO, PATIENCE, cluster, register, shaped, wait_enabled};
+use crate::setup::{HELIO, PATIENCE, register, shaped, start, wait_enabled};
 
 const BYTES: (&str, &str) = ("Content-Type", "application/offset+octet-stream");
 const ROUTE: [(&str, &str); 2] = [("from", "camera"), ("to", "gallery")];
@@ -125,7 +125,11 @@ fn rest_of(mut stream: TcpStream) -> String {
 
 /// A cluster with the receiver `gallery`, and a gateway without a node.
 fn lone() -> (Cluster, Running, Tus) {
-    let cluster = cluster();
+    lone_in(shaped())
+}
+
+fn lone_in(setup: Setup) -> (Cluster, Running, Tus) {
+    let cluster = start(setup, &[]);
     register(&cluster, &["gallery"]);
     let door = gateway(&cluster, 1);
     let tus = Tus(door.address());
@@ -340,7 +344,8 @@ fn refused_image_is_not_reported_as_finished() {
 #[test]
 fn unfinished_uploads_of_one_client_do_not_keep_others_out() {
     cluster::process::allow_files(4096).unwrap();
-    let (_cluster, _door, tus) = lone();
+    // Without keys, each sender's name is a client. With them, all requests of this test would be one client's.
+    let (_cluster, _door, tus) = lone_in(Setup { makes_keys: false, ..shaped() });
     let early = tus.create(3, &ROUTE);
     let greedy = [("from", "greedy"), ("to", "gallery"), ("key", "one session for all")];
     // Each has a byte, so it is under way.

@@ -68,12 +68,12 @@ fn full_node_has_room_again_when_images_are_dropped_or_received() {
     operator.restart(1, &FULL_DISK);
     operator.healthy();
     let out = operator.cluster.folder().join("out");
-    // An image goes to any core that has room for it.
-    let most_room =
-        |cluster: &Cluster| cluster.status(1).unwrap().cores.iter().map(|core| core.room_bytes).max().unwrap();
+    let room = |cluster: &Cluster| cluster.status(1).unwrap().cores[0].room_bytes;
+    // On a full disk the room lies in the files of the cores, and an image must fit those of one.
+    let parts = 2 * usize::from(operator.cluster.cores(1)).max(2);
     for remedy in ["drop gallery 1 --yes", &format!("inbox gallery --out {}", out.display())] {
-        while let room @ 1_048_576.. = most_room(&operator.cluster) {
-            operator.send(1, (room as usize / 4).min(16 << 20));
+        while let room @ 1_048_576.. = room(&operator.cluster) {
+            operator.send(1, (room as usize / parts).min(16 << 20));
         }
         assert_eq!(operator.sees("full", "receive or drop")["state"], "stopped");
         operator.helio(remedy).ok();
