@@ -14,6 +14,9 @@ use crate::HELIO;
 use crate::load::{Load, PATIENCE, Plan, Tally};
 use cluster::random::Random;
 
+/// Each core keeps such a file on each drive, so a small volume must grow with the shape.
+pub const CHUNK_FILE_BYTES: u64 = 64 << 20;
+
 /// What this run may do to the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rights {

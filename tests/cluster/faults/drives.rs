@@ -13,12 +13,13 @@ use proto::condition::Condition;
 use proto::ids::ClusterId;
 
 use crate::HELIO;
-use crate::case::Case;
+use crate::case::{CHUNK_FILE_BYTES, Case};
 use crate::filesystems::outrun;
 use crate::load::{PATIENCE, Plan};
 use crate::rot::files_below;
 use crate::verdict::wait_troubles;
 
+/// For a node with one core.
 const VOLUME_BYTES: u64 = 400 << 20;
 /// Pictures that are sent at once.
 const BATCH: u64 = 4;
@@ -61,7 +62,7 @@ impl Site {
         self.volume.take().map(Volume::unmount).transpose()?;
         let base = self.folder.join("base");
         if is_empty {
-            Volume::format(&base, VOLUME_BYTES)?;
+            Volume::format(&base, VOLUME_BYTES + (u64::from(self.cluster.cores(1)) - 1) * CHUNK_FILE_BYTES)?;
         }
         self.volume = Some(Volume::mount(&base, &self.folder.join("point"), &self.folder.join("mounted"))?);
         Ok(())

@@ -10,15 +10,13 @@ use cluster::network::run;
 use cluster::{Ledger, Problem, Received, problem};
 use proto::error::Refusal;
 
-use crate::case::{Case, Rights};
+use crate::case::{CHUNK_FILE_BYTES, Case, Rights};
 use crate::load::{PATIENCE, Tally, register};
 use cluster::random::Random;
 
-/// All nodes share it.
-const FILESYSTEM_MIB: u64 = 640;
+/// All nodes share it. This is for nodes with one core and one drive.
+const FILESYSTEM_BYTES: u64 = 640 << 20;
 const IMAGE_BYTES: usize = 3 << 20;
-/// More images than fit.
-const IMAGES_MAX: usize = 400;
 /// The disk counts as full when this many images in a row found no room.
 const REFUSED_IN_A_ROW: usize = 3;
 const RECEIVERS: [&str; 3] = ["receiver-1", "receiver-2", "receiver-3"];
@@ -38,13 +36,13 @@ pub fn full_disks(case: &mut Case) -> Result<(), Problem> {
     if kind == "ext4" {
         let image = case.path("small.img");
         std::fs::File::create(&image)
-            .and_then(|file| file.set_len(FILESYSTEM_MIB << 20))
+            .and_then(|file| file.set_len(filesystem_bytes(case)))
             .map_err(problem("cannot make the image of the small filesystem"))?;
         let image = image.to_string_lossy().into_owned();
         run("mkfs.ext4", &["-q", "-F", "-m", "0", "-N", "4096", &image])?;
         run("mount", &["-t", "ext4", "-o", "loop", &image, &target])?;
     } else {
-        run("mount", &["-t", "tmpfs", "-o", &format!("size={FILESYSTEM_MIB}m"), "heliograph", &target])?;
+        run("mount", &["-t", "tmpfs", "-o", &format!("size={}", filesystem_bytes(case)), "heliograph", &target])?;
     }
     let _small = Mounted::at(&point);
     let mut setup = case.setup(case.shape.nodes, Vec::new());
@@ -86,12 +84,18 @@ pub fn full_disks(case: &mut Case) -> Result<(), Problem> {
     cluster.check_alive()
 }
 
+fn filesystem_bytes(case: &Case) -> u64 {
+    let further_files = u64::from(case.shape.cores) * u64::from(case.shape.drives) - 1;
+    FILESYSTEM_BYTES + case.shape.nodes * further_files * CHUNK_FILE_BYTES
+}
+
 /// Sends until nothing fits any more.
 fn fill(case: &mut Case, sender: &Sender, ledger: &mut Ledger, round: usize, tally: &mut Tally) -> Result<(), Problem> {
     // Has its own generator, so that the number of images that fit does not change later choices.
     let mut random = Random::new(case.random.number(), "full disk");
     let mut in_a_row = 0;
-    for image in 0..IMAGES_MAX {
+    let images_max = 2 * filesystem_bytes(case) / IMAGE_BYTES as u64;
+    for image in 0..images_max {
         case.check_interrupt()?;
         let name = format!("full-{round}-{image}");
         let receivers = [random.one(&RECEIVERS).to_owned()];
@@ -112,5 +116,5 @@ fn fill(case: &mut Case, sender: &Sender, ledger: &mut Ledger, round: usize, tal
             return Ok(());
         }
     }
-    Err(Problem(format!("the disk is not full after {IMAGES_MAX} images")))
+    Err(Problem(format!("the disk is not full after {images_max} images")))
 }
