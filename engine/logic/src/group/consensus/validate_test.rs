@@ -210,13 +210,9 @@ fn positions_near_the_end_of_the_number_range_are_refused() {
 
 #[test]
 fn message_without_a_term_is_refused_since_raft_treats_it_as_local() {
-    refuse(
-        Scene::Candidate,
-        RaftMessage { term: Term(4), ..append() },
-        |m| m.term = Term(0),
-        "Position",
-        cfg!(debug_assertions),
-    );
+    // It panics only if the profile gives that crate debug assertions.
+    let is_deadly = stage(Scene::Candidate).panics(RaftMessage { term: Term(0), ..append() });
+    refuse(Scene::Candidate, RaftMessage { term: Term(4), ..append() }, |m| m.term = Term(0), "Position", is_deadly);
 }
 
 /// Raft paper, section 5.4.1: a leader has all entries with which it requested votes; here they must also be durable.
