@@ -6,12 +6,24 @@ use std::thread;
 
 use sim::mutants::{CAUGHT_BY_LOGIC, Mutant, SEEDS_MAX, hunt};
 
+/// Lines with a mutant and the seed that last caught it. They only save time. tests/README.md says how to renew them.
+const KNOWN_SEEDS: &str = include_str!("mutant-seeds");
+
+fn known_seed(mutant: Mutant) -> Option<u64> {
+    let (_, seed) = KNOWN_SEEDS.lines().filter_map(|line| line.split_once(' ')).find(|line| line.0 == mutant.name())?;
+    seed.parse().ok().filter(|seed| (1..=SEEDS_MAX).contains(seed))
+}
+
+fn is_caught(mutant: Mutant) -> bool {
+    known_seed(mutant).and_then(|seed| hunt(mutant, seed, 1)).or_else(|| hunt(mutant, 1, SEEDS_MAX)).is_some()
+}
+
 #[test]
 fn every_mutant_is_caught() {
     let (next, missed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let work = || {
         while let Some(&mutant) = Mutant::ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
-            if !CAUGHT_BY_LOGIC.contains(&mutant) && hunt(mutant, 1, SEEDS_MAX).is_none() {
+            if !CAUGHT_BY_LOGIC.contains(&mutant) && !is_caught(mutant) {
                 missed.lock().unwrap().push(mutant.name());
             }
         }

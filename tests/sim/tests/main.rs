@@ -1,0 +1,14 @@
+//! Tests on simulated clusters. They are one program, since cargo links each program anew and runs one after the other.
+
+mod bad_days;
+mod full;
+mod lines;
+mod links;
+mod members;
+mod mutants;
+mod power;
+mod repair;
+mod rot;
+mod slow;
+mod versions;
+mod walk;
