@@ -12,7 +12,7 @@ use cluster::random::Random;
 use logic::group::log::{Reader, used_bytes};
 use memchr::memmem;
 
-use super::site::{Site, files, overwrite, text};
+use super::site::{Names, Site, files, overwrite, text};
 use crate::setup::PATIENCE;
 
 const SECTOR: usize = 512;
@@ -95,6 +95,11 @@ fn stamps(path: &Path) -> Vec<(PathBuf, u64, i64, i64)> {
     inner.chain([(path.to_owned(), own.len(), own.ctime(), own.ctime_nsec())]).collect()
 }
 
+fn has_both_copies_of_pages(files: &[&Original]) -> bool {
+    let with_ending = |ending: &'static str| files.iter().filter_map(move |file| text(&file.path).strip_suffix(ending));
+    with_ending("-a.pages").any(|stem| with_ending("-b.pages").any(|other| other == stem))
+}
+
 fn run_trials(site: &Site, directories: &[PathBuf], parity: u64) {
     let seeds = std::env::var("HELIO_SALVAGE_SEEDS").unwrap_or("0..48".to_owned());
     let (first, end) = seeds.split_once("..").expect("HELIO_SALVAGE_SEEDS is like 0..1000");
@@ -151,7 +156,9 @@ fn run_trials(site: &Site, directories: &[PathBuf], parity: u64) {
             }
         }
         let before = stamps(site.cluster.folder());
-        let saved = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| site.salvage(&left, &[]))).expect(&story);
+        let names = if has_both_copies_of_pages(&damaged) { Names::MayBeLost } else { Names::Kept };
+        let salvage = std::panic::AssertUnwindSafe(|| site.salvage_with(&left, &[], names));
+        let saved = std::panic::catch_unwind(salvage).expect(&story);
         assert_eq!(stamps(site.cluster.folder()), before, "{story}");
         // A log that has lost its end together with the last round identifiers may look whole.
         let is_hit = |kind| damaged.iter().any(|file| text(&file.path).ends_with(kind));

@@ -140,6 +140,11 @@ impl Site {
 
     /// Salvages into a new folder, and checks that each file is a picture that was sent, with its details.
     pub fn salvage(&self, directories: &[PathBuf], more: &[&str]) -> Saved {
+        self.salvage_with(directories, more, Names::Kept)
+    }
+
+    /// The same, for directories that may have lost descriptions.
+    pub fn salvage_with(&self, directories: &[PathBuf], more: &[&str], names: Names) -> Saved {
         let out = tempfile::tempdir().unwrap();
         let ran = salvage(directories, &[&["--out", text(out.path())], more].concat());
         let mut all = Pictures::new();
@@ -149,7 +154,10 @@ impl Site {
             let (path, _) =
                 self.sent.iter().find(|(_, sent)| **sent == bytes).unwrap_or_else(|| panic!("wrong bytes: {line}"));
             let receiver = line["receiver"].as_str().unwrap().to_owned();
-            if receiver != "unknown" {
+            let by_id = format!("{receiver}/{}-", line["image"].as_str().unwrap());
+            let is_named_by_id = line["path"].is_null() && line["file"].as_str().unwrap().starts_with(&by_id);
+            let is_lost = names == Names::MayBeLost && is_named_by_id;
+            if receiver != "unknown" && !is_lost {
                 assert!(line["file"] == format!("{receiver}/{path}") && line["labels"]["of"] == **path, "{line}");
             }
             if line["maybe_received"] == false {
@@ -160,6 +168,13 @@ impl Site {
         assert_eq!(files(out.path()).iter().filter(|file| !file.ends_with("@salvaged.jsonl")).count(), all.len());
         Saved { ran, all, certain }
     }
+}
+
+/// Whether a picture must be saved under its path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Names {
+    Kept,
+    MayBeLost,
 }
 
 #[derive(Debug)]
