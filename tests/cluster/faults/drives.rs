@@ -320,16 +320,19 @@ fn chunk_files(drives: &[PathBuf]) -> Result<Vec<PathBuf>, Problem> {
     Ok(files)
 }
 
-/// Overwrites these bytes of an image, whichever core and drive store them.
+/// Overwrites these bytes of an image, whichever core and drive store them. A write that was repeated leaves an unused copy, so it
+/// overwrites all.
 fn overwrite(drives: &[PathBuf], bytes: &[u8]) -> Result<(), Problem> {
+    let mut copies = 0;
     for path in chunk_files(drives)? {
         let stored = fs::read(&path).map_err(problem(path.display()))?;
-        if let Some(offset) = stored.windows(bytes.len()).position(|found| found[0] == bytes[0] && found == bytes) {
-            let file = File::options().write(true).open(&path);
-            return file.and_then(|file| file.write_all_at(b"wrong", offset as u64)).map_err(problem(path.display()));
+        let file = File::options().write(true).open(&path).map_err(problem(path.display()))?;
+        for offset in memchr::memmem::find_iter(&stored, bytes) {
+            file.write_all_at(b"wrong", offset as u64).map_err(problem(path.display()))?;
+            copies += 1;
         }
     }
-    Err(Problem("no chunk file has the image".into()))
+    if copies == 0 { Err(Problem("no chunk file has the image".into())) } else { Ok(()) }
 }
 
 /// Sends a batch of pictures, numbered from `first`.
