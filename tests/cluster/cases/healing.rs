@@ -3,13 +3,14 @@
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
+use std::time::{Duration, Instant};
 
 use client::{Routing, Sender};
 use cluster::{Cluster, Ledger, Problem};
 
 use crate::setup::{PATIENCE, helio, receive_and_check, register, send, three_nodes, three_nodes_with, wait_settled};
 
-/// Flips a bit of the node's log, at `thousandths` of the used part of its last segment.
+/// Changes a byte of the node's log, at `thousandths` of the used part of its last segment.
 fn rot(cluster: &Cluster, number: u64, thousandths: usize) {
     let mut segments: Vec<_> = fs::read_dir(cluster.data_path(number).join("log"))
         .unwrap()
@@ -25,7 +26,8 @@ fn rot(cluster: &Cluster, number: u64, thousandths: usize) {
     let file = OpenOptions::new().read(true).write(true).open(path).unwrap();
     let mut byte = [0];
     file.read_exact_at(&mut byte, at as u64).unwrap();
-    file.write_all_at(&[byte[0] ^ 4], at as u64).unwrap();
+    // Unlike a flip, a second call does not undo this.
+    file.write_all_at(&[byte[0].wrapping_add(4)], at as u64).unwrap();
 }
 
 fn sender(cluster: &Cluster) -> Sender {
@@ -118,18 +120,20 @@ fn status_reports_rot_at_the_end_of_a_running_log_until_more_entries_follow() {
     let victim = cluster.numbers().into_iter().find(|number| *number != leader).unwrap();
     wait_settled(&mut cluster);
     let nodes = cluster.client_addresses().join(",");
-    // On a busy machine the leader probes the disks. Each such entry writes the damaged block again.
-    let mut rotten_at = None;
+    // On a busy machine the leader probes the disks. Each such entry writes the damaged block again, maybe long after the status has
+    // counted it. So the damage is repeated until it lasts.
+    let mut damaged: Option<Instant> = None;
     let tells = |cluster: &mut Cluster| {
-        let last = cluster.status(victim)?.last;
-        if rotten_at.replace(last) != Some(last) {
+        let before = cluster.status(victim)?;
+        if !before.log_rotten && damaged.is_none_or(|at| at.elapsed() > Duration::from_secs(3)) {
             rot(cluster, victim, 999);
+            damaged = Some(Instant::now());
         }
         let shown = helio(&nodes, &["status"]).stdout;
         let told: serde_json::Value = serde_json::from_str(&helio(&nodes, &["status", "--json"]).stdout).unwrap();
         let status = cluster.status(victim)?;
         let is_shown = shown.matches("follower, rot").count() == 1;
-        if status.log_rotten && status.last == last && is_shown { Ok(told) } else { Err(Problem(shown)) }
+        if status.log_rotten && status.last == before.last && is_shown { Ok(told) } else { Err(Problem(shown)) }
     };
     let told = cluster.wait_for("the node to report the rot", PATIENCE, tells).unwrap();
     let rotten: Vec<u64> = (told["nodes"].as_array().unwrap().iter())
