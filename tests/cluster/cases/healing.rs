@@ -118,17 +118,18 @@ fn status_reports_rot_at_the_end_of_a_running_log_until_more_entries_follow() {
     }
     let leader = cluster.wait_leader(PATIENCE).unwrap().0;
     let victim = cluster.numbers().into_iter().find(|number| *number != leader).unwrap();
-    wait_settled(&mut cluster);
     let nodes = cluster.client_addresses().join(",");
-    // On a busy machine the leader probes the disks. Each such entry writes the damaged block again, maybe long after the status has
-    // counted it. So the damage is repeated until it lasts.
-    let mut damaged: Option<Instant> = None;
+    // On a busy machine the leader probes the disks. Such an entry writes the damaged block again, or lets the node replace its log
+    // at once. So each try damages a new last entry.
+    let mut tries: Vec<Instant> = Vec::new();
     let tells = |cluster: &mut Cluster| {
-        let before = cluster.status(victim)?;
-        if !before.log_rotten && damaged.is_none_or(|at| at.elapsed() > Duration::from_secs(3)) {
+        if !cluster.status(victim)?.log_rotten && tries.last().is_none_or(|at| at.elapsed() > Duration::from_secs(5)) {
+            send(&sender(cluster), &mut ledger, &format!("try-{}", tries.len()), &["gallery"], 2000);
+            wait_settled(cluster);
             rot(cluster, victim, 999);
-            damaged = Some(Instant::now());
+            tries.push(Instant::now());
         }
+        let before = cluster.status(victim)?;
         let shown = helio(&nodes, &["status"]).stdout;
         let told: serde_json::Value = serde_json::from_str(&helio(&nodes, &["status", "--json"]).stdout).unwrap();
         let status = cluster.status(victim)?;
