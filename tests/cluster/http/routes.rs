@@ -113,7 +113,14 @@ fn each_content_type_is_found_and_is_a_replay_of_its_own() {
         assert_eq!(found["images"][0]["content_type"], kind);
         let line = format!("POST /v1/inboxes/source/replay?from=a&to=gallery&content_type={pattern}");
         let step = |body: Value| {
-            let answer = site.ask(&line, &[("Idempotency-Key", "same")], body.to_string().as_bytes());
+            let ask = || site.ask(&line, &[("Idempotency-Key", "same")], body.to_string().as_bytes());
+            let began = std::time::Instant::now();
+            let mut answer = ask();
+            // The gateway may be short of memory for a moment, and then asks for a repetition.
+            while answer.status == 503 && began.elapsed() < PATIENCE {
+                std::thread::sleep(std::time::Duration::from_millis(100));
+                answer = ask();
+            }
             assert_eq!(answer.status, 200, "{}", answer.json());
             answer.json()
         };
