@@ -29,6 +29,13 @@ check() { # check NAME COMMAND...: exit code 77 means that the command could not
     esac
 }
 
+# What failed, and why. A test's panic is printed only if the test failed, and has its message in the next line.
+failures() {
+    awk '/^---- .* stdout ----$/ { is_failed = 1 }
+        is_failed && /panicked at / { is_failed = 0; lines = 2 }
+        lines-- > 0 || /^(FAILED: |WRONG: |test .* FAILED$|error: test failed)/ { print substr($0, 1, 300) }' | head -n 12
+}
+
 run_stage() {
     local stage=$1 began=$SECONDS TIMEFORMAT='%0R %0U %0S' wall user system
     # Checks give the verdicts. The subshell fails only if the stage's own shell dies.
@@ -40,7 +47,7 @@ run_stage() {
         printf '%-14s %6d %6d %6d\n' "$stage" "$began" "$wall" $((user + system)) >&9
         printf '\n== %s: %d s, CPU %d s\n' "$stage" "$wall" $((user + system))
         cat "$work/$stage.log"
-        grep -aE '^FAILED: |^test .* FAILED$' "$work/$stage.log" | head -n 10 >>"$work/failures"
+        failures <"$work/$stage.log" >>"$work/failures"
     } 9>>"$work/times"
     rm "$work/$stage.log"
 }

@@ -109,6 +109,7 @@ fn main() -> ExitCode {
         }
     };
     let (word, passed, failed) = if is_good { ("ok", 1, 0) } else { ("FAILED", 0, 1) };
+    println!("test damages ... {word}");
     println!("\ntest result: {word}. {passed} passed; {failed} failed; 0 ignored; 0 measured; 0 filtered out\n");
     if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -213,7 +214,7 @@ fn try_one(
     let template = &templates[random.between(0, templates.len() as u64 - 1) as usize];
     let damage = Damage::draw(&mut random, template, sector_bytes);
     bench.lay_out(template, &damage)?;
-    let outcome = bench.run((template.node, template.nodes), &mut random, damage.file_kind)?;
+    let outcome = bench.run((template.node, template.nodes), &mut random, Some(&damage))?;
     table.lock().map_err(problem("the table"))?.add(&damage, &outcome);
     if let Some(text) = outcome.wrong {
         bench.lay_out(template, &damage)?;
@@ -238,7 +239,7 @@ fn again(directory: &Path, arguments: &Arguments) -> Result<bool, Problem> {
     let bench = Bench::new(folder.path().join("trial"))?;
     let who = (view.node().0, arguments.nodes);
     Template::capture(who, directory)?.lay_out(&bench.data())?;
-    let outcome = bench.run(who, &mut Random::new(arguments.seed.unwrap_or(1), "again"), template::FileKind::Other)?;
+    let outcome = bench.run(who, &mut Random::new(arguments.seed.unwrap_or(1), "again"), None)?;
     println!("{}", outcome.said);
     println!("{}", outcome.wrong.as_deref().unwrap_or("the node did what `helio log verify` had said"));
     Ok(outcome.wrong.is_none())

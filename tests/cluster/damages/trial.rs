@@ -71,7 +71,7 @@ impl Bench {
     }
 
     /// Verifies the directory, starts node `who.0` of `who.1` with it, ends the node, and verifies again.
-    pub fn run(&self, who: (u64, u64), random: &mut Random, damaged: FileKind) -> Result<Outcome, Problem> {
+    pub fn run(&self, who: (u64, u64), random: &mut Random, damage: Option<&Damage>) -> Result<Outcome, Problem> {
         let mut foreseen = verify(&self.data())?;
         // Checked now, because a start that is killed may remove the evidence.
         let is_state_lost = foreseen.is_state_lost();
@@ -96,7 +96,7 @@ impl Bench {
         let seen = self.start(who, ending, is_state_lost)?;
         let after = verify(&self.data())?;
         let wrong = wrong
-            .or_else(|| compare(&foreseen, &seen, damaged, is_lone))
+            .or_else(|| compare(&foreseen, &seen, damage, is_lone))
             .or_else(|| {
                 compare_after(&foreseen, &after, is_lone)
                     .map(|wrong| format!("after the start: {wrong}: {}", after.text))
@@ -295,7 +295,7 @@ impl Foreseen {
 }
 
 /// Returns where the start differs from what `helio log verify` said.
-fn compare(foreseen: &Foreseen, seen: &Seen, damaged: FileKind, is_lone: bool) -> Option<String> {
+fn compare(foreseen: &Foreseen, seen: &Seen, damage: Option<&Damage>, is_lone: bool) -> Option<String> {
     if foreseen.text.contains("panicked") || seen.log.contains("panicked") {
         return Some("a panic".to_owned());
     }
@@ -307,9 +307,9 @@ fn compare(foreseen: &Foreseen, seen: &Seen, damaged: FileKind, is_lone: bool) -
         return Some(format!("`log verify` ended with {} and {:?}", foreseen.code, foreseen.judgement()));
     }
     if foreseen.judgement() == "refuses" {
-        // `log verify` takes the node's number from the marker; the node knows it from its configuration.
         let text = foreseen.next_start().trim_start_matches("the node will refuse to start: ").split_whitespace();
-        let is_same = damaged == FileKind::Marker || seen.log.contains(&text.collect::<Vec<_>>().join(" "));
+        let is_same = seen.log.contains(&text.collect::<Vec<_>>().join(" "))
+            || damage.is_some_and(|damage| explains_other_reason(damage, foreseen, seen));
         return match seen.code {
             Some(REFUSED) if is_same => None,
             Some(REFUSED) => Some("the node refuses for another reason".to_owned()),
@@ -334,6 +334,19 @@ fn compare(foreseen: &Foreseen, seen: &Seen, damaged: FileKind, is_lone: bool) -
         return None; // A lone node is healed as soon as it leads.
     }
     (seen.is_healing != Ok(heals)).then(|| format!("asked whether its log heals, it said {:?}", seen.is_healing))
+}
+
+/// Whether the node is right to refuse in other words than `log verify`.
+fn explains_other_reason(damage: &Damage, foreseen: &Foreseen, seen: &Seen) -> bool {
+    // `log verify` takes the node's number from the marker; the node knows it from its configuration.
+    if damage.file_kind == FileKind::Marker {
+        return true;
+    }
+    // Cores read their files side by side, so either of two damaged chunk files may be found first.
+    let named_by = |text: &str| damage.paths().find(|path| text.contains(&format!("{}: ", path.display())));
+    let refusal = seen.log.lines().last().unwrap_or_default();
+    let files = named_by(foreseen.next_start()).zip(named_by(refusal));
+    damage.file_kind == FileKind::ChunkFile && files.is_some_and(|(one, other)| one.parent() != other.parent())
 }
 
 /// Checks the directory after a start that went as expected.
