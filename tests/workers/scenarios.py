@@ -208,7 +208,8 @@ def worker_that_has_left_costs_no_attempt(stage):
 
 @scenario()
 def hung_handler_loses_its_lease_under_changed_rules(stage):
-    worker = stage.start(jobs=2 if stage.kind in BLOCKING else 1, worker="gpu")
+    # Each attempt costs a thread. After a quick job the image may come in a batch, and that attempt does not count.
+    worker = stage.start(jobs=3 if stage.kind in BLOCKING else 1, worker="gpu")
     stage.works("first")
     stage.rules(attempt_time_ms=SHORT_MS)
     stage.send("stuck.hang")
