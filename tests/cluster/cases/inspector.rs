@@ -7,9 +7,8 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::Instant;
 
-use client::{ProbeLoad, ProbePlan, Receipt, Routing, Sender};
+use client::{Receipt, Routing, Sender};
 use cluster::{Cluster, Ledger, Problem, Process};
-use proto::client::Target;
 use proto::ids::ImageId;
 use serde_json::Value;
 
@@ -138,10 +137,7 @@ fn a_followed_log_shows_each_entry_once_across_segments_and_restarts() {
         wait_until("the images are followed", || images(&ready.shown()).len() >= (round + 1) * IMAGES);
         // Fills more than a segment, in steps smaller than the log that is kept: one step late, a reader misses nothing.
         for _ in 0..4 {
-            let (in_flight, payload_bytes, duration) = (64, 1024, PATIENCE);
-            let plan = ProbePlan { in_flight, payload_bytes, duration, count_max: Some(300) };
-            let mut load = ProbeLoad::connect(&cluster.options(Routing::Any, PATIENCE), Target::Any).unwrap();
-            load.run(&plan, |_| {}).unwrap();
+            cluster::probes::commit(&cluster.options(Routing::Any, PATIENCE), 300).unwrap();
             wait_settled(&mut cluster);
             for (number, following) in &followed {
                 let upto = cluster.status(*number).unwrap().committed.0;

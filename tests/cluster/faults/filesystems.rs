@@ -3,12 +3,11 @@
 
 use std::path::{Path, PathBuf};
 
-use client::{ProbeLoad, ProbePlan, Routing};
+use client::Routing;
 use cluster::drive::{Device, Mounted};
 use cluster::network::run;
 use cluster::nodes::Place;
 use cluster::{Cluster, Problem, problem};
-use proto::client::Target;
 
 use crate::HELIO;
 use crate::case::Case;
@@ -123,9 +122,7 @@ pub fn outrun(cluster: &Cluster) -> Result<(), Problem> {
     let mut client = client::Client::new(options.clone()).map_err(problem("client"))?;
     // Waits for a leader.
     client.probe(&[0]).map_err(problem("a probe"))?;
-    let mut probes = ProbeLoad::connect(&options, Target::Any).map_err(problem("probes"))?;
-    let plan = ProbePlan { in_flight: 64, payload_bytes: 1024, duration: PATIENCE, count_max: Some(4000) };
-    probes.run(&plan, |_| {}).map(drop).map_err(problem("probes"))
+    cluster::probes::commit(&options, 4000)
 }
 
 fn check_doctor(config: &Path, warning: Option<&str>) -> Result<(), Problem> {

@@ -3,11 +3,9 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
-use client::{Client, ProbeLoad, ProbePlan, Routing, Rules, SendError, Sender, Worker};
+use client::{Client, Routing, Rules, SendError, Sender, Worker};
 use cluster::{Cluster, Ledger, Setup};
-use proto::client::Target;
 use proto::error::Refusal;
 
 use crate::setup::{PATIENCE, hand_over, receive_and_check, send, settle, shaped};
@@ -65,22 +63,13 @@ pub fn run(folder: &Path) {
     }
     // Other programs take the last byte. The log reuses its own space, however much is written.
     fill(&folder.join("taken")).unwrap();
-    let options = cluster.options(Routing::Any, PATIENCE);
-    // Probes are refused while a leader without room hands over. How many, depends only on how long that takes.
-    let (mut missing, begun) = (PROBES, Instant::now());
-    while missing > 0 {
-        assert!(begun.elapsed() < 3 * PATIENCE, "{missing} probes are refused for good");
-        let plan = ProbePlan { in_flight: 16, payload_bytes: 1000, duration: PATIENCE, count_max: Some(missing) };
-        let report = ProbeLoad::connect(&options, Target::Any).unwrap().run(&plan, |_| {}).unwrap();
-        assert_eq!(report.committed + report.refused, missing, "{report:?}");
-        missing = report.refused;
-    }
+    cluster::probes::commit(&cluster.options(Routing::Any, PATIENCE), PROBES).unwrap();
     for number in cluster.numbers() {
         cluster.stop(number).unwrap();
         cluster.start_node(number).unwrap();
         cluster.wait_ready(PATIENCE).unwrap();
     }
-    let mut worker = Worker::open(options, "detect").unwrap();
+    let mut worker = Worker::open(cluster.options(Routing::Any, PATIENCE), "detect").unwrap();
     worker.run_until_idle(std::time::Duration::from_secs(1), |_, _| Ok(None)).unwrap();
     assert_eq!(client.inbox("detect").unwrap().images, 0, "a pool drains on a full disk");
     receive_and_check(&cluster, &ledger, "gallery");

@@ -17,6 +17,7 @@ pub mod keyring;
 pub mod ledger;
 pub mod network;
 pub mod nodes;
+pub mod probes;
 pub mod process;
 pub mod random;
 pub mod shape;
