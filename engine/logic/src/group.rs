@@ -5,6 +5,17 @@
 //!                 -> Rejoining -> vote durable -> identity durable -> Running, healing
 //! ```
 //! A member (`running`) joins `consensus` and `state` with three parts: the `leader`'s duties, `queries`, and each `snapshot`.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `running`, `recovery` | how a member joins the parts below; how it starts |
+//! | `membership` | how a cluster forms, and who belongs to it |
+//! | `consensus`, `log` | elections and replication; the log on disk |
+//! | `state`, `snapshot` | what the records mean; the files that replace old entries |
+//! | `leader`, `queries` | the leader's duties; answers from the state |
+//! | `histories` | whom this node may follow, and when a majority contradicts it |
+//! | `claims` | which image bytes the cores of this node keep |
+//! | `forecast`, `mending` | what a start would do to the files, for `helio log verify` and `repair` |
 
 mod claims;
 pub mod consensus;

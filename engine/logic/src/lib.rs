@@ -1,6 +1,7 @@
 //! Every decision of Heliograph. No clock, file, socket, thread or async.
 //!
 //! `image` and `group` never name each other; they talk through the messages of `seam`, which `shard` routes.
+//! The comment at the top of each folder says what its files decide.
 
 pub mod group;
 pub mod image;

@@ -177,9 +177,12 @@ fn apply(state: &mut State, index: u64, payload: &[u8]) -> Option<Outcome> {
 
 /// Checks a state to which all records were applied.
 fn check_state(state: &State) {
-    assert_eq!((state.cluster(), state.copies(), state.image_bytes_max()), (CLUSTER, 2, 64 << 20));
-    assert_eq!(state.inbox_of("gallery"), Some((InboxId(3), InboxSeq(2))));
-    assert_eq!(state.inbox_of("album"), Some((InboxId(5), InboxSeq(0))));
+    assert_eq!(
+        (state.cluster().id(), state.cluster().copies(), state.cluster().image_bytes_max()),
+        (CLUSTER, 2, 64 << 20)
+    );
+    assert_eq!(state.inboxes().inbox_of("gallery"), Some((InboxId(3), InboxSeq(2))));
+    assert_eq!(state.inboxes().inbox_of("album"), Some((InboxId(5), InboxSeq(0))));
     let down: Vec<NodeId> =
         state.ring().members().iter().filter(|member| !member.up).map(|member| member.node).collect();
     assert_eq!(down, [NodeId(3)]);

@@ -305,12 +305,13 @@ impl Model {
                 let mut emptied = 0;
                 for freed in &changed {
                     assert!(lost.records.contains(&freed.index) && freed.holders.contains(&lost.holder));
-                    emptied += usize::from(self.states[0].holders_of(freed.index) == Some(&[]));
+                    emptied += usize::from(self.states[0].images().holders_of(freed.index) == Some(&[]));
                 }
                 assert!(emptied <= 1, "one record makes at most one image damaged");
                 if let Some(inbox) = told {
                     assert_eq!(emptied, 1);
-                    let damaged = changed.iter().find(|freed| self.states[0].holders_of(freed.index) == Some(&[]));
+                    let damaged =
+                        changed.iter().find(|freed| self.states[0].images().holders_of(freed.index) == Some(&[]));
                     let image = damaged.expect("one of them is").image;
                     self.inboxes.get_mut(&inbox).expect("a sender that is registered").assigned.push(index);
                     self.waiting.insert(index, (image, 1));
@@ -372,12 +373,12 @@ impl Model {
         let (clients, sessions, undelivered) = state.counts();
         assert_eq!((clients, undelivered), (self.inboxes.len() as u64, self.waiting.len() as u64));
         assert!(sessions <= self.sessions.len() as u64);
-        let live: Vec<(LogIndex, ImageId)> = state.undelivered().collect();
+        let live: Vec<(LogIndex, ImageId)> = state.images().undelivered().collect();
         let expected: Vec<(LogIndex, ImageId)> =
             self.waiting.iter().map(|(index, (image, _))| (*index, *image)).collect();
         assert_eq!(live, expected);
         for (id, inbox) in &self.inboxes {
-            assert_eq!(state.inbox_of(&inbox.name), Some((*id, InboxSeq(inbox.acked))));
+            assert_eq!(state.inboxes().inbox_of(&inbox.name), Some((*id, InboxSeq(inbox.acked))));
             let entries = state.reader().entries_after(*id, InboxSeq(0), usize::MAX);
             let found: Vec<(u64, LogIndex)> = entries.iter().map(|entry| (entry.seq.0, entry.index)).collect();
             let expected = (inbox.acked + 1..).zip(inbox.assigned[inbox.acked as usize..].iter().copied());

@@ -97,8 +97,8 @@ impl Run {
     pub(crate) fn sound_copies(&self) -> BTreeMap<LogIndex, BTreeSet<NodeId>> {
         let state = self.world.checks.state();
         let copies_of = |&record: &LogIndex| {
-            let (image, fingerprint) = state.image_at(record)?;
-            let holders = state.holders_of(record).filter(|holders| !holders.is_empty())?;
+            let (image, fingerprint) = state.images().image_at(record)?;
+            let holders = state.images().holders_of(record).filter(|holders| !holders.is_empty())?;
             let is_sound =
                 |at: &Address| self.world.nodes[&at.node].has_sound(at.core, ObjectId { image, fingerprint });
             Some((record, holders.iter().map(|holder| holder.address).filter(is_sound).map(|at| at.node).collect()))

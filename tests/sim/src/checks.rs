@@ -180,7 +180,8 @@ impl Checks {
     pub fn descriptions_of(&mut self, state: &State) {
         for place @ (inbox, seq) in self.history.places() {
             let image = self.history.image_at(place);
-            let piece = state.name_of(inbox).and_then(|name| state.reader().piece_at(name, seq, 0, true).ok());
+            let piece =
+                state.inboxes().name_of(inbox).and_then(|name| state.reader().piece_at(name, seq, 0, true).ok());
             if let Some(piece) = piece.filter(|piece| piece.entry.image == image.id)
                 && !self.history.erased.contains_key(&image.owner)
             {
@@ -204,7 +205,7 @@ impl Checks {
 
     /// How many of them are not given up.
     pub fn staying_voters(&self) -> usize {
-        self.voters().into_iter().filter(|&node| !self.state.is_gone(node)).count()
+        self.voters().into_iter().filter(|&node| !self.state.members().is_gone(node)).count()
     }
 
     /// Whether images have too few copies, by the committed records.
@@ -214,7 +215,7 @@ impl Checks {
 
     /// Members that do not leave, by the committed records.
     pub fn staying_members(&self) -> usize {
-        self.state.staying_members()
+        self.state.members().staying()
     }
 
     /// All members, by the committed records.
@@ -234,12 +235,12 @@ impl Checks {
 
     /// Copies of each image.
     pub fn copies(&self) -> u8 {
-        self.state.copies()
+        self.state.cluster().copies()
     }
 
     /// The node that stores the most images, and how many.
     pub fn fullest(&self) -> (NodeId, u64) {
-        self.state.stored().into_iter().max_by_key(|&(_, images)| images).unwrap_or_default()
+        self.state.images().stored().into_iter().max_by_key(|&(_, images)| images).unwrap_or_default()
     }
 
     /// Whether a node is a member that is to be removed.
@@ -308,8 +309,9 @@ impl Checks {
         if let RecordBody::Copied(copies) | RecordBody::Replaced(copies, _) = &record.body {
             self.check_copied(index, copies, disks);
         }
-        let is_whole =
-            |index, holder: &Holder| self.state.is_holder(index, holder) && !self.state.is_coming(index, holder);
+        let is_whole = |index, holder: &Holder| {
+            self.state.images().is_holder(index, holder) && !self.state.images().is_coming(index, holder)
+        };
         let was_holder = |lost: &Copies| lost.records.iter().any(|&index| is_whole(index, &lost.holder));
         let gives_up = matches!(&record.body, RecordBody::Lost(lost) if was_holder(lost));
         let outcome = self.state.apply(LogIndex(index), &record);
@@ -332,7 +334,7 @@ impl Checks {
         if matches!(record.body, RecordBody::Enable { .. } | RecordBody::RingChange { rejoin: Some(_), .. }) {
             self.check_floors(index, disks);
         }
-        let copies = usize::from(self.state.copies());
+        let copies = usize::from(self.state.cluster().copies());
         self.copies_min = self.copies_min.min(copies);
         if let Outcome::Copied(freed) | Outcome::Copying(_, freed) = &outcome {
             for freed in freed {
@@ -394,8 +396,8 @@ impl Checks {
         for member in self.state.ring().members() {
             let node = member.node;
             let Some(identity) = disks.identity(node) else { continue };
-            let is_its =
-                identity.incarnation() == member.incarnation || self.state.rejoined_with(node) == Some(identity.nonce);
+            let is_its = identity.incarnation() == member.incarnation
+                || self.state.members().rejoined_with(node) == Some(identity.nonce);
             self.made += 1;
             assert!(
                 !is_its || identity.floor >= enabled,
@@ -407,8 +409,8 @@ impl Checks {
     /// Whoever counts as a holder from now on has the bytes on disk.
     fn check_copied(&mut self, index: u64, copies: &Copies, disks: &Disks<'_>) {
         let Copies { holder, records } = copies;
-        for &record in records.iter().filter(|&&record| self.state.is_coming(record, holder)) {
-            let (image, fingerprint) = self.state.image_at(record).expect("somebody gets its bytes");
+        for &record in records.iter().filter(|&&record| self.state.images().is_coming(record, holder)) {
+            let (image, fingerprint) = self.state.images().image_at(record).expect("somebody gets its bytes");
             let is_there = disks.is_spoiled(holder) || disks.has(holder.address, image, fingerprint);
             let address = holder.address;
             assert!(is_there, "record {index} says that {address} has {image}: {}", disks.describe(address, image));

@@ -140,7 +140,7 @@ impl Run {
     /// A drive is away while no node has room for all its images, and then the other holder's copies rot. The drive comes back.
     pub fn full_node_has_the_last_copy(&mut self) {
         let holder = self.keep_images(100);
-        let stored = self.world.checks.state().stored();
+        let stored = self.world.checks.state().images().stored();
         self.world.nodes().into_iter().for_each(|node| self.world.fill(node, true));
         self.node(holder).drives.away_until_us.insert(DriveId(1), u64::MAX);
         self.world.retire_drive(holder, DriveId(1));
@@ -158,7 +158,7 @@ impl Run {
     /// A holder is given up, and a node that may get its images writes slowly. With five nodes, no record waits for that one.
     pub fn new_holder_has_a_slow_drive(&mut self) {
         let holder = self.keep_images(4);
-        let stored = self.world.checks.state().stored();
+        let stored = self.world.checks.state().images().stored();
         let empty = self.world.nodes().into_iter().find(|node| stored.iter().all(|(other, _)| other != node));
         self.world.crash(holder, Fault::Kill);
         self.restarts.insert(holder, u64::MAX);
@@ -166,7 +166,7 @@ impl Run {
         self.world.crawl(empty.expect("there are more nodes than copies"), Fault::DyingDisk, 5 * SECOND_US);
         self.eventually("the images have new copies", |run| {
             run.change(ClusterChange::Gone(holder));
-            run.world.checks.state().is_gone(holder) && !run.world.checks.lacks_copies()
+            run.world.checks.state().members().is_gone(holder) && !run.world.checks.lacks_copies()
         });
         self.receive_all();
     }

@@ -41,18 +41,20 @@ impl KeyChecks {
         if let RecordBody::Grant(grant) | RecordBody::Restrict(grant) = record {
             self.changes.insert(state.applied(), grant.key);
         }
-        for key in self.allowed.keys().filter(|key| state.grants().get(key).is_none_or(|grant| grant.is_revoked())) {
+        for key in
+            self.allowed.keys().filter(|key| state.keys().grants().get(key).is_none_or(|grant| grant.is_revoked()))
+        {
             self.void_since.entry(*key).or_insert(state.applied());
         }
-        for grant in state.grants().values().filter(|grant| !grant.is_revoked()) {
+        for grant in state.keys().grants().values().filter(|grant| !grant.is_revoked()) {
             let key = &grant.key;
             self.void_since.remove(key);
             self.allowed.entry(*key).or_default().extend(grant.receive.iter().cloned());
             let root = self.parents.get(key).unwrap_or(key);
             assert!(!self.ended.contains(key) && !self.ended.contains(root), "{key:?} of {root:?} has not ended");
-            let is_restricted = state.terms().get(key).is_some_and(|terms| terms.is_restricted);
+            let is_restricted = state.keys().terms().get(key).is_some_and(|terms| terms.is_restricted);
             assert_eq!(is_restricted, self.restricted.contains(root), "the restriction of {key:?}");
-            if let Some(parent) = state.grants().get(root) {
+            if let Some(parent) = state.keys().grants().get(root) {
                 assert_eq!((grant.administer, &grant.receive), (parent.administer, &parent.receive), "{key:?}");
             }
         }
@@ -60,7 +62,7 @@ impl KeyChecks {
 
     /// A full table forgets only revoked tokens. Such a key is a new one if it is granted again.
     fn follow_table(&mut self, state: &State) {
-        let former = std::mem::replace(&mut self.table, Arc::clone(state.grants()));
+        let former = std::mem::replace(&mut self.table, Arc::clone(state.keys().grants()));
         for (key, grant) in former.iter().filter(|(key, _)| !self.table.contains_key(key)) {
             assert!(grant.is_revoked_token(), "{key:?} is forgotten, but is no revoked token");
         }

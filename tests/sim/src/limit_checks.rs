@@ -46,7 +46,9 @@ impl LimitChecks {
         }
         for (&inbox, limits) in &mut self.inboxes {
             let (_, change, delay_ms) = changed.filter(|changed| changed.0 == inbox).unwrap_or_default();
-            for ((limit, named), found) in limits.iter_mut().zip(values(change)).zip(values(state.rules_of(inbox))) {
+            for ((limit, named), found) in
+                limits.iter_mut().zip(values(change)).zip(values(state.inboxes().rules_of(inbox)))
+            {
                 limit.check(found.unwrap_or(0), named, delay_ms, now_ms);
             }
         }

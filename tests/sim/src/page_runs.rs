@@ -90,12 +90,13 @@ impl Run {
     pub fn claim_comes_from_a_snapshot(&mut self) {
         self.pile_up(200);
         let leader = self.world.leader();
-        let before = self.world.checks.state().stored();
+        let before = self.world.checks.state().images().stored();
         self.submit_one(100);
-        while self.world.checks.state().stored() == before {
+        while self.world.checks.state().images().stored() == before {
             self.step();
         }
-        let mut holders = self.world.checks.state().stored().into_iter().filter(|stored| !before.contains(stored));
+        let mut holders =
+            self.world.checks.state().images().stored().into_iter().filter(|stored| !before.contains(stored));
         let (away, _) = holders.find(|(node, _)| Some(*node) != leader).expect("it has two copies");
         self.world.isolate(away, true);
         self.pile_up(200);
@@ -112,14 +113,14 @@ impl Run {
     pub fn busy_inbox_is_spread(&mut self) {
         self.pile_up(20);
         let nodes = self.world.nodes();
-        assert!(self.world.checks.state().stored().len() < nodes.len(), "spread without need");
+        assert!(self.world.checks.state().images().stored().len() < nodes.len(), "spread without need");
         nodes.iter().for_each(|node| self.world.crawl(*node, Fault::DyingDisk, 5 * SECOND_US));
         for _ in 0..500 {
             self.submit_one(100);
             self.pass(SECOND_US / 200);
         }
         self.eventually("the images are accepted", |run| run.book.open() == 0);
-        let stored = self.world.checks.state().stored();
+        let stored = self.world.checks.state().images().stored();
         assert!(stored.len() == nodes.len() && self.world.checks.marked_slow == 0, "{stored:?}");
         self.receive_all();
     }
@@ -129,7 +130,7 @@ impl Run {
         self.pile_up(20);
         let full = self.world.checks.fullest().0;
         self.world.fill(full, true);
-        let is_empty = |run: &mut Run| run.world.checks.state().stored().iter().all(|(node, _)| *node != full);
+        let is_empty = |run: &mut Run| run.world.checks.state().images().stored().iter().all(|(node, _)| *node != full);
         self.eventually("its copies have moved", is_empty);
         self.submit_one(10);
         while self.book.open() > 0 {

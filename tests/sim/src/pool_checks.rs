@@ -108,7 +108,7 @@ impl PoolChecks {
         let record = &record.body;
         self.limits.after(record, outcome, state);
         if let Outcome::Inbox(Ok(changed), _) = outcome
-            && state.is_pool(changed.inbox)
+            && state.inboxes().is_pool(changed.inbox)
             && !self.pools.contains(&changed.inbox)
         {
             self.pools.push(changed.inbox);
@@ -117,7 +117,7 @@ impl PoolChecks {
             state.reader().entries_after(pool, InboxSeq(0), usize::MAX).into_iter().map(move |entry| (pool, entry.seq))
         };
         let now: BTreeMap<Place, Option<Work>> =
-            self.pools.iter().flat_map(of).map(|place| (place, state.work_at(place))).collect();
+            self.pools.iter().flat_map(of).map(|place| (place, state.leases().work_at(place))).collect();
         if let (RecordBody::Ready(ready), Some(_)) = (record, outcome.accepted())
             && let Some(input) = ready.input
         {
@@ -139,7 +139,7 @@ impl PoolChecks {
         }
         for (place, image) in &self.images {
             assert!(
-                !image.is_corrected_by(record) || !state.has_lapsed(place.0, image.lapsed),
+                !image.is_corrected_by(record) || !state.leases().has_lapsed(place.0, image.lapsed),
                 "{image:?} can be refunded again"
             );
             match now.get(place) {
@@ -162,12 +162,12 @@ impl PoolChecks {
         self.images.retain(|place, _| now.contains_key(place));
         for (place, work) in now {
             let attempts = work.as_ref().map_or(0, |work| work.attempts);
-            assert!(attempts <= state.rules_of(place.0).attempts(), "{place:?} has {attempts} attempts");
+            assert!(attempts <= state.inboxes().rules_of(place.0).attempts(), "{place:?} has {attempts} attempts");
             let fresh = Image { accepted_ms: state.log_time_ms(), ..Image::default() };
             self.images.entry(place).or_insert(fresh).follow(
                 work,
                 record,
-                state.log_time_ms() + state.rules_of(place.0).lease_ms(),
+                state.log_time_ms() + state.inboxes().rules_of(place.0).lease_ms(),
             );
         }
         self.note_lease(record, outcome, &taken, state.log_time_ms());
@@ -179,7 +179,7 @@ impl PoolChecks {
         let RecordBody::ChangeInbox(change, _) = record else { return };
         let (InboxAction::Lease { lease, .. } | InboxAction::Renew { lease, .. }) = change.body else { return };
         let mut left = taken.len();
-        for out in state.held_by(change.inbox, lease, batch_of(record)) {
+        for out in state.leases().held_by(change.inbox, lease, batch_of(record)) {
             let place = (out.inbox, out.place);
             let known = self.leases.insert(out.lease, (place, out.until_ms));
             assert!(
@@ -239,7 +239,7 @@ impl PoolChecks {
     }
 
     fn may_go(&self, place: Place, record: &RecordBody, outcome: &Outcome, state: &State) -> bool {
-        let (image, rules, now_ms) = (&self.images[&place], state.rules_of(place.0), state.log_time_ms());
+        let (image, rules, now_ms) = (&self.images[&place], state.inboxes().rules_of(place.0), state.log_time_ms());
         let action = match record {
             RecordBody::Ready(ready) => return ready.input == Some(place) && outcome.accepted().is_some(),
             RecordBody::ChangeHistory(_) => return true, // `history::model` judges these.

@@ -83,9 +83,9 @@ impl QueryChecks {
             ClientRequest::Slip { sender, name, path, .. } => {
                 state.slip(sender, name, path).map_or(Truth::Unregistered, Truth::Slip)
             }
-            ClientRequest::Links { .. } => Truth::Links(state.links().to_vec()),
+            ClientRequest::Links { .. } => Truth::Links(state.links().all().to_vec()),
             ClientRequest::Grants { after, .. } => {
-                let all = state.grants().values().map(|grant| Grant::clone(grant));
+                let all = state.keys().grants().values().map(|grant| Grant::clone(grant));
                 let listed = all.filter(|grant| Some(grant.key) > *after && !grant.is_revoked_token());
                 Truth::Grants(listed.take(GRANTS_PAGE).collect())
             }

@@ -1010,7 +1010,7 @@ impl Run {
         let sessions: Vec<_> = self.world.checks.secrets.keys().copied().collect();
         self.watcher.iter_mut().for_each(|watcher| watcher.kill(&mut self.world, 90_000_000));
         self.pass(95_000_000);
-        let kept = sessions.iter().filter(|&&session| self.world.checks.state().next_of(session).is_some());
+        let kept = sessions.iter().filter(|&&session| self.world.checks.state().sessions().next_of(session).is_some());
         assert!(kept.count() == 1 && sessions.len() > 1, "of {sessions:?}, only the track must be left");
         self.settle()
     }

@@ -30,7 +30,7 @@ impl SlipChecks {
     pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
         let is_deletion = state.enabled() >= Version::EVIDENCE && deletes(&record.body);
         self.accepted.retain_mut(|upload| {
-            let has_left = upload.is_waiting && !state.is_waiting(upload.inbox, upload.place);
+            let has_left = upload.is_waiting && !state.inboxes().is_waiting(upload.inbox, upload.place);
             upload.is_waiting &= !has_left;
             !(has_left && is_deletion)
         });
@@ -42,10 +42,10 @@ impl SlipChecks {
         let wall_ms = record.wall_ms();
         if let Some(inboxes) = outcome.accepted() {
             let route = ready.routed.as_ref().map(|routed| routed.names[0].as_str());
-            let named = inboxes.iter().find(|&&inbox| route.is_none() || state.name_of(inbox) == route);
+            let named = inboxes.iter().find(|&&inbox| route.is_none() || state.inboxes().name_of(inbox) == route);
             let inbox = *named.unwrap_or(&inboxes[0]);
-            let place = state.last_of(inbox).expect("it has just got an image");
-            let name = state.name_of(inbox).expect("it has just got an image");
+            let place = state.inboxes().last_of(inbox).expect("it has just got an image");
+            let name = state.inboxes().name_of(inbox).expect("it has just got an image");
             let sender = state.reader().piece_at(name, place, 0, false).expect("the image waits").placed.image.sender;
             let slip = state.slip(&sender, route.unwrap_or(name), ready.description.shown()).ok().flatten();
             // The sender is not told a place in an inbox of another name.

@@ -173,7 +173,7 @@ impl Watcher {
                 self.restart(world);
             }
             SenderEvent::Refused { .. } | SenderEvent::GaveUp { .. } | SenderEvent::Failed(_) => {
-                world.checks.state().seal_of(RECEIVER).clone_into(&mut self.seal);
+                world.checks.state().inboxes().seal_of(RECEIVER).clone_into(&mut self.seal);
                 self.restart(world);
             }
             _ => {}

@@ -28,6 +28,31 @@ fn way_of_an_image_and_consensus_group_never_name_each_other() {
 }
 
 #[test]
+fn parts_of_the_state_name_only_what_all_share() {
+    const PARTS: [&str; 9] =
+        ["cluster", "history", "images", "inboxes", "keys", "pools", "routing", "sessions", "shared"];
+    const SPANNING: [&str; 4] = ["mutants", "persist", "transactions", "views"];
+    // The state's own file is the folder "".
+    let folder_of = |path: &Path| {
+        let inner = path.strip_prefix(&["group", "state"].map(str::to_owned))?;
+        Some(inner.first().cloned().unwrap_or_default())
+    };
+    let arrows = Modules::read("engine/logic/src").between_files();
+    let folders: BTreeSet<String> = arrows.keys().filter_map(folder_of).collect();
+    assert_eq!(folders, PARTS.into_iter().chain(SPANNING).chain([""]).map(str::to_owned).collect());
+    for (path, named) in &arrows {
+        let Some(part) = folder_of(path).filter(|folder| PARTS.contains(&folder.as_str())) else { continue };
+        for named in named {
+            let is_allowed = match folder_of(named) {
+                Some(other) => other == part || other == "shared",
+                None => named.first().is_some_and(|first| first == "seam"),
+            };
+            assert!(is_allowed, "{}", text_of(&[path.clone(), named.clone()]));
+        }
+    }
+}
+
+#[test]
 fn layers_of_the_gateway_name_only_what_all_share() {
     let arrows = Modules::read("net/gateway/src").between_files();
     let layers: BTreeSet<&str> = arrows.keys().filter_map(|path| Some(path.first()?.as_str())).collect();

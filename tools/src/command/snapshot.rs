@@ -127,12 +127,12 @@ fn facts(bytes: &[u8], pages: &PageFolder) -> Result<Facts, String> {
         clients,
         sessions,
         undelivered,
-        retained: state.retained_images(),
+        retained: state.history().images(),
         members,
         enabled,
         versions,
-        routes: state.routes().values().cloned().collect(),
-        routes_revision: state.routes_revision().0,
+        routes: state.routes().rules().values().cloned().collect(),
+        routes_revision: state.routes().revision().0,
     })
 }
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use proto::ids::{CoreId, Holder, Incarnation, LogIndex, NodeId};
 use proto::record::RecordBody;
 
-use crate::group::state::{Outcome, State};
+use crate::group::state::{Images, Outcome, State};
 use crate::seam::context::Context;
 use crate::seam::io::{Claim, CoreNote, Effect};
 use crate::seam::limits::CLAIMS_MAX;
@@ -20,7 +20,7 @@ pub(super) struct Claims {
     incarnation: Incarnation,
     cores: u16,
     walk: Option<(LogIndex, LogIndex)>, // where it continues, and the last record that it must tell
-    replaced: VecDeque<(State, LogIndex)>, // states whose claims may have ended, and where to continue in them
+    replaced: VecDeque<(Images, LogIndex)>, // of states whose claims may have ended, and where to continue in them
     awaited: u16,                       // cores that have not taken the last batch
 }
 
@@ -47,7 +47,7 @@ impl Claims {
         let me = (self.node, self.incarnation);
         let count = sized(CLAIMS_MAX, 2);
         if let Some((from, upto)) = self.walk {
-            let (claims, next) = state.claims(me, from, count);
+            let (claims, next) = state.images().claims(me, from, count);
             let mut by_core: BTreeMap<CoreId, Vec<Claim>> = BTreeMap::new();
             for (holder, claim) in claims.into_iter().filter(|(_, claim)| claim.index <= upto) {
                 by_core.entry(holder.address.core).or_default().push(claim);
@@ -59,7 +59,9 @@ impl Claims {
             }
         } else if let Some((replaced, from)) = self.replaced.pop_front() {
             let (claims, next) = replaced.claims(me, from, count);
-            for (holder, claim) in claims.into_iter().filter(|(holder, claim)| !state.is_holder(claim.index, holder)) {
+            for (holder, claim) in
+                claims.into_iter().filter(|(holder, claim)| !state.images().is_holder(claim.index, holder))
+            {
                 cx.tell(holder.address.core, CoreNote::Free { image: claim.image, index: claim.index });
             }
             self.replaced.extend(next.map(|next| (replaced, next)));
@@ -76,7 +78,7 @@ impl Claims {
             applied
         {
             let claim = |&index: &LogIndex| {
-                let (image, fingerprint) = state.image_at(index).expect("it was given a holder just now");
+                let (image, fingerprint) = state.images().image_at(index).expect("it was given a holder just now");
                 Claim { image, fingerprint, index, is_coming: true }
             };
             for core in self.cores(&[copies.holder]) {
@@ -97,7 +99,7 @@ impl Claims {
     /// A snapshot has replaced the state.
     pub fn on_replaced(&mut self, cx: &mut Context<'_>, before: State, after: &State) {
         self.walk = Some((LogIndex(0), after.applied()));
-        self.replaced.push_back((before.into_claims(), LogIndex(0)));
+        self.replaced.push_back((before.into_images(), LogIndex(0)));
         self.ask(cx.out);
     }
 

@@ -134,7 +134,9 @@ impl Histories {
         let now_us = cx.now.mono_us;
         self.peers.retain(|_, peer| now_us < peer.until_us.max(peer.ask_us + VALID_US));
         self.held.retain(|(source, _)| self.peers.contains_key(&source.address.node));
-        self.contradicting.retain(|node, incarnation| state.life_of(*node) <= *incarnation && !state.is_removed(*node));
+        self.contradicting.retain(|node, incarnation| {
+            state.members().incarnation_of(*node) <= *incarnation && !state.members().is_removed(*node)
+        });
         if !self.contradicting.is_empty() && now_us >= self.poll_us {
             self.poll_us = now_us + RENEW_US;
             let me = cx.me.node;

@@ -116,7 +116,7 @@ impl Running {
         }
         out.push(Effect::ClusterKnown { cluster: membership.cluster, incarnation: membership.incarnation });
         // The first view comes only with a tick, and messages of other nodes may come before it.
-        let keys = revoked(running.state.grants(), running.revoking.keys());
+        let keys = revoked(running.state.keys().grants(), running.revoking.keys());
         if !keys.is_empty() {
             out.push(Effect::Revoked { keys });
         }
@@ -176,7 +176,8 @@ impl Running {
             PeerMessage::FullThere { receivers } => duties.admission.on_full_there(receivers, cx.now),
             PeerMessage::Receiving { inboxes } => duties.admission.on_receiving(state, &inboxes, cx.now),
             PeerMessage::Capacity { capacity } => {
-                let is_news = capacity.node == from.node && state.capacities().get(&from.node) != Some(&capacity);
+                let is_news =
+                    capacity.node == from.node && state.cluster().capacities().get(&from.node) != Some(&capacity);
                 if is_news && manager.is_serving() && state.enabled() >= Version::PAGES {
                     duties.admission.propose(None, RecordBody::Capacity(capacity));
                 }
@@ -211,7 +212,8 @@ impl Running {
     }
 
     fn misses_a_member(&self) -> bool {
-        let mut expected = self.state.ring().members().iter().filter(|member| !self.state.is_gone(member.node));
+        let mut expected =
+            self.state.ring().members().iter().filter(|member| !self.state.members().is_gone(member.node));
         expected.any(|member| !member.up || self.reach.unreached().contains(&member.node))
     }
 
@@ -337,8 +339,8 @@ impl Running {
 
     /// Applies a committed entry, and tells everyone whom it concerns. Returns whether the view may have changed.
     fn apply_entry(&mut self, cx: &mut Context<'_>, entry: &Committed, audience: &mut Audience) -> bool {
-        let pools = self.state.pools().len();
-        let routes = self.state.routes_revision();
+        let pools = self.state.inboxes().pools().len();
+        let routes = self.state.routes().revision();
         let applied = apply(&mut self.state, entry.index, entry.data()).unwrap_or_else(|error| {
             cx.out.push(Effect::Fatal { text: error.text });
             None
@@ -365,8 +367,8 @@ impl Running {
         }
         self.end_if_outdated(cx);
         matches!(outcome, Outcome::Founded | Outcome::RingChanged | Outcome::Changed | Outcome::Removed(_))
-            || self.state.pools().len() != pools
-            || self.state.routes_revision() != routes
+            || self.state.inboxes().pools().len() != pools
+            || self.state.routes().revision() != routes
     }
 
     /// Adds the nodes that must hear of this commit at once. Of the frequent records, those are only the homes of the
@@ -381,7 +383,7 @@ impl Running {
         {
             *audience = Audience::All;
         } else if let Some(fresh) = outcome.accepted() {
-            let receivers = self.state.names_of(fresh);
+            let receivers = self.state.inboxes().names_of(fresh);
             receivers.iter().filter_map(|name| self.state.ring().home(name)).for_each(|home| audience.add(home.node));
         } else if (is_work || record.is_mark())
             && let Some(asker) = self.duties.admission.asker_of(index)
@@ -475,7 +477,7 @@ impl Running {
     pub fn tell_replaced(&self, cx: &mut Context<'_>, to: NodeId) {
         let (incarnation, text) = match self.state.ring().member(to) {
             Some(member) => (member.incarnation, "another data directory has replaced this one".to_owned()),
-            None => (Incarnation(self.state.life_of(to).0 + 1), TEXT_OF_REMOVED.to_owned()),
+            None => (Incarnation(self.state.members().incarnation_of(to).0 + 1), TEXT_OF_REMOVED.to_owned()),
         };
         let told = peer::Bootstrap::Deferred { incarnation, text, enabled: self.state.enabled() };
         cx.send(group_address(to), PeerMessage::Bootstrap(told));
@@ -509,8 +511,8 @@ impl Running {
 
     /// Why this node must stop, if another directory has replaced its own.
     fn replaced(&self, node: NodeId) -> Option<String> {
-        let (known, own) = (self.state.life_of(node), self.membership.incarnation);
-        if self.state.is_removed(node) && known >= own {
+        let (known, own) = (self.state.members().incarnation_of(node), self.membership.incarnation);
+        if self.state.members().is_removed(node) && known >= own {
             return Some(TEXT_OF_REMOVED.to_owned());
         }
         (known > own).then(|| text_of_replaced(node, known, own))
@@ -529,33 +531,34 @@ impl Running {
         let log_growth_bytes = self.snapshots.growth_bytes(&self.state, self.manager.log(), config);
         let is_known = known.ring.epoch() == self.state.ring().epoch()
             && (known.leader, known.contact, known.log_growth_bytes) == (leader, contact, log_growth_bytes)
-            && (known.copies, known.image_bytes_max) == (self.state.copies(), self.state.image_bytes_max())
+            && (known.copies, known.image_bytes_max)
+                == (self.state.cluster().copies(), self.state.cluster().image_bytes_max())
             && known.enabled == self.state.enabled()
             && (&known.unreached, known.is_cut_off) == (unreached, is_cut_off)
-            && Arc::ptr_eq(&known.links, self.state.links())
-            && Arc::ptr_eq(&known.grants, self.state.grants())
-            && Arc::ptr_eq(&known.capacities, self.state.capacities())
-            && Arc::ptr_eq(&known.routes, self.state.routes())
-            && Arc::ptr_eq(&known.pools, self.state.pools())
+            && Arc::ptr_eq(&known.links, self.state.links().all())
+            && Arc::ptr_eq(&known.grants, self.state.keys().grants())
+            && Arc::ptr_eq(&known.capacities, self.state.cluster().capacities())
+            && Arc::ptr_eq(&known.routes, self.state.routes().rules())
+            && Arc::ptr_eq(&known.pools, self.state.inboxes().pools())
             && Arc::ptr_eq(&known.revoking, self.revoking.keys());
         (!is_known).then(|| View {
-            cluster: self.state.cluster(),
+            cluster: self.state.cluster().id(),
             incarnation: self.membership.incarnation,
             ring: self.state.ring().clone(),
-            copies: self.state.copies(),
-            image_bytes_max: self.state.image_bytes_max(),
+            copies: self.state.cluster().copies(),
+            image_bytes_max: self.state.cluster().image_bytes_max(),
             enabled: self.state.enabled(),
             leader,
             contact,
             unreached: Arc::clone(unreached),
             is_cut_off,
             log_growth_bytes,
-            links: Arc::clone(self.state.links()),
-            grants: Arc::clone(self.state.grants()),
-            terms: Arc::clone(self.state.terms()),
-            capacities: Arc::clone(self.state.capacities()),
-            routes: Arc::clone(self.state.routes()),
-            pools: Arc::clone(self.state.pools()),
+            links: Arc::clone(self.state.links().all()),
+            grants: Arc::clone(self.state.keys().grants()),
+            terms: Arc::clone(self.state.keys().terms()),
+            capacities: Arc::clone(self.state.cluster().capacities()),
+            routes: Arc::clone(self.state.routes().rules()),
+            pools: Arc::clone(self.state.inboxes().pools()),
             revoking: Arc::clone(self.revoking.keys()),
             shut_out: known.shut_out.clone(),
         })
@@ -598,13 +601,13 @@ impl Running {
             log_bytes: log.entry_bytes,
             healing: standing.healing,
             log_rotten: standing.rotten,
-            settings: self.state.settings(),
-            gone: self.state.down().filter(|(_, down)| down.is_gone).map(|(node, _)| node).collect(),
+            settings: self.state.cluster().settings(),
+            gone: self.state.members().down().filter(|(_, down)| down.is_gone).map(|(node, _)| node).collect(),
             slow: self.state.ring().slow().collect(),
             few_copies: self.state.few_copies(),
             copies_down: self.state.copies_down(),
-            damaged: self.state.damaged(),
-            stored: self.state.stored(),
+            damaged: self.state.images().damaged(),
+            stored: self.state.images().stored(),
             undecided: self.duties.admission.load(Load::default()).undecided,
             version: self.gate.runs(),
             enabled: self.state.enabled(),

@@ -172,7 +172,7 @@ fn images_of_a_session_are_accepted_in_its_order() {
     let mut feed = Feed::new();
     let (a, session) = (feed.register("a"), feed.session());
     assert_eq!(feed.ready(session, 2, 1, &[a]), 0, "1 is not decided");
-    assert_eq!(feed.state.next_of(session), Some(Sequence(1)));
+    assert_eq!(feed.state.sessions().next_of(session), Some(Sequence(1)));
     assert_eq!(feed.ready(session, 1, 1, &[a]), 1);
     assert_eq!(feed.refuse(session, 3), Outcome::Refused);
     assert_eq!(feed.ready(session, 2, 1, &[a]), 1);
@@ -213,10 +213,10 @@ fn a_session_is_found_again_by_its_key_until_it_ends() {
     assert_eq!(feed.session_with(5), session);
     assert_ne!(feed.session_with(6), session);
     feed.apply(RecordBody::EndSession { session });
-    assert_eq!(feed.state.next_of(session), None);
+    assert_eq!(feed.state.sessions().next_of(session), None);
     let anew = feed.session_with(5);
     assert!(anew > session);
-    assert_eq!(feed.state.next_of(anew), Some(Sequence(1)));
+    assert_eq!(feed.state.sessions().next_of(anew), Some(Sequence(1)));
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn a_known_name_keeps_its_inbox() {
     let a = feed.register("a");
     feed.register("b");
     assert_eq!(feed.register("a"), a);
-    assert_eq!(feed.state.inbox_of("a"), Some((a, InboxSeq(0))));
+    assert_eq!(feed.state.inboxes().inbox_of("a"), Some((a, InboxSeq(0))));
 }
 
 #[test]
@@ -331,7 +331,7 @@ fn inbox_is_removed_only_when_nothing_waits_in_it() {
     assert_eq!(step(&mut feed, 0), Some((0, images)), "no image was to be dropped");
     assert_eq!(step(&mut feed, u64::MAX), Some((DROP_IMAGES_MAX, 2)), "not all at once");
     assert_eq!(step(&mut feed, u64::MAX), Some((2, 0)));
-    assert_eq!((step(&mut feed, u64::MAX), feed.state.inbox_of("a"), feed.state.counts().2), (None, None, 0));
+    assert_eq!((step(&mut feed, u64::MAX), feed.state.inboxes().inbox_of("a"), feed.state.counts().2), (None, None, 0));
     assert_eq!(feed.ready(session, images + 1, 1, &[a]), 0, "the record was on its way");
     let anew = feed.register("a");
     assert_eq!(feed.ready(session, images + 1, 1, &[anew]), 1);

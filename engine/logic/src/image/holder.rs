@@ -9,6 +9,16 @@
 //! The leader may count on a copy from the moment at which it is whole. So only the log ends it: core 0 says that a record
 //! names this core (`Claim`), that the image was decided otherwise (`Finished`), or that nobody needs it any more (`Free`).
 //! Only what is not whole is dropped when nobody continues it.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `object` | the chunks of an image |
+//! | `packed`, `packing` | images that nothing is happening to, as rows |
+//! | `scrub` | finds damaged bytes |
+//! | `repair`, `repair_queue`, `throttle` | fetches them from other holders, as fast as the senders allow |
+//! | `faults`, `spares` | what read errors and failed drives mean for images; older slots that may be the last copy |
+//! | `moves`, `moving` | moves chunks to make room |
+//! | `neighbours`, `yielding` | the free space of the other cores; a full holder leaves an image to another node |
 
 mod faults;
 mod moves;

@@ -1,4 +1,17 @@
 //! The way of an image on every core: from the sender's connection to the store, and from there to the receiver.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `clients` | handshake of clients; passes their requests to the leader |
+//! | `rights`, `shares` | what each key allows, and how much of a core one client may take |
+//! | `strangers` | clients whose key is unknown wait until the node has caught up |
+//! | `ingest` | takes images from senders, feeds all holders, and asks the leader until the image is decided |
+//! | `rivals` | when a late holder's image is stored on another node, too |
+//! | `crowding`, `detours` | when a busy home's images are spread; which core stands in for a full one |
+//! | `holder` | stores bytes, and keeps them until the log says that nobody needs them |
+//! | `store` | where chunks lie on disk and in memory |
+//! | `delivery` | sends images to connected receivers, in order; collects acknowledgements |
+//! | `relays` | which outboxes this core sends to other clusters |
 
 pub(crate) mod clients;
 mod crowding;

@@ -1,4 +1,21 @@
 //! Shared by all parts of a shard: inputs and effects, limits, the context of a step.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `io` | inputs and effects |
+//! | `start` | configuration, and what was found on disk |
+//! | `context` | time, place and view, given to every step |
+//! | `view` | what core 0 tells the other cores |
+//! | `requests` | asks the leader until it answers, and says what the answer means |
+//! | `backlogs` | lanes on which bytes queue up, so that a late answer is not taken for a lost one |
+//! | `lag` | how long this core is held up by its disks and by pauses |
+//! | `stalls`, `discards` | which work makes no progress; counts the messages that are not acted on |
+//! | `rooms` | the free space of a node, from that of its cores |
+//! | `bookmark` | how far the scrub has come, for the next start |
+//! | `reread` | when a failed read of log or snapshot is tried again |
+//! | `limits`, `load` | every bound, and how full things are |
+//! | `table`, `page` | rows of integers, packed into pages that snapshots share |
+//! | `mutant` | planted mistakes that the simulator must find, and its tiny pages and bounds |
 
 pub(crate) mod backlogs;
 pub(crate) mod bookmark;

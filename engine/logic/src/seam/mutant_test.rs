@@ -160,7 +160,7 @@ fn image_is_accepted_out_of_turn_or_with_a_holder_that_lost_everything() {
 
 #[test]
 fn ids_are_given_out_twice() {
-    let inboxes = || ["a", "b"].map(|name| founded().inbox_of(name).map(|(inbox, _)| inbox.0));
+    let inboxes = || ["a", "b"].map(|name| founded().inboxes().inbox_of(name).map(|(inbox, _)| inbox.0));
     assert_eq!(inboxes(), [Some(2), Some(3)]);
     assert_eq!(Mutant::InboxIdTwice.while_planted(inboxes), [Some(1); 2]);
     Mutant::SessionIdTwice.while_planted(|| {

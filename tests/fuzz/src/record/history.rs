@@ -82,14 +82,16 @@ impl Cluster {
         let outcome = self.state.apply(LogIndex(self.state.applied().0 + 1), &check_codec(&record));
         self.model.after(&record, &outcome, &self.state);
         self.routes.after(&record.body, &outcome, &self.state);
-        let owners = self.state.owners().map(|(record, _)| record);
+        let owners = self.state.images().owners().map(|(record, _)| record);
         assert!(owners.eq(self.model.needed.keys().copied()), "other bytes are kept than are needed, after {record:?}");
     }
 
     fn body(&self, script: &mut Script<'_>) -> Option<RecordBody> {
         let name = NAMES[script.below(3)];
-        let Some((inbox, _)) = self.state.inbox_of(name) else { return Some(configure(name, Rules::default())) };
-        let last = self.state.last_of(inbox).unwrap_or_default();
+        let Some((inbox, _)) = self.state.inboxes().inbox_of(name) else {
+            return Some(configure(name, Rules::default()));
+        };
+        let last = self.state.inboxes().last_of(inbox).unwrap_or_default();
         let upto = InboxSeq((last.0 + 1).saturating_sub(script.below(6) as u64));
         let record = self.model.stays.get(&(inbox, upto)).map_or(LogIndex(1), |stay| stay.record);
         let owner = self.model.images.get(&record).map(|image| &self.model.images[&image.owner]);
@@ -151,7 +153,7 @@ impl Cluster {
         let line = (script.below(4) == 0).then_some(LINE);
         Intent {
             key: 1,
-            image: ImageId { session, sequence: self.state.next_of(session).expect("no record ends it") },
+            image: ImageId { session, sequence: self.state.sessions().next_of(session).expect("no record ends it") },
             low_water: Sequence(1),
             fingerprint: Fingerprint { length: script.number(1 << 20), checksum: 0 },
             description: Description::named(["a.png", "b.jpg"][script.below(2)]),

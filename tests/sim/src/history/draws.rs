@@ -27,14 +27,15 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
     let model = &checks.history;
     let state = checks.state();
     let is_open = |name: &str| OWN.contains(&name) || POOLS.contains(&name);
-    let named = model.places().filter_map(|place| Some((state.name_of(place.0)?, place)));
+    let named = model.places().filter_map(|place| Some((state.inboxes().name_of(place.0)?, place)));
     let with_galleries = random.chance(40);
     let places: Vec<(&str, Place)> =
         named.filter(|(name, _)| is_open(name) || with_galleries && name.starts_with("gallery")).collect();
     let &(name, place @ (inbox, upto)) = (!places.is_empty()).then(|| random.pick(&places))?;
     let image = model.image_at(place);
     let owner = &model.images[&image.owner];
-    let may_delete = |place: &Place| !model.waiting.contains(place) || state.name_of(place.0).is_some_and(is_open);
+    let may_delete =
+        |place: &Place| !model.waiting.contains(place) || state.inboxes().name_of(place.0).is_some_and(is_open);
     Some(match random.within(0, 30) {
         0 => {
             let for_ms = *random.pick(&[0, 2000, 8000, DEFAULT_RETAIN_MS, DEFAULT_RETAIN_MS]);

@@ -96,7 +96,7 @@ impl Historian {
         self.sender.outcomes.clear();
         if let Some(receiver) = self.receiver.as_mut().filter(|_| !self.is_away) {
             for heard in heard {
-                let (inbox, _) = world.checks.state().inbox_of(ARCHIVE).expect("it stays registered");
+                let (inbox, _) = world.checks.state().inboxes().inbox_of(ARCHIVE).expect("it stays registered");
                 receiver.dropped_upto = world.checks.history.deleted_upto.get(&inbox).copied().unwrap_or_default();
                 receiver.hear(world, heard);
             }
@@ -127,7 +127,7 @@ impl Historian {
 
     fn decide(&mut self, world: &mut World) {
         let checks = &world.checks;
-        let unknown = OWN.into_iter().find(|name| checks.state().inbox_of(name).is_none());
+        let unknown = OWN.into_iter().find(|name| checks.state().inboxes().inbox_of(name).is_none());
         match (self.mode, unknown) {
             _ if !self.tasks.is_empty() => {}
             // A route may have filled one inbox before he has registered the others.
@@ -181,6 +181,7 @@ impl Process {
 
 /// What waits in his inboxes.
 fn waiting(checks: &Checks) -> impl Iterator<Item = (&str, Place)> {
-    let named = checks.history.waiting.iter().filter_map(|&place| Some((checks.state().name_of(place.0)?, place)));
+    let named =
+        checks.history.waiting.iter().filter_map(|&place| Some((checks.state().inboxes().name_of(place.0)?, place)));
     named.filter(|(name, _)| OWN.contains(name))
 }

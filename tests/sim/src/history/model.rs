@@ -161,13 +161,13 @@ impl Model {
                 self.enter(image, inboxes, state);
             }
             (RecordBody::Forward(forward), Some(inboxes), _) => {
-                let names = inboxes.iter().filter_map(|&inbox| state.name_of(inbox));
+                let names = inboxes.iter().filter_map(|&inbox| state.inboxes().name_of(inbox));
                 assert!(names.eq(&forward.receivers), "{forward:?} goes to {inboxes:?}");
                 let image = Image { accepted_s, ..self.forward(forward) };
                 self.enter(image, inboxes, state);
             }
             (_, _, Outcome::Lost(changed, Some(sender))) => {
-                let damaged = changed.iter().find(|freed| state.holders_of(freed.index) == Some(&[]));
+                let damaged = changed.iter().find(|freed| state.images().holders_of(freed.index) == Some(&[]));
                 let damaged = &self.images[&damaged.expect("a sender is told of a damaged image").index];
                 self.enter(Image { owner: index, ..damaged.clone() }, &[*sender], state);
             }
@@ -218,14 +218,15 @@ impl Model {
     }
 
     fn follow_waiting(&mut self, record: &RecordBody, outcome: &Outcome, state: &State) {
-        let left: Vec<Place> = self.waiting.extract_if(.., |place| !state.is_waiting(place.0, place.1)).collect();
+        let left: Vec<Place> =
+            self.waiting.extract_if(.., |place| !state.inboxes().is_waiting(place.0, place.1)).collect();
         for place @ (inbox, seq) in left {
             let is_received = self.is_received(place, record, outcome);
             let is_kept = is_received && self.retains(inbox, state) && self.is_intact(self.image_at(place).owner);
             // What an unregistered inbox retains is overdue, and nobody can read it.
-            let is_retained = state.is_retained(inbox, seq);
+            let is_retained = state.history().is_retained(inbox, seq);
             assert!(
-                is_retained == is_kept || state.name_of(inbox).is_none(),
+                is_retained == is_kept || state.inboxes().name_of(inbox).is_none(),
                 "{place:?} should be retained: {is_kept}, after {record:?}"
             );
             if is_retained {
@@ -255,13 +256,13 @@ impl Model {
     fn retains(&self, inbox: InboxId, state: &State) -> bool {
         match self.retentions.get(&inbox) {
             Some(retention) => retention.for_ms != Some(0) && retention.bytes != Some(0),
-            None => self.default_ms > Some(0) && !state.name_of(inbox).is_some_and(is_outbox),
+            None => self.default_ms > Some(0) && !state.inboxes().name_of(inbox).is_some_and(is_outbox),
         }
     }
 
     fn follow_retained(&mut self, change: Option<&HistoryChange>, state: &State) {
         if let Some(change) = change {
-            let gone = self.retained.iter().filter(|(place, _)| !state.is_retained(place.0, place.1));
+            let gone = self.retained.iter().filter(|(place, _)| !state.history().is_retained(place.0, place.1));
             let oldest_first: BTreeSet<(u64, Place)> = gone.map(|(&place, &since_ms)| (since_ms, place)).collect();
             for (since_ms, place) in oldest_first {
                 let is_due = matches!(change.body, HistoryAction::Trim { bytes } if self.may_trim(place, bytes, state));
@@ -275,7 +276,7 @@ impl Model {
                 self.leave(place, state);
             }
         }
-        assert_eq!(state.retained_images(), self.retained.len() as u64, "retained after record {}", state.applied());
+        assert_eq!(state.history().images(), self.retained.len() as u64, "retained after record {}", state.applied());
     }
 
     /// Whether a change deletes the image at a place, whatever the limits are.
@@ -297,7 +298,7 @@ impl Model {
 
     fn may_trim(&self, place: Place, wanted_bytes: u64, state: &State) -> bool {
         let is_too_old = |keep_ms| state.log_time_ms() - self.image_at(place).log_ms >= keep_ms;
-        if self.is_over_limit(place, state) || state.rules_of(place.0).keep_ms.is_some_and(is_too_old) {
+        if self.is_over_limit(place, state) || state.inboxes().rules_of(place.0).keep_ms.is_some_and(is_too_old) {
             return true;
         }
         // Only the default history gives way, and its oldest image first.
@@ -311,7 +312,7 @@ impl Model {
         let retention = self.retentions.get(&inbox).copied().unwrap_or(Retention::new(self.default_ms, None));
         let of_inbox = self.retained.range((inbox, InboxSeq(0))..=(inbox, InboxSeq(u64::MAX)));
         let lengths = of_inbox.clone().map(|(&other, _)| self.image_at(other).fingerprint.length);
-        state.name_of(inbox).is_none()
+        state.inboxes().name_of(inbox).is_none()
             || retention.for_ms.is_some_and(|for_ms| state.log_time_ms() - self.retained[&place] >= for_ms)
             || retention.bytes.is_some_and(|bytes| is_oldest(place, of_inbox) && lengths.sum::<u64>() > bytes)
     }
@@ -320,7 +321,7 @@ impl Model {
     fn check_finished(&self, change: &HistoryChange, state: &State) {
         let must_go = |place: &Place| {
             let is_waiting = self.waiting.contains(place);
-            let may_stay = change.name.is_empty() && is_waiting && !state.is_pool(place.0);
+            let may_stay = change.name.is_empty() && is_waiting && !state.inboxes().is_pool(place.0);
             !may_stay && self.is_named(*place, change, is_waiting)
         };
         assert_eq!(self.places().find(must_go), None, "an image is left after {change:?}");
@@ -351,7 +352,7 @@ impl Model {
             // These are about single copies, which `Checks` compares with the disks.
             Outcome::Copying(..) | Outcome::Copied(_) => {}
             Outcome::Lost(..) | Outcome::RingChanged | Outcome::Removed(_) => {
-                self.lost.extend(self.needed.keys().filter(|&&owner| state.holders_of(owner) == Some(&[])));
+                self.lost.extend(self.needed.keys().filter(|&&owner| state.images().holders_of(owner) == Some(&[])));
             }
             _ => {
                 for freed in outcome.freed().iter().filter(|freed| !freed.holders.is_empty()) {

@@ -25,7 +25,7 @@ impl Run {
             return;
         }
         let of_inbox = |&inbox: &InboxId| {
-            let name = checks.state().name_of(inbox)?.to_owned();
+            let name = checks.state().inboxes().name_of(inbox)?.to_owned();
             Some(HistoryChange { name, inbox, body: HistoryAction::Retain { retention: None } })
         };
         let mut changes: Vec<HistoryChange> = checks.history.retentions.keys().filter_map(of_inbox).collect();
@@ -53,7 +53,7 @@ impl Run {
         self.scan(&[ATTIC], &[3 << 20]);
         self.carry_out(receive(ATTIC, (attic, InboxSeq(2))));
         let copies = usize::from(self.world.checks.copies());
-        for (node, _) in self.world.checks.state().stored() {
+        for (node, _) in self.world.checks.state().images().stored() {
             self.world.crash(node, Fault::Kill);
             self.restarts.insert(node, u64::MAX);
             self.eventually("both images have their copies elsewhere", |run| {
@@ -78,7 +78,7 @@ impl Run {
             self.scan(&[ATTIC, TRIAGE], &[100; 5]);
             self.carry_out(receive(ATTIC, (attic, InboxSeq(5 * round))));
             self.carry_out(receive(TRIAGE, (triage, InboxSeq(round))));
-            self.eventually("only the pool is trimmed", |run| run.world.checks.state().retained_images() == 5 * round);
+            self.eventually("only the pool is trimmed", |run| run.world.checks.state().history().images() == 5 * round);
         }
         for is_backwards in [false, true] {
             let mut query = self.all_of(ATTIC);
@@ -134,13 +134,15 @@ impl Run {
     /// Returns his inboxes.
     pub(crate) fn hire_historian(&mut self) -> [InboxId; 3] {
         self.historian = Some(Historian::new(&mut self.world, Mode::Directed));
-        self.eventually("his inboxes are registered", |run| run.world.checks.state().inbox_of(TRIAGE).is_some());
+        self.eventually("his inboxes are registered", |run| {
+            run.world.checks.state().inboxes().inbox_of(TRIAGE).is_some()
+        });
         [ARCHIVE, ATTIC, TRIAGE].map(|name| self.all_of(name).inbox)
     }
 
     fn all_of(&self, name: &str) -> Box<Query> {
         let mut query = Box::new(Query::of(name));
-        (query.inbox, _) = self.world.checks.state().inbox_of(name).expect("it is registered");
+        (query.inbox, _) = self.world.checks.state().inboxes().inbox_of(name).expect("it is registered");
         query
     }
 

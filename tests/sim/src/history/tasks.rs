@@ -128,16 +128,18 @@ impl Task {
     /// A refusal ends a task, and needs a reason.
     pub fn check_refusal(&self, refusal: Refusal, checks: &Checks) {
         let is_justified = match (self, refusal) {
-            (_, Refusal::UnknownReceiver) => self.inbox().is_some_and(|inbox| checks.state().name_of(inbox).is_none()),
+            (_, Refusal::UnknownReceiver) => {
+                self.inbox().is_some_and(|inbox| checks.state().inboxes().name_of(inbox).is_none())
+            }
             (Task::Read(_, place, _), Refusal::NotWaiting | Refusal::Damaged) => {
-                !checks.history.is_available(*place) || checks.state().name_of(place.0).is_none()
+                !checks.history.is_available(*place) || checks.state().inboxes().name_of(place.0).is_none()
             }
             (Task::Ask(_) | Task::Plan(..) | Task::Replay(_), Refusal::NoSpace) => true,
             // It may have waited behind others.
             (Task::Ask(Question::ChangeHistory(change)), Refusal::BadRequest) => {
                 matches!(change.body, HistoryAction::Erase { .. })
                     && !change.name.is_empty()
-                    && !checks.state().is_pool(change.inbox)
+                    && !checks.state().inboxes().is_pool(change.inbox)
             }
             _ => false,
         };

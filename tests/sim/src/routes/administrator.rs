@@ -79,12 +79,14 @@ impl Administrator {
     fn draw(&mut self, checks: &Checks) -> Option<Question> {
         let name = if self.random.chance(30) { LINE.to_owned() } else { self.random.pick(&self.inboxes).clone() };
         Some(match self.random.within(0, 20) {
-            _ if checks.state().inbox_of(SPARE).is_none() => Question::Register(SPARE.to_owned(), String::new()),
+            _ if checks.state().inboxes().inbox_of(SPARE).is_none() => {
+                Question::Register(SPARE.to_owned(), String::new())
+            }
             0 => Question::Register(SPARE.to_owned(), "age1spare".to_owned()),
             1..=3 => drop_spare(checks, self.random.chance(70))?,
             4 => Question::Routes(name, true),
             // A route would keep its owner from registering it.
-            _ if name != LINE && checks.state().inbox_of(&name).is_none() => return None,
+            _ if name != LINE && checks.state().inboxes().inbox_of(&name).is_none() => return None,
             _ => Question::ChangeRoute(self.draw_change(&name, checks)),
         })
     }
@@ -135,7 +137,7 @@ impl Administrator {
 
 /// `None` if there is nothing to do.
 fn drop_spare(checks: &Checks, unregister: bool) -> Option<Question> {
-    let (inbox, acked) = checks.state().inbox_of(SPARE)?;
-    let upto = checks.state().last_of(inbox)?;
+    let (inbox, acked) = checks.state().inboxes().inbox_of(SPARE)?;
+    let upto = checks.state().inboxes().last_of(inbox)?;
     (unregister || acked < upto).then(|| Question::Drop(InboxDrop { name: SPARE.to_owned(), inbox, upto, unregister }))
 }

@@ -105,7 +105,7 @@ impl RouteModel {
             self.present.remove(&route.name);
         } else if is_due {
             let counts = self.present.entry(route.name.clone()).or_insert_with(|| {
-                let taken = state.inbox_of(&route.name).map(|(inbox, _)| inbox);
+                let taken = state.inboxes().inbox_of(&route.name).map(|(inbox, _)| inbox);
                 if taken.is_some() && route.default.is_empty() {
                     route.default = vec![route.name.clone()];
                 }
@@ -118,7 +118,7 @@ impl RouteModel {
             }
             self.revisions.insert(self.revision, route);
         }
-        assert!(state.routes().keys().eq(self.present.keys()), "other routes exist after {change:?}");
+        assert!(state.routes().rules().keys().eq(self.present.keys()), "other routes exist after {change:?}");
         self.check_status(&change.route.name, state);
     }
 
@@ -127,7 +127,7 @@ impl RouteModel {
             Some(origin) => format!("{}@", origin.sender),
             None => self.senders[&ready.image.session].clone(),
         };
-        let pool = ready.input.and_then(|(pool, _)| state.name_of(pool));
+        let pool = ready.input.and_then(|(pool, _)| state.inboxes().name_of(pool));
         let mut due = BTreeSet::new();
         for name in names {
             let Some(counts) = self.present.get_mut(name) else {
@@ -173,12 +173,13 @@ impl RouteModel {
 }
 
 fn receivers_of<'a>(ready: &Ready, state: &'a State) -> impl Iterator<Item = &'a str> {
-    ready.receivers.iter().filter_map(|&inbox| state.name_of(inbox)).filter(|name| !is_outbox(name))
+    ready.receivers.iter().filter_map(|&inbox| state.inboxes().name_of(inbox)).filter(|name| !is_outbox(name))
 }
 
 fn is_valid(route: &Route, state: &State) -> bool {
-    let is_plain = |name| state.seal_of(name).is_empty();
-    is_plain(&route.name) && route.targets().all(|target| state.inbox_of(target).is_some() && is_plain(target))
+    let is_plain = |name| state.inboxes().seal_of(name).is_empty();
+    is_plain(&route.name)
+        && route.targets().all(|target| state.inboxes().inbox_of(target).is_some() && is_plain(target))
 }
 
 /// The numbers of the rules that match, and the targets.

@@ -175,7 +175,7 @@ impl Estimate<'_> {
     }
 
     fn count(&mut self, inbox: InboxId) -> &mut Count {
-        let last = self.state.last_of(inbox).unwrap_or_default().0;
+        let last = self.state.inboxes().last_of(inbox).unwrap_or_default().0;
         self.inboxes.entry(inbox).or_insert_with(|| Count { last, ..Count::default() })
     }
 

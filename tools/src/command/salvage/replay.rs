@@ -78,13 +78,13 @@ fn apply_exactly(history: &mut History, state: &mut State, log: &Log) -> bool {
 
 fn acknowledges_too_much(state: &State, record: &Record) -> bool {
     let RecordBody::Acked { upto } = &record.body else { return false };
-    upto.iter().any(|(inbox, place)| state.last_of(*inbox).is_some_and(|last| *place > last))
+    upto.iter().any(|(inbox, place)| state.inboxes().last_of(*inbox).is_some_and(|last| *place > last))
 }
 
 fn note_row(history: &mut History, state: &State, row: &StoredImage) {
     let image = history.learn_row(row);
     history.add(&image, Need::Finished);
-    if !row.waiting.is_empty() && state.holders_of(row.owner) == Some(&[]) {
+    if !row.waiting.is_empty() && state.images().holders_of(row.owner) == Some(&[]) {
         history.damaged.insert(image.object);
     }
 }
@@ -108,12 +108,12 @@ fn note_waiting(history: &mut History, state: &mut State) {
         }
     }
     pieces_of(state).for_each(|piece| history.learn_piece(&piece));
-    history.unregistered.extend(history.receivers.keys().filter(|inbox| state.last_of(**inbox).is_none()));
+    history.unregistered.extend(history.receivers.keys().filter(|inbox| state.inboxes().last_of(**inbox).is_none()));
     for row in state.stored_images() {
         let image = history.learn_row(&row);
         for (places, need) in [(row.waiting, Need::Waiting), (row.retained, Need::Retained)] {
             for (inbox, place) in places {
-                let stage = state.work_at((inbox, place)).map(|work| work.stage);
+                let stage = state.leases().work_at((inbox, place)).map(|work| work.stage);
                 let standing = Standing { image: image.clone(), need, upto, place: Some(place.0), stage };
                 history.images.insert(image.key(inbox), standing);
             }
@@ -123,8 +123,8 @@ fn note_waiting(history: &mut History, state: &mut State) {
 
 /// Past a gap, every change is taken to have counted.
 fn note_routes(history: &mut History, state: &State, later: &Later, log: &Log) {
-    history.routes = state.routes().iter().map(|(name, route)| (name.clone(), route.clone())).collect();
-    history.routes_revision = state.routes_revision().0;
+    history.routes = state.routes().rules().iter().map(|(name, route)| (name.clone(), route.clone())).collect();
+    history.routes_revision = state.routes().revision().0;
     let statuses = later.pieces.iter().flat_map(|piece| &piece.route);
     let mut changes = BTreeMap::from_iter(statuses.map(|status| (status.revision.0, (status.route.clone(), false))));
     for (&index, entry) in log.entries.range(state.applied().0 + 1..) {

@@ -277,7 +277,7 @@ impl Life {
                 self.on_acked(&at, &[(*inbox, upto)], true);
             }
             RecordBody::ChangeHistory(HistoryChange { inbox, body: HistoryAction::DeleteWaiting { upto }, .. }) => {
-                let acked = self.state.as_ref().and_then(|state| state.acked_of(*inbox));
+                let acked = self.state.as_ref().and_then(|state| state.inboxes().acked_of(*inbox));
                 self.on_acked(&at, &[(*inbox, acked.unwrap_or(*upto))], true);
             }
             RecordBody::ChangeHistory(change) => self.on_history(&at, change, outcome),
@@ -310,7 +310,7 @@ impl Life {
         self.open = rows.iter().map(|row| self.open_of(row)).collect();
         let waits = rows.iter().filter(|row| !row.waiting.is_empty() && !row.is_erased);
         let holders =
-            |owner| self.state.as_ref().and_then(|state| state.holders_of(owner)).unwrap_or_default().to_vec();
+            |owner| self.state.as_ref().and_then(|state| state.images().holders_of(owner)).unwrap_or_default().to_vec();
         let waiting: Vec<Waiting> = waits
             .map(|row| Waiting {
                 ready: row.item.index.0,
@@ -363,7 +363,7 @@ impl Life {
     }
 
     fn is_session_open(&self) -> Option<bool> {
-        self.state.as_ref().map(|state| state.next_of(self.image.session).is_some())
+        self.state.as_ref().map(|state| state.sessions().next_of(self.image.session).is_some())
     }
 
     fn tell(&mut self, at: &At, what: What) {
@@ -376,7 +376,7 @@ impl Life {
     }
 
     fn name_of(&self, inbox: InboxId) -> Option<String> {
-        self.names.of_inbox(inbox).or_else(|| self.state.as_ref()?.name_of(inbox)).map(str::to_owned)
+        self.names.of_inbox(inbox).or_else(|| self.state.as_ref()?.inboxes().name_of(inbox)).map(str::to_owned)
     }
 
     fn on_ready(&mut self, at: &At, ready: &Ready, outcome: Option<Outcome>) {

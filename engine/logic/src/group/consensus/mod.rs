@@ -4,6 +4,7 @@
 //! - `role`: what a follower, candidate and leader do with a request for the leader (State pattern);
 //! - `durability`: which message waits for which write;
 //! - `healing`: a node whose log lost entries; `hand_over`: a leader whose log is damaged or has no room;
+//! - `succession`: who follows a leader that died; `outlook`: what the next start will do;
 //! - `observers`: members without a vote, and who passes the log on to whom; `following`: how;
 //! - `distance`: how much longer distant voters are waited for;
 //! - `validate`: the gate before raft, which panics on impossible input;

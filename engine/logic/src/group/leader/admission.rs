@@ -110,13 +110,14 @@ impl Desk for LeaderDesk<'_> {
         match request.body {
             LeaderRequest::Register { ref name, .. }
             | LeaderRequest::ChangeInbox(InboxChange { ref name, body: InboxAction::Configure { .. }, .. }, _)
-                if let (None, Err((refusal, text))) = (self.state.inbox_of(name), self.state.check_memory(None)) =>
+                if let (None, Err((refusal, text))) =
+                    (self.state.inboxes().inbox_of(name), self.state.check_memory(None)) =>
             {
                 refuse(self.out, asker, refusal, &text)
             }
             // Also a known name: this may be a leader that was deposed while it was paused, and the name may be gone.
             LeaderRequest::Register { name, seal } => {
-                match link_of(&name).filter(|link| self.state.link(link).is_none()) {
+                match link_of(&name).filter(|link| self.state.links().get(link).is_none()) {
                     Some(link) => {
                         let text =
                             format!("this cluster has no link {link:?}: add it with `helio link add {link} HOST:PORT`");
@@ -125,17 +126,21 @@ impl Desk for LeaderDesk<'_> {
                     None => self.admission.propose(Some(asker), RecordBody::Register { name, seal }),
                 }
             }
-            LeaderRequest::OpenSession { sender, key, is_temporary } => match self.state.sender_of_key(key) {
-                Some(other) if *other != *sender => {
-                    let text = "another sender uses this key for its images";
-                    refuse(self.out, asker, Refusal::NotPermitted, text);
+            LeaderRequest::OpenSession { sender, key, is_temporary } => {
+                match self.state.sessions().sender_of_key(key) {
+                    Some(other) if *other != *sender => {
+                        let text = "another sender uses this key for its images";
+                        refuse(self.out, asker, Refusal::NotPermitted, text);
+                    }
+                    None if let Err((refusal, text)) =
+                        self.state.check_session(&sender, is_temporary || is_track(key)) =>
+                    {
+                        refuse(self.out, asker, refusal, &text)
+                    }
+                    _ => self.admission.propose(Some(asker), RecordBody::OpenSession { sender, key }),
                 }
-                None if let Err((refusal, text)) = self.state.check_session(&sender, is_temporary || is_track(key)) => {
-                    refuse(self.out, asker, refusal, &text)
-                }
-                _ => self.admission.propose(Some(asker), RecordBody::OpenSession { sender, key }),
-            },
-            LeaderRequest::EndSession { session, key } if self.state.is_key_of(session, key) => {
+            }
+            LeaderRequest::EndSession { session, key } if self.state.sessions().is_key_of(session, key) => {
                 self.admission.propose(Some(asker), RecordBody::EndSession { session });
             }
             LeaderRequest::EndSession { .. } => answer(self.out, asker, LeaderAnswer::Noted),
@@ -148,7 +153,7 @@ impl Desk for LeaderDesk<'_> {
             LeaderRequest::Intent(intent) => self.want(asker, intent),
             LeaderRequest::Withdraw { image, low_water, fingerprint, refusal, text, key } => {
                 let (description, receivers) = Default::default();
-                if key.is_some_and(|key| !self.state.is_key_of(image.session, key)) {
+                if key.is_some_and(|key| !self.state.sessions().is_key_of(image.session, key)) {
                     return refuse(self.out, asker, Refusal::NotPermitted, TEXT_OF_OTHERS);
                 }
                 let intent = Intent {
@@ -177,10 +182,10 @@ impl Desk for LeaderDesk<'_> {
                 self.refuse_image(asker, intent, refusal, text);
             }
             LeaderRequest::Ack { upto } => {
-                if self.state.acks_are_news(&upto) {
+                if self.state.inboxes().acks_are_news(&upto) {
                     self.admission.propose(Some(asker), RecordBody::Acked { upto });
                 } else {
-                    let upto = self.state.acked(&upto);
+                    let upto = self.state.inboxes().acked(&upto);
                     answer(self.out, asker, LeaderAnswer::Acked { upto });
                 }
             }
@@ -226,13 +231,13 @@ impl Desk for LeaderDesk<'_> {
             }
             LeaderRequest::Lost(mut lost) => {
                 answer(self.out, asker, LeaderAnswer::Noted);
-                lost.records.retain(|&index| self.state.is_holder(index, &lost.holder));
+                lost.records.retain(|&index| self.state.images().is_holder(index, &lost.holder));
                 if !lost.records.is_empty() {
                     self.admission.propose(None, RecordBody::Lost(lost));
                 }
             }
             LeaderRequest::Copied(mut copied) => {
-                copied.records.retain(|&index| self.state.is_coming(index, &copied.holder));
+                copied.records.retain(|&index| self.state.images().is_coming(index, &copied.holder));
                 let mut records = self.admission.yielders.conclude(copied);
                 let Some(last) = records.pop() else { return answer(self.out, asker, LeaderAnswer::Noted) };
                 records.into_iter().for_each(|record| self.admission.propose(None, record));
@@ -255,14 +260,14 @@ impl LeaderDesk<'_> {
     /// An ingest wants an image accepted.
     fn want(&mut self, asker: Asker, intent: Intent) {
         let (state, image) = (self.state, intent.image);
-        if !state.is_key_of(image.session, intent.key) {
+        if !state.sessions().is_key_of(image.session, intent.key) {
             return refuse(self.out, asker, Refusal::NotPermitted, TEXT_OF_OTHERS);
         }
         if let Some(known) = answer_to(state, &intent, None) {
             return answer(self.out, asker, known);
         }
-        if intent.fingerprint.length > state.image_bytes_max() {
-            let text = format!("this cluster accepts images up to {} bytes", state.image_bytes_max());
+        if intent.fingerprint.length > state.cluster().image_bytes_max() {
+            let text = format!("this cluster accepts images up to {} bytes", state.cluster().image_bytes_max());
             return self.refuse_image(asker, intent, Refusal::ImageTooLarge, text);
         }
         let addressed = match state.address(&intent) {
@@ -278,7 +283,7 @@ impl LeaderDesk<'_> {
             let text = format!("too much waits for {name:?} in its cluster: it must receive some");
             return self.refuse_image(asker, intent, Refusal::NoSpace, text);
         }
-        if state.is_of_link(image.session) != intent.origin.is_some() {
+        if state.sessions().is_of_link(image.session) != intent.origin.is_some() {
             let text = "only images that come over a link name another cluster's image";
             return refuse(self.out, asker, Refusal::BadRequest, text);
         }
@@ -305,12 +310,12 @@ impl LeaderDesk<'_> {
 
     /// Whether another cluster sends the image.
     fn is_of_link(&self, image: ImageId) -> bool {
-        self.state.is_of_link(image.session) && !Mutant::LinkRefusalIsFinal.is_planted()
+        self.state.sessions().is_of_link(image.session) && !Mutant::LinkRefusalIsFinal.is_planted()
     }
 
     fn change_cluster(&mut self, asker: Asker, change: ClusterChange) {
         if let ClusterChange::Leave(node, _) = change
-            && self.state.is_removed(node)
+            && self.state.members().is_removed(node)
         {
             return answer(self.out, asker, LeaderAnswer::Applied { index: self.state.applied() }); // The command is repeated.
         }
@@ -328,7 +333,7 @@ impl LeaderDesk<'_> {
             }
             ClusterChange::Grant(grant) => return self.change_key(asker, grant, RecordBody::Grant),
             ClusterChange::Revoke(key) => {
-                return self.change_key(asker, self.state.revocation(key, self.now.wall_ms), RecordBody::Grant);
+                return self.change_key(asker, self.state.keys().revocation(key, self.now.wall_ms), RecordBody::Grant);
             }
             ClusterChange::Require(_) => RecordBody::Probe { payload: Vec::new() }, // The gate has let it pass.
             ClusterChange::Seat(seat) => RecordBody::Seat(seat),
@@ -342,7 +347,7 @@ impl LeaderDesk<'_> {
             let text = "a restricted key must send or receive, and cannot be an administrator's";
             return refuse(self.out, asker, Refusal::BadRequest, text);
         }
-        match self.state.fault_of_grant(&grant) {
+        match self.state.keys().fault_of_grant(&grant) {
             Some(text) => refuse(self.out, asker, Refusal::BadRequest, &text),
             None => self.change_key(asker, grant, RecordBody::Restrict),
         }
@@ -356,8 +361,8 @@ impl LeaderDesk<'_> {
             let text = "this key is being revoked; make a new one with `helio keys`";
             return refuse(self.out, asker, Refusal::Busy, text);
         }
-        if self.state.lacks_room_for(grant.key)
-            && let Some(key) = self.state.oldest_revoked_token(|key| !changing.contains(key))
+        if self.state.keys().lacks_room_for(grant.key)
+            && let Some(key) = self.state.keys().oldest_revoked_token(|key| !changing.contains(key))
         {
             self.admission.propose(None, RecordBody::Revoke { key });
         }
@@ -366,12 +371,12 @@ impl LeaderDesk<'_> {
 
     /// A link gets its outboxes first.
     fn change_link(&mut self, asker: Asker, change: LinkChange) {
-        if let Some(text) = self.state.fault_of(&change) {
+        if let Some(text) = self.state.fault_of_link_change(&change) {
             return refuse(self.out, asker, Refusal::LinkInvalid, &text);
         }
         let outboxes = (0..OUTBOXES).map(|number| links::outbox(&change.link.name, number));
         if matches!(change.action, LinkAction::Add | LinkAction::Reset) {
-            for name in outboxes.filter(|name| self.state.inbox_of(name).is_none()) {
+            for name in outboxes.filter(|name| self.state.inboxes().inbox_of(name).is_none()) {
                 self.admission.propose(None, RecordBody::Register { name, seal: String::new() });
             }
         }
@@ -381,18 +386,18 @@ impl LeaderDesk<'_> {
     /// Proposes a drop that would change anything. Otherwise the answer is the current state of the inbox.
     fn on_inbox_request(&mut self, asker: Asker, sent: &InboxDrop) {
         let &InboxDrop { ref name, inbox, upto, unregister } = sent;
-        let found = self.state.inbox_of(name).and_then(|(found, _)| self.state.inbox_status(found));
+        let found = self.state.inboxes().inbox_of(name).and_then(|(found, _)| self.state.inbox_status(found));
         let (left, is_news) = match (InboxRequest::from(sent), found) {
             (InboxRequest::LookUp(_), Some(mut left)) => {
                 let idle = || self.admission.workers.counts().get(&left.inbox).copied().unwrap_or(0);
-                left.receivers = left.pool.map_or(0, |_| self.state.busy_workers(left.inbox) + idle());
+                left.receivers = left.pool.map_or(0, |_| self.state.leases().busy_workers(left.inbox) + idle());
                 (left, false)
             }
             // Senders and other clusters ask whether they can send to a name.
             (InboxRequest::LookUp(_), None) if let Some(inbox) = self.state.id_for_senders(name) => {
                 (InboxStatus { name: name.clone(), inbox, ..InboxStatus::default() }, false)
             }
-            (InboxRequest::Drop(_), None) if self.state.routes().contains_key(name) => {
+            (InboxRequest::Drop(_), None) if self.state.routes().rules().contains_key(name) => {
                 return refuse(self.out, asker, Refusal::UnknownReceiver, &self.state.text_of_no_inbox(name));
             }
             (InboxRequest::LookUp(_), None) => {
@@ -518,14 +523,8 @@ impl Admission {
                 for (position, waiter) in waiters.into_iter().enumerate() {
                     self.pending.insert(LogIndex(first.0 + position as u64), Waiter { term, ..waiter });
                 }
-                for (position, image) in images.into_iter().filter(|_| Mutant::AcceptBeforeCommit.is_planted()) {
-                    let ready = LeaderAnswer::Ready {
-                        index: LogIndex(first.0 + position),
-                        holders: Vec::new(),
-                        full: Vec::new(),
-                    };
-                    let askers = self.undecided.take_askers(image);
-                    askers.into_iter().for_each(|asker| answer(out, asker, ready.clone()));
+                if Mutant::AcceptBeforeCommit.is_planted() {
+                    accept_before_commit(&mut self.undecided, out, first, &images);
                 }
             }
             Err(error) => {
@@ -565,7 +564,8 @@ impl Admission {
             }
             Outcome::Registered(inbox) => LeaderAnswer::Registered { inbox: *inbox },
             Outcome::SessionOpened(..)
-                if let Some(forwarded) = waiter.forwards.as_deref().and_then(|key| state.forwarded_by(*key)) =>
+                if let Some(forwarded) =
+                    waiter.forwards.as_deref().and_then(|key| state.sessions().forwarded_by(*key)) =>
             {
                 LeaderAnswer::Forwarded(forwarded)
             }
@@ -737,6 +737,14 @@ fn image_of(record: &RecordBody) -> Option<ImageId> {
         RecordBody::Ready(ready) => Some(ready.image),
         RecordBody::Refused { image, .. } => Some(*image),
         _ => None,
+    }
+}
+
+/// `Mutant::AcceptBeforeCommit`: answers for the images of a proposal, by their positions in it.
+fn accept_before_commit(undecided: &mut Undecided, out: &mut Vec<Effect>, first: LogIndex, images: &[(u64, ImageId)]) {
+    for &(position, image) in images {
+        let ready = LeaderAnswer::Ready { index: LogIndex(first.0 + position), holders: Vec::new(), full: Vec::new() };
+        undecided.take_askers(image).into_iter().for_each(|asker| answer(out, asker, ready.clone()));
     }
 }
 

@@ -156,7 +156,7 @@ fn rights(number: usize) -> Grant {
 }
 
 fn is_revoked(state: &State, number: usize) -> bool {
-    state.grants().get(&key(number)).is_some_and(|grant| grant.is_revoked())
+    state.keys().grants().get(&key(number)).is_some_and(|grant| grant.is_revoked())
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn key_can_be_revoked_on_a_full_disk() {
     let changes =
         [ClusterChange::Revoke(key(1)), ClusterChange::Grant(Grant::revoked(key(2))), ClusterChange::Grant(rights(3))];
     assert_eq!(change(&mut state, LogRoom::ReserveForLong, &changes), 1);
-    assert!(is_revoked(&state, 1) && is_revoked(&state, 2) && state.grants().len() == 2);
+    assert!(is_revoked(&state, 1) && is_revoked(&state, 2) && state.keys().grants().len() == 2);
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn only_revoked_tokens_make_room_for_other_keys() {
     assert_eq!(refused(ClusterChange::Revoke(key(9))) + refused(ClusterChange::Revoke(key(5))), 0);
     assert_eq!(refused(ClusterChange::Grant(rights(GRANTS_MAX))), 0);
     assert!(is_revoked(&state, 0) && is_revoked(&state, 5));
-    assert!(!state.grants().contains_key(&key(9)) && state.grants().contains_key(&key(GRANTS_MAX)));
+    assert!(!state.keys().grants().contains_key(&key(9)) && state.keys().grants().contains_key(&key(GRANTS_MAX)));
 }
 
 /// Found by the simulator, seed 64000339.
@@ -222,7 +222,7 @@ fn token_that_is_derived_anew_does_not_make_room() {
         desk.admit(Request { origin: Address::default(), request: RequestId(1), hops: 0, body });
     }
     admission.due.into_iter().for_each(|(_, body)| apply(&mut state, body));
-    assert!(state.grants().get(&key(1)).is_some_and(|grant| !grant.is_revoked()));
+    assert!(state.keys().grants().get(&key(1)).is_some_and(|grant| !grant.is_revoked()));
 }
 
 /// Replicas of different versions must not diverge.
@@ -233,5 +233,5 @@ fn records_of_older_leaders_keep_their_meaning() {
     apply(&mut state, RecordBody::Grant(rights(1)));
     assert!(!is_revoked(&state, 1));
     apply(&mut state, RecordBody::Revoke { key: key(1) });
-    assert!(state.grants().is_empty());
+    assert!(state.keys().grants().is_empty());
 }

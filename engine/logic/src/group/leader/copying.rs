@@ -68,7 +68,7 @@ impl Copying {
         let mut orders: BTreeMap<(Holder, Option<Holder>), Vec<LogIndex>> = BTreeMap::new();
         let ring = state.ring();
         let up = ring.members().iter().filter(|member| member.up).count() as u64;
-        let mut coming = if wanting.is_empty() { BTreeMap::new() } else { state.coming() };
+        let mut coming = if wanting.is_empty() { BTreeMap::new() } else { state.images().coming() };
         let is_free = |member: &Member| member.up && member.weight > 0 && !self.avoided.contains_key(&member.node);
         let is_urgent = !wanting.is_empty() && state.few_copies() > 0;
         let mut outside: BTreeMap<&str, Vec<&Member>> = BTreeMap::new();
@@ -78,7 +78,7 @@ impl Copying {
                 break;
             }
             let is_fit = |member: &Member| is_free(member) && (!is_relief || state.is_relieved_by(*index, member));
-            let mut member = next_with_room((ring, state.capacities()), receiver, served, is_fit);
+            let mut member = next_with_room((ring, state.cluster().capacities()), receiver, served, is_fit);
             // The ring looks at only a few nodes, and may miss a small zone.
             if let Some(zone) = crowded.as_deref().filter(|zone| member.is_none_or(|member| member.zone == *zone)) {
                 let others = outside.entry(zone).or_insert_with(|| {
@@ -125,9 +125,9 @@ impl Copying {
 
 /// A node that has been down for too long. Nobody is gone while many are down: then the network is at fault, or this node.
 fn gone(state: &State, log_time_ms: u64) -> Option<NodeId> {
-    let down: Vec<_> = state.down().filter(|(_, down)| !down.is_gone).collect();
+    let down: Vec<_> = state.members().down().filter(|(_, down)| !down.is_gone).collect();
     let is_fault = down.len() > 1 && down.len() * 4 > state.ring().members().len();
-    let gone_ms = state.settings().gone_s.map_or(u64::MAX, |seconds| u64::from(seconds) * 1000);
+    let gone_ms = state.cluster().settings().gone_s.map_or(u64::MAX, |seconds| u64::from(seconds) * 1000);
     let is_over = |since_ms: u64| log_time_ms.saturating_sub(since_ms) >= gone_ms;
     down.into_iter().find(|(_, down)| !is_fault && is_over(down.since_ms)).map(|(node, _)| node)
 }

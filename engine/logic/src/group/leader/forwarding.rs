@@ -15,12 +15,12 @@ impl LeaderDesk<'_> {
     pub(super) fn forward_images(&mut self, asker: Asker, forwarding: Forwarding) -> Result<(), (Refusal, String)> {
         let Forwarding { sender, key, name, inbox, mut places, receivers } = forwarding;
         let state = self.state;
-        let Some(mut forwarded) = state.forwarded_by(key) else {
+        let Some(mut forwarded) = state.sessions().forwarded_by(key) else {
             state.check_session(&sender, true)?;
             self.admission.propose_progress(asker, sender, key);
             return Ok(());
         };
-        if state.sender_of_key(key).is_some_and(|other| *other != *sender) {
+        if state.sessions().sender_of_key(key).is_some_and(|other| *other != *sender) {
             return Err((Refusal::NotPermitted, "another sender uses this key for its images".to_owned()));
         }
         let Forwarded { session, upto, .. } = forwarded;
@@ -31,7 +31,7 @@ impl LeaderDesk<'_> {
         if let Some(&first) = places.first() {
             state.check_inbox(&name, inbox)?;
             // Such a place is not missing: this leader may be deposed.
-            if let Some(place) = places.last().filter(|place| Some(**place) > state.last_of(inbox)) {
+            if let Some(place) = places.last().filter(|place| Some(**place) > state.inboxes().last_of(inbox)) {
                 return Err((Refusal::BadRequest, format!("{name:?} has had no image at place {place} yet")));
             }
 

@@ -46,15 +46,19 @@ impl LeaderDesk<'_> {
         let nothing = InboxChanged { inbox, ..InboxChanged::default() };
         let known = match change.body {
             InboxAction::Tidy { .. } => return refuse(self.out, asker, Refusal::BadRequest, "only the leader tidies"),
-            InboxAction::Lease { lease, .. } if state.knows_lease(inbox, lease) || state.has_lapsed(inbox, lease) => {
-                None
-            }
-            InboxAction::Lease { done, place, wait_ms, .. }
-                if state.is_out((inbox, done)) && (place.0 > 0 || wait_ms == 0) =>
+            InboxAction::Lease { lease, .. }
+                if state.leases().knows(inbox, lease) || state.leases().has_lapsed(inbox, lease) =>
             {
                 None
             }
-            InboxAction::Lease { place, .. } if place.0 > 0 => (!state.is_waiting(inbox, place)).then_some(nothing),
+            InboxAction::Lease { done, place, wait_ms, .. }
+                if state.leases().is_out((inbox, done)) && (place.0 > 0 || wait_ms == 0) =>
+            {
+                None
+            }
+            InboxAction::Lease { place, .. } if place.0 > 0 => {
+                (!state.inboxes().is_waiting(inbox, place)).then_some(nothing)
+            }
             // It may have been called, so it does not queue again.
             InboxAction::Lease { lease, .. }
                 if has_image && worker.is_some() && !self.admission.workers.has(inbox, lease) =>
@@ -63,7 +67,8 @@ impl LeaderDesk<'_> {
             }
             InboxAction::Lease { lease, done, wait_ms: wait_ms @ 1.., .. } => {
                 // In a busy pool the next image comes in a moment, and one record does for both.
-                let wait_us = if state.is_out((inbox, done)) { DONE_WAIT_US } else { u64::from(wait_ms) * 1000 };
+                let wait_us =
+                    if state.leases().is_out((inbox, done)) { DONE_WAIT_US } else { u64::from(wait_ms) * 1000 };
                 let heard_us = self.now.mono_us;
                 let idle = Idle { asker, change, worker, lease, until_us: heard_us + wait_us, heard_us };
                 if !self.admission.workers.add(idle) {
@@ -73,9 +78,9 @@ impl LeaderDesk<'_> {
             }
             InboxAction::Lease { .. } => (!has_image).then_some(nothing),
             InboxAction::Renew { lease, lease_ms } => {
-                let wanted_ms = if lease_ms == 0 { state.rules_of(inbox).lease_ms() } else { lease_ms };
+                let wanted_ms = if lease_ms == 0 { state.inboxes().rules_of(inbox).lease_ms() } else { lease_ms };
                 // One that was just renewed gains nothing. So a worker cannot fill the log with renewals.
-                let held = state.held_by(inbox, lease, worker.as_ref().map_or(0, |worker| worker.batch));
+                let held = state.leases().held_by(inbox, lease, worker.as_ref().map_or(0, |worker| worker.batch));
                 let left_ms = held.map(|out| out.until_ms.saturating_sub(log_ms)).min();
                 match left_ms {
                     Some(left_ms) if left_ms + LEASE_MS_MIN / 10 < wanted_ms => None,
@@ -105,22 +110,25 @@ impl LeaderDesk<'_> {
             InboxAction::Renew { .. } => true,
             _ => false,
         };
-        let busy_us = if is_busy { self.state.rules_of(change.inbox).lease_ms() * 1000 / 4 } else { 0 };
+        let busy_us = if is_busy { self.state.inboxes().rules_of(change.inbox).lease_ms() * 1000 / 4 } else { 0 };
         self.admission.workers.roster.hear(change.inbox, worker, self.now.mono_us + busy_us + IDLE_LAPSE_US);
     }
 
     /// Why an image cannot be accepted, beside what the state knows.
     pub(super) fn fault_of_inboxes(&self, intent: &Intent, inboxes: &[InboxId]) -> Option<(Refusal, String)> {
         let state = self.state;
-        if let Some(input) = intent.input.as_ref().filter(|input| state.name_of(input.inbox) != Some(&input.name)) {
+        if let Some(input) =
+            intent.input.as_ref().filter(|input| state.inboxes().name_of(input.inbox) != Some(&input.name))
+        {
             return Some((
                 Refusal::NotWaiting,
                 format!("{:?} is not the pool that had the input any more", input.name),
             ));
         }
         // The oldest image of an ordered inbox is not dropped while it is being delivered.
-        let is_kept =
-            |inbox: &&InboxId| self.admission.tidying.is_receiving(**inbox) && !state.is_of_link(intent.image.session);
+        let is_kept = |inbox: &&InboxId| {
+            self.admission.tidying.is_receiving(**inbox) && !state.sessions().is_of_link(intent.image.session)
+        };
         inboxes.iter().filter(is_kept).find_map(|&inbox| state.why_full(inbox, intent.fingerprint.length, None))
     }
 }

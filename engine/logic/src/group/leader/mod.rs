@@ -2,6 +2,17 @@
 //! voters, orders copies, ends idle sessions, and enables versions.
 //!
 //! Everything here is only in memory. A new leader finds its work in the replicated state.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `admission`, `undecided` | judges requests and turns them into records; images that wait for their bytes or their turn |
+//! | `inboxes`, `tidying` | judges changes of inboxes; when leases end and limits delete images |
+//! | `workers`, `roster` | workers that wait for an image; how well each does |
+//! | `forwarding`, `trimming` | judges forwards; when history is trimmed, and gives way to new images |
+//! | `full_there` | clients of other clusters for whom no new images are accepted |
+//! | `copying`, `yielders` | which nodes are gone, and who gets new copies; holders that want to be replaced |
+//! | `slowness` | which nodes are slow, and when they have recovered |
+//! | `voting` | who should vote, and the next step towards that |
 
 pub mod admission;
 mod copying;
@@ -112,7 +123,7 @@ impl Duties {
         let Some(leading) = &mut self.leading else { return };
         self.admission.on_inboxes_changed(cx.out, state, (record, outcome), cx.now);
         if let RecordBody::Lost(lost) = record
-            && state.is_living(&lost.holder)
+            && state.members().is_living(&lost.holder)
         {
             leading.copying.avoid(lost.holder.address.node, cx.now);
         }
@@ -150,7 +161,7 @@ impl Duties {
             let has_parted =
                 |&(_, until_us): &(NodeId, u64)| until_us + ENABLE_AFTER_REMOVAL_US <= now.mono_us + PARTING_US;
             if let Some(version) = gate.openable(state).filter(|_| self.parting.iter().all(has_parted)) {
-                admission.enable(version, state.is_new());
+                admission.enable(version, state.cluster().is_new());
             }
             for record in leading.slowness.on_tick(state.ring(), now) {
                 admission.propose(None, record);
@@ -160,7 +171,7 @@ impl Duties {
             manager.retire(false);
         }
         for (node, _) in self.parting.extract_if(.., |(_, until_us)| now.mono_us >= *until_us) {
-            if state.is_removed(node) {
+            if state.members().is_removed(node) {
                 manager.remove_member(node);
             }
         }
@@ -176,7 +187,7 @@ impl Duties {
     /// Ends sessions that were idle for too long, and returns whether there are any. This node must serve.
     pub fn expire(&mut self, state: &State, now: Now, idle_ms: u64) -> bool {
         let idle_since_ms = self.log_time_ms(state, now).saturating_sub(idle_ms);
-        let is_due = state.oldest_use_ms().is_some_and(|used_ms| used_ms < idle_since_ms);
+        let is_due = state.sessions().oldest_use_ms(state.enabled()).is_some_and(|used_ms| used_ms < idle_since_ms);
         if is_due {
             self.admission.propose(None, RecordBody::ExpireSessions { idle_since_ms });
         }
@@ -202,7 +213,7 @@ impl Duties {
         if node != from.node || node == cx.me.node {
             return;
         }
-        let known = state.life_of(node);
+        let known = state.members().incarnation_of(node);
         let next = Incarnation(known.0 + 1);
         if member.is_none_or(|member| !member.up && !joins) {
             // For the answer.
@@ -216,7 +227,7 @@ impl Duties {
             return cx.send(from, deferred(text));
         }
         let is_early = Mutant::RejoinBeforeCommit.is_planted();
-        if state.rejoined_with(node) == Some(nonce) || is_early {
+        if state.members().rejoined_with(node) == Some(nonce) || is_early {
             let (cluster, members, term) = (membership.cluster, membership.founders(), standing.term);
             let incarnation = if is_early { next } else { known };
             let admitted = peer::Bootstrap::Admitted { cluster, members, incarnation, nonce, term };
@@ -257,8 +268,8 @@ impl Duties {
     /// The oldest incarnation of a node whose messages count: by the state, and by what this node proposed.
     pub fn incarnation_min(&self, state: &State, node: NodeId) -> Incarnation {
         // A node that was removed still has to learn it from the log.
-        let is_over = state.is_removed(node) && self.parting.iter().all(|(parting, _)| *parting != node);
-        Incarnation(state.life_of(node).0 + u32::from(is_over)).max(self.admission.life_of(node))
+        let is_over = state.members().is_removed(node) && self.parting.iter().all(|(parting, _)| *parting != node);
+        Incarnation(state.members().incarnation_of(node).0 + u32::from(is_over)).max(self.admission.life_of(node))
     }
 
     /// Log time, which only leaders advance: by their monotonic clocks, so that no wrong clock ends or keeps sessions.

@@ -22,7 +22,7 @@ pub(super) struct Tidying {
 impl Tidying {
     /// A node says that receivers are connected to it.
     pub fn on_receiving(&mut self, state: &State, inboxes: &[InboxId], now_us: u64) {
-        let known = inboxes.iter().filter(|inbox| state.deleting().contains(inbox));
+        let known = inboxes.iter().filter(|inbox| state.inboxes().deleting().contains(inbox));
         self.receiving.extend(known.map(|&inbox| (inbox, now_us + RECEIVING_KNOWN_US)));
     }
 
@@ -40,9 +40,9 @@ impl Tidying {
     pub fn look_at(&mut self, state: &State, inbox: InboxId, (now_us, log_ms): (u64, u64)) -> Option<RecordBody> {
         // A new leader has not heard of the receivers yet.
         let knows = self.since_us.is_some_and(|since_us| now_us >= since_us + RECEIVING_KNOWN_US);
-        let may_drop = || state.is_pool(inbox) || knows && !self.is_receiving(inbox);
-        let is_due = state.first_lease_end().is_some_and(|(pool, until_ms)| pool == inbox && until_ms <= log_ms)
-            || state.deleting().contains(&inbox)
+        let may_drop = || state.inboxes().is_pool(inbox) || knows && !self.is_receiving(inbox);
+        let is_due = state.leases().first_end().is_some_and(|(pool, until_ms)| pool == inbox && until_ms <= log_ms)
+            || state.inboxes().deleting().contains(&inbox)
                 && (state.expiry_of(inbox).is_some_and(|expiry_ms| expiry_ms <= log_ms)
                     || may_drop() && state.overflows(inbox));
         if !is_due || self.proposed.contains_key(&inbox) {
@@ -50,7 +50,10 @@ impl Tidying {
         }
         let body = InboxAction::Tidy { may_drop: may_drop() };
         self.proposed.insert(inbox, now_us + REQUEST_RETRY_US);
-        Some(RecordBody::ChangeInbox(InboxChange { name: state.name_of(inbox)?.to_owned(), inbox, body }, None))
+        Some(RecordBody::ChangeInbox(
+            InboxChange { name: state.inboxes().name_of(inbox)?.to_owned(), inbox, body },
+            None,
+        ))
     }
 
     /// Looks at the next inboxes.
@@ -58,19 +61,19 @@ impl Tidying {
         self.since_us.get_or_insert(now_us);
         self.receiving.retain(|_, until_us| now_us < *until_us);
         self.proposed.retain(|_, until_us| now_us < *until_us);
-        let next: Vec<InboxId> = state.deleting_after(self.looked_at).take(TIDY_LOOKS_MAX).collect();
+        let next: Vec<InboxId> = state.inboxes().deleting_after(self.looked_at).take(TIDY_LOOKS_MAX).collect();
         self.looked_at = next.last().copied().filter(|_| next.len() == TIDY_LOOKS_MAX).unwrap_or_default();
-        let leasing = state.first_lease_end().map(|(pool, _)| pool);
+        let leasing = state.leases().first_end().map(|(pool, _)| pool);
         let mut records: Vec<_> =
             next.iter().chain(&leasing).filter_map(|&inbox| self.look_at(state, inbox, now)).collect();
-        let postponed_ms = state.first_postponed_ms();
+        let postponed_ms = state.inboxes().first_postponed_ms();
         // Any record lets a postponed change begin.
         let is_due = postponed_ms.is_some_and(|due_ms| log_ms >= due_ms.max(self.stepped_ms + REQUEST_RETRY_US / 1000));
         // Log time that no record carries is lost with its leader.
         let has_deadline = || {
             leasing.is_some()
                 || postponed_ms.is_some()
-                || state.retained_images() > 0
+                || state.history().images() > 0
                 || next.iter().any(|&inbox| state.expiry_of(inbox).is_some())
         };
         if is_due || log_ms >= state.log_time_ms().max(self.stepped_ms) + LOG_TIME_STEP_MS && has_deadline() {

@@ -28,8 +28,8 @@ pub(super) struct Trimming {
 impl Trimming {
     /// No node has room for an image. Returns whether its sender should wait, since history gives way.
     pub fn makes_room(&mut self, state: &State, image: ImageId, length: u64, now_us: u64) -> bool {
-        let can_fit = state.capacities().values().any(|capacity| length <= capacity.disk_bytes);
-        if !can_fit || !state.has_default_history() && now_us >= self.freed_us {
+        let can_fit = state.cluster().capacities().values().any(|capacity| length <= capacity.disk_bytes);
+        if !can_fit || !state.history().has_default() && now_us >= self.freed_us {
             return false;
         }
         if self.waiting.len() < UNDECIDED_MAX {
@@ -42,7 +42,7 @@ impl Trimming {
 
     /// A holder has no room to repair an image. While other nodes have some, it leaves the image to them.
     pub fn on_repair(&mut self, state: &State, length: u64) {
-        if state.is_short_of_room() {
+        if state.cluster().is_short_of_room() {
             self.wanted_bytes = self.wanted_bytes.saturating_add(length);
         }
     }
@@ -50,7 +50,7 @@ impl Trimming {
     /// The record that is due, if any.
     pub fn look(&mut self, state: &State, now_us: u64, log_ms: u64) -> Option<RecordBody> {
         self.waiting.retain(|_, since_us| now_us < *since_us + 2 * PATIENCE_US);
-        if state.has_default_history() {
+        if state.history().has_default() {
             self.freed_us = now_us + FREEING_US;
         } else {
             self.wanted_bytes = 0;

@@ -18,7 +18,7 @@ fn sender_waits_while_history_gives_way_and_no_longer() {
     assert!(trimming.makes_room(&site.state, image, 10, 1));
     assert!(!trimming.makes_room(&site.state, image, 10, 1 + PATIENCE_US));
     site.apply(trimming.look(&site.state, 1, 0).expect("room is wanted"));
-    assert!(!site.state.has_default_history() && trimming.makes_room(&site.state, image, 10, FREEING_US));
+    assert!(!site.state.history().has_default() && trimming.makes_room(&site.state, image, 10, FREEING_US));
     assert!(!trimming.makes_room(&site.state, image, 10, 1 + FREEING_US));
 }
 

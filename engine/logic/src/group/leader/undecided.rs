@@ -78,7 +78,9 @@ impl Undecided {
             // The next image of a session must not wait for its later ones.
             let last = ImageId { sequence: Sequence(u64::MAX), ..image };
             let later = self.images.range(image..=last).next_back().map(|(&later, _)| later);
-            match later.filter(|later| *later > image && state.next_of(image.session) == Some(image.sequence)) {
+            match later
+                .filter(|later| *later > image && state.sessions().next_of(image.session) == Some(image.sequence))
+            {
                 Some(later) => self.images.remove(&later),
                 None => return false,
             };
@@ -154,17 +156,12 @@ impl Undecided {
     }
 
     fn advance_session(&mut self, state: &State, session: SessionId, out: &mut Vec<RecordBody>) {
-        let (Some(next), Some(queue)) = (state.next_of(session), self.queues.get_mut(&session)) else { return };
+        let (Some(next), Some(queue)) = (state.sessions().next_of(session), self.queues.get_mut(&session)) else {
+            return;
+        };
         queue.next = queue.next.max(next).max(queue.low_water);
         if Mutant::ReadyOutOfTurn.is_planted() {
-            let last = ImageId { session, sequence: Sequence(u64::MAX) };
-            for (image, open) in self.images.range_mut(ImageId { session, sequence: next }..=last) {
-                if !open.is_proposed && !state.is_decided(*image) {
-                    let record = open.record(state, queue.low_water, |_| true);
-                    open.is_proposed = record.is_some();
-                    out.extend(record);
-                }
-            }
+            propose_out_of_turn(&mut self.images, state, ImageId { session, sequence: next }, queue.low_water, out);
         }
         loop {
             let image = ImageId { session, sequence: queue.next };
@@ -228,7 +225,9 @@ impl Undecided {
         let mut stuck = Vec::new();
         for (&session, queue) in &mut self.queues {
             let next = ImageId { session, sequence: queue.next.max(queue.low_water) };
-            let is_open = state.next_of(session).is_some() && !state.is_decided(next) && !state.is_of_link(session);
+            let is_open = state.sessions().next_of(session).is_some()
+                && !state.is_decided(next)
+                && !state.sessions().is_of_link(session);
             if !is_open || self.images.get(&next).is_some_and(|open| !open.wanted.is_empty() || open.is_proposed) {
                 queue.stuck_us = 0;
             } else if queue.stuck_us == 0 {
@@ -251,8 +250,8 @@ impl Open {
             let Intent { image, fingerprint, ref description, ref origin, after, passes, .. } = wanted.intent;
             let is_its =
                 |known: &&(Fingerprint, Holder)| known.0 == fingerprint || Mutant::GatherDifferentBytes.is_planted();
-            let mut holders = state.living(self.holders.iter().filter(is_its).map(|(_, holder)| holder));
-            let copies = if passes { 0 } else { state.copies_needed() };
+            let mut holders = state.members().living(self.holders.iter().filter(is_its).map(|(_, holder)| holder));
+            let copies = if passes { 0 } else { state.cluster().copies_needed() };
             if holders.len() < copies || !after.is_none_or(&may_follow) {
                 return None;
             }
@@ -277,7 +276,7 @@ impl Open {
                     };
                     Some(RecordBody::Ready(ready))
                 }
-                Err(_) if state.is_of_link(image.session) => None, // Its ingest is told when it asks again.
+                Err(_) if state.sessions().is_of_link(image.session) => None, // Its ingest is told when it asks again.
                 Err((refusal, text)) => Some(RecordBody::Refused { image, low_water, fingerprint, refusal, text }),
             }
         })
@@ -317,7 +316,7 @@ pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) ->
             Some(LeaderAnswer::Ready { index, holders, full })
         }
         Standing::Refused(Refusal::AlreadyFinished)
-            if Mutant::FinishedIsAccepted.is_planted() && state.is_of_link(image.session) =>
+            if Mutant::FinishedIsAccepted.is_planted() && state.sessions().is_of_link(image.session) =>
         {
             Some(LeaderAnswer::Ready { index: state.applied(), holders: Vec::new(), full: Vec::new() })
         }
@@ -377,6 +376,23 @@ fn text_of(refusal: Refusal, image: ImageId) -> String {
         Refusal::WrongSeal => format!("image {image} was not sealed for the keys of its receivers"),
         Refusal::ImageTooLarge => format!("image {image} is larger than this cluster accepts (image_bytes_max)"),
         other => format!("image {image} was refused: {other:?}"),
+    }
+}
+
+/// `Mutant::ReadyOutOfTurn`: proposes all images of a session from `next` on that have their bytes.
+fn propose_out_of_turn(
+    images: &mut BTreeMap<ImageId, Open>,
+    state: &State,
+    next: ImageId,
+    low_water: Sequence,
+    out: &mut Vec<RecordBody>,
+) {
+    for (image, open) in images.range_mut(next..=ImageId { sequence: Sequence(u64::MAX), ..next }) {
+        if !open.is_proposed && !state.is_decided(*image) {
+            let record = open.record(state, low_water, |_| true);
+            open.is_proposed = record.is_some();
+            out.extend(record);
+        }
     }
 }
 

@@ -58,7 +58,7 @@ impl Leader<'_> {
         let chosen = self.choose();
         let without = |node: NodeId| Step::Vote(self.voters.iter().copied().filter(|other| *other != node).collect());
         // An even number of voters survives no more losses than one voter fewer, so it is never begun in vain.
-        if chosen.len() < self.state.voters_wanted() && self.voters.len() % 2 == 1 {
+        if chosen.len() < self.state.cluster().voters_wanted() && self.voters.len() % 2 == 1 {
             return Step::Nothing;
         }
         let over: Vec<NodeId> = self.voters.iter().copied().filter(|node| !chosen.contains(node)).collect();
@@ -101,7 +101,7 @@ impl Leader<'_> {
         let mut left: Vec<(&Member, Grade)> =
             members.filter_map(|member| Some((member, self.grade(member)?))).collect();
         let mut chosen: Vec<NodeId> = Vec::new();
-        while chosen.len() < self.state.voters_wanted() {
+        while chosen.len() < self.state.cluster().voters_wanted() {
             let rank = |&(member, grade): &(&Member, Grade)| {
                 let beside = chosen.iter().filter(|node| !ring.is_apart(member, &[**node])).count();
                 let (votes, leads) = (self.voters.contains(&member.node), member.node == self.node);
@@ -119,12 +119,14 @@ impl Leader<'_> {
         if !self.voters.contains(&member.node) {
             return (stays && member.up && (self.is_in_step)(member.node)).then_some(Grade::Good);
         }
-        let away_ms = self.state.down_ms(member.node, self.log_time_ms);
-        Some(match away_ms.is_none_or(|away_ms| away_ms < VOTER_AWAY_MS) && !self.state.is_gone(member.node) {
-            false => Grade::Dead,
-            true if stays => Grade::Good,
-            true => Grade::Leaving,
-        })
+        let away_ms = self.state.members().down_ms(member.node, self.log_time_ms);
+        Some(
+            match away_ms.is_none_or(|away_ms| away_ms < VOTER_AWAY_MS) && !self.state.members().is_gone(member.node) {
+                false => Grade::Dead,
+                true if stays => Grade::Good,
+                true => Grade::Leaving,
+            },
+        )
     }
 }
 

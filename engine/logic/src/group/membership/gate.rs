@@ -53,9 +53,9 @@ impl Gate {
         self.led_since_us = cx.view.contact.then(|| self.led_since_us.unwrap_or(now_us));
         let me = state.ring().member(cx.me.node).filter(|me| me.incarnation == incarnation);
         let Some(me) = me.filter(|me| me.up && cx.view.contact) else { return };
-        let interval_ms = match state.span_of(me) {
+        let interval_ms = match state.cluster().span_of(me, state.log_time_ms()) {
             known if known.runs != self.own.runs || known.floor < self.own.floor => VERSION_REPORT_MS / 2,
-            _ if state.enabled() < self.own.runs => state.report_interval_ms(),
+            _ if state.enabled() < self.own.runs => state.cluster().report_interval_ms(),
             _ => return,
         };
         if self.own.runs < Version::GATE || self.reported_us.is_some_and(|us| now_us < us + interval_ms * 1000) {
@@ -73,7 +73,7 @@ impl Gate {
         if self.own.floor == self.own.runs {
             return self.own.floor;
         }
-        let sure = |member: &Member| match state.span_of(member) {
+        let sure = |member: &Member| match state.cluster().span_of(member, state.log_time_ms()) {
             span if member.up => span.runs,
             span => span.floor,
         };
@@ -82,7 +82,7 @@ impl Gate {
 
     /// As leader: the version that may be enabled now, if it is not yet.
     pub fn openable(&self, state: &State) -> Option<Version> {
-        let floor = |member: &Member| match state.span_of(member) {
+        let floor = |member: &Member| match state.cluster().span_of(member, state.log_time_ms()) {
             _ if !member.up && Mutant::EnableWhileDown.is_planted() => self.own.runs,
             span if Mutant::EnableAboveFloor.is_planted() => span.runs,
             span => span.floor,
@@ -123,7 +123,7 @@ impl Gate {
         }
         let (mut older, mut down) = (Vec::new(), Vec::new());
         for member in state.ring().members() {
-            let span = state.span_of(member);
+            let span = state.cluster().span_of(member, state.log_time_ms());
             if span.runs < needs {
                 older.push(member.node);
             } else if span.floor < needs && !member.up {
@@ -133,7 +133,8 @@ impl Gate {
         let steps = [("upgrade", older), ("start", down)].into_iter().filter(|(_, nodes)| !nodes.is_empty());
         let steps: Vec<String> = steps.map(|(verb, nodes)| format!("{verb} {}", names(&nodes))).collect();
         // Until every member had time to report, one that has not may run any version.
-        let is_sure = self.led_since_us.is_some_and(|us| now.mono_us >= us + 2 * state.report_interval_ms() * 1000);
+        let is_sure =
+            self.led_since_us.is_some_and(|us| now.mono_us >= us + 2 * state.cluster().report_interval_ms() * 1000);
         let text = format!("this needs version {needs} on every node");
         Some(match steps.is_empty() {
             true => (Refusal::Busy, format!("{text}, and the cluster is enabling it; try again")),

@@ -1,4 +1,13 @@
 //! Who belongs to the cluster: how it forms, how nodes join, who is heard, and which versions and keys count.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `bootstrap`, `identity` | forms a cluster; the file that says who this node is |
+//! | `rejoin` | asks to be admitted as a new member, or after losing the data |
+//! | `heard`, `reach` | which nodes are alive; which answer, and who should lead across a cut |
+//! | `lags`, `room` | reports this node's lag, its memory, and how full it is |
+//! | `gate` | reports this node's version; when a version is enabled, and which requests wait for it |
+//! | `revoking` | keys that unapplied entries revoke at a start |
 
 pub mod bootstrap;
 pub(crate) mod gate;

@@ -66,7 +66,12 @@ impl Reach {
         if ring.members().len() <= ALL_PAIRS_MAX {
             ring.members().iter().for_each(|member| self.doubt(member.node));
         } else if leads(cx) {
-            state.down().filter(|(_, down)| !down.is_gone).take(PROBES_MAX / 2).for_each(|(node, _)| self.doubt(node));
+            state
+                .members()
+                .down()
+                .filter(|(_, down)| !down.is_gone)
+                .take(PROBES_MAX / 2)
+                .for_each(|(node, _)| self.doubt(node));
         } else if !cx.view.contact {
             ring.members().iter().filter(|member| member.voter).for_each(|member| self.doubt(member.node));
         }

@@ -28,7 +28,7 @@ impl RoomReports {
         if cx.now.mono_us < self.due_us || !cx.view.contact || state.enabled() < Version::PAGES {
             return;
         }
-        let known = state.capacities().get(&cx.me.node).copied().unwrap_or_default();
+        let known = state.cluster().capacities().get(&cx.me.node).copied().unwrap_or_default();
         // The simulator's few images fill no file.
         let room = room.saturating_sub(sized(0, 256 << 20));
         let all = used.saturating_add(room);

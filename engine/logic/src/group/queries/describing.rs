@@ -49,9 +49,9 @@ impl Describing {
         }
         let is_over = |Waiting { fetched, missing, .. }: &mut Waiting| {
             while let Some(&record) = missing.last() {
-                if let Some(description) = state.descriptions.get(record) {
+                if let Some(description) = state.descriptions().get(record) {
                     fetched.insert(record, description);
-                } else if state.described(record, record).next().is_some() {
+                } else if state.images().described(record, record).next().is_some() {
                     return !fetch(record);
                 }
                 missing.pop();

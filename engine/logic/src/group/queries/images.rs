@@ -69,7 +69,7 @@ impl Queries {
                 })
             }
             ClientRequest::Query { request, query } => {
-                let inbox = state.inbox_of(&query.name).map(|(inbox, _)| inbox);
+                let inbox = state.inboxes().inbox_of(&query.name).map(|(inbox, _)| inbox);
                 let wanted = if query.inbox.0 == 0 { inbox.unwrap_or_default() } else { query.inbox };
                 return match state.check_inbox(&query.name, wanted) {
                     Err((refusal, text)) if !query.name.is_empty() => asker.refuse(cx, request, refusal, &text),
@@ -158,8 +158,9 @@ impl Queries {
     }
 
     fn resume(&mut self, cx: &mut Context<'_>, state: &State, Waiting { job, fetched, missing }: Waiting) {
-        let has_rights =
-            |asker: &Asker| asker.grant.as_ref().is_none_or(|grant| state.grants().get(&grant.key) == Some(grant));
+        let has_rights = |asker: &Asker| {
+            asker.grant.as_ref().is_none_or(|grant| state.keys().grants().get(&grant.key) == Some(grant))
+        };
         match job {
             Job::Query(asker, query) if missing.is_empty() && has_rights(&asker) => {
                 self.answer_described(cx, state, asker, *query, fetched)

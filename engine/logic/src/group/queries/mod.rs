@@ -1,4 +1,13 @@
 //! Queries: what core 0 answers from the replicated state, to clients and to the other cores.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `asker` | who asks, and how the answer gets there |
+//! | `barrier` | lets a query wait until the state has everything that was committed before it |
+//! | `images`, `describing` | answers that wait for descriptions from disk |
+//! | `subscriptions` | which core delivers which inbox |
+//! | `receipts`, `watches` | tells senders when an image was received; lists that wait until their inbox changes |
+//! | `status` | answers `helio status` |
 
 mod asker;
 mod barrier;
@@ -55,7 +64,11 @@ impl Queries {
                 }
             }
             CoreNote::HoldersAsk { image, index } => {
-                let holders = state.holders_of(index).filter(|_| !state.is_erased(index)).map(<[Holder]>::to_vec);
+                let holders = state
+                    .images()
+                    .holders_of(index)
+                    .filter(|_| !state.images().is_erased(index))
+                    .map(<[Holder]>::to_vec);
                 cx.tell(core, CoreNote::Holders { image, index, holders });
             }
             CoreNote::InboxSubscribe { name, conn } => self.barrier.waiter(core, conn).opens = Some(name),
@@ -87,7 +100,9 @@ impl Queries {
         } else if let Outcome::Inbox(Ok(changed), _) = outcome
             && changed.images > 0
         {
-            if let Some(left) = (!state.is_pool(changed.inbox)).then(|| state.inbox_status(changed.inbox)).flatten() {
+            if let Some(left) =
+                (!state.inboxes().is_pool(changed.inbox)).then(|| state.inbox_status(changed.inbox)).flatten()
+            {
                 self.subscriptions.on_dropped(state, &left, cx.out);
             }
             self.wake(cx, state, [changed.inbox]);
@@ -146,7 +161,7 @@ impl Queries {
     pub fn turn(&mut self, cx: &mut Context<'_>, state: &State) {
         let Batch { conns, cores } = self.barrier.take_ripe(state.applied());
         for (core, round) in cores {
-            cx.tell(core, CoreNote::GrantsTold { round, grants: Arc::clone(state.grants()) });
+            cx.tell(core, CoreNote::GrantsTold { round, grants: Arc::clone(state.keys().grants()) });
         }
         for (conn, Waiter { asker, opens, end, queries }) in conns {
             for query in queries {
@@ -194,7 +209,7 @@ impl Queries {
                 for inbox in &mut inboxes {
                     let idle = self.idle_workers.as_ref().filter(|_| inbox.pool.is_some());
                     let idle = idle.map(|idle| idle.get(&inbox.inbox).copied().unwrap_or(0));
-                    let workers = idle.map(|idle| idle + state.busy_workers(inbox.inbox));
+                    let workers = idle.map(|idle| idle + state.leases().busy_workers(inbox.inbox));
                     inbox.receivers = workers.unwrap_or_else(|| self.subscriptions.count_of(inbox.inbox));
                 }
                 let page = InboxPage { applied: state.applied(), contact: cx.view.contact, inboxes, more };
@@ -226,7 +241,7 @@ impl Queries {
                     .tell(cx, ClientReply::Routes { request, page: state.routes_from(&first, asker.grant.as_deref()) });
             }
             ClientRequest::Postponed { request, first } => {
-                let page = state.postponed_from(first, asker.grant.as_deref());
+                let page = state.inboxes().postponed_from(first, asker.grant.as_deref(), state.log_time_ms());
                 asker.tell(cx, ClientReply::Postponed { request, page });
             }
             ClientRequest::Slip { request, sender, name, path } => match state.slip(&sender, &name, &path) {
@@ -234,16 +249,17 @@ impl Queries {
                 Err(refusal) => asker.refuse(cx, request, refusal, &text_of_unregistered(state, &name)),
             },
             ClientRequest::Seals { request, names } => {
-                let seals = names.iter().map(|name| state.seal_of(name).to_owned()).collect();
+                let seals = names.iter().map(|name| state.inboxes().seal_of(name).to_owned()).collect();
                 asker.tell(cx, ClientReply::Seals { request, seals });
             }
             ClientRequest::Grants { request, after } => {
-                let page = state.grants_after(after);
-                let terms = page.grants.iter().filter_map(|grant| state.terms().get(&grant.key).copied()).collect();
+                let page = state.keys().grants_after(after);
+                let terms =
+                    page.grants.iter().filter_map(|grant| state.keys().terms().get(&grant.key).copied()).collect();
                 asker.tell(cx, ClientReply::Grants { request, page, terms });
             }
             ClientRequest::Links { request, .. } => {
-                asker.tell(cx, ClientReply::Links { request, links: state.links().to_vec() })
+                asker.tell(cx, ClientReply::Links { request, links: state.links().all().to_vec() })
             }
             other => unreachable!("{other:?} is no query"),
         }
@@ -286,14 +302,16 @@ impl Queries {
 /// Whether the state lacks the inbox or the image that a query is about.
 fn is_absent(state: &State, query: &ClientRequest) -> bool {
     match query {
-        ClientRequest::Waiting { name, .. } => state.inbox_of(name).is_none(),
-        ClientRequest::Search { search, .. } => state.inbox_of(&search.name).is_none(),
+        ClientRequest::Waiting { name, .. } => state.inboxes().inbox_of(name).is_none(),
+        ClientRequest::Search { search, .. } => state.inboxes().inbox_of(&search.name).is_none(),
         ClientRequest::Query { query, .. } => {
-            state.applied() < query.seen || !query.name.is_empty() && state.inbox_of(&query.name).is_none()
+            state.applied() < query.seen || !query.name.is_empty() && state.inboxes().inbox_of(&query.name).is_none()
         }
-        ClientRequest::Peek { name, seq, with_history, .. } => state.inbox_of(name).is_none_or(|(inbox, _)| {
-            !(state.is_waiting(inbox, *seq) || *with_history && state.is_retained(inbox, *seq))
-        }),
+        ClientRequest::Peek { name, seq, with_history, .. } => {
+            state.inboxes().inbox_of(name).is_none_or(|(inbox, _)| {
+                !(state.inboxes().is_waiting(inbox, *seq) || *with_history && state.history().is_retained(inbox, *seq))
+            })
+        }
         _ => false,
     }
 }
@@ -309,7 +327,7 @@ fn answer_watch(cx: &mut Context<'_>, watch: &Watch, page: WaitingPage, is_news:
 }
 
 fn text_of_unregistered(state: &State, name: &str) -> String {
-    if state.routes().contains_key(name) {
+    if state.routes().rules().contains_key(name) {
         return state.text_of_no_inbox(name);
     }
     format!("client '{name}' is not registered; register it first")

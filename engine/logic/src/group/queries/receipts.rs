@@ -49,7 +49,8 @@ impl Question {
             let text = "this node has no leader and may not know yet that the image was received; ask another";
             self.asker.refuse(cx, request, Refusal::NoLeader, text);
         } else {
-            self.asker.tell(cx, ClientReply::Received { request, missing, deleted: state.deleted(&self.records) });
+            self.asker
+                .tell(cx, ClientReply::Received { request, missing, deleted: state.inboxes().deleted(&self.records) });
         }
     }
 }

@@ -107,13 +107,14 @@ impl Reports {
         self.tell_rooms(cx);
         self.outboxes.next_look();
         for name in self.last.values().flat_map(|report| &report.idle_outboxes) {
-            if let Some((inbox, acked)) = state.inbox_of(name)
-                && state.last_of(inbox) > Some(acked)
+            if let Some((inbox, acked)) = state.inboxes().inbox_of(name)
+                && state.inboxes().last_of(inbox) > Some(acked)
             {
                 self.outboxes.note(name.clone(), acked.0);
             }
         }
-        self.outboxes.end_if(|name, progress| state.inbox_of(name).is_none_or(|(_, acked)| acked.0 > progress));
+        self.outboxes
+            .end_if(|name, progress| state.inboxes().inbox_of(name).is_none_or(|(_, acked)| acked.0 > progress));
     }
 
     /// The bytes that images take on this node and its room for more, once all cores have reported.

@@ -37,10 +37,11 @@ struct Subscription {
 
 impl Subscriptions {
     pub fn on_subscribe(&mut self, state: &State, core: CoreId, name: &str, conn: ConnId, out: &mut Vec<Effect>) {
-        let result = state.inbox_of(name).ok_or(Refusal::UnknownReceiver);
-        let result = result.and_then(|found| if state.is_pool(found.0) { Err(Refusal::BadRequest) } else { Ok(found) });
+        let result = state.inboxes().inbox_of(name).ok_or(Refusal::UnknownReceiver);
+        let result = result
+            .and_then(|found| if state.inboxes().is_pool(found.0) { Err(Refusal::BadRequest) } else { Ok(found) });
         if let Ok((inbox, _)) = result {
-            if state.rules_of(inbox).is_dropping() {
+            if state.inboxes().rules_of(inbox).is_dropping() {
                 self.tell_us = 0;
             }
             let before = self.by_conn.insert(conn, Subscription { core, inbox, waits_after: None, is_lacking: false });
@@ -52,7 +53,7 @@ impl Subscriptions {
 
     /// The last place that was given to an image in the inbox of that connection, if it has one.
     pub fn end_of(&self, state: &State, conn: ConnId) -> Option<InboxSeq> {
-        state.last_of(self.by_conn.get(&conn)?.inbox)
+        state.inboxes().last_of(self.by_conn.get(&conn)?.inbox)
     }
 
     /// The receivers of an inbox that are connected to this node.
@@ -66,11 +67,11 @@ impl Subscriptions {
             return;
         }
         self.tell_us = cx.now.mono_us + REPORT_US;
-        let mut inboxes: Vec<InboxId> = match state.deleting() {
+        let mut inboxes: Vec<InboxId> = match state.inboxes().deleting() {
             all if all.len() < self.by_inbox.len() => all.iter().copied().collect(),
             _ => self.by_inbox.keys().copied().collect(),
         };
-        inboxes.retain(|inbox| self.by_inbox.contains_key(inbox) && state.rules_of(*inbox).is_dropping());
+        inboxes.retain(|inbox| self.by_inbox.contains_key(inbox) && state.inboxes().rules_of(*inbox).is_dropping());
         for inboxes in inboxes.chunks(ACKS_MAX) {
             cx.send(group_address(cx.view.leader), PeerMessage::Receiving { inboxes: inboxes.to_vec() });
         }
@@ -102,7 +103,7 @@ impl Subscriptions {
     /// The state was replaced as a whole: any inbox may have new entries, or be gone.
     pub fn on_anew(&mut self, state: &State, out: &mut Vec<Effect>) {
         for (&conn, subscription) in &mut self.by_conn {
-            match state.name_of(subscription.inbox) {
+            match state.inboxes().name_of(subscription.inbox) {
                 Some(_) => self.lacking.extend(serve((state, &Fetched::new()), conn, subscription, out)),
                 None => tell_gone(conn, subscription, out),
             }
@@ -113,7 +114,7 @@ impl Subscriptions {
     pub fn on_dropped(&self, state: &State, left: &InboxStatus, out: &mut Vec<Effect>) {
         for conn in self.by_inbox.get(&left.inbox).into_iter().flatten() {
             let subscription = &self.by_conn[conn];
-            if state.name_of(left.inbox).is_none() {
+            if state.inboxes().name_of(left.inbox).is_none() {
                 tell_gone(*conn, subscription, out);
                 continue;
             }
@@ -157,7 +158,7 @@ fn serve(
     if !entries.is_empty() {
         subscription.waits_after = None;
         out.push(Effect::Tell { core: subscription.core, note: CoreNote::InboxEntries { conn, entries } });
-    } else if let Some(upto) = state.acked_of(inbox).filter(|&acked| acked > after) {
+    } else if let Some(upto) = state.inboxes().acked_of(inbox).filter(|&acked| acked > after) {
         out.push(Effect::Tell { core: subscription.core, note: CoreNote::InboxDropped { conn, upto } });
     }
     None

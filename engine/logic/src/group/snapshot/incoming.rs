@@ -156,7 +156,7 @@ impl Incoming {
         }
         if let Some(loading) = self.loading.take_if(|loading| loading.pages().is_empty()) {
             let mut state = loading.finish().map_err(failed)?;
-            self.wanted = state.descriptions.stored_after(self.own_upto).map(|(_, page)| page).collect();
+            self.wanted = state.descriptions().stored_after(self.own_upto).map(|(_, page)| page).collect();
             let base = Base { foreign_after: Some(self.own_upto), first_part: self.first_part, ..Base::default() };
             let writer = Writer::new(&mut state, self.mark, base);
             self.making = Some((state, Making { writer, under_way: None }));

@@ -12,12 +12,12 @@ use crate::seam::start::PageSource;
 
 /// Brings the descriptions of these records into memory, as far as they can be read. Returns the last error.
 pub fn describe(state: &mut State, records: RangeInclusive<LogIndex>, pages: &dyn PageSource) -> Result<(), LoadError> {
-    let first = state.descriptions.page_of(*records.start()).map_or(*records.start(), |(first, _)| first);
-    let stored = state.descriptions.stored_after(LogIndex(first.0.saturating_sub(1)));
+    let first = state.descriptions().page_of(*records.start()).map_or(*records.start(), |(first, _)| first);
+    let stored = state.descriptions().stored_after(LogIndex(first.0.saturating_sub(1)));
     let mut result = Ok(());
     for (first, page) in stored.take_while(|(first, _)| first <= records.end()).collect::<Vec<_>>() {
         match read_page(pages, &page).and_then(|bytes| texts_of(&bytes).ok_or(LoadError::Page(PageFile::of(&page)))) {
-            Ok(texts) => state.descriptions.replace(first, texts),
+            Ok(texts) => state.descriptions_mut().replace(first, texts),
             Err(error) => result = Err(error),
         }
     }
@@ -26,7 +26,7 @@ pub fn describe(state: &mut State, records: RangeInclusive<LogIndex>, pages: &dy
 
 /// Whether each page of descriptions is intact in some copy.
 pub fn check_descriptions(state: &State, pages: &dyn PageSource) -> Result<(), LoadError> {
-    state.descriptions.stored_after(LogIndex(0)).try_for_each(|(_, page)| read_page(pages, &page).map(drop))
+    state.descriptions().stored_after(LogIndex(0)).try_for_each(|(_, page)| read_page(pages, &page).map(drop))
 }
 
 /// Whether one copy of a page file is intact.

@@ -87,7 +87,7 @@ impl Local {
     /// What further page files may need before any goes: each kept snapshot may rewrite all rows, in two copies.
     pub fn pages_bound(&self, state: &State) -> u64 {
         let rows = SNAPSHOTS_KEPT as u64 * state.rows() * ROW_BYTES;
-        2 * (rows + state.descriptions.unstored_bytes()) + self.files.carried_bytes_max()
+        2 * (rows + state.descriptions().unstored_bytes()) + self.files.carried_bytes_max()
     }
 
     /// Bytes of the kept roots, and whether one is being made.
@@ -134,7 +134,7 @@ impl Local {
     /// disk one is also made to free a segment for new entries.
     fn is_due(&self, state: &State, log: &Log) -> bool {
         let newest = self.newest().map_or(LogIndex(0), |kept| kept.mark.index);
-        if state.cluster() == ClusterId::UNKNOWN || state.applied() <= newest {
+        if state.cluster().id() == ClusterId::UNKNOWN || state.applied() <= newest {
             return false;
         }
         let is_corrupt = log.rot().is_some_and(|rot| newest < rot.upto && rot.upto <= state.applied());
@@ -143,7 +143,7 @@ impl Local {
         is_corrupt
             || self.is_one_missing
             || self.lastingly_unreadable().is_some()
-            || state.enabled() >= Version::PAGES && state.descriptions.unstored_bytes() >= DESCRIPTIONS_UNSTORED_BYTES
+            || state.enabled() >= Version::PAGES && state.descriptions().unstored_bytes() >= DESCRIPTIONS_UNSTORED_BYTES
             || frees_a_segment
             || log.bytes_after(newest) >= self.log_bytes_min.max(next_bytes)
     }

@@ -51,7 +51,7 @@ impl Lost {
 
     pub fn report(&self, state: &State, condition: &mut Condition) {
         for (first, search) in &self.pages {
-            let images = state.descriptions.page_of(*first).map_or(0, |(_, page)| u64::from(page.rows));
+            let images = state.descriptions().page_of(*first).map_or(0, |(_, page)| u64::from(page.rows));
             condition.unreadable += images;
             condition.stranded += if search.attempts >= ATTEMPTS { images } else { 0 };
         }
@@ -72,7 +72,7 @@ impl Lost {
         self.next = round.get(PAGES_ASKED_MAX - 1).map_or(LogIndex(0), |(first, _)| LogIndex(first.0 + 1));
         for (first, other) in round {
             self.go_on(cx, state, first, other);
-            if let Some(page) = state.descriptions.page_of(first).and_then(|(_, page)| page.stored) {
+            if let Some(page) = state.descriptions().page_of(first).and_then(|(_, page)| page.stored) {
                 files.read(cx, Purpose::Describe(first), page);
             }
         }
@@ -82,7 +82,7 @@ impl Lost {
     pub fn on_found(&mut self, cx: &mut Context<'_>, state: &mut State, texts: &Texts, from: Option<Address>) {
         let mut grown = BTreeSet::new();
         for (record, description) in texts.all() {
-            if let Some((first, _)) = state.descriptions.page_of(record)
+            if let Some((first, _)) = state.descriptions().page_of(record)
                 && let Some(search) = self.pages.get_mut(&first)
                 && search.found.insert(record, description).is_none()
             {
@@ -113,11 +113,16 @@ impl Lost {
 }
 
 fn needed(state: &State, first: LogIndex) -> BTreeSet<LogIndex> {
-    state.descriptions.page_of(first).into_iter().flat_map(|(_, page)| state.described(first, page.last)).collect()
+    state
+        .descriptions()
+        .page_of(first)
+        .into_iter()
+        .flat_map(|(_, page)| state.images().described(first, page.last))
+        .collect()
 }
 
 fn restore(state: &mut State, first: LogIndex, mut found: Fetched) {
     let mut texts = Texts::default();
     needed(state, first).into_iter().for_each(|record| texts.push(record, &found.remove(&record).unwrap_or_default()));
-    state.descriptions.replace(first, texts);
+    state.descriptions_mut().replace(first, texts);
 }

@@ -1,6 +1,15 @@
 //! Snapshots of the replicated state: their file format, those that this node makes and keeps, and one that it receives.
 //!
 //! A member that lacks entries which its leader deleted is offered the newest snapshot, and starts its log after it.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `layout`, `load` | the file, and reading it |
+//! | `local`, `incoming` | makes, keeps and sends snapshots; receives one |
+//! | `writer`, `making`, `catalog` | which pages a snapshot writes, and in what order |
+//! | `page_files`, `lost` | reads and removes page files; pages that both copies have lost |
+//! | `scrub` | reads log and snapshots again |
+//! | `inspect` | what tools read of them |
 
 mod catalog;
 mod incoming;
@@ -101,7 +110,7 @@ impl Snapshots {
 
     /// Reads a description that a row needs, and that is not in memory. Returns false if it is lost for now.
     pub fn fetch(&mut self, cx: &mut Context<'_>, state: &State, record: LogIndex) -> bool {
-        let (first, page) = state.descriptions.page_of(record).expect("a page covers each row");
+        let (first, page) = state.descriptions().page_of(record).expect("a page covers each row");
         match page.stored.filter(|_| page.texts.is_none() && !self.lost.has(first)) {
             Some(page) => self.local.files.read(cx, Purpose::Describe(first), page),
             None => self.lost.add(first),
@@ -217,10 +226,10 @@ impl Snapshots {
             Purpose::Describe(first) | Purpose::Carry(first, _) => first,
         };
         // Otherwise the page has moved meanwhile, or is gone.
-        if state.descriptions.page_of(first).is_some_and(|(_, known)| known.stored == Some(page)) {
+        if state.descriptions().page_of(first).is_some_and(|(_, known)| known.stored == Some(page)) {
             match bytes.as_deref().and_then(texts_of) {
                 Some(texts) if self.lost.has(first) => self.lost.on_found(cx, state, &texts, None),
-                Some(texts) => state.descriptions.cache(first, texts),
+                Some(texts) => state.descriptions_mut().cache(first, texts),
                 None => self.lost.add(first),
             }
         }

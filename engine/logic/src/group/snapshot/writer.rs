@@ -92,7 +92,7 @@ struct Output {
 impl Writer {
     /// Freezes the state, which must be that at `mark`.
     pub fn new(state: &mut State, mark: SnapshotMark, base: Base) -> Writer {
-        let header = SnapshotHeader { mark, cluster: state.cluster() };
+        let header = SnapshotHeader { mark, cluster: state.cluster().id() };
         Writer {
             header,
             base,
@@ -121,7 +121,7 @@ impl Writer {
                 return Step::Done;
             }
             if Mutant::SettledBeforeRoot.is_planted() {
-                self.described.drain(..).for_each(|item| state.descriptions.settle(&item));
+                self.described.drain(..).for_each(|item| state.descriptions_mut().settle(&item));
             }
             self.advance(state);
         }
@@ -140,7 +140,7 @@ impl Writer {
 
     /// Answers `Step::Done`.
     pub fn finish(self, state: &mut State) -> Written {
-        self.described.iter().for_each(|item| state.descriptions.settle(item));
+        self.described.iter().for_each(|item| state.descriptions_mut().settle(item));
         self.written
     }
 

@@ -64,7 +64,7 @@ impl Disk {
     }
 
     fn load(&self, like: &State) -> State {
-        load(&self.files[&SnapshotFile::Root(like.applied())], like.cluster(), &self.files).unwrap().1
+        load(&self.files[&SnapshotFile::Root(like.applied())], like.cluster().id(), &self.files).unwrap().1
     }
 
     fn described(&self, mut state: State) -> State {
@@ -161,7 +161,7 @@ fn root_is_usable_without_a_file_that_has_only_descriptions() {
     let first = disk.catalog.files().next().unwrap();
     disk.files.retain(|file, _| !first.copies().contains(file));
     let root = &disk.files[&SnapshotFile::Root(feed.state.applied())];
-    let Preloaded { state, catalog, .. } = Preloaded::read(root, feed.state.cluster(), &disk.files).unwrap();
+    let Preloaded { state, catalog, .. } = Preloaded::read(root, feed.state.cluster().id(), &disk.files).unwrap();
     assert!(state.counts() == feed.state.counts() && check_descriptions(&state, &disk.files).is_err());
     let files = PageFiles::new(&disk.files.files(), catalog);
     assert!(files.needs_tidying(false) && files.base(LogIndex(u64::MAX)).carried.contains(&first));
@@ -180,7 +180,7 @@ fn receiver_of_a_snapshot_needs_only_the_later_descriptions() {
         let mut loading = Loading::after(SnapshotHeader::decode(root).unwrap(), &own);
         loading.feed(root).unwrap();
         let state = loading.finish_from(&source.files).unwrap().state;
-        let foreign = state.descriptions.stored_after(LogIndex(0)).filter(|(_, page)| page.index != own.applied());
+        let foreign = state.descriptions().stored_after(LogIndex(0)).filter(|(_, page)| page.index != own.applied());
         assert_eq!(foreign.map(|(first, _)| first.0 - own.applied().0).collect::<Vec<_>>(), [1, 3, 9]);
     });
 }
@@ -194,7 +194,7 @@ fn damage_notice_needs_no_read_and_keeps_the_name_after_the_original_has_gone() 
     feed.state = disk.load(&feed.state);
     disk.catalog = Arc::new(Catalog { used_bytes: disk.catalog.used_bytes.clone(), ..Catalog::default() });
     feed.apply(RecordBody::Register { name: "cam".into(), seal: String::new() });
-    while let Some(&[holder, ..]) = feed.state.holders_of(record) {
+    while let Some(&[holder, ..]) = feed.state.images().holders_of(record) {
         feed.apply(RecordBody::Lost(Copies { holder, records: vec![record] }));
     }
     feed.apply(RecordBody::Acked { upto: vec![(feed.inbox, InboxSeq(1))] });

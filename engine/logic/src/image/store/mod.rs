@@ -1,4 +1,12 @@
 //! The chunk store of one core: where chunks lie, which image they belong to, when their space is free again.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `chunks`, `cache` | reads and writes of chunks; which stay in memory |
+//! | `space`, `drives`, `drive`, `file` | where the next chunk goes, and what each drive and file holds |
+//! | `upkeep` | which files are drained, converted or removed |
+//! | `faults` | what follows when a read or write fails |
+//! | `layout`, `slot`, `slots` | the format of chunk files |
 
 pub mod cache;
 pub(crate) mod chunks;

@@ -67,7 +67,8 @@ impl Life {
         let mut told = Vec::new();
         self.open.retain_mut(|open| {
             if let Some(state) = state {
-                let is_retained = |at: &Receiver| at.seq.is_some_and(|place| state.is_retained(at.inbox, place));
+                let is_retained =
+                    |at: &Receiver| at.seq.is_some_and(|place| state.history().is_retained(at.inbox, place));
                 told.extend(
                     open.retained.extract_if(.., |at| !is_retained(at)).map(|receiver| What::Trimmed { receiver }),
                 );
@@ -82,7 +83,7 @@ impl Life {
                 return true;
             }
             let ready = open.index;
-            let is_kept = state.map_or(self.has_history, |state| state.holders_of(LogIndex(ready)).is_some());
+            let is_kept = state.map_or(self.has_history, |state| state.images().holders_of(LogIndex(ready)).is_some());
             if !std::mem::replace(&mut open.is_over, true) {
                 told.push(What::Freed { ready, holders: open.holders.clone(), is_kept });
             } else if !is_kept {
@@ -143,6 +144,9 @@ impl Life {
     }
 
     pub(super) fn original_of(&self, row: &StoredImage) -> ImageId {
-        self.state.as_ref().and_then(|state| state.image_at(row.owner)).map_or(row.item.image, |(image, _)| image)
+        self.state
+            .as_ref()
+            .and_then(|state| state.images().image_at(row.owner))
+            .map_or(row.item.image, |(image, _)| image)
     }
 }

@@ -33,7 +33,7 @@ impl Life {
     /// `None` if the image is gone, or that is not known.
     fn standing(&self, receiver: &Receiver) -> Option<Option<Work>> {
         let (state, place) = (self.state.as_ref()?, receiver.seq?);
-        state.is_waiting(receiver.inbox, place).then(|| state.work_at((receiver.inbox, place)))
+        state.inboxes().is_waiting(receiver.inbox, place).then(|| state.leases().work_at((receiver.inbox, place)))
     }
 
     fn on_gone(&mut self, at: &At, record: &RecordBody, receiver: Receiver) {

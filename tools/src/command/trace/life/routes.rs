@@ -7,7 +7,7 @@ use super::{At, Life, What};
 impl Life {
     pub(super) fn tell_routes(&mut self, at: &At, routed: &Routed) {
         for (position, name) in routed.names.iter().enumerate() {
-            let rules = match self.state.as_ref().map(|state| state.routes().get(name)) {
+            let rules = match self.state.as_ref().map(|state| state.routes().rules().get(name)) {
                 Some(Some(route)) => {
                     Some(routed.rules_of(position).filter_map(|rule| Some(route.rules.get(rule)?.number)).collect())
                 }

@@ -1,0 +1,73 @@
+//! The budget for memory. It follows the smallest member, and counts a fixed cost for each item, so every node computes
+//! the same.
+//!
+//! Only what adds to the state is refused beyond it. Only the default history is deleted for its sake.
+
+use proto::capacity::{Capacity, Memory};
+use proto::limits::CHUNK_BYTES_MAX;
+
+/// An image, and its first chunk on a holder.
+const IMAGE_COST: u64 = 64;
+const PLACE_COST: u64 = 8;
+const RETAINED_COST: u64 = 20;
+const CHUNK_COST: u64 = 44;
+const SESSION_COST: u64 = 64;
+const DECISION_COST: u64 = 32;
+/// What is not packed: an inbox, an image that a worker has had, a slip, a list of holders or receivers.
+const ITEM_COST: u64 = 400;
+
+/// How many of each thing the state has.
+pub(crate) struct Usage {
+    pub sessions: u64,
+    pub decisions: u64,
+    pub senders: u64,
+    pub images: u64,
+    pub image_bytes: u64,
+    pub places: u64,
+    pub retained: u64,
+    /// Images of pools that a worker has had.
+    pub attempted: u64,
+    /// Further ones at `ITEM_COST`.
+    pub items: u64,
+}
+
+impl Usage {
+    pub fn memory(&self, smallest: Capacity) -> Memory {
+        let mut memory = Memory::default();
+        memory.node = smallest.node;
+        memory.image_bytes_max = image_bytes_max(smallest);
+        memory.key_bytes_max = smallest.memory_bytes - memory.image_bytes_max;
+        memory.key_bytes = self.sessions * SESSION_COST + self.decisions * DECISION_COST + self.senders * ITEM_COST;
+        memory.image_bytes = self.images * IMAGE_COST
+            + self.places * PLACE_COST
+            + self.retained * RETAINED_COST
+            + self.image_bytes / CHUNK_BYTES_MAX as u64 * CHUNK_COST
+            + (self.attempted + self.items) * ITEM_COST;
+        memory
+    }
+
+    /// A failed image costs more than a fresh one. So beyond the budget, failures must not go on without an end.
+    pub fn allows_attempts(&self, smallest: Capacity) -> bool {
+        self.memory(smallest).image_percent() < 100 || self.attempted * ITEM_COST < image_bytes_max(smallest) / 4
+    }
+}
+
+/// How many images could wait, if nothing else took memory.
+pub(super) fn waiting_images_max(smallest: Capacity) -> u64 {
+    image_bytes_max(smallest) / (IMAGE_COST + PLACE_COST)
+}
+
+/// How many are retained by default: those that take a tenth of the memory.
+pub(crate) fn retained_images_max(smallest: Capacity) -> u64 {
+    image_bytes_max(smallest) / 10 / (IMAGE_COST + RETAINED_COST)
+}
+
+/// A quarter is for sessions.
+fn image_bytes_max(smallest: Capacity) -> u64 {
+    smallest.memory_bytes - smallest.memory_bytes / 4
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+#[path = "budget_test.rs"]
+mod tests;

@@ -1,0 +1,109 @@
+//! The checksum that is chained over all applied entries, from the one that enables `Version::HEALTH` on.
+//!
+//! Two nodes can only compare it at an entry for which both still know it. So a node remembers it for its latest
+//! entries, and the state keeps checkpoints where histories part: at a term's first entry, and at the next, since first
+//! entries are all alike.
+
+use std::collections::VecDeque;
+
+use proto::chain::{CHECKPOINTS_MAX, Checkpoint, Comparison};
+use proto::checksum::crc64;
+use proto::ids::LogIndex;
+
+use crate::seam::mutant::Mutant;
+
+/// Entries for which a node remembers the checksum.
+const RECENT_MAX: usize = 1 << 16;
+/// A checkpoint follows the last one after this many entries at the latest.
+const SPACING_MAX: u64 = 1 << 24;
+
+/// See the top of this file.
+#[derive(Clone, Debug, Default)]
+pub struct Chain {
+    upto: LogIndex,
+    recent: VecDeque<u64>, // ends at `upto`; empty until the chain begins. Snapshots have only the last
+    checkpoints: Vec<Checkpoint>, // ascending; all since the first, so a missing one is a difference, too
+}
+
+/// What comparing two histories shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Likeness {
+    /// They are the same up to the entry.
+    Same,
+    /// They differ at the entry or before it.
+    Different,
+    /// Nothing that both know differs.
+    Unknown,
+}
+
+impl Chain {
+    /// From a snapshot.
+    pub(crate) fn resume(upto: LogIndex, checksum: Option<u64>, checkpoints: Vec<Checkpoint>) -> Chain {
+        Chain { upto, recent: checksum.into_iter().collect(), checkpoints }
+    }
+
+    /// The checksum at the last applied entry; `None` until the chain begins.
+    pub fn last(&self) -> Option<u64> {
+        self.recent.back().copied()
+    }
+
+    pub(crate) fn checkpoints(&self) -> &[Checkpoint] {
+        &self.checkpoints
+    }
+
+    /// Adds an entry that was applied. The first call begins the chain.
+    pub(crate) fn extend(&mut self, index: LogIndex, data: &[u8]) {
+        let parts = [self.last().unwrap_or(0), index.0, crc64(data)].map(u64::to_le_bytes);
+        let checksum = crc64(parts.as_flattened()).max(1);
+        if self.recent.len() == RECENT_MAX {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(checksum);
+        self.upto = index;
+        if (data.is_empty() || self.is_checkpoint_due()) && !Mutant::NoCheckpoints.is_planted() {
+            if self.checkpoints.len() == CHECKPOINTS_MAX {
+                self.checkpoints.remove(0);
+            }
+            self.checkpoints.push(Checkpoint { index, checksum });
+        }
+    }
+
+    /// What this node can tell another one about an entry that it has applied.
+    pub fn tell(&self, index: LogIndex) -> Comparison {
+        let checksum = self.at(index);
+        let checkpoints = if checksum.is_some() { Vec::new() } else { self.checkpoints.clone() };
+        Comparison { index, checksum, checkpoints, is_question: false, has_entry: false }
+    }
+
+    /// Compares this history with what another node has told.
+    pub fn compare(&self, told: &Comparison) -> Likeness {
+        if let Some((own, other)) = self.at(told.index).zip(told.checksum) {
+            return if own == other { Likeness::Same } else { Likeness::Different };
+        }
+        let differs = |other: &Checkpoint| self.at(other.index).is_some_and(|own| own != other.checksum);
+        let Some((own, other)) = self.checkpoints.first().zip(told.checkpoints.first()) else {
+            return Likeness::Unknown;
+        };
+        let shared = own.index.max(other.index)..=self.upto.min(told.index);
+        let is_shared = |checkpoint: &&Checkpoint| shared.contains(&checkpoint.index);
+        let are_equal = self.checkpoints.iter().filter(is_shared).eq(told.checkpoints.iter().filter(is_shared));
+        if are_equal && !told.checkpoints.iter().any(differs) { Likeness::Unknown } else { Likeness::Different }
+    }
+
+    fn at(&self, index: LogIndex) -> Option<u64> {
+        let age = usize::try_from(self.upto.0.checked_sub(index.0)?).ok()?;
+        self.recent.iter().rev().nth(age).copied()
+    }
+
+    /// Whether the last entry is the one after a term's first, or far from any checkpoint. Only replicated state may
+    /// decide that.
+    fn is_checkpoint_due(&self) -> bool {
+        let age_of = |checkpoint: &Checkpoint| self.upto.0.saturating_sub(checkpoint.index.0);
+        let mut ages = self.checkpoints.iter().rev().map(age_of);
+        match (ages.next(), ages.next()) {
+            (None, _) => true,
+            (Some(1), before) => before != Some(2),
+            (Some(age), _) => age >= SPACING_MAX,
+        }
+    }
+}

@@ -1,0 +1,387 @@
+//! The nodes of the cluster: which are up, slow or leaving, and with which incarnation. So also which holders still
+//! count.
+
+use std::collections::BTreeMap;
+
+use proto::ids::{Holder, Incarnation, LogIndex, NodeId, RingEpoch};
+use proto::limits::NODES_REMOVED_MAX;
+use proto::members::{Leaving, Seat};
+use proto::record::RecordBody;
+use proto::ring::{Member, Ring};
+use proto::snapshot::Down;
+
+use crate::group::state::shared::{Holders, Outcome};
+use crate::seam::mutant::Mutant;
+
+/// Each incarnation of a node follows the one before it, and a data directory begins only one.
+#[derive(Clone, Debug, Default)]
+pub struct Members {
+    ring: Ring,
+    down: BTreeMap<NodeId, Down>,           // the members that are not up
+    removed: BTreeMap<NodeId, Incarnation>, // nodes that were members, with their last incarnation
+    rejoined: BTreeMap<NodeId, u128>,       // nodes that rejoined, with the nonce of their data directory
+}
+
+/// How a node has come back.
+pub(super) enum Return {
+    /// With a new data directory.
+    Rejoined(NodeId),
+    Restarted(NodeId),
+}
+
+impl Members {
+    /// From a snapshot of this log time.
+    pub(crate) fn restore(
+        ring: Ring,
+        down: Vec<(NodeId, Down)>,
+        removed: Vec<(NodeId, Incarnation)>,
+        rejoined: Vec<(NodeId, u128)>,
+        log_ms: u64,
+    ) -> Members {
+        // Older programs did not note since when a node is down.
+        let unknown = Down { since_ms: log_ms, is_gone: false };
+        let is_down = ring.members().iter().filter(|member| !member.up).map(|member| (member.node, unknown));
+        let down = is_down.chain(down).collect();
+        Members { ring, down, removed: removed.into_iter().collect(), rejoined: rejoined.into_iter().collect() }
+    }
+
+    /// Members and who is up.
+    pub fn ring(&self) -> &Ring {
+        &self.ring
+    }
+
+    /// How many do not leave.
+    pub fn staying(&self) -> usize {
+        self.all().filter(|member| member.leaving == Leaving::No).count()
+    }
+
+    /// The nodes that are down.
+    pub fn down(&self) -> impl Iterator<Item = (NodeId, Down)> {
+        self.down.iter().map(|(&node, &down)| (node, down))
+    }
+
+    /// For how long a node has been down; `None` if it is up.
+    pub fn down_ms(&self, node: NodeId, log_time_ms: u64) -> Option<u64> {
+        self.down.get(&node).map(|down| log_time_ms.saturating_sub(down.since_ms))
+    }
+
+    /// Whether a node is down and not expected back.
+    pub fn is_gone(&self, node: NodeId) -> bool {
+        self.down.get(&node).is_some_and(|down| down.is_gone)
+    }
+
+    /// Whether a node was removed and did not join again.
+    pub fn is_removed(&self, node: NodeId) -> bool {
+        self.removed.contains_key(&node)
+    }
+
+    /// The last incarnation of a node; 0 if it never was a member.
+    pub fn incarnation_of(&self, node: NodeId) -> Incarnation {
+        let member = self.get(node).map(|member| member.incarnation);
+        member.or_else(|| self.removed.get(&node).copied()).unwrap_or_default()
+    }
+
+    /// The nonce of the data directory with which a node rejoined last, if it ever did.
+    pub fn rejoined_with(&self, node: NodeId) -> Option<u128> {
+        self.rejoined.get(&node).copied()
+    }
+
+    /// Whether this core counts as one that has, or gets, the bytes of an image: its node lives with the same data
+    /// directory and is expected back.
+    pub fn is_living(&self, holder: &Holder) -> bool {
+        self.of(holder).is_some_and(|member| member.incarnation == holder.incarnation && !self.is_gone(member.node))
+    }
+
+    /// Those of the holders that live, one for each node.
+    pub fn living<'a>(&self, holders: impl Iterator<Item = &'a Holder>) -> Vec<Holder> {
+        let mut living: Vec<Holder> = Vec::new();
+        for holder in holders {
+            let node = holder.address.node;
+            let is_member = self.is_living(holder) || Mutant::ReadyWithFormerLife.is_planted();
+            if is_member && !living.iter().any(|other| other.address.node == node) {
+                living.push(*holder);
+            }
+        }
+        living
+    }
+
+    pub(crate) fn get(&self, node: NodeId) -> Option<&Member> {
+        self.ring.member(node)
+    }
+
+    /// The member that has this core, in whichever incarnation.
+    pub(crate) fn of(&self, holder: &Holder) -> Option<&Member> {
+        self.get(holder.address.node)
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Member> + Clone {
+        self.ring.members().iter().map(|member| &**member)
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.ring.members().len()
+    }
+
+    pub(crate) fn removed(&self) -> Vec<(NodeId, Incarnation)> {
+        self.removed.iter().map(|(&node, &incarnation)| (node, incarnation)).collect()
+    }
+
+    pub(crate) fn rejoined(&self) -> Vec<(NodeId, u128)> {
+        self.rejoined.iter().map(|(&node, &nonce)| (node, nonce)).collect()
+    }
+
+    /// Only a living node that is up can supply bytes, or get them.
+    pub(crate) fn is_up(&self, holder: &Holder) -> bool {
+        self.is_living(holder) && self.of(holder).is_some_and(|member| member.up)
+    }
+
+    /// A living node of weight 0 is to be left: its copies go elsewhere.
+    pub(crate) fn is_staying(&self, holder: &Holder) -> bool {
+        self.is_living(holder) && self.of(holder).is_some_and(|member| member.weight > 0)
+    }
+
+    /// Whether the bytes on a core do not count any more: its incarnation is over, or what only its node has was given
+    /// up.
+    pub(crate) fn is_over(&self, holder: &Holder) -> bool {
+        let Some(member) = self.of(holder) else { return true };
+        let is_given_up = member.leaving == Leaving::Anyway
+            || member.leaving == Leaving::Safely && Mutant::LastHolderRemoved.is_planted();
+        holder.incarnation < member.incarnation || is_given_up && !member.up
+    }
+
+    /// Whether a core can stop being a holder. The last one stays while others may have got the bytes from it.
+    pub(crate) fn may_lose(&self, Holders { whole, coming }: &Holders, holder: &Holder) -> bool {
+        coming.contains(holder)
+            || whole.contains(holder) && (whole.len() > 1 || !coming.iter().any(|other| self.is_living(other)))
+    }
+
+    /// Why a member cannot leave, whatever it stores.
+    pub(crate) fn fault_of_leaving(&self, node: NodeId) -> Option<String> {
+        if self.all().all(|other| other.node == node || other.leaving != Leaving::No) {
+            return Some("it is the last node of its cluster: stop it instead".to_owned());
+        }
+        (self.removed.len() >= NODES_REMOVED_MAX)
+            .then(|| format!("{NODES_REMOVED_MAX} nodes were removed from this cluster, and it cannot remember more"))
+    }
+
+    /// Applies `RecordBody::Slow`.
+    pub(crate) fn mark_slow(&mut self, index: LogIndex, node: NodeId, incarnation: Incarnation, slow: bool) -> Outcome {
+        let Some(known) = self.get(node).filter(|known| known.incarnation == incarnation && known.slow != slow) else {
+            return Outcome::Ignored;
+        };
+        self.put(index, Member { slow, ..known.clone() });
+        Outcome::Changed
+    }
+
+    /// Applies `RecordBody::Gone`.
+    pub(crate) fn give_up(&mut self, node: NodeId, incarnation: Incarnation) -> Outcome {
+        let is_known = self.get(node).is_some_and(|member| member.incarnation == incarnation);
+        match self.down.get_mut(&node).filter(|_| is_known) {
+            Some(down) => down.is_gone = true,
+            None => return Outcome::Ignored, // It came back.
+        }
+        Outcome::Changed
+    }
+
+    /// Applies `RecordBody::Seat`.
+    pub(crate) fn take_seat(&mut self, index: LogIndex, seat: &Seat) -> Outcome {
+        let Some(mut member) = self.get(seat.node).cloned() else { return Outcome::Ignored };
+        member.weight = seat.weight.unwrap_or(member.weight);
+        member.zone = seat.zone.clone().unwrap_or(member.zone);
+        if member.weight > 0 {
+            member.leaving = Leaving::No;
+        }
+        self.put(index, member);
+        Outcome::Changed
+    }
+
+    /// Applies `RecordBody::Voters`. It is not judged again: it has counted since it was in the log.
+    pub(crate) fn change_voters(&mut self, index: LogIndex, nodes: &[NodeId]) -> Outcome {
+        let changed = self.all().filter(|member| member.voter != nodes.contains(&member.node));
+        for member in changed.cloned().collect::<Vec<Member>>() {
+            self.put(index, Member { voter: !member.voter, ..member });
+        }
+        Outcome::Changed
+    }
+
+    /// Applies `RecordBody::Leave`. A node that is down is not expected back then.
+    pub(crate) fn leave(&mut self, index: LogIndex, node: NodeId, leaving: Leaving) -> Outcome {
+        let Some(known) = self.get(node) else { return Outcome::Ignored };
+        self.put(index, Member { leaving, weight: 0, ..known.clone() });
+        if let Some(down) = self.down.get_mut(&node) {
+            down.is_gone = true;
+        }
+        Outcome::Changed
+    }
+
+    pub(super) fn found(&mut self, index: LogIndex, members: &[Member]) {
+        self.ring = Ring::new(RingEpoch(index.0), members.to_vec());
+    }
+
+    /// A `RecordBody::RingChange` that was proposed for a former incarnation does nothing.
+    pub(super) fn change(&mut self, index: LogIndex, body: &RecordBody, log_ms: u64) -> Option<Return> {
+        let &RecordBody::RingChange { node, incarnation, cores, up, ref client_address, ref peer_address, rejoin } =
+            body
+        else {
+            unreachable!("called for changes of the ring")
+        };
+        // Only a node that begins an incarnation can be new.
+        let last = if Mutant::RemovedLifeAgain.is_planted() { Incarnation(0) } else { self.incarnation_of(node) };
+        let new = || rejoin.map(|_| Member { incarnation: last, voter: false, ..Member::new(node) });
+        let mut member =
+            self.get(node).cloned().or_else(new).filter(|member| self.is_due(member, incarnation, rejoin))?;
+        let mut how = (up && !member.up).then_some(Return::Restarted(node));
+        if let Some(nonce) = rejoin {
+            how = Some(Return::Rejoined(node));
+            member.slow = false;
+            self.rejoined.insert(node, nonce);
+            self.removed.remove(&node);
+        }
+        if !Mutant::RejoinKeepsLife.is_planted() {
+            member.incarnation = incarnation;
+        }
+        member.cores = cores;
+        member.up = up;
+        if up {
+            self.down.remove(&node);
+        } else {
+            self.down.entry(node).or_insert(Down { since_ms: log_ms, is_gone: false });
+        }
+        if !client_address.is_empty() {
+            member.client_address.clone_from(client_address);
+        }
+        if !peer_address.is_empty() {
+            member.peer_address.clone_from(peer_address);
+        }
+        self.put(index, member);
+        how
+    }
+
+    pub(super) fn remove(&mut self, index: LogIndex, node: NodeId) {
+        self.removed.insert(node, self.incarnation_of(node));
+        self.ring = self.ring.without(RingEpoch(index.0), node);
+        self.down.remove(&node);
+        self.rejoined.remove(&node);
+    }
+
+    fn put(&mut self, index: LogIndex, member: Member) {
+        self.ring = self.ring.with(RingEpoch(index.0), member);
+    }
+
+    fn is_due(&self, member: &Member, incarnation: Incarnation, rejoin: Option<u128>) -> bool {
+        match rejoin {
+            None => incarnation == member.incarnation,
+            Some(nonce) => {
+                Some(incarnation.0) == member.incarnation.0.checked_add(1)
+                    && self.rejoined_with(member.node) != Some(nonce)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use proto::description::Description;
+    use proto::ids::{
+        Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, Incarnation, LogIndex, NodeId, Sequence,
+        SessionId,
+    };
+    use proto::record::{Copies, Ready, Record, RecordBody};
+    use proto::ring::Member;
+
+    use crate::group::state::State;
+
+    fn founded() -> State {
+        let mut state = State::default();
+        let members = (1..=3).map(NodeId).map(Member::new).collect();
+        apply(
+            &mut state,
+            RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000, is_new: false },
+        );
+        state
+    }
+
+    fn apply(state: &mut State, body: RecordBody) {
+        state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1, behind_s: 0, body });
+    }
+
+    /// Applies changes to node 2, each with incarnation, up and nonce, and compares the result with `expected`.
+    fn check(changes: &[(u32, bool, Option<u128>)], expected: (u32, bool, Option<u128>)) {
+        let mut state = founded();
+        for &(incarnation, up, rejoin) in changes {
+            let (client_address, peer_address) = (String::new(), String::new());
+            let incarnation = Incarnation(incarnation);
+            let node = NodeId(2);
+            apply(
+                &mut state,
+                RecordBody::RingChange { node, incarnation, cores: 1, up, client_address, peer_address, rejoin },
+            );
+        }
+        let member = state.ring().member(NodeId(2)).unwrap();
+        let found = (member.incarnation.0, member.up, state.members().rejoined_with(NodeId(2)));
+        assert_eq!(found, expected, "{changes:?}");
+    }
+
+    #[test]
+    fn incarnations_follow_one_another_and_a_directory_begins_only_one() {
+        check(&[(1, false, None), (2, false, Some(5))], (2, false, Some(5)));
+        check(&[(2, false, Some(5)), (3, true, Some(5))], (2, false, Some(5)));
+        check(&[(2, false, Some(5)), (2, false, Some(6))], (2, false, Some(5)));
+        check(&[(2, false, Some(5)), (3, false, Some(6))], (3, false, Some(6)));
+        check(&[(3, false, Some(5))], (1, true, None));
+    }
+
+    #[test]
+    fn holders_of_former_lives_are_found_until_they_are_removed() {
+        let mut state = founded();
+        apply(&mut state, RecordBody::Register { name: "gallery".to_owned(), seal: String::new() });
+        apply(&mut state, RecordBody::OpenSession { sender: "camera".to_owned(), key: 1 });
+        let (inbox, session) = (InboxId(2), SessionId(3));
+        let holder = |node, life| Holder {
+            address: Address { node: NodeId(node), core: CoreId(0) },
+            incarnation: Incarnation(life),
+        };
+        for sequence in 1..=4 {
+            let holders =
+                if sequence == 3 { vec![holder(1, 1), holder(3, 1)] } else { vec![holder(1, 1), holder(2, 1)] };
+            apply(
+                &mut state,
+                RecordBody::Ready(Ready {
+                    image: ImageId { session, sequence: Sequence(sequence) },
+                    low_water: Sequence(1),
+                    fingerprint: Fingerprint { length: 1, checksum: sequence },
+                    description: Description::named("a"),
+                    receivers: vec![inbox],
+                    holders,
+                    origin: None,
+                    after: None,
+                    input: None,
+                    routed: None,
+                    output: None,
+                }),
+            );
+        }
+        assert_eq!(state.superfluous(LogIndex(0), 10), (None, None));
+        let (client_address, peer_address) = (String::new(), String::new());
+        let (node, incarnation, rejoin) = (NodeId(2), Incarnation(2), Some(5));
+        apply(
+            &mut state,
+            RecordBody::RingChange { node, incarnation, cores: 1, up: true, client_address, peer_address, rejoin },
+        );
+        let lost =
+            |records: &[u64]| Copies { holder: holder(2, 1), records: records.iter().map(|&i| LogIndex(i)).collect() };
+        assert_eq!(state.superfluous(LogIndex(0), 2), (Some(RecordBody::Lost(lost(&[4, 5]))), Some(LogIndex(6))));
+        assert_eq!(state.superfluous(LogIndex(6), 2), (Some(RecordBody::Lost(lost(&[7]))), None));
+        apply(&mut state, RecordBody::Lost(lost(&[4, 5, 7])));
+        assert_eq!(state.superfluous(LogIndex(0), 10), (None, None));
+        assert_eq!(state.images().holders_of(LogIndex(4)), Some(&[holder(1, 1)][..]));
+    }
+
+    #[test]
+    fn change_that_was_proposed_for_a_former_life_does_nothing() {
+        check(&[(2, false, Some(5)), (1, true, None)], (2, false, Some(5)));
+        check(&[(2, false, Some(5)), (2, true, None)], (2, true, Some(5)));
+        check(&[(2, true, None)], (1, true, None));
+    }
+}

@@ -1,0 +1,312 @@
+//! The cluster as a whole: its identity, settings and members.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `mod` | the settings, and what follows from them and the members |
+//! | `members` | which nodes belong to it, which are up, and with which incarnation |
+//! | `versions` | the version that is enabled, and what each member runs |
+//! | `budget` | how much memory the state counts as using |
+//! | `placement` | whether an image's holders are enough, and which one makes way |
+//! | `divergence` | the checksum by which nodes notice that their logs differ |
+
+mod budget;
+mod divergence;
+mod members;
+mod placement;
+mod versions;
+
+use std::sync::Arc;
+
+use proto::capacity::Capacity;
+use proto::ids::{ClusterId, LogIndex, NodeId};
+use proto::limits::OUTBOX_IMAGES_MAX;
+use proto::links::OUTBOXES;
+use proto::members::Settings;
+use proto::record::RecordBody;
+use proto::ring::Member;
+use proto::versions::{Report, Span, Version};
+
+pub(crate) use self::budget::{Usage, retained_images_max};
+pub use self::divergence::{Chain, Likeness};
+pub use self::members::Members;
+use self::members::Return;
+pub(crate) use self::placement::{Lack, Placement};
+pub(crate) use self::versions::Versions;
+use super::shared::{Amount, Outcome};
+use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
+use crate::seam::mutant::Mutant;
+use crate::seam::view::{Capacities, Fill, fill_of};
+
+/// The settings as they are stored.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Config {
+    /// 0 follows the number of voters.
+    pub copies: u8,
+    pub image_bytes_max: u64,
+    /// After which a node that is down counts as gone.
+    pub gone_s: u32,
+    /// How many nodes should vote.
+    pub voters: u8,
+    /// What may wait in one inbox.
+    pub inbox_max: Amount,
+    // Before `Version::PAGES` these three may differ between nodes, and decide nothing.
+    pub is_new: bool,
+    pub has_own_images_max: bool, // an operator has set it
+    pub has_own_bytes_max: bool,
+}
+
+/// Identity, settings and members. Only members have a capacity or a reported version.
+#[derive(Clone, Debug, Default)]
+pub struct Cluster {
+    id: ClusterId,
+    config: Config,
+    members: Members,
+    versions: Versions,
+    capacities: Arc<Capacities>,
+    smallest: Option<Capacity>, // of them, by memory
+}
+
+impl Cluster {
+    /// From a snapshot.
+    pub(crate) fn restore(
+        id: ClusterId,
+        config: Config,
+        members: Members,
+        versions: Versions,
+        capacities: Vec<Capacity>,
+    ) -> Cluster {
+        let capacities = Arc::new(capacities.into_iter().map(|capacity| (capacity.node, capacity)).collect());
+        let mut cluster = Cluster { id, config, members, versions, capacities, smallest: None };
+        cluster.find_smallest();
+        cluster
+    }
+
+    /// Unknown before the first record.
+    pub fn id(&self) -> ClusterId {
+        self.id
+    }
+
+    /// Its nodes.
+    pub fn members(&self) -> &Members {
+        &self.members
+    }
+
+    /// The settings, all of them.
+    pub fn settings(&self) -> Settings {
+        Settings {
+            copies: Some(self.copies()),
+            image_bytes_max: Some(self.config.image_bytes_max),
+            inbox_images_max: Some(self.config.inbox_max.images),
+            inbox_bytes_max: Some(self.config.inbox_max.bytes),
+            gone_s: Some(self.config.gone_s),
+            voters: Some(self.config.voters),
+        }
+    }
+
+    /// Copies that make an image accepted: as configured, or one more than the voters that may be lost, and never more
+    /// than nodes.
+    pub fn copies(&self) -> u8 {
+        // Those that leave count until they are removed: their images get copies elsewhere first.
+        let members = self.members.count();
+        let configured = usize::from(self.config.copies);
+        let wanted = if configured == 0 { self.voters_among(members) / 2 + 1 } else { configured };
+        wanted.min(members.max(1)) as u8
+    }
+
+    /// Copies that a record must name.
+    pub fn copies_needed(&self) -> usize {
+        usize::from(self.copies()) - usize::from(Mutant::CopyTooFew.is_planted())
+    }
+
+    /// Largest image.
+    pub fn image_bytes_max(&self) -> u64 {
+        self.config.image_bytes_max
+    }
+
+    /// How many nodes should vote: an odd number, at most as configured.
+    pub fn voters_wanted(&self) -> usize {
+        self.voters_among(self.members.staying())
+    }
+
+    /// Whether it was formed by a program with `Version::PAGES`.
+    pub fn is_new(&self) -> bool {
+        self.config.is_new
+    }
+
+    /// What the members have said about their room. It is another map after each change.
+    pub fn capacities(&self) -> &Arc<Capacities> {
+        &self.capacities
+    }
+
+    /// Whether a new image needs a copy on a node that is nearly full.
+    pub fn is_short_of_room(&self) -> bool {
+        let takers = self.members.all().filter(|member| member.up && member.weight > 0);
+        let full = takers.clone().filter(|member| fill_of(&self.capacities, member.node) == Fill::Full).count();
+        full > 0 && takers.count() - full < usize::from(self.copies())
+    }
+
+    /// What is known of a member's versions at this log time. None is below the enabled one.
+    pub fn span_of(&self, member: &Member, log_ms: u64) -> Span {
+        self.versions.span_of(member, log_ms, self.report_interval_ms())
+    }
+
+    /// How often a member repeats its report until its version is enabled.
+    pub fn report_interval_ms(&self) -> u64 {
+        versions::report_interval_ms(self.members.count())
+    }
+
+    pub(crate) fn config(&self) -> &Config {
+        &self.config
+    }
+
+    pub(crate) fn versions(&self) -> &Versions {
+        &self.versions
+    }
+
+    /// The member with the least memory; `None` until one has told its own.
+    pub(crate) fn smallest(&self) -> Option<Capacity> {
+        self.smallest
+    }
+
+    /// Judges lists of holders by the members as they are now.
+    pub(crate) fn placement(&self) -> Placement<'_> {
+        Placement::new(&self.members, &self.capacities, self.copies(), self.versions.enabled())
+    }
+
+    /// Images that may wait in one outbox.
+    pub(crate) fn outbox_images_max(&self) -> u64 {
+        OUTBOX_IMAGES_MAX.max(if self.config.is_new { self.config.inbox_max.images / OUTBOXES } else { 0 })
+    }
+
+    /// The images that all disks can take.
+    pub(crate) fn room_bytes(&self) -> u64 {
+        self.capacities.values().fold(0, |sum: u64, capacity| sum.saturating_add(capacity.disk_bytes))
+            / u64::from(self.copies())
+    }
+
+    /// For records that change a member and nothing else.
+    pub(crate) fn members_mut(&mut self) -> &mut Members {
+        &mut self.members
+    }
+
+    /// Applies `RecordBody::Genesis`.
+    pub(crate) fn found(&mut self, index: LogIndex, body: &RecordBody) -> Outcome {
+        let &RecordBody::Genesis { cluster, ref members, copies, image_bytes_max, is_new } = body else {
+            unreachable!("called for the first record")
+        };
+        if self.id != ClusterId::UNKNOWN {
+            return Outcome::Nothing; // Two leaders in a row may both have proposed it.
+        }
+        self.id = cluster;
+        self.config = Config {
+            copies,
+            image_bytes_max,
+            gone_s: GONE_S,
+            voters: VOTERS_MIN.max(members.iter().filter(|member| member.voter).count() as u8),
+            inbox_max: Amount { images: INBOX_IMAGES_MAX, bytes: INBOX_BYTES_MAX },
+            is_new: self.config.is_new || is_new,
+            ..self.config
+        };
+        self.members.found(index, members);
+        Outcome::Founded
+    }
+
+    pub(crate) fn set(&mut self, settings: &Settings) {
+        let config = &mut self.config;
+        config.copies = settings.copies.unwrap_or(config.copies);
+        config.image_bytes_max = settings.image_bytes_max.unwrap_or(config.image_bytes_max);
+        config.gone_s = settings.gone_s.unwrap_or(config.gone_s);
+        config.voters = settings.voters.unwrap_or(config.voters);
+        config.inbox_max.images = settings.inbox_images_max.unwrap_or(config.inbox_max.images);
+        config.inbox_max.bytes = settings.inbox_bytes_max.unwrap_or(config.inbox_max.bytes);
+        config.has_own_images_max |= settings.inbox_images_max.is_some();
+        config.has_own_bytes_max |= settings.inbox_bytes_max.is_some();
+    }
+
+    /// Returns whether `Version::PAGES` begins with this.
+    pub(crate) fn enable(&mut self, version: Version, is_new: bool) -> bool {
+        let begins_pages = self.versions.enabled() < Version::PAGES && version >= Version::PAGES;
+        if begins_pages {
+            self.config.is_new = is_new;
+            self.config.has_own_images_max = self.config.inbox_max.images != INBOX_IMAGES_MAX;
+            self.config.has_own_bytes_max = self.config.inbox_max.bytes != INBOX_BYTES_MAX;
+        }
+        self.versions.enable(version);
+        begins_pages
+    }
+
+    /// Applies `RecordBody::RingChange`.
+    pub(crate) fn change_ring(&mut self, index: LogIndex, body: &RecordBody, log_ms: u64) -> Outcome {
+        match self.members.change(index, body, log_ms) {
+            Some(Return::Rejoined(node)) => self.versions.forget(node),
+            Some(Return::Restarted(node)) => self.versions.doubt(node),
+            None => {}
+        }
+        Outcome::RingChanged
+    }
+
+    /// Applies `RecordBody::Probe`.
+    pub(crate) fn note_report(&mut self, payload: &[u8], log_ms: u64) -> Outcome {
+        if let Some(Report { node, incarnation, span }) = Report::decode(payload)
+            && self.members.get(node).is_some_and(|member| member.incarnation == incarnation)
+        {
+            self.versions.note(node, span, log_ms);
+        }
+        Outcome::Nothing
+    }
+
+    /// Forgets the reports, as the first release does.
+    pub(crate) fn forget_reports(&mut self) {
+        self.versions = Versions::restore(self.versions.enabled(), Vec::new());
+    }
+
+    /// Applies `RecordBody::Capacity`.
+    pub(crate) fn note_capacity(&mut self, capacity: Capacity) -> Outcome {
+        if self.members.get(capacity.node).is_none() {
+            return Outcome::Ignored;
+        }
+        Arc::make_mut(&mut self.capacities).insert(capacity.node, capacity);
+        self.find_smallest();
+        if self.config.is_new && self.capacities.len() == self.members.count() {
+            self.raise_limits();
+        }
+        Outcome::Changed
+    }
+
+    /// Removes a member that no image names.
+    pub(crate) fn remove(&mut self, index: LogIndex, node: NodeId) {
+        self.members.remove(index, node);
+        self.versions.forget(node);
+        Arc::make_mut(&mut self.capacities).remove(&node);
+        self.find_smallest();
+    }
+
+    /// Without a record, and also backwards.
+    #[cfg(test)]
+    pub(crate) fn pretend_enabled(&mut self, version: Version) {
+        self.versions = Versions::restore(version, self.versions.reports());
+    }
+
+    fn voters_among(&self, members: usize) -> usize {
+        let count = usize::from(self.config.voters).min(members).max(1);
+        count - usize::from(count.is_multiple_of(2))
+    }
+
+    fn find_smallest(&mut self) {
+        self.smallest = self.capacities.values().min_by_key(|capacity| capacity.memory_bytes).copied();
+    }
+
+    /// One inbox may take half of memory and disks, unless an operator has set its limits. They never fall by
+    /// themselves, since an inbox that drops its oldest images would lose some.
+    fn raise_limits(&mut self) {
+        let images = self.smallest.map_or(0, budget::waiting_images_max);
+        let bytes = self.room_bytes();
+        let Config { inbox_max, has_own_images_max, has_own_bytes_max, .. } = &mut self.config;
+        if !*has_own_images_max {
+            inbox_max.images = inbox_max.images.max(images / 2);
+        }
+        if !*has_own_bytes_max {
+            inbox_max.bytes = inbox_max.bytes.max(bytes / 2);
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! The received images that inboxes retain, by inbox and place, and when each inbox loses its next one. Ages are log
+//! time.
+//!
+//! They have a table of their own. So no limit for waiting images counts them, and trimming cannot reach unfinished
+//! work.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::limits::BLOCK_BYTES;
+
+use super::shared::{Amount, Moment, Place};
+use crate::seam::table::Table;
+
+/// Inbox, place, record, and when it was received: by log time, and in seconds by the leader's wall clock. The order is
+/// a part of the format.
+type RetainedRow = [u64; 5];
+
+/// All but `table` and `default_ms` follows from the rows and the schedules.
+#[derive(Clone, Debug, Default)]
+pub struct History {
+    table: Table<2, 5>,
+    default_ms: u64,
+    by_age: Table<3, 3>, // inbox, log time, place: a pool's images are received in any order
+    inboxes: BTreeMap<InboxId, Amount>, // that have rows, also unregistered ones
+    schedules: BTreeMap<InboxId, Schedule>,
+    due: BTreeSet<(u64, InboxId)>,      // see `Schedule`
+    yielding: BTreeSet<(u64, InboxId)>, // the same
+    by_default: Amount,                 // of those in `yielding`
+}
+
+/// When an inbox loses its next image.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Schedule {
+    /// By its own limits.
+    pub due_ms: Option<u64>,
+    /// If it retains by default: when its oldest image was received.
+    pub oldest_ms: Option<u64>,
+}
+
+impl History {
+    /// The retained images of all inboxes.
+    pub fn images(&self) -> u64 {
+        self.table.len()
+    }
+
+    /// Whether an inbox retains an image at this place.
+    pub fn is_retained(&self, inbox: InboxId, place: InboxSeq) -> bool {
+        self.record_at((inbox, place)).is_some()
+    }
+
+    /// Whether some history would give way to new images.
+    pub fn has_default(&self) -> bool {
+        self.by_default.images > 0
+    }
+
+    /// For how long an inbox retains images unless it was told otherwise.
+    pub(crate) fn default_ms(&self) -> u64 {
+        self.default_ms
+    }
+
+    /// How many images are retained by default, and at most what one copy of them takes on disk.
+    pub(crate) fn default_use(&self) -> Amount {
+        let Amount { images, bytes } = self.by_default;
+        Amount { images, bytes: bytes + images * BLOCK_BYTES as u64 }
+    }
+
+    /// The inbox that loses an image first by its own limits, after the log time of that.
+    pub(crate) fn first_due(&self) -> Option<(u64, InboxId)> {
+        self.due.first().copied()
+    }
+
+    /// Of those that retain by default, the one with the oldest image, after the log time at which that was received.
+    pub(crate) fn first_yielding(&self) -> Option<(u64, InboxId)> {
+        self.yielding.first().copied()
+    }
+
+    pub(crate) fn table(&self) -> &Table<2, 5> {
+        &self.table
+    }
+
+    pub(crate) fn sum_of(&self, inbox: InboxId) -> Amount {
+        self.inboxes.get(&inbox).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn record_at(&self, (inbox, place): Place) -> Option<LogIndex> {
+        self.table.get([inbox.0, place.0]).map(|row| LogIndex(row[2]))
+    }
+
+    /// By the leader's wall clock.
+    pub(crate) fn received_ms(&self, (inbox, place): Place) -> Option<u64> {
+        self.table.get([inbox.0, place.0]).map(|row| row[4].saturating_mul(1000))
+    }
+
+    /// The image that was accepted first.
+    pub(crate) fn first(&self, inbox: InboxId) -> Option<(InboxSeq, LogIndex)> {
+        self.table.range([inbox.0, 0], [inbox.0, u64::MAX]).next().map(|row| (InboxSeq(row[1]), LogIndex(row[2])))
+    }
+
+    /// The one that was received first, after the log time of that.
+    pub(crate) fn oldest(&self, inbox: InboxId) -> Option<(u64, InboxSeq)> {
+        let [found, log_ms, place] = self.by_age.from([inbox.0, 0, 0]).next()?;
+        (found == inbox.0).then_some((log_ms, InboxSeq(place)))
+    }
+
+    pub(crate) fn set_default_ms(&mut self, default_ms: u64) {
+        self.default_ms = default_ms;
+    }
+
+    /// Schedule the inbox afterwards, as after `remove`.
+    pub(crate) fn insert(&mut self, (inbox, place): Place, record: LogIndex, length: u64, now: Moment) {
+        let row = [inbox.0, place.0, record.0, now.log_ms, now.wall_ms / 1000];
+        self.table.insert(row);
+        self.index(row, length);
+    }
+
+    pub(crate) fn remove(&mut self, (inbox, place): Place, length: u64) {
+        let row = self.table.remove([inbox.0, place.0]).expect("the caller found it");
+        self.by_age.remove([inbox.0, row[3], place.0]);
+        self.count(inbox, |sum| Amount { images: sum.images - 1, bytes: sum.bytes - length });
+    }
+
+    pub(crate) fn schedule(&mut self, inbox: InboxId, new: Schedule) {
+        let old =
+            if new == Schedule::default() { self.schedules.remove(&inbox) } else { self.schedules.insert(inbox, new) };
+        let old = old.unwrap_or_default();
+        if old == new {
+            return;
+        }
+        old.due_ms.iter().for_each(|&due_ms| _ = self.due.remove(&(due_ms, inbox)));
+        self.due.extend(new.due_ms.map(|due_ms| (due_ms, inbox)));
+        let sum = self.sum_of(inbox);
+        if let Some(oldest_ms) = old.oldest_ms {
+            self.yielding.remove(&(oldest_ms, inbox));
+            self.by_default.images -= sum.images;
+            self.by_default.bytes -= sum.bytes;
+        }
+        if let Some(oldest_ms) = new.oldest_ms {
+            self.yielding.insert((oldest_ms, inbox));
+            self.by_default.images += sum.images;
+            self.by_default.bytes += sum.bytes;
+        }
+    }
+
+    /// The rows for a snapshot.
+    pub(crate) fn freeze(&mut self) -> Table<2, 5> {
+        self.table.note_stored();
+        self.table.clone()
+    }
+
+    /// Adds a page of a snapshot. `check` gives the length of each row's image, or refuses the row. Returns stamp and
+    /// rows.
+    pub(crate) fn restore_page(
+        &mut self,
+        bytes: &[u8],
+        check: impl Fn(Place, LogIndex) -> Option<u64>,
+    ) -> Option<(u64, Vec<RetainedRow>)> {
+        let (stamp, rows) = self.table.push_page(bytes)?;
+        for &row @ [inbox, place, record, ..] in &rows {
+            self.index(row, check((InboxId(inbox), InboxSeq(place)), LogIndex(record))?);
+        }
+        Some((stamp, rows))
+    }
+
+    fn index(&mut self, [inbox, place, _, log_ms, _]: RetainedRow, length: u64) {
+        self.by_age.insert([inbox, log_ms, place]);
+        self.count(InboxId(inbox), |sum| Amount { images: sum.images + 1, bytes: sum.bytes + length });
+    }
+
+    fn count(&mut self, inbox: InboxId, change: impl Fn(Amount) -> Amount) {
+        match change(self.sum_of(inbox)) {
+            Amount { images: 0, .. } => self.inboxes.remove(&inbox),
+            sum => self.inboxes.insert(inbox, sum),
+        };
+        if self.schedules.get(&inbox).is_some_and(|schedule| schedule.oldest_ms.is_some()) {
+            self.by_default = change(self.by_default);
+        }
+    }
+}

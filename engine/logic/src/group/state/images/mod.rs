@@ -1,0 +1,437 @@
+//! The images that wait, are retained, or have the bytes of a forward; by record.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `mod` | when an image's row goes, and so its bytes |
+//! | `row` | the columns of a row |
+//! | `descriptions` | which descriptions are in memory, and which on disk |
+//! | `texts` | the bytes of one page of them |
+
+mod descriptions;
+pub(crate) mod row;
+mod texts;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use proto::description::Description;
+use proto::ids::{Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId};
+use proto::limits::{IMAGE_BYTES_MAX, READY_INBOXES_MAX};
+
+pub(crate) use self::descriptions::{Descriptions, TextPage};
+use self::row::{
+    COLUMNS, DESCRIBED, ERASED, HOLDERS, INBOX, INPUT, ImageRow, KEPT, LEFT, LENGTH, OWNER, PARTIES, Parties, RECORD,
+};
+pub(crate) use self::row::{Image, Receivers};
+pub(crate) use self::texts::Texts;
+use super::shared::{Freed, Holders, Interned};
+use crate::seam::io::Claim;
+use crate::seam::mutant::Mutant;
+use crate::seam::page::Page;
+use crate::seam::table::Table;
+
+/// A row stays while an inbox or a forward needs it, and its description as long as the row.
+#[derive(Clone, Debug, Default)]
+pub struct Images {
+    table: Table<1, COLUMNS>,
+    descriptions: Descriptions,
+    // Numbered by the record that had them first, so that a number in an old page never stands for others.
+    parties: Interned<Parties>,
+    holders: Interned<Holders>,
+    // Pairs of an earlier record and a later one.
+    borrowed: Table<2, 2>, // a description, and a row that may outlive its image
+    forwards: Table<2, 2>,
+    results: Table<2, 2>,
+    erasing: BTreeSet<LogIndex>, // erased owners that still have forwards
+    counts: Counts,
+}
+
+/// Bytes of all owners; rows that wait; damaged ones that wait; damaged ones that are only retained.
+type Counts = [u64; 4];
+
+impl Images {
+    /// The image of a record that somebody waits for.
+    pub fn image_at(&self, index: LogIndex) -> Option<(ImageId, Fingerprint)> {
+        self.get(index).map(|ready| (ready.image, ready.fingerprint))
+    }
+
+    /// The images that some receiver has not acknowledged, by record.
+    pub fn undelivered(&self) -> impl Iterator<Item = (LogIndex, ImageId)> {
+        self.from(LogIndex(0)).filter(|(_, ready)| ready.left > 0).map(|(index, ready)| (index, ready.image))
+    }
+
+    /// The images whose bytes are needed, by record: they or their forwards wait, or are retained.
+    pub fn owners(&self) -> impl Iterator<Item = (LogIndex, ImageId)> {
+        let owners = self.from(LogIndex(0)).filter(|(index, ready)| ready.owner == *index && !ready.is_erased);
+        owners.map(|(index, ready)| (index, ready.image))
+    }
+
+    /// Undelivered images whose bytes no node has any more.
+    pub fn damaged(&self) -> u64 {
+        self.counts[2]
+    }
+
+    /// Whether the image of this record was erased, and still has a row.
+    pub fn is_erased(&self, record: LogIndex) -> bool {
+        self.table.get([record.0]).is_some_and(|row| self.owner_row(row)[ERASED] != 0)
+    }
+
+    /// Who has the bytes of this record, if they are still needed.
+    pub fn holders_of(&self, index: LogIndex) -> Option<&[Holder]> {
+        Some(&self.holders.get(self.owner_row(self.table.get([index.0])?)[HOLDERS]).whole)
+    }
+
+    /// Whether this core is getting the bytes of this record.
+    pub fn is_coming(&self, index: LogIndex, holder: &Holder) -> bool {
+        self.get(index).is_some_and(|ready| ready.holders.coming.contains(holder))
+    }
+
+    /// Whether this core has the bytes of this record, or is getting them.
+    pub fn is_holder(&self, index: LogIndex, holder: &Holder) -> bool {
+        self.get(index).is_some_and(|ready| ready.holders.all().any(|other| other == *holder))
+    }
+
+    /// How many undelivered images each node stores.
+    pub fn stored(&self) -> Vec<(NodeId, u64)> {
+        let mut stored: BTreeMap<NodeId, u64> = BTreeMap::new();
+        for (holders, count) in self.lists_of_holders() {
+            let nodes: BTreeSet<NodeId> = holders.whole.iter().map(|holder| holder.address.node).collect();
+            nodes.into_iter().for_each(|node| *stored.entry(node).or_default() += count);
+        }
+        stored.into_iter().collect()
+    }
+
+    /// How many images each node is getting as new copies.
+    pub fn coming(&self) -> BTreeMap<NodeId, u64> {
+        let mut coming = BTreeMap::new();
+        for (holders, count) in self.lists_of_holders() {
+            holders.coming.iter().for_each(|holder| *coming.entry(holder.address.node).or_default() += count);
+        }
+        coming
+    }
+
+    /// What up to `count` undelivered images from `from` on claim of a node; and where to continue, if images are left.
+    pub fn claims(
+        &self,
+        node: (NodeId, Incarnation),
+        from: LogIndex,
+        count: usize,
+    ) -> (Vec<(Holder, Claim)>, Option<LogIndex>) {
+        let mut claims = Vec::new();
+        let mut rows = self.from(from);
+        for (index, Image { image, fingerprint, holders, .. }) in rows.by_ref().take(count) {
+            for holder in holders.all().filter(|holder| (holder.address.node, holder.incarnation) == node) {
+                claims.push((holder, Claim { image, fingerprint, index, is_coming: holders.coming.contains(&holder) }));
+            }
+        }
+        (claims, rows.next().map(|(index, _)| index))
+    }
+
+    pub(crate) fn len(&self) -> u64 {
+        self.table.len()
+    }
+
+    /// Of all images but forwards.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.counts[0]
+    }
+
+    /// The images for which some receiver waits.
+    pub(crate) fn waiting(&self) -> u64 {
+        self.counts[1]
+    }
+
+    /// Those that are only retained, and whose bytes are lost.
+    pub(crate) fn damaged_retained(&self) -> u64 {
+        self.counts[3]
+    }
+
+    /// How many values the numbers in the rows stand for.
+    pub(crate) fn numbered(&self) -> u64 {
+        self.parties.len() + self.holders.len()
+    }
+
+    pub(crate) fn get(&self, index: LogIndex) -> Option<Image> {
+        self.table.get([index.0]).map(|row| self.decode(row))
+    }
+
+    /// An image that is in some inbox.
+    pub(crate) fn at(&self, index: LogIndex) -> Image {
+        self.get(index).expect("an image in an inbox has its row")
+    }
+
+    /// Of such an image.
+    pub(crate) fn length_of(&self, index: LogIndex) -> u64 {
+        self.table.get([index.0]).expect("an image in an inbox has its row")[LENGTH]
+    }
+
+    /// The image that has the bytes of this one.
+    pub(crate) fn owner_of(&self, index: LogIndex) -> Option<Image> {
+        Some(self.decode(self.owner_row(self.table.get([index.0])?)))
+    }
+
+    pub(crate) fn is_damaged(&self, index: LogIndex) -> bool {
+        self.holders_of(index).is_none_or(<[Holder]>::is_empty)
+    }
+
+    pub(crate) fn forwards_of(&self, owner: LogIndex) -> impl Iterator<Item = LogIndex> {
+        self.forwards.range([owner.0, 0], [owner.0, u64::MAX]).map(|pair| LogIndex(pair[1]))
+    }
+
+    pub(crate) fn results_of(&self, input: LogIndex) -> impl Iterator<Item = LogIndex> {
+        self.results.range([input.0, 0], [input.0, u64::MAX]).map(|pair| LogIndex(pair[1]))
+    }
+
+    /// An erased owner that still has forwards.
+    pub(crate) fn first_erasing(&self) -> Option<LogIndex> {
+        self.erasing.first().copied()
+    }
+
+    pub(crate) fn from(&self, first: LogIndex) -> impl Iterator<Item = (LogIndex, Image)> {
+        self.table.from([first.0]).map(|row| (LogIndex(row[RECORD]), self.decode(row)))
+    }
+
+    /// The distinct lists, each with the count of its images.
+    pub(crate) fn lists_of_holders(&self) -> impl Iterator<Item = (&Holders, u64)> {
+        self.holders.in_use()
+    }
+
+    /// Whether an image has a holder on this node, or is getting one.
+    pub(crate) fn names(&self, node: NodeId) -> bool {
+        self.lists_of_holders().any(|(holders, _)| holders.all().any(|holder| holder.address.node == node))
+    }
+
+    pub(crate) fn table(&self) -> &Table<1, COLUMNS> {
+        &self.table
+    }
+
+    pub(crate) fn decode(&self, row: ImageRow) -> Image {
+        row::decode(row, self.parties.get(row[PARTIES]), self.holders.get(row[HOLDERS]).clone())
+    }
+
+    pub(crate) fn descriptions(&self) -> &Descriptions {
+        &self.descriptions
+    }
+
+    /// For whoever moves them between memory and disk.
+    pub(crate) fn descriptions_mut(&mut self) -> &mut Descriptions {
+        &mut self.descriptions
+    }
+
+    /// The records in this range whose descriptions some row needs. Neither sorted nor distinct.
+    pub(crate) fn described(&self, first: LogIndex, last: LogIndex) -> impl Iterator<Item = LogIndex> {
+        described(&self.table, &self.borrowed, first, last)
+    }
+
+    /// Adds an image with a description of its own.
+    pub(crate) fn insert(&mut self, index: LogIndex, image: Image, description: &Description) {
+        self.insert_row(index, &Image { described: index, ..image });
+        self.descriptions.push(index, description);
+    }
+
+    /// Adds one that shares the description of another row.
+    pub(crate) fn insert_sharing(&mut self, index: LogIndex, image: &Image) {
+        self.insert_row(index, image);
+        self.descriptions.hold(&[image.described]).expect("the other row has it");
+    }
+
+    /// The image waits in one inbox less. Returns its length.
+    pub(crate) fn end_wait(&mut self, index: LogIndex, freed: &mut Vec<Freed>) -> u64 {
+        let ready = self.change(index, |row| row[LEFT] -= 1);
+        let is_freed_early = Mutant::FreeAtFirstAck.is_planted()
+            || ready.left == 0
+                && if ready.kept > 0 { Mutant::FreeWhileRetained } else { Mutant::FreeWhileForwarded }.is_planted();
+        if !self.remove_if_unused(index, &ready, freed) && (ready.left == 0 || is_freed_early) {
+            let holders = ready.holders.all().filter(|_| is_freed_early).collect();
+            freed.push(Freed { image: ready.image, index, holders });
+        }
+        ready.fingerprint.length
+    }
+
+    /// One more inbox retains it. Returns its length.
+    pub(crate) fn begin_retention(&mut self, index: LogIndex) -> u64 {
+        self.change(index, |row| row[KEPT] += 1).fingerprint.length
+    }
+
+    /// One less does. Returns its length.
+    pub(crate) fn end_retention(&mut self, index: LogIndex, freed: &mut Vec<Freed>) -> u64 {
+        let ready = self.change(index, |row| row[KEPT] -= 1);
+        if !Mutant::TrimKeepsBytes.is_planted() {
+            self.remove_if_unused(index, &ready, freed);
+        }
+        ready.fingerprint.length
+    }
+
+    /// Removes a row that no inbox and no forward needs, and then its owner likewise. Returns whether it did.
+    pub(crate) fn remove_if_unused(&mut self, index: LogIndex, ready: &Image, freed: &mut Vec<Freed>) -> bool {
+        if ready.left + ready.kept > 0 || self.forwards_of(index).next().is_some() {
+            return false;
+        }
+        let row = self.table.remove([index.0]).expect("the caller looked at it");
+        self.count(&row, false);
+        self.link(&row, false);
+        self.parties.release(row[PARTIES]);
+        self.holders.release(row[HOLDERS]);
+        self.descriptions.release(ready.described, |first, last| described(&self.table, &self.borrowed, first, last));
+        freed.push(Freed { image: ready.image, index, holders: ready.holders.all().collect() });
+        if ready.owner != index {
+            self.remove_if_unused(ready.owner, &self.at(ready.owner), freed);
+        }
+        true
+    }
+
+    pub(crate) fn set_holders(&mut self, index: LogIndex, holders: &Holders) {
+        let mut number = self.holders.hold(holders, 0);
+        self.change(index, |row| std::mem::swap(&mut row[HOLDERS], &mut number));
+        self.holders.release(number);
+    }
+
+    /// Marks a row. It has neither holders nor an owner afterwards.
+    pub(crate) fn erase(&mut self, index: LogIndex) {
+        self.change(index, |row| {
+            row[OWNER] = 0;
+            row[ERASED] = 1;
+        });
+        self.set_holders(index, &Holders::default());
+        self.note_erasing(index);
+    }
+
+    /// A copy for a snapshot. The `take_` methods empty it.
+    pub(crate) fn freeze(&mut self) -> Images {
+        self.table.note_stored();
+        self.descriptions.close_page();
+        self.clone()
+    }
+
+    pub(crate) fn take_parties(&mut self) -> Option<(u64, Parties)> {
+        self.parties.take_first()
+    }
+
+    pub(crate) fn take_holders(&mut self) -> Option<(u64, Holders)> {
+        self.holders.take_first()
+    }
+
+    pub(crate) fn take_page(&mut self) -> Option<Arc<Page<COLUMNS>>> {
+        self.table.take_page()
+    }
+
+    pub(crate) fn restore_parties(&mut self, number: u64, parties: Parties) -> Option<()> {
+        self.parties.restore(number, parties)
+    }
+
+    pub(crate) fn restore_holders(&mut self, number: u64, holders: Holders) -> Option<()> {
+        self.holders.restore(number, holders)
+    }
+
+    /// Checks and adds a page of the snapshot at `upto`. Returns its stamp and its rows.
+    pub(crate) fn restore_page(&mut self, bytes: &[u8], upto: LogIndex) -> Option<(u64, Vec<ImageRow>)> {
+        let (stamp, rows) = self.table.push_page(bytes)?;
+        let described = rows.iter().map(|row| (row[RECORD] <= upto.0).then(|| self.restore(row))?);
+        let described = described.collect::<Option<Vec<LogIndex>>>()?;
+        self.descriptions.hold(&described)?;
+        Some((stamp, rows))
+    }
+
+    /// Checks and counts a row of a page that was loaded. Returns the record with its description.
+    fn restore(&mut self, row: &ImageRow) -> Option<LogIndex> {
+        let has_holders = self.holders.hold_number(row[HOLDERS])?.all().next().is_some();
+        let (_, receivers) = self.parties.hold_number(row[PARTIES])?;
+        let has_owner = || self.table.get([row[RECORD] - row[OWNER]]).is_some_and(|owner| owner[OWNER] == 0);
+        let is_sane = (row[INBOX] == 0) != receivers.is_empty()
+            && (1..=IMAGE_BYTES_MAX).contains(&row[LENGTH])
+            && row[LEFT].saturating_add(row[KEPT]) <= READY_INBOXES_MAX as u64
+            && [DESCRIBED, OWNER, INPUT].iter().all(|&column| row[column] < row[RECORD])
+            && (row[OWNER] == 0 || !has_holders && has_owner());
+        if !is_sane {
+            return None;
+        }
+        self.count(row, true);
+        self.link(row, true);
+        Some(LogIndex(row[RECORD] - row[DESCRIBED]))
+    }
+
+    fn insert_row(&mut self, index: LogIndex, image: &Image) {
+        let several = match &image.receivers {
+            Receivers::One(_) => Arc::default(),
+            Receivers::Many(inboxes) => inboxes.clone(),
+        };
+        let parties = self.parties.hold(&(image.sender.clone(), several), index.0);
+        let row = row::encode(index, image, parties, self.holders.hold(&image.holders, 0));
+        self.table.insert(row);
+        self.count(&row, true);
+        self.link(&row, true);
+    }
+
+    /// Changes the counts or marks of a row.
+    fn change(&mut self, index: LogIndex, change: impl FnOnce(&mut ImageRow)) -> Image {
+        let old = self.table.get([index.0]).expect("the caller looked at it");
+        let mut new = old;
+        change(&mut new);
+        // Whether a forward counts as damaged follows from its owner.
+        let mut forwards = Vec::new();
+        if self.is_lost(&old) != self.is_lost(&new) {
+            forwards.extend(self.forwards_of(index).filter_map(|forward| self.table.get([forward.0])));
+        }
+        forwards.iter().chain([&old]).for_each(|row| self.count(row, false));
+        self.table.insert(new);
+        forwards.iter().chain([&new]).for_each(|row| self.count(row, true));
+        if old[OWNER] != new[OWNER] {
+            self.link(&old, false);
+            self.link(&new, true);
+        }
+        self.decode(new)
+    }
+
+    fn owner_row(&self, row: ImageRow) -> ImageRow {
+        if row[OWNER] == 0 {
+            row
+        } else {
+            self.table.get([row[RECORD] - row[OWNER]]).expect("an owner outlives its forwards")
+        }
+    }
+
+    fn is_lost(&self, owner: &ImageRow) -> bool {
+        owner[ERASED] == 0 && self.holders.get(owner[HOLDERS]).whole.is_empty()
+    }
+
+    fn count(&mut self, row: &ImageRow, is_added: bool) {
+        let is_lost = self.is_lost(&self.owner_row(*row));
+        let waits = row[LEFT] > 0;
+        let bytes = if row[OWNER] == 0 { row[LENGTH] } else { 0 };
+        let counts = [bytes, waits.into(), (is_lost && waits).into(), (is_lost && !waits && row[KEPT] > 0).into()];
+        for (sum, count) in self.counts.iter_mut().zip(counts) {
+            *sum = if is_added { *sum + count } else { *sum - count };
+        }
+    }
+
+    /// Keeps the pairs.
+    fn link(&mut self, row: &ImageRow, is_added: bool) {
+        let borrowed = if row[DESCRIBED] == row[OWNER] { 0 } else { row[DESCRIBED] };
+        for (pairs, distance) in
+            [(&mut self.borrowed, borrowed), (&mut self.forwards, row[OWNER]), (&mut self.results, row[INPUT])]
+        {
+            let pair = [row[RECORD] - distance, row[RECORD]];
+            if distance != 0 {
+                _ = if is_added { pairs.insert(pair) } else { pairs.remove(pair) };
+            }
+        }
+        if row[OWNER] != 0 && self.owner_row(*row)[ERASED] != 0 {
+            self.note_erasing(LogIndex(row[RECORD] - row[OWNER]));
+        }
+    }
+
+    fn note_erasing(&mut self, owner: LogIndex) {
+        let has_forwards = self.forwards_of(owner).next().is_some();
+        _ = if has_forwards { self.erasing.insert(owner) } else { self.erasing.remove(&owner) };
+    }
+}
+
+fn described(
+    table: &Table<1, COLUMNS>,
+    borrowed: &Table<2, 2>,
+    first: LogIndex,
+    last: LogIndex,
+) -> impl Iterator<Item = LogIndex> {
+    let own = table.range([first.0], [last.0]).filter(|row| row[DESCRIBED] == 0).map(|row| row[RECORD]);
+    own.chain(borrowed.range([first.0, 0], [last.0, u64::MAX]).map(|row| row[0])).map(LogIndex)
+}

@@ -1,0 +1,131 @@
+//! One image as a row of integers. `encode` has the order of the columns, which is a part of the format.
+
+use std::sync::Arc;
+
+use proto::description::Description;
+use proto::ids::{Fingerprint, ImageId, InboxId, LogIndex, Sequence, SessionId};
+
+use crate::group::state::shared::Holders;
+
+pub(crate) const COLUMNS: usize = 17;
+pub(crate) type ImageRow = [u64; COLUMNS];
+
+pub(crate) const RECORD: usize = 0;
+pub(crate) const SESSION: usize = 1;
+pub(crate) const SEQUENCE: usize = 2;
+pub(crate) const LENGTH: usize = 3;
+pub(crate) const PARTIES: usize = 5;
+pub(super) const INBOX: usize = 6;
+pub(super) const HOLDERS: usize = 7;
+pub(crate) const LEFT: usize = 8;
+pub(crate) const ACCEPTED: usize = 9;
+/// By how much the record with the image's description is earlier.
+pub(super) const DESCRIBED: usize = 11;
+pub(crate) const KEPT: usize = 12;
+/// By how much the record of its owner is earlier.
+pub(super) const OWNER: usize = 13;
+/// The same for its input; 0 if it is no result.
+pub(super) const INPUT: usize = 14;
+/// The file's time in seconds; 1 if it has none, and 0 if only the description tells.
+pub(crate) const MODIFIED: usize = 15;
+pub(super) const ERASED: usize = 16;
+
+/// The sender of an image, and its receivers if it has several.
+pub(crate) type Parties = (Arc<str>, Arc<[InboxId]>);
+
+/// An image that waits, is retained, or has the bytes of a forward.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Image {
+    pub image: ImageId,
+    pub fingerprint: Fingerprint,
+    pub sender: Arc<str>,
+    pub described: LogIndex, // the record with its description: its own, its owner's, or that of the damaged image that it tells of
+    pub holders: Arc<Holders>,
+    pub receivers: Receivers,    // those that the record names
+    pub left: u32,               // of them, those that have not acknowledged
+    pub accepted_s: u32,         // by the leader's wall clock
+    pub log_ms: u64,             // the same by log time; 0 before `Version::POOLS`
+    pub kept: u32,               // the receivers that retain it
+    pub owner: LogIndex,         // the row with its holders: its own, unless it is a forward
+    pub input: Option<LogIndex>, // whose result it is
+    pub modified: u64,           // see `MODIFIED`
+    pub is_erased: bool,
+}
+
+/// A single receiver needs no allocation.
+#[derive(Clone, Debug)]
+pub(crate) enum Receivers {
+    One(InboxId),
+    Many(Arc<[InboxId]>),
+}
+
+impl Default for Receivers {
+    fn default() -> Receivers {
+        Receivers::Many(Arc::default())
+    }
+}
+
+impl Receivers {
+    pub fn new(inboxes: &[InboxId]) -> Receivers {
+        match inboxes {
+            &[inbox] => Receivers::One(inbox),
+            inboxes => Receivers::Many(inboxes.into()),
+        }
+    }
+
+    pub fn as_slice(&self) -> &[InboxId] {
+        match self {
+            Receivers::One(inbox) => std::slice::from_ref(inbox),
+            Receivers::Many(inboxes) => inboxes,
+        }
+    }
+}
+
+/// `parties` and `holders` are the numbers of those.
+pub(super) fn encode(index: LogIndex, image: &Image, parties: u64, holders: u64) -> ImageRow {
+    [
+        index.0,
+        image.image.session.0,
+        image.image.sequence.0,
+        image.fingerprint.length,
+        image.fingerprint.checksum,
+        parties,
+        if let Receivers::One(inbox) = image.receivers { inbox.0 } else { 0 },
+        holders,
+        image.left.into(),
+        image.accepted_s.into(),
+        image.log_ms,
+        index.0 - image.described.0,
+        image.kept.into(),
+        index.0 - image.owner.0,
+        image.input.map_or(0, |input| index.0 - input.0),
+        image.modified,
+        image.is_erased.into(),
+    ]
+}
+
+/// A row, given what its numbers stand for.
+pub(crate) fn decode(row: ImageRow, (sender, several): &Parties, holders: Arc<Holders>) -> Image {
+    let [index, session, sequence, length, checksum, _, inbox, _, left, accepted_s, log_ms, described, ..] = row;
+    Image {
+        image: ImageId { session: SessionId(session), sequence: Sequence(sequence) },
+        fingerprint: Fingerprint { length, checksum },
+        sender: sender.clone(),
+        described: LogIndex(index.saturating_sub(described)),
+        holders,
+        receivers: if inbox == 0 { Receivers::Many(several.clone()) } else { Receivers::One(InboxId(inbox)) },
+        left: left as u32,
+        accepted_s: accepted_s as u32,
+        log_ms,
+        kept: row[KEPT] as u32,
+        owner: LogIndex(index.saturating_sub(row[OWNER])),
+        input: (row[INPUT] != 0).then(|| LogIndex(index.saturating_sub(row[INPUT]))),
+        modified: row[MODIFIED],
+        is_erased: row[ERASED] != 0,
+    }
+}
+
+/// See `MODIFIED`.
+pub(crate) fn modified_of(description: &Description) -> u64 {
+    description.details().modified_ns().map_or(1, |ns| u64::try_from(ns / 1_000_000_000).unwrap_or(0))
+}

@@ -1,0 +1,75 @@
+//! One inbox.
+
+use std::sync::Arc;
+
+use proto::history::Retention;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::links::is_remote;
+use proto::rules::Rules;
+use proto::snapshot::{ExtraItem, InboxItem};
+
+use crate::group::state::shared::Amount;
+
+/// Only `Inboxes` changes one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Inbox {
+    pub name: Arc<str>,
+    pub acked: InboxSeq,        // everything up to here is acknowledged; in a pool, not fresh
+    pub acked_record: LogIndex, // the `Ready` record of the last acknowledged image; 0 if none
+    pub last: InboxSeq,         // the last place that was given to an image
+    pub images: u64,            // that wait
+    pub bytes: u64,             // of those
+    pub seal: Option<Box<str>>, // the public key for which its images are sealed
+    pub extra: Option<Box<ExtraItem>>,
+}
+
+impl Inbox {
+    /// Whether images wait in it. Those for a client of another cluster wait in an outbox.
+    pub fn is_queue(&self) -> bool {
+        !is_remote(&self.name)
+    }
+
+    pub fn is_pool(&self) -> bool {
+        self.extra.as_ref().is_some_and(|extra| extra.is_pool)
+    }
+
+    pub fn rules(&self) -> Rules {
+        self.extra.as_ref().map_or_else(Rules::default, |extra| extra.rules)
+    }
+
+    pub fn retention(&self) -> Option<Retention> {
+        self.extra.as_ref()?.retention
+    }
+
+    /// Empty if it has none.
+    pub fn seal(&self) -> &str {
+        self.seal.as_deref().unwrap_or_default()
+    }
+
+    /// The limit that it would exceed with `more`, by its flag. A single image may have any size.
+    pub fn exceeded_limit(&self, more: Amount, cluster_max: Amount) -> Option<(&'static str, u64)> {
+        let rules = self.rules();
+        let images = self.images + more.images;
+        let bytes = if images > 1 { self.bytes.saturating_add(more.bytes) } else { 0 };
+        let limits = [
+            ("max-images", images, rules.max_images.unwrap_or(u64::MAX)),
+            ("max-bytes", bytes, rules.max_bytes.unwrap_or(u64::MAX)),
+            ("inbox-images-max", images, cluster_max.images),
+            ("inbox-bytes-max", bytes, cluster_max.bytes),
+        ];
+        limits.into_iter().find(|(_, found, most)| found > most).map(|(flag, _, most)| (flag, most))
+    }
+
+    pub(super) fn into_item(self, inbox: InboxId) -> InboxItem {
+        let Inbox { name, acked, acked_record, last, images: _, bytes, seal, extra } = self;
+        let seal = seal.map(String::from).unwrap_or_default();
+        InboxItem { inbox, name, acked, acked_record, seal, extra: extra.map(|extra| *extra), last, bytes }
+    }
+
+    /// Its images are still to come.
+    pub(super) fn from_item(item: InboxItem) -> Inbox {
+        let InboxItem { inbox: _, name, acked, acked_record, seal, extra, last, bytes } = item;
+        let seal = (!seal.is_empty()).then(|| seal.into());
+        Inbox { name, acked, acked_record, last, images: 0, bytes, seal, extra: extra.map(Box::new) }
+    }
+}

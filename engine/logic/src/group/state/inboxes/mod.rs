@@ -1,0 +1,351 @@
+//! The receivers' inboxes: their names and rules, and which record waits at which place.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `mod` | registering, and the places of images |
+//! | `inbox` | when one inbox is over a limit |
+//! | `postponed` | changes of limits that begin later |
+//! | `deleted` | which images left lately without being received |
+
+mod deleted;
+mod inbox;
+mod postponed;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+use proto::history::Retention;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::postponing::Postponed;
+use proto::rules::Rules;
+use proto::snapshot::{ExtraItem, InboxItem};
+
+use self::deleted::Deleted;
+pub(crate) use self::inbox::Inbox;
+use super::shared::{CowMap, Place, id_at};
+use crate::seam::mutant::Mutant;
+use crate::seam::table::Table;
+
+/// Each inbox counts the images and bytes of its places. Records ascend with their places.
+#[derive(Clone, Debug, Default)]
+pub struct Inboxes {
+    all: CowMap<InboxId, Inbox>,
+    places: Table<2, 3>, // inbox, place, record
+    postponed_for_all: Option<Postponed>,
+    deleted: Deleted,
+    // Indexes.
+    names: BTreeMap<Arc<str>, InboxId>,
+    pools: Arc<BTreeSet<Arc<str>>>,
+    deleting: BTreeSet<InboxId>, // those whose rules delete images
+    postponing: BTreeSet<InboxId>,
+    postponed_times: BTreeSet<(u64, InboxId)>,
+}
+
+/// Why an image goes without being received.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Deletion {
+    Expired,
+    Dropped,
+}
+
+impl Inboxes {
+    /// The inbox of a client, and the last place that it acknowledged.
+    pub fn inbox_of(&self, name: &str) -> Option<(InboxId, InboxSeq)> {
+        let inbox = self.id_of(name)?;
+        Some((inbox, self.at(inbox).acked))
+    }
+
+    /// The receiver that an inbox belongs to.
+    pub fn name_of(&self, inbox: InboxId) -> Option<&str> {
+        self.get(inbox).map(|inbox| &*inbox.name)
+    }
+
+    /// The names of these inboxes, which exist.
+    pub fn names_of(&self, inboxes: &[InboxId]) -> Vec<Arc<str>> {
+        inboxes.iter().map(|&inbox| Arc::clone(&self.at(inbox).name)).collect()
+    }
+
+    /// The public key of a client for which images are sealed; empty if it has none, or there is no such client.
+    pub fn seal_of(&self, name: &str) -> &str {
+        self.id_of(name).map_or("", |inbox| self.at(inbox).seal())
+    }
+
+    /// The last place of an inbox that was given to an image; 0 if none was.
+    pub fn last_of(&self, inbox: InboxId) -> Option<InboxSeq> {
+        self.get(inbox).map(|inbox| inbox.last)
+    }
+
+    /// The last place of an inbox that was acknowledged; 0 if none was.
+    pub fn acked_of(&self, inbox: InboxId) -> Option<InboxSeq> {
+        self.get(inbox).map(|inbox| inbox.acked)
+    }
+
+    /// Whether any of these acknowledgements would change anything.
+    pub fn acks_are_news(&self, upto: &[(InboxId, InboxSeq)]) -> bool {
+        upto.iter().any(|&(inbox, seq)| self.acked_of(inbox).is_some_and(|acked| seq > acked))
+    }
+
+    /// The given acknowledgements, as far as they are applied.
+    pub fn acked(&self, upto: &[(InboxId, InboxSeq)]) -> Vec<(InboxId, InboxSeq)> {
+        upto.iter().filter_map(|&(inbox, seq)| Some((inbox, seq.min(self.acked_of(inbox)?)))).collect()
+    }
+
+    /// Whether an inbox has an image at this place.
+    pub fn is_waiting(&self, inbox: InboxId, seq: InboxSeq) -> bool {
+        self.record_at((inbox, seq)).is_some()
+    }
+
+    /// The rules of an inbox; none if there is no such inbox.
+    pub fn rules_of(&self, inbox: InboxId) -> Rules {
+        self.get(inbox).map_or_else(Rules::default, Inbox::rules)
+    }
+
+    /// What an inbox was told to retain; `None` if it has the cluster's default.
+    pub fn retention_of(&self, inbox: InboxId) -> Option<Retention> {
+        self.get(inbox)?.retention()
+    }
+
+    /// Whether this inbox is a pool.
+    pub fn is_pool(&self, inbox: InboxId) -> bool {
+        self.get(inbox).is_some_and(Inbox::is_pool)
+    }
+
+    /// The names of all pools.
+    pub fn pools(&self) -> &Arc<BTreeSet<Arc<str>>> {
+        &self.pools
+    }
+
+    /// The inboxes that delete images by themselves.
+    pub fn deleting(&self) -> &BTreeSet<InboxId> {
+        &self.deleting
+    }
+
+    /// The same after one of them.
+    pub fn deleting_after(&self, after: InboxId) -> impl Iterator<Item = InboxId> {
+        self.deleting.range((Excluded(after), Unbounded)).copied()
+    }
+
+    /// For how many receivers the images of these records were deleted, as far as this node remembers.
+    pub fn deleted(&self, records: &[LogIndex]) -> u32 {
+        records.iter().map(|&record| self.deleted.count(record)).sum()
+    }
+
+    pub(crate) fn len(&self) -> u64 {
+        self.all.len() as u64
+    }
+
+    pub(crate) fn id_of(&self, name: &str) -> Option<InboxId> {
+        self.names.get(name).copied()
+    }
+
+    pub(crate) fn get(&self, id: InboxId) -> Option<&Inbox> {
+        self.all.get(&id)
+    }
+
+    /// One that exists.
+    pub(crate) fn at(&self, id: InboxId) -> &Inbox {
+        &self.all[&id]
+    }
+
+    pub(crate) fn from(&self, first: InboxId) -> impl DoubleEndedIterator<Item = (InboxId, &Inbox)> {
+        self.all.range(first..).map(|(&id, inbox)| (id, inbox))
+    }
+
+    /// The names that begin with `prefix` and come after `after`.
+    pub(crate) fn names_after<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &str,
+    ) -> impl Iterator<Item = (&'a str, InboxId)> + use<'a> {
+        let first = if after < prefix { Included(prefix) } else { Excluded(after) };
+        let all = self.names.range::<str, _>((first, Unbounded)).map(|(name, &inbox)| (&**name, inbox));
+        all.take_while(move |(name, _)| name.starts_with(prefix))
+    }
+
+    pub(crate) fn places(&self) -> &Table<2, 3> {
+        &self.places
+    }
+
+    /// The places of an inbox after `after` that have an image, and its record.
+    pub(crate) fn places_after(&self, inbox: InboxId, after: InboxSeq) -> impl Iterator<Item = (InboxSeq, LogIndex)> {
+        let rows = self.places.range([inbox.0, after.0.saturating_add(1)], [inbox.0, u64::MAX]);
+        rows.map(|[_, place, record]| (InboxSeq(place), LogIndex(record)))
+    }
+
+    pub(crate) fn record_at(&self, (inbox, place): Place) -> Option<LogIndex> {
+        self.places.get([inbox.0, place.0]).map(|[_, _, record]| LogIndex(record))
+    }
+
+    pub(crate) fn was_deleted(&self, inbox: InboxId, record: LogIndex) -> bool {
+        self.deleted.contains(inbox, record)
+    }
+
+    /// Returns the inbox of that name, new or not. An empty `seal` changes none.
+    pub(crate) fn register(&mut self, index: LogIndex, name: &str, seal: &str) -> InboxId {
+        let seal = (!seal.is_empty()).then(|| seal.into());
+        if let Some(id) = self.id_of(name) {
+            if seal.is_some() {
+                self.inbox_to_change(id).seal = seal;
+            }
+            return id;
+        }
+        let id = InboxId(id_at(index, Mutant::InboxIdTwice));
+        let name: Arc<str> = name.into();
+        self.names.insert(name.clone(), id);
+        self.all.insert(id, Inbox { name, seal, ..Inbox::default() });
+        id
+    }
+
+    /// Removes an inbox in which nothing waits.
+    pub(crate) fn unregister(&mut self, id: InboxId) {
+        self.set_postponed(id, None);
+        let inbox = self.all.remove(id).expect("the caller looked at it");
+        assert!(inbox.images == 0 && inbox.bytes == 0, "{id} is removed with {} images", inbox.images);
+        self.names.remove(&inbox.name);
+        self.deleting.remove(&id);
+        if inbox.is_pool() {
+            Arc::make_mut(&mut self.pools).remove(&inbox.name);
+        }
+    }
+
+    /// A pool stays one, whatever `is_pool` says.
+    pub(crate) fn configure(&mut self, id: InboxId, is_pool: bool, change: Rules, log_ms: u64) {
+        let extra = self.extra_to_change(id, log_ms);
+        extra.is_pool |= is_pool;
+        extra.rules = extra.rules.changed_by(change);
+        self.correct_postponed(id, change);
+        self.index_rules(id);
+    }
+
+    pub(crate) fn set_retention(&mut self, id: InboxId, retention: Option<Retention>, log_ms: u64) {
+        self.extra_to_change(id, log_ms).retention = retention;
+    }
+
+    /// Gives an image the next place of an inbox.
+    pub(crate) fn push(&mut self, id: InboxId, record: LogIndex, length: u64) {
+        let inbox = self.inbox_to_change(id);
+        inbox.last.0 += 1;
+        let place = inbox.last;
+        self.insert((id, place), record, length);
+    }
+
+    /// Puts an image at a place that was given before.
+    pub(crate) fn insert(&mut self, (id, place): Place, record: LogIndex, length: u64) {
+        let inbox = self.inbox_to_change(id);
+        inbox.images += 1;
+        inbox.bytes += length;
+        self.places.insert([id.0, place.0, record.0]);
+    }
+
+    /// The first image of an inbox's queue leaves that, and keeps its place. Returns its record.
+    pub(crate) fn dequeue(&mut self, place: Place) -> LogIndex {
+        let record = self.record_at(place).expect("the caller found an image");
+        let inbox = self.inbox_to_change(place.0);
+        inbox.acked = place.1;
+        inbox.acked_record = record;
+        record
+    }
+
+    /// Empties a place. `release` gets its record, and returns the image's length.
+    pub(crate) fn remove(&mut self, (id, place): Place, release: impl FnOnce(LogIndex) -> u64) {
+        let [.., record] = self.places.remove([id.0, place.0]).expect("the caller found an image");
+        let inbox = self.inbox_to_change(id);
+        inbox.images -= 1;
+        inbox.bytes -= release(LogIndex(record));
+    }
+
+    /// Counts and remembers an image that is not received.
+    pub(crate) fn count_deleted(&mut self, id: InboxId, record: LogIndex, why: Deletion, log_ms: u64) {
+        let extra = self.extra_to_change(id, log_ms);
+        *if why == Deletion::Expired { &mut extra.expired } else { &mut extra.dropped } += 1;
+        self.remember_deleted(id, record);
+    }
+
+    pub(crate) fn remember_deleted(&mut self, id: InboxId, record: LogIndex) {
+        self.deleted.insert(id, record);
+    }
+
+    /// Only a mutant acknowledges places that were never given.
+    pub(crate) fn skip_to(&mut self, id: InboxId, place: InboxSeq) {
+        let inbox = self.inbox_to_change(id);
+        inbox.acked = inbox.acked.max(place);
+        inbox.last = inbox.last.max(place);
+    }
+
+    /// Freezes the inboxes for `take_frozen`, and returns their places.
+    pub(crate) fn freeze(&mut self) -> Table<2, 3> {
+        self.all.freeze();
+        self.places.note_stored();
+        self.places.clone()
+    }
+
+    pub(crate) fn thaw(&mut self) {
+        self.all.thaw();
+    }
+
+    /// The next inboxes as they were frozen at `upto`; none after the last.
+    pub(crate) fn take_frozen(&mut self, upto: LogIndex) -> Vec<InboxItem> {
+        let frozen = self.all.take_frozen().into_iter().flatten().filter(|(id, _)| id.0 <= upto.0);
+        let items: Vec<InboxItem> = frozen.map(|(id, inbox)| inbox.into_item(id)).collect();
+        // Those that were registered since have the highest ids.
+        if items.is_empty() {
+            self.thaw();
+        }
+        items
+    }
+
+    /// Adds an inbox of a snapshot. `None` if its name is taken.
+    pub(crate) fn restore(&mut self, mut item: InboxItem) -> Option<()> {
+        let id = item.inbox;
+        let postponed = item.extra.as_mut().and_then(|extra| extra.postponed.take());
+        self.names.insert(item.name.clone(), id).is_none().then_some(())?;
+        self.all.insert(id, Inbox::from_item(item));
+        self.index_rules(id);
+        self.set_postponed(id, postponed);
+        Some(())
+    }
+
+    /// Checks and adds a page of places. `is_out` tells those that may lie before the queue. Returns stamp and rows.
+    pub(crate) fn restore_page(
+        &mut self,
+        bytes: &[u8],
+        is_out: impl Fn(Place) -> bool,
+    ) -> Option<(u64, Vec<[u64; 3]>)> {
+        let (stamp, rows) = self.places.push_page(bytes)?;
+        for rows in rows.chunk_by(|one, next| one[0] == next[0]) {
+            let id = InboxId(rows[0][0]);
+            let inbox = self.all.get_mut(id)?;
+            inbox.images += rows.len() as u64;
+            let mut places = rows.iter().map(|row| InboxSeq(row[1]));
+            places.all(|place| place <= inbox.last && (place > inbox.acked || is_out((id, place)))).then_some(())?;
+        }
+        Some((stamp, rows))
+    }
+
+    /// What a snapshot would restore.
+    #[cfg(test)]
+    pub(crate) fn without_deleted(&self) -> Inboxes {
+        Inboxes { deleted: Deleted::default(), ..self.clone() }
+    }
+
+    fn inbox_to_change(&mut self, id: InboxId) -> &mut Inbox {
+        self.all.get_mut(id).expect("the caller found it")
+    }
+
+    fn extra_to_change(&mut self, id: InboxId, since_ms: u64) -> &mut ExtraItem {
+        self.inbox_to_change(id).extra.get_or_insert_with(|| Box::new(ExtraItem { since_ms, ..ExtraItem::default() }))
+    }
+
+    /// Enters an inbox in the lists that its kind and its rules call for.
+    fn index_rules(&mut self, id: InboxId) {
+        let inbox = &self.all[&id];
+        if inbox.is_pool() && !self.pools.contains(&inbox.name) {
+            Arc::make_mut(&mut self.pools).insert(inbox.name.clone());
+        }
+        match inbox.rules().deletes() {
+            true => self.deleting.insert(id),
+            false => self.deleting.remove(&id),
+        };
+    }
+}

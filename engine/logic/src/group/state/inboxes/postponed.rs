@@ -1,0 +1,95 @@
+//! Changes of limits that begin later: see `proto::postponing`.
+//!
+//! An inbox has at most one postponed change, and so has the cluster. The newest word on each limit counts, so a change
+//! that acts at once takes the limits that it names out of the postponed one.
+
+use proto::grants::Grant;
+use proto::ids::InboxId;
+use proto::postponing::{ALL_INBOXES, POSTPONED_PAGE, Postponed, PostponedPage, Postponement};
+use proto::rules::Rules;
+
+use super::Inboxes;
+use crate::seam::mutant::Mutant;
+
+impl Inboxes {
+    /// When the next postponed change begins, by log time.
+    pub fn first_postponed_ms(&self) -> Option<u64> {
+        self.postponed_times.first().map(|&(due_ms, _)| due_ms)
+    }
+
+    /// The postponed changes from an inbox on, at this log time.
+    pub fn postponed_from(&self, first: InboxId, grant: Option<&Grant>, now_ms: u64) -> PostponedPage {
+        let mut inboxes = self.postponing.range(first..).copied();
+        let may_see =
+            |&inbox: &InboxId| grant.zip(self.name_of(inbox)).is_none_or(|(grant, name)| grant.may_read(name));
+        let seen = inboxes.by_ref().take(POSTPONED_PAGE).filter(may_see);
+        let changes = seen.filter_map(|inbox| self.postponed_of(inbox)).collect();
+        PostponedPage { now_ms, changes, next: inboxes.next().unwrap_or_default() }
+    }
+
+    pub(crate) fn postponed_of(&self, inbox: InboxId) -> Option<Postponed> {
+        match inbox {
+            ALL_INBOXES => self.postponed_for_all,
+            _ => self.all.get(&inbox)?.extra.as_ref()?.postponed,
+        }
+    }
+
+    pub(crate) fn postponed_change(&self, inbox: InboxId) -> Rules {
+        self.postponed_of(inbox).map_or_else(Rules::default, |postponed| postponed.change)
+    }
+
+    pub(crate) fn postpone(&mut self, record: &Postponement, log_ms: u64) {
+        let inbox = record.inbox;
+        let change = self.postponed_change(inbox).followed_by(record.change);
+        if change == self.postponed_change(inbox) {
+            return;
+        }
+        let due_ms = log_ms.saturating_add(record.delay_ms);
+        // What was postponed before keeps all of its time.
+        let due_ms = self.postponed_of(inbox).map_or(due_ms, |former| former.due_ms.max(due_ms));
+        if inbox != ALL_INBOXES {
+            self.extra_to_change(inbox, log_ms);
+        }
+        self.set_postponed(inbox, Some(Postponed { inbox, change, due_ms }));
+    }
+
+    /// Removes a change that is due, for the caller to make.
+    pub(crate) fn take_due(&mut self, now_ms: u64) -> Option<(InboxId, Rules)> {
+        let &(_, inbox) = self.postponed_times.first().filter(|(due_ms, _)| *due_ms <= now_ms)?;
+        let change = self.postponed_change(inbox);
+        self.set_postponed(inbox, None);
+        Some((inbox, change))
+    }
+
+    /// `change` has acted at once.
+    pub(crate) fn correct_postponed(&mut self, inbox: InboxId, change: Rules) {
+        let Some(former) = self.postponed_of(inbox).filter(|_| !Mutant::CorrectionIgnored.is_planted()) else { return };
+        let rest = former.change.limits_without(change);
+        self.set_postponed(inbox, (rest != Rules::default()).then_some(Postponed { change: rest, ..former }));
+    }
+
+    /// An inbox that gets one must have its `extra`.
+    pub(crate) fn set_postponed(&mut self, inbox: InboxId, postponed: Option<Postponed>) {
+        let former = self.postponed_of(inbox);
+        if former == postponed {
+            return;
+        }
+        if let Some(former) = former {
+            self.postponed_times.remove(&(former.due_ms, inbox));
+            self.postponing.remove(&inbox);
+        }
+        if let Some(new) = postponed {
+            self.postponed_times.insert((new.due_ms, inbox));
+            self.postponing.insert(inbox);
+        }
+        match inbox {
+            ALL_INBOXES => self.postponed_for_all = postponed,
+            _ => self.inbox_to_change(inbox).extra.as_mut().expect("the caller made it").postponed = postponed,
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+#[path = "postponed_test.rs"]
+mod tests;

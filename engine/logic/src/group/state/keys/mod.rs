@@ -1,0 +1,144 @@
+//! What keys allow. A node learns of a change when it applies its record, and then closes connections whose key allows
+//! less.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `mod` | granting, restricting and revoking |
+//! | `sign_ins` | keys that are derived from others, for the console |
+
+mod sign_ins;
+
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use proto::grants::{Grant, GrantPage, KeyId};
+use proto::limits::{GRANTS_MAX, GRANTS_PAGE};
+use proto::terms::Terms;
+
+use super::shared::Outcome;
+use crate::seam::mutant::grants_max;
+use crate::seam::view::{Grants, KeyTerms};
+
+/// A key with terms has a grant. A clone shares both maps.
+#[derive(Clone, Debug, Default)]
+pub struct Keys {
+    grants: Arc<Grants>,
+    terms: Arc<KeyTerms>,
+}
+
+impl Keys {
+    /// What each key allows. It is another map after each change.
+    pub fn grants(&self) -> &Arc<Grants> {
+        &self.grants
+    }
+
+    /// Which keys are restricted or derived.
+    pub fn terms(&self) -> &Arc<KeyTerms> {
+        &self.terms
+    }
+
+    /// The grants after that of `after`, in the order of their keys. Revoked tokens are left out.
+    pub fn grants_after(&self, after: Option<KeyId>) -> GrantPage {
+        let following = self.grants.range((after.map_or(Unbounded, Excluded), Unbounded));
+        let mut following = following.filter(|(_, grant)| !grant.is_revoked_token());
+        let grants = following.by_ref().take(GRANTS_PAGE).map(|(_, grant)| Grant::clone(grant)).collect();
+        GrantPage { grants, more: following.next().is_some() }
+    }
+
+    /// The grant that revokes a key. A key that has none may be a certificate, so it is never forgotten.
+    pub fn revocation(&self, key: KeyId, wall_ms: u64) -> Grant {
+        match self.grants.get(&key) {
+            Some(known) if known.is_revoked() => Grant::clone(known),
+            Some(known) => Grant { name: known.name.clone(), until_ms: wall_ms.max(1), ..Grant::revoked(key) },
+            None => Grant::revoked(key),
+        }
+    }
+
+    /// Whether another grant must go before this key can get one.
+    pub fn lacks_room_for(&self, key: KeyId) -> bool {
+        self.grants.len() >= grants_max() && !self.grants.contains_key(&key)
+    }
+
+    /// Of the tokens that `may_go`, the one that was revoked first.
+    pub fn oldest_revoked_token(&self, may_go: impl Fn(&KeyId) -> bool) -> Option<KeyId> {
+        let revoked = self.grants.values().filter(|grant| grant.is_revoked_token() && may_go(&grant.key));
+        revoked.min_by_key(|grant| grant.until_ms).map(|grant| grant.key)
+    }
+
+    /// Why the leader does not give a key this grant.
+    pub(crate) fn fault_of_grant(&self, grant: &Grant) -> Option<String> {
+        if !grant.is_revoked() && self.grants.get(&grant.key).is_some_and(|known| known.is_revoked()) {
+            return Some("this key was revoked, which cannot be undone: make a new one with `helio keys`".to_owned());
+        }
+        if grant.administer && self.terms.get(&grant.key).is_some_and(|terms| terms.is_restricted) {
+            return Some(
+                "a restricted key cannot become an administrator's: make a new one with `helio keys`".to_owned(),
+            );
+        }
+        let is_full = self.lacks_room_for(grant.key) && self.oldest_revoked_token(|_| true).is_none();
+        is_full.then(|| format!("a cluster knows up to {GRANTS_MAX} keys: revoke some with `helio keys revoke`"))
+    }
+
+    /// Applies `RecordBody::Grant`.
+    pub(crate) fn grant(&mut self, grant: &Grant, wall_ms: u64) -> Outcome {
+        if self.lacks_room_for(grant.key) {
+            return Outcome::Ignored;
+        }
+        let former = Arc::make_mut(&mut self.grants).insert(grant.key, Arc::new(grant.clone()));
+        if former.as_deref() != Some(grant) {
+            self.end_derived(grant.key, wall_ms);
+        }
+        Outcome::Changed
+    }
+
+    /// Applies `RecordBody::Restrict`.
+    pub(crate) fn restrict(&mut self, grant: &Grant, wall_ms: u64) -> Outcome {
+        let key = grant.key;
+        let outcome = self.grant(grant, wall_ms);
+        let former = self.terms.get(&key).copied().unwrap_or_default();
+        if outcome == Outcome::Changed && !former.is_restricted {
+            Arc::make_mut(&mut self.terms).insert(key, Terms { key, is_restricted: true, ..former });
+            self.end_derived(key, wall_ms);
+        }
+        outcome
+    }
+
+    /// Applies `RecordBody::Revoke`: forgets a grant, also one that revokes.
+    pub(crate) fn revoke(&mut self, key: KeyId, wall_ms: u64) -> Outcome {
+        if self.grants.contains_key(&key) {
+            Arc::make_mut(&mut self.grants).remove(&key);
+            Arc::make_mut(&mut self.terms).remove(&key);
+            self.end_derived(key, wall_ms);
+        }
+        Outcome::Changed
+    }
+
+    /// Adds a grant of a snapshot. `None` unless it follows the others.
+    pub(crate) fn restore_grant(&mut self, grant: Arc<Grant>) -> Option<()> {
+        let is_next = self.grants.last_key_value().is_none_or(|(last, _)| *last < grant.key);
+        is_next.then(|| _ = Arc::make_mut(&mut self.grants).insert(grant.key, grant))
+    }
+
+    /// The same for the terms of a key that has a grant, and no terms yet.
+    pub(crate) fn restore_terms(&mut self, terms: Terms) -> Option<()> {
+        let is_new = self.grants.contains_key(&terms.key) && !self.terms.contains_key(&terms.key);
+        is_new.then(|| _ = Arc::make_mut(&mut self.terms).insert(terms.key, terms))
+    }
+
+    /// Revokes the keys that are derived from this one.
+    fn end_derived(&mut self, parent: KeyId, wall_ms: u64) {
+        self.end_keys(wall_ms, |terms| terms.parent == Some(parent));
+    }
+
+    /// Returns how many are meant, revoked before or not.
+    fn end_keys(&mut self, wall_ms: u64, is_meant: impl Fn(&Terms) -> bool) -> usize {
+        let keys: Vec<KeyId> = self.terms.values().filter(|terms| is_meant(terms)).map(|terms| terms.key).collect();
+        for &key in &keys {
+            if !self.grants[&key].is_revoked() {
+                let revoked = self.revocation(key, wall_ms);
+                Arc::make_mut(&mut self.grants).insert(key, Arc::new(revoked));
+            }
+        }
+        keys.len()
+    }
+}

@@ -1,0 +1,134 @@
+//! Keys that are derived from others, for the console. Each has a copy of its parent's grant, and ends when that
+//! changes.
+//!
+//! Steps are judged only here, in the order of the log. So of two that redeem one link, one wins, whoever leads.
+
+use std::sync::Arc;
+
+use proto::error::Refusal;
+use proto::grants::{Grant, KeyId};
+use proto::terms::{DERIVED_MAX, SIGN_IN_MS, SIGN_IN_NAME, SignIn, SignInStep, Terms};
+
+use super::Keys;
+use crate::group::state::shared::Outcome;
+
+const ENDED: Outcome = Outcome::Denied(Refusal::NotPermitted, "this key was revoked or has expired");
+
+impl Keys {
+    /// Applies `RecordBody::SignIn`.
+    pub(crate) fn sign_in(&mut self, record: &SignIn, wall_ms: u64) -> Outcome {
+        match record.step {
+            SignInStep::Link => self.derive(record, Some(record.key), wall_ms),
+            SignInStep::Token => self.derive(record, None, wall_ms),
+            SignInStep::Redeem => self.redeem(record.by, record.key, wall_ms),
+            SignInStep::End => self.sign_out(record.by, record.key, wall_ms),
+        }
+    }
+
+    fn derive(&mut self, record: &SignIn, link: Option<KeyId>, wall_ms: u64) -> Outcome {
+        let &SignIn { key, by, is_by_certificate, .. } = record;
+        let inherited = self.terms.get(&by).copied().unwrap_or_default();
+        if inherited.parent.is_some() {
+            return Outcome::Denied(Refusal::NotPermitted, "a token from signing in makes no others: use a key file");
+        }
+        let parent = match self.grants.get(&by) {
+            Some(grant) if is_valid(grant, wall_ms) => Grant::clone(grant),
+            None if is_by_certificate => Grant { name: SIGN_IN_NAME.to_owned(), administer: true, ..Grant::default() },
+            _ => return ENDED,
+        };
+        let latest_ms = if parent.until_ms == 0 { u64::MAX } else { parent.until_ms };
+        let until_ms = wall_ms.saturating_add(SIGN_IN_MS).min(latest_ms);
+        let terms = Terms { key, parent: Some(by), link, ..inherited };
+        self.add_derived(Grant { key, until_ms, ..parent }, terms, wall_ms)
+    }
+
+    fn redeem(&mut self, link: KeyId, key: KeyId, wall_ms: u64) -> Outcome {
+        let Some(&of_link) = self.terms.get(&link).filter(|terms| terms.is_link() && key != link) else {
+            return Outcome::Denied(Refusal::NotPermitted, "this is no sign-in link: `helio console` prints one");
+        };
+        let terms = Terms { key, ..of_link };
+        let grant = Grant { key, ..Grant::clone(&self.grants[&link]) };
+        let is_repeated = self.terms.get(&key) == Some(&terms);
+        if !is_repeated && !is_valid(&grant, wall_ms) {
+            return ENDED;
+        }
+        let outcome = self.add_derived(grant, terms, wall_ms);
+        if outcome == Outcome::Changed {
+            self.end_keys(wall_ms, |terms| terms.key == link);
+        }
+        outcome
+    }
+
+    fn sign_out(&mut self, by: KeyId, key: KeyId, wall_ms: u64) -> Outcome {
+        let is_named = |terms: &Terms| terms.key == key || terms.link == Some(key);
+        let is_own = |terms: &Terms| terms.parent.is_some_and(|parent| by == parent || by == terms.key);
+        match self.end_keys(wall_ms, |terms| is_named(terms) && is_own(terms)) {
+            0 => Outcome::Denied(Refusal::BadRequest, "this key has no such sign-in"),
+            _ => Outcome::Changed,
+        }
+    }
+
+    fn add_derived(&mut self, grant: Grant, terms: Terms, wall_ms: u64) -> Outcome {
+        // A repeated record must not revive a key that has ended since.
+        if self.terms.get(&grant.key) == Some(&terms) {
+            return Outcome::Nothing;
+        }
+        if self.grants.contains_key(&grant.key) {
+            return Outcome::Denied(Refusal::BadRequest, "this token is taken: draw another one");
+        }
+        if let Some(key) = self.replaced_by(&terms) {
+            self.revoke(key, wall_ms);
+        }
+        if self.lacks_room_for(grant.key) {
+            let text = "the cluster knows too many keys: revoke some with `helio keys revoke`";
+            return Outcome::Denied(Refusal::BadRequest, text);
+        }
+        Arc::make_mut(&mut self.terms).insert(grant.key, terms);
+        Arc::make_mut(&mut self.grants).insert(grant.key, Arc::new(grant));
+        // Lists leave out revoked tokens, and a full table forgets them.
+        let grants = Arc::clone(&self.grants);
+        self.end_keys(wall_ms, |terms| terms.parent.is_some() && (1..=wall_ms).contains(&grants[&terms.key].until_ms));
+        Outcome::Changed
+    }
+
+    /// The key that is forgotten to make room for a new one, if any must be.
+    fn replaced_by(&self, new: &Terms) -> Option<KeyId> {
+        let siblings = || self.terms.values().filter(|terms| terms.parent == new.parent).map(|terms| terms.key);
+        if siblings().count() >= DERIVED_MAX {
+            return siblings().min_by_key(|key| (!self.grants[key].is_revoked(), self.grants[key].until_ms));
+        }
+        self.lacks_room_for(new.key).then(|| self.oldest_revoked_token(|_| true))?
+    }
+}
+
+fn is_valid(grant: &Grant, wall_ms: u64) -> bool {
+    !grant.is_revoked() && (grant.until_ms == 0 || wall_ms < grant.until_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::ids::LogIndex;
+    use proto::record::{Record, RecordBody};
+
+    use super::*;
+    use crate::group::state::State;
+
+    fn apply(state: &mut State, time_ms: u64, body: RecordBody) -> Outcome {
+        state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms, behind_s: 0, body })
+    }
+
+    #[test]
+    fn link_expires_after_twelve_hours_or_with_its_parent() {
+        let [parent, link, token] = [1, 2, 3].map(|byte| KeyId([byte; 32]));
+        let step = |step, key, by| RecordBody::SignIn(SignIn { step, key, by, is_by_certificate: false });
+        for (until_ms, end_ms) in [(0, 10 + SIGN_IN_MS), (500, 500)] {
+            let mut state = State::default();
+            let grant = Grant { key: parent, administer: true, until_ms, ..Grant::default() };
+            apply(&mut state, 1, RecordBody::Grant(grant));
+            apply(&mut state, 10, step(SignInStep::Link, link, parent));
+            assert_eq!(apply(&mut state.clone(), end_ms, step(SignInStep::Redeem, token, link)), ENDED);
+            apply(&mut state, end_ms - 1, step(SignInStep::Redeem, token, link));
+            assert_eq!(state.keys.grants[&token].until_ms, end_ms);
+        }
+    }
+}

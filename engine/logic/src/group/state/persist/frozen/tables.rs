@@ -1,0 +1,176 @@
+//! The large parts of the state as they were at one index, handed out page by page. The first byte of a page tells its
+//! kind.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto::description::Description;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::pages::{HoldersItem, PartiesItem};
+use proto::snapshot::{PIECE_ITEMS_MAX, Piece, UndeliveredItem};
+
+use crate::group::state::images::row::{self, COLUMNS, ImageRow, PARTIES, Parties};
+use crate::group::state::images::{Image, Images, TextPage, Texts};
+use crate::group::state::sessions::Sessions;
+use crate::group::state::shared::Holders;
+use crate::seam::page::Page;
+use crate::seam::table::Table;
+
+const DESCRIPTIONS: u8 = 1;
+pub(crate) const IMAGES: u8 = 2;
+pub(crate) const PLACES: u8 = 3;
+pub(crate) const SESSIONS: u8 = 4;
+pub(crate) const DECISIONS: u8 = 5;
+pub(crate) const RETAINED: u8 = 6;
+
+/// The kind of a page of rows, and its stamp. In one state, it always stands for the same content.
+pub(crate) type PageId = (u8, u64);
+
+/// See the top of this file. Take the descriptions before the rows.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Tables {
+    pub images: Images,
+    pub places: Table<2, 3>,
+    pub retained: Table<2, 5>,
+    pub sessions: Sessions,
+}
+
+impl Tables {
+    /// The next piece with what the numbers in the rows stand for.
+    pub fn take_numbered(&mut self) -> Option<Piece> {
+        let mut piece = Piece::default();
+        for _ in 0..PIECE_ITEMS_MAX {
+            if let Some((number, sender)) = self.sessions.take_sender() {
+                piece.senders.push(PartiesItem { number, sender, receivers: Vec::new() });
+            } else if let Some((number, (sender, receivers))) = self.images.take_parties() {
+                piece.parties.push(PartiesItem { number, sender, receivers: receivers.to_vec() });
+            } else if let Some((number, Holders { whole, coming })) = self.images.take_holders() {
+                piece.holders.push(HoldersItem { number, whole, coming });
+            } else {
+                break;
+            }
+        }
+        (piece.items() > 0).then_some(piece)
+    }
+
+    pub fn take_descriptions(&mut self) -> Option<(LogIndex, TextPage)> {
+        self.images.descriptions_mut().take_page()
+    }
+
+    /// A page with the descriptions of this range that are still needed, and their count.
+    pub fn page_of(&self, texts: &Texts, first: LogIndex, last: LogIndex) -> (Vec<u8>, u32) {
+        let needed = texts.only(self.images.described(first, last));
+        ([&[DESCRIPTIONS], needed.bytes()].concat(), needed.count())
+    }
+
+    /// The next page of rows. Its bytes are made only if they are wanted.
+    pub fn take_rows(&mut self, is_wanted: &dyn Fn(PageId) -> bool) -> Option<(PageId, Option<Vec<u8>>)> {
+        encoded(IMAGES, self.images.take_page(), is_wanted)
+            .or_else(|| encoded(PLACES, self.places.take_page(), is_wanted))
+            .or_else(|| encoded(SESSIONS, self.sessions.take_page(), is_wanted))
+            .or_else(|| encoded(DECISIONS, self.sessions.take_page_of_decisions(), is_wanted))
+            .or_else(|| encoded(RETAINED, self.retained.take_page(), is_wanted))
+    }
+}
+
+fn encoded<const N: usize>(
+    kind: u8,
+    page: Option<Arc<Page<N>>>,
+    is_wanted: &dyn Fn(PageId) -> bool,
+) -> Option<(PageId, Option<Vec<u8>>)> {
+    let page = page?;
+    let id = (kind, page.stamp);
+    Some((id, is_wanted(id).then(|| [vec![kind], page.encode()].concat())))
+}
+
+/// The descriptions in a stored page.
+pub(crate) fn texts_of(page: &[u8]) -> Option<Texts> {
+    Texts::decode(page.strip_prefix(&[DESCRIPTIONS])?)
+}
+
+/// The row of an image that waits, is retained, or has the bytes of a forward.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredImage {
+    /// A forward has no holders, and the description of its owner.
+    pub item: UndeliveredItem,
+    /// The record with its description.
+    pub described: LogIndex,
+    /// The one with its bytes.
+    pub owner: LogIndex,
+    /// Its bytes were erased.
+    pub is_erased: bool,
+    /// Some receivers retain it, and none waits for it.
+    pub is_only_retained: bool,
+    /// The places at which it waits.
+    pub waiting: Vec<(InboxId, InboxSeq)>,
+    /// Those at which it is retained.
+    pub retained: Vec<(InboxId, InboxSeq)>,
+}
+
+impl StoredImage {
+    /// Without its places.
+    pub(crate) fn new(index: LogIndex, ready: &Image, description: Option<Description>) -> StoredImage {
+        StoredImage {
+            item: undelivered_item(index, ready, description),
+            described: ready.described,
+            owner: ready.owner,
+            is_erased: ready.is_erased,
+            is_only_retained: ready.left == 0 && ready.kept > 0,
+            waiting: Vec::new(),
+            retained: Vec::new(),
+        }
+    }
+}
+
+/// The images that pages tell of without their root, ascending. Some may have left their places since. What `pieces` do
+/// not tell is empty. Of two pages with one row, the later one counts.
+pub fn images_in(pages: impl Iterator<Item = Vec<u8>>, pieces: &[Piece]) -> Vec<StoredImage> {
+    let mut rows = Table::<1, COLUMNS>::default();
+    let mut waiting = Table::<2, 3>::default(); // record, inbox, place
+    let mut retained = Table::<2, 3>::default();
+    let mut descriptions = BTreeMap::new();
+    for page in pages {
+        descriptions.extend(texts_of(&page).iter().flat_map(Texts::all));
+        rows_in::<1, COLUMNS>(IMAGES, &page).for_each(|row| _ = rows.insert(row));
+        rows_in::<2, 3>(PLACES, &page).for_each(|[inbox, place, record]| _ = waiting.insert([record, inbox, place]));
+        for [inbox, place, record, ..] in rows_in::<2, 5>(RETAINED, &page) {
+            waiting.remove([record, inbox]);
+            retained.insert([record, inbox, place]);
+        }
+    }
+    let items = pieces.iter().flat_map(|piece| &piece.parties);
+    let mut parties: BTreeMap<u64, Parties> =
+        items.map(|item| (item.number, (item.sender.clone(), item.receivers[..].into()))).collect();
+    let item = |row: ImageRow| {
+        let ready = row::decode(row, parties.entry(row[PARTIES]).or_default(), Arc::default());
+        let places = |table: &Table<2, 3>| {
+            table
+                .range([row[0], 0], [row[0], u64::MAX])
+                .map(|[_, inbox, place]| (InboxId(inbox), InboxSeq(place)))
+                .collect()
+        };
+        let stored = StoredImage::new(LogIndex(row[0]), &ready, descriptions.get(&ready.described).cloned());
+        StoredImage { waiting: places(&waiting), retained: places(&retained), ..stored }
+    };
+    rows.from([0]).map(item).collect()
+}
+
+fn rows_in<const K: usize, const N: usize>(kind: u8, page: &[u8]) -> impl Iterator<Item = [u64; N]> {
+    let found = page.strip_prefix(&[kind]).and_then(|bytes| Table::<K, N>::default().push_page(bytes));
+    found.into_iter().flat_map(|(_, rows)| rows)
+}
+
+pub(super) fn undelivered_item(index: LogIndex, ready: &Image, description: Option<Description>) -> UndeliveredItem {
+    UndeliveredItem {
+        index,
+        image: ready.image,
+        fingerprint: ready.fingerprint,
+        sender: ready.sender.clone(),
+        description: description.unwrap_or_default(),
+        receivers: ready.receivers.as_slice().to_vec(),
+        holders: ready.holders.whole.clone(),
+        coming: ready.holders.coming.clone(),
+        accepted_s: ready.accepted_s,
+        log_ms: ready.log_ms,
+    }
+}

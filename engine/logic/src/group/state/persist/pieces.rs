@@ -1,0 +1,203 @@
+//! Freezes the state, and hands it out in the pieces of a snapshot.
+
+use proto::checksum::crc64;
+use proto::codec::{Encoder, encode_piece};
+use proto::ids::{InboxId, InboxSeq, LogIndex, SessionId};
+use proto::postponing::ALL_INBOXES;
+use proto::snapshot::{Head, Piece};
+use proto::versions::Version;
+
+use super::frozen::{Cursor, Frozen, Tables};
+use crate::group::state::State;
+use crate::group::state::cluster::Config;
+use crate::group::state::images::Descriptions;
+use crate::group::state::images::row::KEPT;
+use crate::seam::limits::{PAGE_ROWS_MAX, ROW_BYTES, SNAPSHOT_ITEM_BYTES};
+
+impl State {
+    /// Freezes the current state, to hand it out in pieces. One snapshot at a time, and only once the cluster is
+    /// formed. Descriptions that are only on disk are empty in the pieces.
+    pub fn freeze(&mut self) {
+        assert!(self.frozen.is_none(), "one snapshot at a time");
+        self.leases.freeze();
+        self.deduplication.freeze();
+        let tables = Tables {
+            images: self.images.freeze(),
+            places: self.inboxes.freeze(),
+            retained: self.history.freeze(),
+            sessions: self.sessions.freeze(),
+        };
+        self.frozen = Some(Box::new(Frozen {
+            upto: self.applied,
+            head: self.head(),
+            cursor: Cursor::Nothing,
+            routes: self.routes.all().clone(),
+            keys: self.keys.clone(),
+            tables,
+        }));
+    }
+
+    /// Freezes it for a snapshot in the format that the cluster uses. The pieces lack the tables that this returns.
+    pub(crate) fn freeze_with_pages(&mut self) -> Tables {
+        self.freeze();
+        let is_paged = self.enabled() >= Version::PAGES;
+        let frozen = self.frozen.as_mut().expect("it was frozen a line above");
+        frozen.head.is_paged = is_paged;
+        frozen.head.wall_ms = if is_paged { self.wall_ms } else { 0 };
+        if is_paged { std::mem::take(&mut frozen.tables) } else { Tables::default() }
+    }
+
+    /// Ends the handing out: the snapshot was given up.
+    pub fn thaw(&mut self) {
+        self.frozen = None;
+        self.inboxes.thaw();
+        self.leases.thaw();
+        self.deduplication.thaw();
+    }
+
+    /// The next piece of the state as it was at `freeze`, perhaps without items; `None` after the last one.
+    pub fn take_piece(&mut self) -> Option<Piece> {
+        let mut frozen = self.frozen.take()?;
+        let piece = self.next_piece(&mut frozen);
+        if piece.is_some() {
+            self.frozen = Some(frozen);
+        }
+        piece
+    }
+
+    /// About how many bytes the next snapshot writes, beside pages of descriptions.
+    pub fn snapshot_bytes(&self) -> u64 {
+        let items = 1 + self.inboxes.len() + self.leases.all().len() as u64 + self.deduplication.len();
+        if self.enabled() < Version::PAGES {
+            return SNAPSHOT_ITEM_BYTES * (items + self.sessions.len() + self.images.len());
+        }
+        let numbered = self.images.numbered() + self.sessions.senders();
+        let pages = self.descriptions().pages() + self.rows() / PAGE_ROWS_MAX as u64;
+        let changed = self.sessions.changed_rows()
+            + self.images.table().changed_rows()
+            + self.inboxes.places().changed_rows()
+            + self.history.table().changed_rows();
+        SNAPSHOT_ITEM_BYTES * (items + numbered + pages / 2) + 2 * ROW_BYTES * changed + self.routes.bytes()
+    }
+
+    /// Bytes of the descriptions that no snapshot has taken out of memory.
+    pub fn unstored_bytes(&self) -> u64 {
+        self.images.descriptions().unstored_bytes()
+    }
+
+    /// The rows of all tables that a snapshot has.
+    pub fn rows(&self) -> u64 {
+        self.images.len()
+            + self.inboxes.places().len()
+            + self.history.images()
+            + self.sessions.len()
+            + self.sessions.decisions()
+    }
+
+    /// A checksum of everything but descriptions and reports of versions. Nodes that applied the same records have the
+    /// same.
+    pub fn digest(&self) -> u64 {
+        let mut copy = self.clone();
+        copy.thaw();
+        copy.forget_reports();
+        *copy.descriptions_mut() = Descriptions::default();
+        copy.freeze();
+        let mut encoder = Encoder::new();
+        let mut bytes = Vec::new();
+        while let Some(piece) = copy.take_piece() {
+            bytes.extend_from_slice(encode_piece(&mut encoder, &piece));
+        }
+        let sums = self.inboxes.from(InboxId(0)).map(|(_, inbox)| [inbox.last.0, inbox.images, inbox.bytes]);
+        bytes.extend(self.inboxes.places().from([0, 0]).chain(sums).flatten().flat_map(u64::to_le_bytes));
+        bytes.extend(self.history.table().from([0, 0]).flatten().flat_map(u64::to_le_bytes));
+        bytes.extend(
+            self.images.table().from([0]).flat_map(|row| row.into_iter().skip(KEPT)).flat_map(u64::to_le_bytes),
+        );
+        crc64(&bytes)
+    }
+
+    fn head(&self) -> Head {
+        let &Config {
+            copies,
+            image_bytes_max,
+            gone_s,
+            voters,
+            inbox_max,
+            is_new,
+            has_own_images_max,
+            has_own_bytes_max,
+        } = self.cluster.config();
+        Head {
+            cluster: self.cluster.id(),
+            copies,
+            image_bytes_max,
+            log_time_ms: self.log_time_ms,
+            ring: self.ring().clone(),
+            rejoined: self.members().rejoined(),
+            links: self.links.all().to_vec(),
+            down: self.members().down().collect(),
+            gone_s,
+            voters,
+            inbox_images_max: inbox_max.images,
+            inbox_bytes_max: inbox_max.bytes,
+            removed: self.members().removed(),
+            enabled: self.enabled(),
+            postponed: self.inboxes.postponed_of(ALL_INBOXES),
+            chain: self.chain.last(),
+            checkpoints: self.chain.checkpoints().to_vec(),
+            is_paged: false,
+            routes_revision: self.routes.revision(),
+            retain_ms: self.history.default_ms(),
+            wall_ms: 0,
+            is_new,
+            has_own_images_max,
+            has_own_bytes_max,
+            capacities: self.cluster.capacities().values().copied().collect(),
+            reports: self.cluster.versions().reports(),
+        }
+    }
+
+    fn next_piece(&mut self, frozen: &mut Frozen) -> Option<Piece> {
+        let mut piece = Piece::default();
+        match frozen.cursor {
+            Cursor::Nothing => {
+                piece.head = Some(frozen.head.clone());
+                frozen.cursor = Cursor::Grants(None);
+            }
+            _ if let Some((_, route)) = frozen.routes.pop_first() => piece.route = Some(route),
+            Cursor::Grants(after) => frozen.take_grants(after, &mut piece),
+            Cursor::Inboxes => self.take_inboxes(frozen, &mut piece),
+            Cursor::Sessions(after) => frozen.take_sessions(after, &mut piece),
+            Cursor::Images(after) => frozen.take_images(after, &mut piece),
+            Cursor::Outs if let Some(outs) = self.leases.take_frozen() => piece.outs = outs,
+            Cursor::Outs => frozen.cursor = Cursor::Spent,
+            Cursor::Spent if let Some(spent) = self.leases.take_frozen_spent() => piece.spent = spent,
+            Cursor::Spent => frozen.cursor = Cursor::Slips,
+            Cursor::Slips if let Some(slips) = self.deduplication.take_frozen() => piece.slips = slips,
+            Cursor::Slips => frozen.cursor = Cursor::Undelivered(LogIndex(0)),
+            Cursor::Undelivered(after) => {
+                frozen.take_undelivered(after, &mut piece);
+                if piece.items() == 0 {
+                    return None;
+                }
+            }
+        }
+        Some(piece)
+    }
+
+    fn take_inboxes(&mut self, frozen: &mut Frozen, piece: &mut Piece) {
+        piece.inboxes = self.inboxes.take_frozen(frozen.upto);
+        for item in piece.inboxes.iter_mut().filter(|_| !frozen.head.is_paged) {
+            item.last = InboxSeq(0);
+            item.bytes = 0;
+        }
+        if piece.inboxes.is_empty() {
+            frozen.cursor = Cursor::Sessions(SessionId(0));
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+#[path = "pieces_test.rs"]
+pub(super) mod tests;

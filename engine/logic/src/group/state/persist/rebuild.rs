@@ -1,0 +1,296 @@
+//! Rebuilds the state from the pieces of a snapshot. They come from a disk or from another node and may be wrong: the
+//! result is a possible state or an error.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto::grants::Grant;
+use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, SessionId};
+use proto::postponing::ALL_INBOXES;
+use proto::snapshot::{Head, ImageItem, InboxItem, OutItem, Piece, SessionItem, SpentItem, UndeliveredItem};
+use proto::terms::Terms;
+
+use super::frozen::PageId;
+use super::rebuild_pages::PagedRebuild;
+use crate::group::state::State;
+use crate::group::state::cluster::{Chain, Cluster, Config, Members, Versions};
+use crate::group::state::images::{Descriptions, Image, Receivers};
+use crate::group::state::routing::Links;
+use crate::group::state::shared::{Amount, Holders};
+use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
+
+/// Why pieces are not a valid snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum BadSnapshot {
+    /// The head is missing, or there twice.
+    #[error("it does not begin with its head")]
+    Head,
+    /// Items of one list do not ascend, or lie above the snapshot's index.
+    #[error("{list} {found} is out of order")]
+    Order {
+        /// Which list.
+        list: &'static str,
+        /// The item.
+        found: u64,
+    },
+    /// An item refers to something that is missing.
+    #[error("{list} {found} is missing")]
+    Missing {
+        /// Which list.
+        list: &'static str,
+        /// What is missing.
+        found: u64,
+    },
+    /// A root and its pages contradict each other.
+    #[error("its pages do not fit together")]
+    Pages,
+    /// An impossible value.
+    #[error("{list} {found} has an impossible value")]
+    Value {
+        /// Which list.
+        list: &'static str,
+        /// The item.
+        found: u64,
+    },
+}
+
+/// A state under construction.
+#[derive(Debug, Default)]
+pub struct Rebuild {
+    upto: LogIndex,
+    state: State,
+    has_head: bool,
+    outs: BTreeMap<(LogIndex, InboxId), InboxSeq>, // images of pools whose records are still to come
+    last_session: SessionId,
+    last_image: ImageId,
+    last_record: LogIndex,
+    own: Option<(LogIndex, Descriptions)>,
+    paged: Option<PagedRebuild>,
+}
+
+impl Rebuild {
+    /// Begins to rebuild the state after the record at `upto`.
+    pub(crate) fn new(upto: LogIndex) -> Rebuild {
+        Rebuild { upto, ..Rebuild::default() }
+    }
+
+    /// If the snapshot is a root, its descriptions count only after what this earlier state has applied.
+    pub(crate) fn keep_descriptions(&mut self, earlier: &State) {
+        self.own = Some((earlier.applied, earlier.descriptions().without_rows()));
+    }
+
+    /// Takes the next page of rows, after the last piece.
+    pub(crate) fn add_page(&mut self, page: &[u8]) -> Result<PageId, BadSnapshot> {
+        self.paged.as_mut().and_then(|paged| paged.add_page(&mut self.state, page)).ok_or(BadSnapshot::Pages)
+    }
+
+    /// Takes the next piece.
+    pub fn add(&mut self, mut piece: Piece) -> Result<(), BadSnapshot> {
+        if piece.head.is_some() == self.has_head {
+            return Err(BadSnapshot::Head);
+        }
+        if let Some(head) = piece.head.take() {
+            self.add_head(head);
+        }
+        if let Some(paged) = &self.paged {
+            paged.add(&mut self.state, &mut piece).ok_or(BadSnapshot::Pages)?;
+        }
+        piece.route.into_iter().for_each(|route| self.state.routes.insert(route));
+        piece.grants.into_iter().try_for_each(|grant| self.add_grant(grant))?;
+        piece.terms.into_iter().try_for_each(|terms| self.add_terms(terms))?;
+        piece.inboxes.into_iter().try_for_each(|item| self.add_inbox(item))?;
+        piece.sessions.into_iter().try_for_each(|item| self.add_session(item))?;
+        piece.images.into_iter().try_for_each(|item| self.add_image(item))?;
+        piece.outs.into_iter().try_for_each(|item| self.add_out(item))?;
+        piece.spent.into_iter().try_for_each(|item| self.add_spent(item))?;
+        piece.slips.into_iter().for_each(|item| self.state.deduplication.insert(item));
+        piece.undelivered.into_iter().try_for_each(|item| self.add_undelivered(item))
+    }
+
+    /// The state, once all pieces were added.
+    pub fn finish(mut self) -> Result<State, BadSnapshot> {
+        if !self.has_head {
+            return Err(BadSnapshot::Head);
+        }
+        if let Some(paged) = self.paged {
+            paged.finish(&mut self.state).ok_or(BadSnapshot::Pages)?;
+        } else if let Some((record, _)) = self.outs.keys().next() {
+            return Err(BadSnapshot::Missing { list: "record", found: record.0 });
+        }
+        Ok(State { applied: self.upto, ..self.state })
+    }
+
+    fn add_head(&mut self, head: Head) {
+        self.has_head = true;
+        let Head {
+            cluster,
+            copies,
+            image_bytes_max,
+            log_time_ms,
+            ring,
+            rejoined,
+            links,
+            down,
+            gone_s,
+            voters,
+            removed,
+            inbox_images_max,
+            inbox_bytes_max,
+            enabled,
+            reports,
+            postponed,
+            chain,
+            checkpoints,
+            is_paged,
+            is_new,
+            retain_ms,
+            wall_ms,
+            has_own_images_max,
+            has_own_bytes_max,
+            capacities,
+            routes_revision,
+        } = head;
+        let own = self.own.take();
+        self.paged = is_paged.then(|| PagedRebuild::new(&mut self.state, self.upto, own));
+        // Older programs did not store these.
+        let config = Config {
+            copies,
+            image_bytes_max,
+            gone_s: if gone_s == 0 { GONE_S } else { gone_s },
+            voters: voters.max(VOTERS_MIN),
+            inbox_max: Amount {
+                images: if inbox_images_max == 0 { INBOX_IMAGES_MAX } else { inbox_images_max },
+                bytes: if inbox_bytes_max == 0 { INBOX_BYTES_MAX } else { inbox_bytes_max },
+            },
+            is_new,
+            has_own_images_max,
+            has_own_bytes_max,
+        };
+        let members = Members::restore(ring, down, removed, rejoined, log_time_ms);
+        let state = &mut self.state;
+        state.cluster = Cluster::restore(cluster, config, members, Versions::restore(enabled, reports), capacities);
+        state.links = Links::restore(links);
+        state.chain = Chain::resume(self.upto, chain, checkpoints);
+        state.log_time_ms = log_time_ms;
+        state.wall_ms = wall_ms;
+        state.history.set_default_ms(retain_ms);
+        state.routes.revise(routes_revision);
+        state.inboxes.set_postponed(ALL_INBOXES, postponed);
+    }
+
+    fn add_grant(&mut self, grant: Arc<Grant>) -> Result<(), BadSnapshot> {
+        let found = self.state.keys.grants().len() as u64;
+        self.state.keys.restore_grant(grant).ok_or(BadSnapshot::Order { list: "grant", found })
+    }
+
+    fn add_terms(&mut self, terms: Terms) -> Result<(), BadSnapshot> {
+        let found = self.state.keys.terms().len() as u64;
+        self.state.keys.restore_terms(terms).ok_or(BadSnapshot::Order { list: "terms", found })
+    }
+
+    fn add_inbox(&mut self, mut item: InboxItem) -> Result<(), BadSnapshot> {
+        let found = item.inbox.0;
+        let after = self.state.inboxes.from(InboxId(0)).next_back().map_or(0, |(id, _)| id.0);
+        self.ascends("inbox", after, found)?;
+        let is_sane = item.acked_record <= self.upto && item.acked.max(item.last).0 <= self.upto.0;
+        // Without pages, these follow from the images that are still to come.
+        item.last = if self.paged.is_some() { item.last.max(item.acked) } else { item.acked };
+        item.bytes = if self.paged.is_some() { item.bytes } else { 0 };
+        is_sane.then(|| self.state.inboxes.restore(item)).flatten().ok_or(BadSnapshot::Value { list: "inbox", found })
+    }
+
+    fn add_out(&mut self, item: OutItem) -> Result<(), BadSnapshot> {
+        let found = item.place.0;
+        if self.state.leases.all().last_key_value().is_some_and(|(last, _)| *last >= (item.inbox, item.place)) {
+            return Err(BadSnapshot::Order { list: "place", found });
+        }
+        let pool = self.state.inboxes.get(item.inbox).filter(|inbox| inbox.is_pool());
+        let pool = pool.ok_or(BadSnapshot::Missing { list: "pool", found: item.inbox.0 })?;
+        let is_sane = (1..=pool.last.0).contains(&found)
+            && (item.record <= pool.acked_record) == (item.place <= pool.acked)
+            && self.outs.insert((item.record, item.inbox), item.place).is_none();
+        is_sane.then(|| self.state.leases.restore(item)).flatten().ok_or(BadSnapshot::Value { list: "place", found })
+    }
+
+    fn add_spent(&mut self, item: SpentItem) -> Result<(), BadSnapshot> {
+        self.state.leases.restore_spent(item).ok_or(BadSnapshot::Value { list: "lease", found: item.lease })
+    }
+
+    fn add_session(&mut self, item: SessionItem) -> Result<(), BadSnapshot> {
+        self.ascends("session", self.last_session.0, item.session.0)?;
+        self.last_session = item.session;
+        self.state.sessions.insert(&item).ok_or(BadSnapshot::Value { list: "session", found: item.session.0 })
+    }
+
+    fn add_image(&mut self, item: ImageItem) -> Result<(), BadSnapshot> {
+        if item.image <= self.last_image || self.state.sessions.restore_decision(&item).is_none() {
+            return Err(BadSnapshot::Order { list: "image", found: item.image.sequence.0 });
+        }
+        if item.index > self.upto {
+            return Err(BadSnapshot::Order { list: "record", found: item.index.0 });
+        }
+        self.last_image = item.image;
+        Ok(())
+    }
+
+    fn add_undelivered(&mut self, item: UndeliveredItem) -> Result<(), BadSnapshot> {
+        let index = item.index;
+        self.ascends("record", self.last_record.0, index.0)?;
+        self.last_record = index;
+        let mut left = 0;
+        for &id in &item.receivers {
+            // A missing inbox was unregistered.
+            let Some(inbox) = self.state.inboxes.get(id).filter(|inbox| inbox.is_queue()) else { continue };
+            if let Some(place) = self.outs.remove(&(index, id)) {
+                self.state.inboxes.insert((id, place), index, item.fingerprint.length);
+                left += 1;
+            } else if index > inbox.acked_record {
+                self.state.inboxes.push(id, index, item.fingerprint.length);
+                left += 1;
+            }
+        }
+        if left == 0 {
+            return Err(BadSnapshot::Value { list: "record", found: index.0 });
+        }
+        let ready = Image {
+            image: item.image,
+            fingerprint: item.fingerprint,
+            sender: item.sender,
+            described: index,
+            holders: Arc::new(Holders { whole: item.holders, coming: item.coming }),
+            receivers: Receivers::new(&item.receivers),
+            left,
+            accepted_s: item.accepted_s,
+            log_ms: item.log_ms,
+            owner: index,
+            ..Image::default()
+        };
+        self.state.images.insert(index, ready, &item.description);
+        Ok(())
+    }
+
+    fn ascends(&self, list: &'static str, after: u64, found: u64) -> Result<(), BadSnapshot> {
+        if after < found && found <= self.upto.0 { Ok(()) } else { Err(BadSnapshot::Order { list, found }) }
+    }
+}
+
+/// The whole state as text, to compare two that were made in different ways.
+#[cfg(test)]
+pub(crate) fn picture(state: &State) -> String {
+    let State {
+        cluster, keys, sessions, images, inboxes, leases, history, routes, links, log_time_ms, applied, ..
+    } = state;
+    let settings = (cluster.id(), cluster.settings(), cluster.config().copies, cluster.members(), cluster.versions());
+    let decided: Vec<_> = sessions.decided(ImageId::default(), SessionId(u64::MAX)).collect();
+    let open: Vec<_> = sessions.after(SessionId(0)).collect();
+    let sessions = (open, decided, sessions.oldest_use_ms(state.enabled()), sessions.senders());
+    let described = |(index, ready): (LogIndex, Image)| (index, images.descriptions().get(ready.described), ready);
+    let rows: Vec<_> = images.from(LogIndex(0)).map(described).collect();
+    let images = (rows, images.bytes(), images.numbered(), images.first_erasing(), images.damaged(), state.counts());
+    let inboxes = inboxes.without_deleted();
+    let wall_ms = (history.default_ms() > 0).then_some(state.wall_ms);
+    format!(
+        "{settings:?} {keys:?} {sessions:?} {images:?} {inboxes:?} {leases:?} {history:?} {routes:?} {links:?} \
+         {log_time_ms} {wall_ms:?} {applied:?}"
+    )
+}

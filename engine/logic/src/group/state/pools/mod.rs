@@ -1,0 +1,280 @@
+//! The leases on the images of pools.
+//!
+//! ```text
+//! fresh --Lease--> leased --Done, or its result--> gone
+//!                    | given back, or its time is over
+//!                    v
+//!                 waiting --Lease--> leased ...
+//!                    | last attempt, rejected, or damaged
+//!                    v
+//!                 failed --Revive--> waiting
+//! ```
+//! An image that is neither fresh nor gone is *out*, and has an item here. No image up to its pool's `acked` is fresh;
+//! later ones are out only when they were named by their place. An image that is gone may be retained.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `mod` | the items, their indexes, and the leases that have ended |
+//! | `attempts` | who gets the next attempt, and what one costs the image when it ends without success |
+
+mod attempts;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use proto::batches::leases_from;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::pools::{PLACES_MAX, PoolStatus, Stage, Work};
+use proto::snapshot::{OutItem, SpentItem};
+
+pub(crate) use self::attempts::Lease;
+use super::shared::{CowMap, Place};
+use crate::seam::mutant::Mutant;
+
+/// A lease of a pool.
+pub(crate) type LeaseId = (InboxId, u64);
+
+/// A lease holds one image. Every change goes through `set` or `set_spent`, which keep the indexes.
+#[derive(Clone, Debug, Default)]
+pub struct Leases {
+    outs: CowMap<Place, OutItem>,
+    spent: CowMap<LeaseId, SpentItem>,
+    // Indexes.
+    pools: BTreeMap<InboxId, Pool>, // that have images out
+    held: BTreeMap<LeaseId, InboxSeq>,
+    lapsed: BTreeSet<(LeaseId, InboxSeq)>,
+    deadlines: BTreeSet<(u64, Place)>, // of the leased ones
+    spent_times: BTreeSet<(u64, LeaseId)>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Pool {
+    counts: PoolStatus,
+    waits: BTreeSet<(u64, InboxSeq)>, // by their end
+}
+
+impl Pool {
+    fn count_of(&mut self, stage: Stage) -> &mut u64 {
+        match stage {
+            Stage::Leased => &mut self.counts.leased,
+            Stage::Waiting => &mut self.counts.waiting,
+            Stage::Failed => &mut self.counts.failed,
+        }
+    }
+}
+
+impl Leases {
+    /// Whether an image of a pool has been leased, and is not gone.
+    pub fn is_out(&self, place: Place) -> bool {
+        self.outs.contains_key(&place)
+    }
+
+    /// What workers have done with it.
+    pub fn work_at(&self, place: Place) -> Option<Work> {
+        self.get(place).map(|out| out.work.clone())
+    }
+
+    /// Whether a lease has an image, or had one lately.
+    pub fn knows(&self, inbox: InboxId, lease: u64) -> bool {
+        let is_spent = self.spent.contains_key(&(inbox, lease)) && !Mutant::LeaseAgain.is_planted();
+        self.held.contains_key(&(inbox, lease)) || is_spent
+    }
+
+    /// Whether a lease ran out, and its worker may still say how the attempt ended.
+    pub fn has_lapsed(&self, inbox: InboxId, lease: u64) -> bool {
+        self.lapsed_place((inbox, lease)).is_some()
+    }
+
+    /// When the lease is over, if it has an image.
+    pub fn end_of(&self, inbox: InboxId, lease: u64) -> Option<u64> {
+        self.of_lease((inbox, lease)).map(|out| out.until_ms)
+    }
+
+    /// The pool whose lease ends first, and when.
+    pub fn first_end(&self) -> Option<(InboxId, u64)> {
+        self.deadlines.first().map(|&(until_ms, (inbox, _))| (inbox, until_ms))
+    }
+
+    /// The images that so many leases from `first` on still have.
+    pub fn held_by(&self, inbox: InboxId, first: u64, count: u32) -> impl Iterator<Item = &OutItem> {
+        leases_from(first, count).filter_map(move |lease| self.of_lease((inbox, lease)))
+    }
+
+    /// How many workers have images of a pool: one for each single lease, and one for all batches of a name.
+    pub fn busy_workers(&self, inbox: InboxId) -> u64 {
+        let places = self.held.range((inbox, 0)..=(inbox, u64::MAX)).map(|(_, &place)| place);
+        let mut singles = 0;
+        let mut names = BTreeSet::new();
+        for out in places.map(|place| self.at((inbox, place))) {
+            if out.is_shared {
+                names.insert(&out.worker);
+            } else {
+                singles += 1;
+            }
+        }
+        singles + names.len() as u64
+    }
+
+    /// The images that are out, of all pools.
+    pub(crate) fn all(&self) -> &BTreeMap<Place, OutItem> {
+        &self.outs
+    }
+
+    pub(crate) fn get(&self, place: Place) -> Option<&OutItem> {
+        self.outs.get(&place)
+    }
+
+    /// One that is out.
+    pub(crate) fn at(&self, place: Place) -> &OutItem {
+        &self.outs[&place]
+    }
+
+    pub(crate) fn stage_at(&self, place: Place) -> Option<Stage> {
+        self.get(place).map(|out| out.work.stage)
+    }
+
+    /// Those of one pool, at places in a range that is not empty.
+    pub(crate) fn within(
+        &self,
+        inbox: InboxId,
+        places: RangeInclusive<u64>,
+    ) -> impl DoubleEndedIterator<Item = &OutItem> {
+        self.outs.range((inbox, InboxSeq(*places.start()))..=(inbox, InboxSeq(*places.end()))).map(|(_, out)| out)
+    }
+
+    /// The image that a lease holds.
+    pub(crate) fn of_lease(&self, lease: LeaseId) -> Option<&OutItem> {
+        self.get((lease.0, *self.held.get(&lease)?))
+    }
+
+    pub(crate) fn counts(&self, inbox: InboxId) -> PoolStatus {
+        self.pools.get(&inbox).map(|pool| pool.counts).unwrap_or_default()
+    }
+
+    /// A fresh image of a pool is out, without an attempt.
+    pub(crate) fn add(&mut self, (inbox, place): Place, record: LogIndex) {
+        self.set(OutItem {
+            inbox,
+            place,
+            record,
+            work: Work { stage: Stage::Waiting, attempts: 0, reason: String::new() },
+            until_ms: 0,
+            lease: 0,
+            since_ms: 0,
+            was_failed: false,
+            worker: String::new(),
+            lapsed: 0,
+            outputs: 0,
+            is_shared: false,
+        });
+    }
+
+    /// An image is gone. Returns its record, if it was out.
+    pub(crate) fn remove(&mut self, place: Place) -> Option<LogIndex> {
+        let old = self.unindex(place, 0)?;
+        if self.counts(place.0).out() == 0 {
+            self.pools.remove(&place.0);
+        }
+        Some(old.record)
+    }
+
+    /// Forgets spent leases whose time is over. Other records do that on their way, so it costs none.
+    pub(crate) fn forget_spent(&mut self, log_ms: u64) {
+        for _ in 0..PLACES_MAX {
+            let Some(&(_, lease)) = self.spent_times.first().filter(|(until_ms, _)| *until_ms <= log_ms) else {
+                return;
+            };
+            self.set_spent(lease, None);
+        }
+    }
+
+    pub(crate) fn freeze(&mut self) {
+        self.outs.freeze();
+        self.spent.freeze();
+    }
+
+    pub(crate) fn thaw(&mut self) {
+        self.outs.thaw();
+        self.spent.thaw();
+    }
+
+    /// See `CowMap::take_frozen`.
+    pub(crate) fn take_frozen(&mut self) -> Option<Vec<OutItem>> {
+        let mut outs: Vec<OutItem> = self.outs.take_frozen()?.into_iter().map(|(_, out)| out).collect();
+        if Mutant::SnapshotForgetsAttempts.is_planted() {
+            outs.iter_mut().for_each(|out| out.work.attempts = 0);
+        }
+        Some(outs)
+    }
+
+    pub(crate) fn take_frozen_spent(&mut self) -> Option<Vec<SpentItem>> {
+        Some(self.spent.take_frozen()?.into_iter().map(|(_, spent)| spent).collect())
+    }
+
+    /// Adds an image of a snapshot. `None` if its lease is impossible.
+    pub(crate) fn restore(&mut self, out: OutItem) -> Option<()> {
+        let is_sane = (out.work.stage == Stage::Leased) == (out.lease != 0) && !self.knows(out.inbox, out.lease);
+        is_sane.then(|| self.set(out))
+    }
+
+    /// The same for a spent lease.
+    pub(crate) fn restore_spent(&mut self, spent: SpentItem) -> Option<()> {
+        let is_sane = spent.lease != 0 && !self.knows(spent.inbox, spent.lease);
+        is_sane.then(|| self.set_spent((spent.inbox, spent.lease), Some(spent)))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn sizes(&self) -> [usize; 5] {
+        [self.pools.len(), self.held.len(), self.deadlines.len(), self.spent.len(), self.spent_times.len()]
+    }
+
+    fn lapsed_place(&self, lease: LeaseId) -> Option<Place> {
+        let mut found = self.lapsed.range((lease, InboxSeq(0))..=(lease, InboxSeq(u64::MAX)));
+        found.next().map(|&(_, place)| (lease.0, place))
+    }
+
+    /// Replaces what is known of an image.
+    fn set(&mut self, new: OutItem) {
+        assert_eq!(new.work.stage == Stage::Leased, new.lease != 0, "{new:?}");
+        let OutItem { inbox, place, lease, until_ms, .. } = new;
+        self.unindex((inbox, place), lease);
+        let pool = self.pools.entry(inbox).or_default();
+        *pool.count_of(new.work.stage) += 1;
+        if new.work.stage == Stage::Waiting {
+            pool.waits.insert((until_ms, place));
+        } else if new.work.stage == Stage::Leased {
+            assert!(self.held.insert((inbox, lease), place).is_none(), "a lease holds one image: {new:?}");
+            self.deadlines.insert((until_ms, (inbox, place)));
+        }
+        if new.lapsed != 0 {
+            self.lapsed.insert(((inbox, new.lapsed), place));
+        }
+        self.outs.insert((inbox, place), new);
+    }
+
+    /// Removes an item. Its lease is spent, unless that is `next_lease`.
+    fn unindex(&mut self, place: Place, next_lease: u64) -> Option<OutItem> {
+        let old = self.outs.remove(place)?;
+        let OutItem { inbox, lease, until_ms, .. } = old;
+        let pool = self.pools.get_mut(&inbox).expect("it counts this image");
+        *pool.count_of(old.work.stage) -= 1;
+        pool.waits.remove(&(until_ms, place.1));
+        self.held.remove(&(inbox, lease));
+        self.lapsed.remove(&((inbox, old.lapsed), place.1));
+        self.deadlines.remove(&(until_ms, place));
+        if lease != 0 && lease != next_lease {
+            self.set_spent((inbox, lease), Some(SpentItem { inbox, lease, until_ms }));
+        }
+        Some(old)
+    }
+
+    fn set_spent(&mut self, lease: LeaseId, new: Option<SpentItem>) {
+        if let Some(old) = self.spent.remove(lease) {
+            self.spent_times.remove(&(old.until_ms, lease));
+        }
+        if let Some(new) = new {
+            self.spent_times.insert((new.until_ms, lease));
+            self.spent.insert(lease, new);
+        }
+    }
+}

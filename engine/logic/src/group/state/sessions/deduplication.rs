@@ -1,0 +1,179 @@
+//! Recognises repeated uploads that have an ETag, by their *slips*: see `proto::slips`. Only records add and remove
+//! those, so all nodes have the same.
+//!
+//! Several devices may send under one name and path. So from `Version::EVIDENCE` on, a slip that another upload
+//! replaces is kept under derived paths: `replaced_under` tells that this happened, and `earlier_under` recognises its
+//! file after other bytes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use proto::checksum::session_key;
+use proto::description::Description;
+use proto::ids::{Fingerprint, InboxId, InboxSeq};
+use proto::slips::{REPEAT_MS, SLIP_MS, SLIPS_MAX, Slip, replaced_under};
+use proto::snapshot::SlipItem;
+use proto::versions::Version;
+
+use crate::group::state::shared::{CowMap, Moment, Place};
+use crate::seam::mutant::Mutant;
+
+/// Old slips that one record removes at most.
+const SWEEP_MAX: usize = 256;
+/// The `content` of a slip whose image left without being received.
+const WITHDRAWN: u64 = 0;
+
+/// The slips, by their keys, their age and their place.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Deduplication {
+    items: CowMap<u128, SlipItem>,
+    times: BTreeSet<(u64, u128)>,
+    places: BTreeSet<(InboxId, InboxSeq, u128)>,
+}
+
+/// An image that is about to be accepted, and is to get a slip.
+pub(crate) struct Upload<'a> {
+    pub sender: Arc<str>,
+    /// The id of the first name that it is sent to.
+    pub named: InboxId,
+    /// The inbox of the slip's place.
+    pub inbox: InboxId,
+    pub description: &'a Description,
+    pub content: u64,
+    pub slip: Slip,
+}
+
+impl Upload<'_> {
+    fn key(&self) -> u128 {
+        key_of(&self.sender, self.named, self.description.shown())
+    }
+
+    /// Where a replaced slip of these bytes is kept. Only a file's time tells its repetition from a scene that has come
+    /// back.
+    fn key_of_earlier(&self, bytes: Fingerprint) -> Option<u128> {
+        self.description.details().modified_ns()?;
+        Some(key_of(&self.sender, self.named, &earlier_under(self.description.shown(), bytes)))
+    }
+}
+
+impl Deduplication {
+    pub fn len(&self) -> u64 {
+        self.items.len() as u64
+    }
+
+    /// The slip of the last image from `sender` to the name with this id, under that path.
+    pub fn last(&self, sender: &str, named: InboxId, path: &str, now: Moment) -> Option<Slip> {
+        let item = self.within(key_of(sender, named, path), SLIP_MS, now)?;
+        // A route may have put the image into an inbox of another name.
+        let place = if item.inbox.0 == 0 || item.inbox == named { item.slip.place } else { InboxSeq(0) };
+        Some(Slip { place, ..item.slip.clone() })
+    }
+
+    /// The slip of this very image, if it was accepted a short while ago.
+    pub fn first_attempt(&self, new: &Upload<'_>, now: Moment) -> Option<&SlipItem> {
+        let is_same = |old: &&SlipItem| {
+            old.content == new.content && old.slip.fingerprint == new.slip.fingerprint && old.slip.etag == new.slip.etag
+        };
+        let find = |key| self.within(key, REPEAT_MS, now).filter(is_same);
+        find(new.key()).or_else(|| find(new.key_of_earlier(new.slip.fingerprint)?))
+    }
+
+    /// Makes the image its sender's last one under its path. A repetition keeps the place and time of its first
+    /// attempt.
+    pub fn note(&mut self, new: &Upload<'_>, now: Moment) {
+        let key = new.key();
+        let item = match self.first_attempt(new, now) {
+            Some(first) => SlipItem { key, ..first.clone() },
+            None => {
+                let inbox = if now.enabled >= Version::PAGES { new.inbox } else { InboxId(0) };
+                SlipItem { key, content: new.content, log_ms: now.log_ms, slip: new.slip.clone(), inbox }
+            }
+        };
+        let is_kept = |old: &&SlipItem| now.enabled >= Version::EVIDENCE && old.content != WITHDRAWN;
+        if let Some(old) = self.within(key, SLIP_MS, now).filter(is_kept).cloned() {
+            if let Some(key) = new.key_of_earlier(old.slip.fingerprint).filter(|_| old.slip.etag != item.slip.etag) {
+                self.insert(SlipItem { key, ..old.clone() });
+            }
+            let key = key_of(&new.sender, new.named, &replaced_under(new.description.shown()));
+            self.insert(SlipItem { key, log_ms: now.log_ms, ..old });
+        }
+        self.insert(item);
+    }
+
+    /// An image is about to leave without being received. Its slips stay, but no upload equals them any more.
+    pub fn withdraw(&mut self, (inbox, place): Place, fingerprint: Fingerprint) {
+        // A slip of an earlier version does not know its inbox. Withdrawing a wrong one costs a duplicate at most.
+        let at = |inbox| self.places.range((inbox, place, 0)..=(inbox, place, u128::MAX));
+        let keys: Vec<u128> = at(inbox).chain(at(InboxId(0))).map(|(.., key)| *key).collect();
+        for key in keys {
+            let item = self.items[&key].clone();
+            if item.slip.fingerprint == fingerprint {
+                self.insert(SlipItem { content: WITHDRAWN, ..item });
+            }
+        }
+    }
+
+    /// Removes some that are too old or too many.
+    pub fn sweep(&mut self, log_ms: u64) {
+        for _ in 0..SWEEP_MAX {
+            let is_over = |(since_ms, _): &&(u64, u128)| {
+                log_ms.saturating_sub(*since_ms) >= SLIP_MS || self.times.len() >= SLIPS_MAX
+            };
+            let Some(&(_, key)) = self.times.first().filter(is_over) else { return };
+            self.remove(key);
+        }
+    }
+
+    pub fn insert(&mut self, item: SlipItem) {
+        self.remove(item.key);
+        self.times.insert((item.log_ms, item.key));
+        self.places.insert((item.inbox, item.slip.place, item.key));
+        self.items.insert(item.key, item);
+    }
+
+    pub fn freeze(&mut self) {
+        self.items.freeze();
+    }
+
+    pub fn thaw(&mut self) {
+        self.items.thaw();
+    }
+
+    /// See `CowMap::take_frozen`.
+    pub fn take_frozen(&mut self) -> Option<Vec<SlipItem>> {
+        Some(self.items.take_frozen()?.into_iter().map(|(_, item)| item).collect())
+    }
+
+    fn remove(&mut self, key: u128) {
+        if let Some(former) = self.items.remove(key) {
+            self.times.remove(&(former.log_ms, key));
+            self.places.remove(&(former.inbox, former.slip.place, key));
+        }
+    }
+
+    fn within(&self, key: u128, age_ms: u64, now: Moment) -> Option<&SlipItem> {
+        self.items.get(&key).filter(|item| age_of(item, now) < age_ms)
+    }
+}
+
+/// Log time stands still while the cluster does, and wall clocks may be wrong, so the greater age counts. A slip that
+/// ends early costs a duplicate, while one that ends late takes a new picture for a repetition.
+fn age_of(item: &SlipItem, now: Moment) -> u64 {
+    let has_clock = now.enabled >= Version::EVIDENCE && !Mutant::SlipByLogTime.is_planted();
+    let wall_ms = if has_clock { now.wall_ms } else { 0 };
+    now.log_ms.saturating_sub(item.log_ms).max(wall_ms.saturating_sub(item.slip.accepted_ms))
+}
+
+fn earlier_under(path: &str, bytes: Fingerprint) -> String {
+    format!("/{:x}/{path}", bytes.checksum)
+}
+
+/// What a slip is found by. A name that is registered anew has none.
+fn key_of(sender: &str, inbox: InboxId, path: &str) -> u128 {
+    session_key(sender, &format!("{}/{path}", inbox.0))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+#[path = "deduplication_test.rs"]
+mod tests;

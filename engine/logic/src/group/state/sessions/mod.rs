@@ -1,0 +1,434 @@
+//! Sessions: the queues in which senders' images are decided.
+//!
+//! An image is decided when it is accepted (`Ready`), refused for good (`Refused`), or its session has ended. Images of
+//! a session are accepted in the order of their sequences: `next` is the first one that is not decided, and only it can
+//! be accepted. What is decided is remembered until the sender's low-water mark passes it, so that a retry gets the
+//! same answer. Images with idempotency keys have a session each; there, `Ready::after` keeps the order.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `mod` | what a session remembers, and when it ends. The order of its tables' columns is a part of the format |
+//! | `content` | whether two attempts are the same image |
+//! | `deduplication` | the same for uploads without a session of their own, as S3 clients make them |
+
+mod content;
+mod deduplication;
+
+use std::sync::Arc;
+
+use proto::error::Refusal;
+use proto::history::Forwarded;
+use proto::ids::{ClusterId, Fingerprint, ImageId, InboxSeq, LogIndex, Sequence, SessionId};
+use proto::limits::SESSION_WINDOW;
+use proto::links::{is_link, session_sender};
+use proto::snapshot::{ImageItem, SessionItem};
+use proto::tracks::{TRACKS_MAX, is_track};
+use proto::versions::Version;
+
+pub use self::content::{content_of, earlier_content_of, with_input};
+pub(crate) use self::deduplication::{Deduplication, Upload};
+use super::shared::{Interned, Outcome, id_at};
+use crate::seam::limits::EXPIRED_ROWS_MAX;
+use crate::seam::mutant::{Mutant, sized};
+use crate::seam::page::Page;
+use crate::seam::table::Table;
+
+const SENDER: usize = 1;
+
+/// How long a session is kept unless its sender ends it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Retention {
+    /// Until it has been idle for the configured time.
+    Idle,
+    /// For ever, unless there are too many: a track.
+    Durable,
+    /// Until the other cluster is forgotten. That may be away for long, and must find out what was accepted.
+    Link,
+}
+
+impl Retention {
+    /// The protocol tells it by the sender's name and by the secret.
+    fn of(sender: &str, key: u128) -> Retention {
+        match (is_link(sender), is_track(key)) {
+            (true, _) => Retention::Link,
+            (false, true) => Retention::Durable,
+            (false, false) => Retention::Idle,
+        }
+    }
+}
+
+/// The open sessions and their decided images, with indexes by secret and by last use.
+#[derive(Clone, Debug, Default)]
+pub struct Sessions {
+    table: Table<1, 7>,
+    decisions: Table<2, 7>, // of each session those >= low_water, fewer than SESSION_WINDOW
+    senders: Interned<Arc<str>>,
+    by_key: Table<2, 3>,
+    by_use: Table<3, 3>,
+    tracks: usize,
+}
+
+impl Sessions {
+    /// The first image of a session that is not decided.
+    pub fn next_of(&self, session: SessionId) -> Option<Sequence> {
+        self.get(session).map(|session| session.next)
+    }
+
+    /// Whether a session was opened with this key. So is one that has ended, since nobody can harm it.
+    pub fn is_key_of(&self, session: SessionId, key: u128) -> bool {
+        self.get(session).is_none_or(|session| session.key == key || Mutant::SessionOfOthers.is_planted())
+    }
+
+    /// Who has opened a session with this key.
+    pub fn sender_of_key(&self, key: u128) -> Option<Arc<str>> {
+        self.of_key(key).map(|session| session.sender)
+    }
+
+    /// Whether another cluster sends its images in this session. Nothing is refused for good there: its queue would
+    /// stop.
+    pub fn is_of_link(&self, session: SessionId) -> bool {
+        self.get(session).is_some_and(|session| is_link(&session.sender))
+    }
+
+    /// How far the session with this secret has forwarded.
+    pub fn forwarded_by(&self, key: u128) -> Option<Forwarded> {
+        let SessionItem { session, next, .. } = self.of_key(key)?;
+        let last = ImageId { session, sequence: Sequence(next.0 - 1) };
+        let mut forwarded = Forwarded::default();
+        forwarded.session = session;
+        forwarded.upto = InboxSeq(last.sequence.0);
+        if let Some(decided) = self.decision(last) {
+            forwarded.record = decided.index;
+            forwarded.images = decided.content;
+        }
+        Some(forwarded)
+    }
+
+    /// The log time at which the session unused for the longest was last used, of those that expire in this version.
+    pub fn oldest_use_ms(&self, enabled: Version) -> Option<u64> {
+        self.expiring(enabled).filter_map(|retention| Some(self.by_use(retention).next()?.0)).min()
+    }
+
+    pub(crate) fn len(&self) -> u64 {
+        self.table.len()
+    }
+
+    /// How many decided images they remember.
+    pub(crate) fn decisions(&self) -> u64 {
+        self.decisions.len()
+    }
+
+    /// How many names have sessions.
+    pub(crate) fn senders(&self) -> u64 {
+        self.senders.len()
+    }
+
+    pub(crate) fn get(&self, id: SessionId) -> Option<SessionItem> {
+        self.table.get([id.0]).map(|row| self.decode(row))
+    }
+
+    /// Empty if the session has ended.
+    pub(crate) fn sender_of(&self, id: SessionId) -> Arc<str> {
+        self.get(id).map(|session| session.sender).unwrap_or_default()
+    }
+
+    pub(crate) fn after(&self, id: SessionId) -> impl Iterator<Item = SessionItem> {
+        self.table.from([id.0 + 1]).map(|row| self.decode(row))
+    }
+
+    pub(crate) fn decision(&self, image: ImageId) -> Option<ImageItem> {
+        self.decisions.get([image.session.0, image.sequence.0]).map(decision_of)
+    }
+
+    /// The decided images from this one on, up to the last one of a session.
+    pub(crate) fn decided(&self, first: ImageId, last: SessionId) -> impl DoubleEndedIterator<Item = ImageItem> {
+        self.decisions.range([first.session.0, first.sequence.0], [last.0, u64::MAX]).map(decision_of)
+    }
+
+    /// Whether an image is decided, finished, or of a session that is not open.
+    pub(crate) fn is_closed(&self, image: ImageId) -> bool {
+        self.get(image.session)
+            .is_none_or(|session| image.sequence < session.low_water || self.decision(image).is_some())
+    }
+
+    /// The record that accepted this very image; `None` if nothing is decided. Without `content` only the bytes must be
+    /// the same.
+    pub(crate) fn accepted(
+        &self,
+        image: ImageId,
+        low_water: Sequence,
+        fingerprint: Fingerprint,
+        content: Option<u64>,
+    ) -> Result<Option<LogIndex>, Refusal> {
+        let session = self.get(image.session).ok_or(Refusal::SessionUnknown)?;
+        let low_water = session.low_water.max(low_water);
+        if image.sequence < low_water {
+            return Err(Refusal::AlreadyFinished);
+        }
+        let is_other = |known: &ImageItem| {
+            known.fingerprint != fingerprint || content.is_some_and(|content| known.content != content)
+        };
+        match self.decision(image) {
+            None if image.sequence.0 - low_water.0 >= SESSION_WINDOW => Err(Refusal::OutOfWindow),
+            None => Ok(None),
+            Some(ImageItem { refusal: Some(refusal), .. }) => Err(refusal),
+            Some(known) if is_other(&known) => Err(Refusal::DifferentBytes),
+            Some(known) => Ok(Some(known.index)),
+        }
+    }
+
+    /// Applies `RecordBody::OpenSession`.
+    pub(crate) fn open(&mut self, index: LogIndex, sender: &str, key: u128, log_ms: u64) -> Outcome {
+        if let Some(SessionItem { session, sender: known, low_water, next, .. }) = self.of_key(key) {
+            if *known != *sender {
+                return Outcome::Ignored;
+            }
+            let is_accepted = |decided: &ImageItem| decided.refusal.is_none() || Mutant::TrackTellsRefused.is_planted();
+            let mut decided = self.decided(ImageId { session, sequence: low_water }, session);
+            let last = decided.rfind(is_accepted).filter(|_| is_track(key));
+            return Outcome::SessionOpened(session, next, last.map_or(Sequence(0), |last| last.image.sequence));
+        }
+        let session = SessionId(id_at(index, Mutant::SessionIdTwice));
+        let first = Sequence(1);
+        self.insert(&SessionItem {
+            session,
+            sender: sender.into(),
+            key,
+            low_water: first,
+            next: first,
+            used_ms: log_ms,
+        });
+        Outcome::SessionOpened(session, first, Sequence(0))
+    }
+
+    /// Notes that a record used a session. Returns whether it is open.
+    pub(crate) fn touch(&mut self, id: SessionId, low_water: Sequence, log_ms: u64) -> bool {
+        let Some(session) = self.get(id) else { return false };
+        if session.used_ms != log_ms || session.low_water < low_water {
+            self.update(SessionItem { used_ms: log_ms, low_water: session.low_water.max(low_water), ..session });
+        }
+        true
+    }
+
+    /// Decides an image of an open session. Returns the sender.
+    pub(crate) fn decide(&mut self, decided: &ImageItem) -> Arc<str> {
+        let session = self.get(decided.image.session).expect("the caller touched it");
+        self.insert_decision(decided);
+        self.update(session.clone());
+        session.sender
+    }
+
+    /// Accepts a forward. Only the last decision is kept, and its content is the count.
+    pub(crate) fn decide_forward(&mut self, index: LogIndex, image: ImageId, fingerprint: Fingerprint, log_ms: u64) {
+        let session = self.get(image.session).expect("the caller found it");
+        let content = self.forwarded_by(session.key).map_or(0, |before| before.images).wrapping_add(1);
+        self.insert_decision(&ImageItem { image, fingerprint, content, index, refusal: None });
+        self.update(SessionItem { low_water: image.sequence, used_ms: log_ms, ..session });
+    }
+
+    /// Applies `RecordBody::Refused`.
+    pub(crate) fn refuse(&mut self, refused: &ImageItem, low_water: Sequence, log_ms: u64) -> Outcome {
+        self.touch(refused.image.session, low_water, log_ms);
+        if self.accepted(refused.image, low_water, refused.fingerprint, None) != Ok(None) {
+            return Outcome::Ignored;
+        }
+        self.decide(refused);
+        Outcome::Refused
+    }
+
+    /// Returns how many rows that has removed.
+    pub(crate) fn end(&mut self, id: SessionId) -> usize {
+        let Some(row) = self.table.remove([id.0]) else { return 0 };
+        let session = self.decode(row);
+        self.senders.release(row[SENDER]);
+        self.by_key.remove(halves(session.key));
+        self.by_use.remove(use_of(&session));
+        self.tracks -= usize::from(is_track(session.key));
+        1 + self.forget_upto(id, u64::MAX)
+    }
+
+    /// Ends those in which another cluster sends.
+    pub(crate) fn end_of_cluster(&mut self, cluster: ClusterId) {
+        let sender = session_sender(cluster);
+        let sessions = self.by_use(Retention::Link).filter_map(|(_, id)| self.get(id));
+        let ended: Vec<SessionId> = sessions.filter(|item| *item.sender == *sender).map(|item| item.session).collect();
+        ended.into_iter().for_each(|session| _ = self.end(session));
+    }
+
+    /// Ends the least recently used ones first. The leader repeats the record if some are left.
+    pub(crate) fn expire(&mut self, idle_since_ms: u64, enabled: Version) {
+        let mut rows_left = if enabled >= Version::PAGES { sized(EXPIRED_ROWS_MAX, 3) } else { usize::MAX };
+        for retention in self.expiring(enabled) {
+            while rows_left > 0 {
+                let oldest = self.by_use(retention).next();
+                let Some((_, session)) = oldest.filter(|(used_ms, _)| *used_ms < idle_since_ms) else { break };
+                rows_left = rows_left.saturating_sub(self.end(session).max(1));
+            }
+        }
+    }
+
+    /// Only a mutant forgets what recognises retries.
+    pub(crate) fn forget_decisions(&mut self) {
+        self.decisions = Table::default();
+        for session in self.after(SessionId(0)).collect::<Vec<_>>() {
+            self.update(SessionItem { next: session.low_water, ..session });
+        }
+    }
+
+    /// Rows that the next snapshot writes.
+    pub(crate) fn changed_rows(&self) -> u64 {
+        self.table.changed_rows() + self.decisions.changed_rows()
+    }
+
+    /// A copy for a snapshot, without the indexes. The `take_` methods empty it.
+    pub(crate) fn freeze(&mut self) -> Sessions {
+        self.table.note_stored();
+        self.decisions.note_stored();
+        let decisions =
+            if Mutant::SnapshotForgetsImages.is_planted() { Table::default() } else { self.decisions.clone() };
+        Sessions { table: self.table.clone(), decisions, senders: self.senders.clone(), ..Sessions::default() }
+    }
+
+    pub(crate) fn take_sender(&mut self) -> Option<(u64, Arc<str>)> {
+        self.senders.take_first()
+    }
+
+    pub(crate) fn take_page(&mut self) -> Option<Arc<Page<7>>> {
+        self.table.take_page()
+    }
+
+    pub(crate) fn take_page_of_decisions(&mut self) -> Option<Arc<Page<7>>> {
+        self.decisions.take_page()
+    }
+
+    /// Adds a session. `None` if its secret is in use.
+    pub(crate) fn insert(&mut self, session: &SessionItem) -> Option<()> {
+        let sender = self.senders.hold(&session.sender, 0);
+        self.table.insert(encode(session, sender));
+        self.index(session)
+    }
+
+    /// Adds a decision of a snapshot. `None` if its session could not remember it.
+    pub(crate) fn restore_decision(&mut self, item: &ImageItem) -> Option<()> {
+        self.is_in_window(item.image).then(|| self.insert_decision(item))
+    }
+
+    pub(crate) fn restore_sender(&mut self, number: u64, sender: Arc<str>) -> Option<()> {
+        self.senders.restore(number, sender)
+    }
+
+    /// Checks and adds a page of the snapshot at `upto`. Returns its stamp.
+    pub(crate) fn restore_page(&mut self, bytes: &[u8], upto: LogIndex) -> Option<u64> {
+        let (stamp, rows) = self.table.push_page(bytes)?;
+        for row in rows {
+            self.senders.hold_number(row[SENDER])?;
+            let session = self.decode(row);
+            let is_sane = (1..=upto.0).contains(&row[0]) && (Sequence(1)..=session.next).contains(&session.low_water);
+            self.index(&session).filter(|()| is_sane)?;
+        }
+        Some(stamp)
+    }
+
+    /// The same for a page of decisions.
+    pub(crate) fn restore_page_of_decisions(&mut self, bytes: &[u8], upto: LogIndex) -> Option<u64> {
+        let (stamp, rows) = self.decisions.push_page(bytes)?;
+        let mut decided = rows.into_iter().map(decision_of);
+        decided.all(|item| item.index <= upto && self.is_in_window(item.image)).then_some(stamp)
+    }
+
+    fn of_key(&self, key: u128) -> Option<SessionItem> {
+        self.get(SessionId(self.by_key.get(halves(key))?[2]))
+    }
+
+    /// The sessions with this retention and the log time of their last use, the least recent first.
+    fn by_use(&self, retention: Retention) -> impl Iterator<Item = (u64, SessionId)> {
+        let rows = self.by_use.range([retention as u64, 0, 0], [retention as u64, u64::MAX, u64::MAX]);
+        rows.map(|[_, used_ms, id]| (used_ms, SessionId(id)))
+    }
+
+    /// Which sessions expire. An older node would let tracks expire.
+    fn expiring(&self, enabled: Version) -> impl Iterator<Item = Retention> + use<> {
+        let keeps_tracks =
+            enabled >= Version::TRACKS && self.tracks <= TRACKS_MAX && !Mutant::TrackExpires.is_planted();
+        let links = Mutant::LinkSessionExpires.is_planted().then_some(Retention::Link);
+        [Retention::Idle].into_iter().chain((!keeps_tracks).then_some(Retention::Durable)).chain(links)
+    }
+
+    fn is_in_window(&self, image: ImageId) -> bool {
+        let distance = self.get(image.session).and_then(|session| image.sequence.0.checked_sub(session.low_water.0));
+        distance.is_some_and(|distance| distance < SESSION_WINDOW)
+    }
+
+    /// Stores the marks and the last use of a session, and forgets its finished images.
+    fn update(&mut self, mut session: SessionItem) {
+        let id = session.session.0;
+        let row = self.table.get([id]).expect("the caller found it");
+        let before = self.decode(row);
+        session.next = session.next.max(session.low_water);
+        while self.decisions.get([id, session.next.0]).is_some() {
+            session.next.0 += 1;
+        }
+        if session.low_water > before.low_water {
+            self.forget_upto(session.session, session.low_water.0 - 1);
+        }
+        if session.used_ms != before.used_ms {
+            self.by_use.insert(use_of(&session));
+            self.by_use.remove(use_of(&before));
+        }
+        self.table.insert(encode(&session, row[SENDER]));
+    }
+
+    fn insert_decision(&mut self, item: &ImageItem) {
+        let ImageItem { image, fingerprint: Fingerprint { length, checksum }, content, index, refusal } = *item;
+        let code = refusal.map_or(0, Refusal::code).into();
+        self.decisions.insert([image.session.0, image.sequence.0, length, checksum, content, index.0, code]);
+    }
+
+    fn index(&mut self, session: &SessionItem) -> Option<()> {
+        let [high, low] = halves(session.key);
+        self.tracks += usize::from(is_track(session.key));
+        self.by_use.insert(use_of(session));
+        self.by_key.insert([high, low, session.session.0]).is_none().then_some(())
+    }
+
+    fn forget_upto(&mut self, id: SessionId, sequence: u64) -> usize {
+        let finished: Vec<u64> = self.decisions.range([id.0, 0], [id.0, sequence]).map(|row| row[1]).collect();
+        finished.iter().rev().for_each(|&sequence| _ = self.decisions.remove([id.0, sequence]));
+        finished.len()
+    }
+
+    fn decode(&self, [id, sender, high, low, low_water, next, used_ms]: [u64; 7]) -> SessionItem {
+        SessionItem {
+            session: SessionId(id),
+            sender: Arc::clone(self.senders.get(sender)),
+            key: u128::from(high) << 64 | u128::from(low),
+            low_water: Sequence(low_water),
+            next: Sequence(next),
+            used_ms,
+        }
+    }
+}
+
+fn encode(session: &SessionItem, sender: u64) -> [u64; 7] {
+    let [high, low] = halves(session.key);
+    [session.session.0, sender, high, low, session.low_water.0, session.next.0, session.used_ms]
+}
+
+fn decision_of([session, sequence, length, checksum, content, index, code]: [u64; 7]) -> ImageItem {
+    ImageItem {
+        image: ImageId { session: SessionId(session), sequence: Sequence(sequence) },
+        fingerprint: Fingerprint { length, checksum },
+        content,
+        index: LogIndex(index),
+        // An unknown code must not count as an acceptance.
+        refusal: (code != 0).then(|| Refusal::from_code(code as u16).unwrap_or(Refusal::BadRequest)),
+    }
+}
+
+fn use_of(session: &SessionItem) -> [u64; 3] {
+    [Retention::of(&session.sender, session.key) as u64, session.used_ms, session.session.0]
+}
+
+fn halves(key: u128) -> [u64; 2] {
+    [(key >> 64) as u64, key as u64]
+}

@@ -1,0 +1,74 @@
+//! Values that many rows share. A row has the value's number, which may differ between nodes and so decides nothing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::seam::limits::POSITION_MAX;
+
+/// Each value is kept for as long as a row has it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Interned<T> {
+    numbers: BTreeMap<Arc<T>, u64>,
+    values: BTreeMap<u64, (Arc<T>, u64)>, // with the count of their rows
+}
+
+impl<T: Ord + Clone> Interned<T> {
+    /// Another row has this value. A new value gets `number_min` or more.
+    pub fn hold(&mut self, value: &T, number_min: u64) -> u64 {
+        let number = self.numbers.get(value).copied().unwrap_or_else(|| {
+            let number = self.values.last_key_value().map_or(0, |(last, _)| last + 1).max(number_min);
+            self.insert(number, value.clone());
+            number
+        });
+        self.hold_number(number).expect("it was found or added");
+        number
+    }
+
+    /// Another row has this number. `None` if it stands for nothing.
+    pub fn hold_number(&mut self, number: u64) -> Option<&T> {
+        let (value, rows) = self.values.get_mut(&number)?;
+        *rows += 1;
+        Some(value)
+    }
+
+    pub fn release(&mut self, number: u64) {
+        let (value, rows) = self.values.get_mut(&number).expect("a row had it");
+        *rows -= 1;
+        if *rows == 0 {
+            self.numbers.remove(value);
+            self.values.remove(&number);
+        }
+    }
+
+    pub fn get(&self, number: u64) -> &Arc<T> {
+        &self.values[&number].0
+    }
+
+    pub fn len(&self) -> u64 {
+        self.values.len() as u64
+    }
+
+    /// The values, each with the count of its rows.
+    pub fn in_use(&self) -> impl Iterator<Item = (&T, u64)> {
+        self.values.values().filter(|(_, rows)| *rows > 0).map(|(value, rows)| (&**value, *rows))
+    }
+
+    /// Adds a value of a snapshot, whose rows follow. `None` if it or its number is known.
+    pub fn restore(&mut self, number: u64, value: T) -> Option<()> {
+        let is_new = number <= POSITION_MAX && !self.values.contains_key(&number) && !self.numbers.contains_key(&value);
+        is_new.then(|| self.insert(number, value))
+    }
+
+    /// Removes the first value of a frozen copy.
+    pub fn take_first(&mut self) -> Option<(u64, T)> {
+        let (number, (value, _)) = self.values.pop_first()?;
+        self.numbers.remove(&value);
+        Some((number, Arc::unwrap_or_clone(value)))
+    }
+
+    fn insert(&mut self, number: u64, value: T) {
+        let value = Arc::new(value);
+        self.numbers.insert(value.clone(), number);
+        self.values.insert(number, (value, 0));
+    }
+}

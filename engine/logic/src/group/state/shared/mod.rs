@@ -1,0 +1,80 @@
+//! What every part of the state may name.
+//!
+//! | file | has |
+//! |---|---|
+//! | `cow_map` | a map that a snapshot reads while records change it |
+//! | `holders` | the cores that have the bytes of an image |
+//! | `interned` | values that many rows share |
+//! | `outcome` | what applying a record did |
+
+mod cow_map;
+mod holders;
+mod interned;
+mod outcome;
+
+use proto::error::Refusal;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::versions::Version;
+
+pub(crate) use self::cow_map::CowMap;
+pub(crate) use self::holders::Holders;
+pub(crate) use self::interned::Interned;
+pub use self::outcome::{Freed, Outcome};
+use crate::seam::mutant::Mutant;
+use crate::seam::table::Table;
+
+/// Where an image is in an inbox.
+pub(crate) type Place = (InboxId, InboxSeq);
+/// Why something is refused, and a text with the remedy.
+pub(crate) type Fault = (Refusal, String);
+
+/// When a record is applied.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Moment {
+    pub log_ms: u64,
+    /// By the leader's clock; 0 after a snapshot without pages.
+    pub wall_ms: u64,
+    pub enabled: Version,
+}
+
+impl Moment {
+    /// What an image that is accepted now counts its age from. Older nodes would lose it in their snapshots.
+    pub fn acceptance_ms(self) -> u64 {
+        if self.enabled >= Version::POOLS { self.log_ms } else { 0 }
+    }
+
+    pub fn wall_s(self) -> u32 {
+        u32::try_from(self.wall_ms / 1000).unwrap_or(u32::MAX)
+    }
+}
+
+/// An amount of images.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Amount {
+    pub images: u64,
+    pub bytes: u64,
+}
+
+/// The id that the record at `index` creates.
+pub(crate) fn id_at(index: LogIndex, coarse: Mutant) -> u64 {
+    if coarse.is_planted() { index.0 / 8 * 8 + 1 } else { index.0 }
+}
+
+/// In rows of inbox, place and record, the first one from this record on. Records ascend with their places, and are
+/// larger.
+pub(crate) fn bisect<const N: usize>(
+    table: &Table<2, N>,
+    inbox: InboxId,
+    record: LogIndex,
+) -> Option<(InboxSeq, LogIndex)> {
+    let first_from = |place| table.from([inbox.0, place]).next().filter(|row| row[0] == inbox.0);
+    let mut places = first_from(0)?[1]..record.0;
+    while !places.is_empty() {
+        let middle = places.start.midpoint(places.end);
+        match first_from(middle).filter(|row| row[2] < record.0) {
+            Some(row) => places.start = row[1] + 1,
+            None => places.end = middle,
+        }
+    }
+    first_from(places.start).map(|row| (InboxSeq(row[1]), LogIndex(row[2])))
+}

@@ -1,0 +1,244 @@
+//! Whether an image is accepted, and what follows. `sessions` has the rules of their order.
+//!
+//! A *forward* is an image with its own id, sender and receivers, and with the bytes and the description of another
+//! one, its *owner*. Its sequence is the place of its source. So the next sequence of its session tells how far a
+//! replay has come. A forward is never refused for good: it stops its session until it fits, or is left out.
+
+use std::sync::Arc;
+
+use proto::description::Description;
+use proto::error::Refusal;
+use proto::history::Forward;
+use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex, Sequence};
+use proto::record::Ready;
+use proto::slips::{Slip, stable_details};
+use proto::snapshot::{ImageItem, SessionItem};
+use proto::versions::Version;
+
+use crate::group::state::State;
+use crate::group::state::images::row::modified_of;
+use crate::group::state::images::{Image, Receivers};
+use crate::group::state::routing::sender_of;
+use crate::group::state::sessions::{Upload, content_of, with_input};
+use crate::group::state::shared::{Holders, Outcome, Place};
+use crate::seam::mutant::Mutant;
+
+/// How an image stands.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// Nothing is decided.
+    Open,
+    /// This very image is accepted.
+    Ready {
+        /// The record.
+        index: LogIndex,
+        /// Who has the bytes; nobody once they are freed, or if they are those of another image.
+        holders: Vec<Holder>,
+    },
+    /// It will never be accepted, or this is not what was accepted under its id.
+    Refused(Refusal),
+}
+
+impl State {
+    /// How an image stands that a sender asks for. Without `content` only the bytes must be the same.
+    pub fn standing(
+        &self,
+        image: ImageId,
+        low_water: Sequence,
+        fingerprint: Fingerprint,
+        content: Option<u64>,
+    ) -> Standing {
+        let index = match self.sessions.accepted(image, low_water, fingerprint, content) {
+            Ok(Some(index)) => index,
+            Ok(None) => return Standing::Open,
+            Err(refusal) => return Standing::Refused(refusal),
+        };
+        let Some(ready) = self.images.get(index) else { return Standing::Ready { index, holders: Vec::new() } };
+        if ready.left > 0 && self.images.is_damaged(index) && !self.images.is_erased(index) {
+            return Standing::Refused(Refusal::Damaged);
+        }
+        Standing::Ready { index, holders: ready.holders.whole.clone() }
+    }
+
+    /// Whether an image can never become ready by a later record. What this node has not applied yet may say more.
+    pub fn is_decided(&self, image: ImageId) -> bool {
+        // If this node lags, the session may still open.
+        image.session.0 <= self.applied.0 && self.sessions.is_closed(image)
+    }
+
+    /// Whether an image that is to come after this one may be accepted: this one was, or is forgotten.
+    pub fn may_follow(&self, image: ImageId) -> bool {
+        let decided = self.sessions.decision(image);
+        self.is_decided(image) && decided.is_none_or(|decided| decided.refusal.is_none())
+    }
+
+    /// Applies `RecordBody::Ready`. If it does not count, nothing is accepted, and the leader tries again.
+    pub(crate) fn make_ready(&mut self, index: LogIndex, record: &Ready) -> Outcome {
+        let &Ready { image, fingerprint, .. } = record;
+        if !self.sessions.touch(image.session, record.low_water, self.log_time_ms) {
+            return Outcome::Ignored;
+        }
+        if !self.counts_now(record) {
+            if let Some(input) = record.input.filter(|_| Mutant::InputWithoutResult.is_planted()) {
+                self.finish(input, &mut Vec::new());
+            }
+            return Outcome::Ignored;
+        }
+        let now = self.now();
+        let input = self.input_of(record);
+        let content = content_of(&record.description, self.names_given(record), record.origin.as_ref());
+        let content = with_input(content, record.input);
+        let upload = self.upload_of(record, content);
+        let refusal = self.refusal_of(record, input, upload.as_ref());
+        let content = if refusal.is_some() { 0 } else { content };
+        let sender = self.sessions.decide(&ImageItem { image, fingerprint, content, index, refusal });
+        if let Some(upload) = upload.filter(|_| matches!(refusal, None | Some(Refusal::Repeated))) {
+            self.deduplication.note(&upload, now);
+        }
+        if refusal.is_some() {
+            return Outcome::Refused;
+        }
+        // Before the input is finished, which would free the bytes that it may share.
+        let queues = self.accept(index, record, &sender, input);
+        let Some(place) = record.input else { return Outcome::Ready(queues) };
+        let mut freed = Vec::new();
+        if input.is_some_and(|input| !self.images.is_erased(input)) {
+            self.take_out(place);
+            self.finish(place, &mut freed);
+        }
+        Outcome::Result(queues, freed)
+    }
+
+    /// Applies `RecordBody::Forward`.
+    pub(crate) fn forward(&mut self, index: LogIndex, forward: &Forward) -> Outcome {
+        let sequence = Sequence(forward.source.1.0);
+        let is_next = |session: &SessionItem| {
+            (forward.previous.0 < session.next.0 || Mutant::ForwardSkips.is_planted())
+                && (session.next <= sequence || Mutant::ForwardTwice.is_planted())
+        };
+        let Some(session) = self.sessions.get(forward.session).filter(is_next) else { return Outcome::Ignored };
+        let Ok((source, mut inboxes)) = self.judge_forward(forward) else { return Outcome::Ignored };
+        let receivers = Receivers::new(&inboxes);
+        inboxes.retain(|inbox| self.inboxes.at(*inbox).is_queue());
+        let original = self.images.at(source);
+        let ready = Image {
+            image: ImageId { session: forward.session, sequence },
+            sender: session.sender,
+            holders: Arc::default(),
+            receivers,
+            left: inboxes.len() as u32,
+            kept: 0,
+            accepted_s: self.now().wall_s(),
+            log_ms: self.log_time_ms,
+            input: None,
+            ..original
+        };
+        self.sessions.decide_forward(index, ready.image, ready.fingerprint, self.log_time_ms);
+        self.images.insert_sharing(index, &ready);
+        inboxes.iter().for_each(|&inbox| self.inboxes.push(inbox, index, ready.fingerprint.length));
+        Outcome::Ready(inboxes)
+    }
+
+    /// A record counts only for the next image of its session, if all receivers exist, no route has changed, and enough
+    /// holders are members in their present incarnation.
+    fn counts_now(&self, record: &Ready) -> bool {
+        let ImageId { session, sequence } = record.image;
+        let is_next = self.sessions.next_of(session) == Some(sequence)
+            && record.after.is_none_or(|after| self.may_follow(after))
+            || Mutant::ReadyOutOfTurn.is_planted();
+        let is_open = self.sessions.accepted(record.image, record.low_water, record.fingerprint, None) == Ok(None);
+        let has_inboxes = record.receivers.iter().all(|&inbox| self.inboxes.get(inbox).is_some());
+        let has_copies =
+            record.passes() || self.members().living(record.holders.iter()).len() >= self.cluster.copies_needed();
+        is_next && is_open && has_copies && has_inboxes && self.is_routed_as_now(record)
+    }
+
+    /// The record of the image that this result may finish.
+    fn input_of(&self, record: &Ready) -> Option<LogIndex> {
+        // Nothing is lost if an image is passed on that no worker has seen.
+        let may_finish = |input: &Place| self.leases.is_out(*input) || record.passes() && self.inboxes.is_pool(input.0);
+        self.inboxes.record_at(record.input.filter(may_finish)?)
+    }
+
+    /// Why an image whose record counts is refused for good.
+    fn refusal_of(&self, record: &Ready, input: Option<LogIndex>, upload: Option<&Upload<'_>>) -> Option<Refusal> {
+        let is_input_gone = record.input.is_some() && input.is_none_or(|input| self.images.is_erased(input));
+        if is_input_gone && !Mutant::SecondResult.is_planted() {
+            return Some(Refusal::NotWaiting);
+        }
+        if let Some(source) = input.filter(|_| record.passes()) {
+            if self.images.at(source).fingerprint != record.fingerprint {
+                return Some(Refusal::DifferentBytes);
+            }
+            if self.images.is_damaged(source) {
+                return Some(Refusal::Damaged);
+            }
+        }
+        match &record.output {
+            Some(output) => self.fault_of_output(output),
+            None => self.deduplication.first_attempt(upload?, self.now()).map(|_| Refusal::Repeated),
+        }
+    }
+
+    /// Gives a decided image its row and its places. Returns the inboxes in which it waits.
+    fn accept(&mut self, index: LogIndex, record: &Ready, sender: &Arc<str>, input: Option<LogIndex>) -> Vec<InboxId> {
+        let now = self.now();
+        let queues = record.receivers.iter().copied().filter(|&inbox| self.inboxes.at(inbox).is_queue());
+        let queues: Vec<InboxId> = queues.collect();
+        let whole = record.holders.iter().filter(|holder| self.members().of(holder).is_some()).copied().collect();
+        // A snapshot without pages would lose these columns.
+        let has_history = now.enabled >= Version::HISTORY;
+        let image = Image {
+            image: record.image,
+            fingerprint: record.fingerprint,
+            sender: sender_of(sender, record.origin.as_ref()),
+            described: index,
+            holders: Arc::new(Holders { whole, coming: Vec::new() }),
+            receivers: Receivers::new(&record.receivers),
+            left: queues.len() as u32,
+            accepted_s: now.wall_s(),
+            log_ms: now.acceptance_ms(),
+            kept: 0,
+            owner: input.filter(|_| record.passes()).map_or(index, |source| self.images.at(source).owner),
+            input: input.filter(|_| has_history),
+            modified: if has_history { modified_of(&record.description) } else { 0 },
+            is_erased: false,
+        };
+        if let Some(output) = &record.output {
+            self.leases.note_output(output);
+        }
+        if let Some(routed) = &record.routed {
+            self.routes.count(routed, &self.links.shown_sender(&image.sender), now.wall_ms);
+        }
+        self.images.insert(index, image, &record.description);
+        queues.iter().for_each(|&inbox| self.inboxes.push(inbox, index, record.fingerprint.length));
+        queues
+    }
+
+    /// What recognises a repetition of an image with an ETag, by its first receiver. One from another cluster is
+    /// recognised there.
+    fn upload_of<'a>(&self, record: &'a Ready, content: u64) -> Option<Upload<'a>> {
+        let etag = record.description.details().etag().filter(|_| record.origin.is_none())?.to_owned();
+        let named = self.id_for_senders(self.names_given(record).next()?)?;
+        let id = if record.receivers.contains(&named) { named } else { *record.receivers.first()? };
+        let inbox = self.inboxes.at(id);
+        let place = InboxSeq(if inbox.is_queue() { inbox.last.0 + 1 } else { 0 });
+        Some(Upload {
+            sender: self.sessions.get(record.image.session)?.sender,
+            named,
+            inbox: id,
+            description: &record.description,
+            content: self.stable_content(record).unwrap_or(content),
+            slip: Slip { place, fingerprint: record.fingerprint, etag, accepted_ms: self.wall_ms },
+        })
+    }
+
+    /// The checksum of an upload's description without what tools change by themselves.
+    fn stable_content(&self, record: &Ready) -> Option<u64> {
+        if self.enabled() < Version::EVIDENCE || record.input.is_some() {
+            return None;
+        }
+        let stable = Description::new(record.description.name(), stable_details(record.description.details())).ok()?;
+        Some(content_of(&stable, self.names_given(record), None))
+    }
+}

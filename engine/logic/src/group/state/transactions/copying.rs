@@ -1,0 +1,359 @@
+//! Who has the bytes of waiting and retained images, and who is getting them. `cluster::placement` judges one image.
+//!
+//! A member is removed only once no image names it.
+
+use std::sync::Arc;
+
+use proto::condition::Condition;
+use proto::ids::{Holder, InboxId, Incarnation, LogIndex, NodeId};
+use proto::limits::LOST_MAX;
+use proto::members::{ClusterChange, Leaving, Seat, Settings};
+use proto::record::{Copies, RecordBody};
+use proto::ring::Member;
+use proto::versions::Version;
+
+use crate::group::state::State;
+use crate::group::state::cluster::Lack;
+use crate::group::state::images::{Image, Receivers};
+use crate::group::state::shared::{Freed, Holders, Outcome};
+use crate::seam::limits::FORMER_LOOKS_MAX;
+use crate::seam::mutant::Mutant;
+use crate::seam::view::{Fill, fill_of};
+
+/// Images that a refusal names.
+const NAMES_SHOWN: usize = 10;
+
+/// An undelivered image with too few copies, with all in one zone, or with one on a full node.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Wanting {
+    /// Its record.
+    pub index: LogIndex,
+    /// Bytes of a copy.
+    pub length: u64,
+    /// Its first receiver: where it is on the ring, a copy serves best.
+    pub receiver: Arc<str>,
+    /// Nodes that need none.
+    pub served: Vec<NodeId>,
+    /// If it has enough copies: the zone in which they all are.
+    pub crowded: Option<String>,
+    /// It lacks nothing, but a holder is full: see `State::is_relieved_by`.
+    pub is_relief: bool,
+    /// It lacks nothing, but this holder cannot repair its copy.
+    pub yielding: Option<Holder>,
+}
+
+/// What the leader proposes, and the status shows.
+impl State {
+    /// Fills in what a node's condition says about copies.
+    pub fn count_copies(&self, condition: &mut Condition) {
+        condition.damaged_retained = self.images.damaged_retained();
+        self.cluster.placement().count(self.images.lists_of_holders(), condition);
+    }
+
+    /// Undelivered images that too few nodes store. Damaged ones do not count: nobody can copy them.
+    pub fn few_copies(&self) -> u64 {
+        let placement = self.cluster.placement();
+        self.count_images(|holders| placement.has_few(holders))
+    }
+
+    /// Undelivered images with a copy on a node that is down. Until that node is gone, they do not have too few.
+    pub fn copies_down(&self) -> u64 {
+        let is_down = |holder: &Holder| self.members().of(holder).is_some_and(|member| !member.up);
+        self.count_images(|holders| holders.whole.iter().any(is_down))
+    }
+
+    /// Whether some image has enough copies, but would better have one of them in another zone or on an emptier node.
+    pub fn has_copies_to_move(&self) -> bool {
+        self.cluster.placement().has_moves(self.images.lists_of_holders().map(|(holders, _)| holders))
+    }
+
+    /// Whether a copy on this member would relieve a full holder of that record.
+    pub fn is_relieved_by(&self, index: LogIndex, member: &Member) -> bool {
+        self.images.holders_of(index).is_some_and(|whole| self.cluster.placement().relieved(whole, member).is_some())
+    }
+
+    /// Looks at up to `count` undelivered images from `from` on. Returns those that need another holder, and where to
+    /// continue, if images are left.
+    pub fn wanting(&self, from: LogIndex, count: usize) -> (Vec<Wanting>, Option<LogIndex>) {
+        let placement = self.cluster.placement();
+        let mut found = Vec::new();
+        for (looked, (index, ready)) in self.images.from(from).enumerate() {
+            if looked == count {
+                return (found, Some(index));
+            }
+            let lack = placement.lack_later(&ready.holders).filter(|_| !ready.holders.whole.is_empty());
+            let crowded = match lack {
+                None => continue,
+                Some(Lack::Copy | Lack::Room) => None,
+                Some(Lack::CopyOutside(zone)) => Some(zone.to_owned()),
+            };
+            let is_relief = matches!(lack, Some(Lack::Room));
+            found.push(Wanting { crowded, is_relief, ..self.wanting_copy(index, &ready) });
+        }
+        (found, None)
+    }
+
+    /// What the image of a record needs so that this holder can go. `None` if it is gone, or a new copy is under way.
+    pub fn wanting_instead_of(&self, index: LogIndex, yielding: Holder) -> Option<Wanting> {
+        let ready = self
+            .images
+            .get(index)
+            .filter(|ready| self.cluster.placement().needs_successor(&ready.holders, &yielding))?;
+        Some(Wanting { yielding: Some(yielding), ..self.wanting_copy(index, &ready) })
+    }
+
+    /// Looks at up to `count` records from `from` on whose receivers have not all acknowledged. Returns a record that
+    /// removes a holder from up to `LOST_MAX` of them, if one is not needed any more; and where to continue, if records
+    /// are left.
+    pub fn superfluous(&self, from: LogIndex, count: usize) -> (Option<RecordBody>, Option<LogIndex>) {
+        let members = self.members();
+        let placement = self.cluster.placement();
+        let is_needed = |holders: &Holders, holder: &Holder| {
+            let is_over = members.is_over(holder) && members.may_lose(holders, holder);
+            !is_over && !placement.is_superfluous(holders, holder)
+        };
+        let mut lists = self.images.lists_of_holders();
+        if from.0 == 0 && lists.all(|(holders, _)| holders.all().all(|holder| is_needed(holders, &holder))) {
+            return (None, None);
+        }
+        let mut found: Option<Copies> = None;
+        let mut next = None;
+        for (looked, (index, ready)) in self.images.from(from).enumerate() {
+            if looked == count || found.as_ref().is_some_and(|found| found.records.len() == LOST_MAX) {
+                next = Some(index);
+                break;
+            }
+            for holder in ready.holders.all().filter(|holder| !is_needed(&ready.holders, holder)) {
+                let found = found.get_or_insert_with(|| Copies { holder, records: Vec::new() });
+                if found.holder == holder {
+                    found.records.push(index);
+                }
+            }
+        }
+        let record = found.map(|found| match members.is_over(&found.holder) {
+            true => RecordBody::Lost(found),
+            false => RecordBody::Released(found),
+        });
+        (record, next)
+    }
+
+    fn count_images(&self, is_meant: impl Fn(&Holders) -> bool) -> u64 {
+        self.images.lists_of_holders().filter(|(holders, _)| is_meant(holders)).map(|(_, count)| count).sum()
+    }
+
+    fn wanting_copy(&self, index: LogIndex, ready: &Image) -> Wanting {
+        // Only forwards may be left to need it.
+        let receiver = self.placed_by(ready).unwrap_or_else(|| ready.image.to_string().into());
+        let served =
+            ready.holders.all().filter(|holder| self.members().is_staying(holder)).map(|holder| holder.address.node);
+        Wanting {
+            index,
+            length: ready.fingerprint.length,
+            receiver,
+            served: served.collect(),
+            crowded: None,
+            is_relief: false,
+            yielding: None,
+        }
+    }
+
+    /// The name by which the ring places an image.
+    fn placed_by(&self, ready: &Image) -> Option<Arc<str>> {
+        let mut inboxes = ready.receivers.as_slice().iter().filter_map(|&inbox| self.inboxes.get(inbox));
+        let receiver = &inboxes.find(|inbox| inbox.is_queue())?.name;
+        let lacks_room =
+            self.ring().home(receiver).is_some_and(|home| fill_of(self.cluster.capacities(), home.node) > Fill::Low);
+        Some(if lacks_room || self.inboxes.pools().contains(receiver) {
+            ready.image.to_string().into()
+        } else {
+            receiver.clone()
+        })
+    }
+}
+
+/// Records about copies. Each is judged again: the holders may have changed since it was proposed.
+impl State {
+    /// Applies `RecordBody::Copying` or `Replacing`.
+    pub(crate) fn begin_copies(&mut self, record: &Copies, yielding: Option<&Holder>) -> Outcome {
+        let mut begun = Vec::new();
+        let mut freed = Vec::new();
+        if !self.members().is_up(&record.holder) {
+            return Outcome::Copying(begun, freed);
+        }
+        let placement = self.cluster.placement();
+        for &index in &record.records {
+            let Some(ready) = self.images.get(index) else { continue };
+            let Some(change) = placement.begin_copy(&ready.holders, record.holder, yielding) else { continue };
+            if !change.over.is_empty() {
+                freed.push(Freed { image: ready.image, index, holders: change.over.into() });
+            }
+            begun.push(index);
+            self.images.set_holders(index, &change.holders);
+        }
+        Outcome::Copying(begun, freed)
+    }
+
+    /// Applies `RecordBody::Copied` or `Replaced`.
+    pub(crate) fn finish_copies(&mut self, record: &Copies, yielding: Option<&Holder>) -> Outcome {
+        let mut freed = Vec::new();
+        let placement = self.cluster.placement();
+        for &index in &record.records {
+            let Some(ready) = self.images.get(index) else { continue };
+            let home = || Some(self.ring().home(&self.placed_by(&ready)?)?.node);
+            let Some(change) = placement.finish_copy(&ready.holders, record.holder, yielding, home) else { continue };
+            if !change.over.is_empty() {
+                freed.push(Freed { image: ready.image, index, holders: change.over.into() });
+            }
+            self.images.set_holders(index, &change.holders);
+        }
+        Outcome::Copied(freed)
+    }
+
+    /// Applies `RecordBody::Released`.
+    pub(crate) fn release(&mut self, record: &Copies) -> Outcome {
+        let mut freed = Vec::new();
+        let placement = self.cluster.placement();
+        for &index in &record.records {
+            let Some(ready) = self.images.get(index) else { continue };
+            if placement.is_superfluous(&ready.holders, &record.holder) {
+                freed.push(Freed { image: ready.image, index, holders: [record.holder].into() });
+                self.images.set_holders(index, &ready.holders.without(record.holder));
+            }
+        }
+        Outcome::Copied(freed)
+    }
+
+    /// Removes a holder from records that name it. At most one of them loses its last holder.
+    pub(crate) fn lose(&mut self, index: LogIndex, record: &Copies) -> Outcome {
+        let mut changed = Vec::new();
+        let mut damaged = None;
+        for &lost in &record.records {
+            let Some(ready) =
+                self.images.get(lost).filter(|ready| self.members().may_lose(&ready.holders, &record.holder))
+            else {
+                continue;
+            };
+            let is_last = ready.holders.whole == [record.holder];
+            if is_last && damaged.is_some() {
+                continue;
+            }
+            let Holders { mut whole, mut coming } = Holders::clone(&ready.holders);
+            whole.retain(|holder| *holder != record.holder);
+            let over = coming.extract_if(.., |holder| is_last || *holder == record.holder);
+            let over: Vec<Holder> = over.chain([record.holder]).collect();
+            changed.push(Freed { image: ready.image, index: lost, holders: over.into() });
+            self.images.set_holders(lost, &Holders { whole, coming });
+            damaged = if is_last { self.images.get(lost) } else { damaged };
+        }
+        let told = damaged.filter(|ready| ready.left > 0).and_then(|ready| self.tell_sender(index, ready));
+        Outcome::Lost(changed, told)
+    }
+
+    /// Puts a damaged image into the inbox of its sender, if the sender is registered and not a receiver itself.
+    fn tell_sender(&mut self, index: LogIndex, damaged: Image) -> Option<InboxId> {
+        let inbox = self.inboxes.id_of(&damaged.sender)?;
+        if damaged.receivers.as_slice().contains(&inbox) {
+            return None;
+        }
+        self.inboxes.push(inbox, index, damaged.fingerprint.length);
+        let notice = Image {
+            receivers: Receivers::One(inbox),
+            left: 1,
+            kept: 0,
+            owner: index,
+            input: None,
+            log_ms: self.now().acceptance_ms(),
+            ..damaged
+        };
+        if self.enabled() >= Version::PAGES {
+            self.images.insert_sharing(index, &notice);
+        } else {
+            // As a snapshot without pages would restore it.
+            let description = self.descriptions().get(notice.described).unwrap_or_default();
+            self.images.insert(index, notice, &description);
+        }
+        Some(inbox)
+    }
+}
+
+/// Members that leave.
+impl State {
+    /// Why a change is not possible now, with the remedy.
+    pub fn fault_of_change(&self, change: &ClusterChange) -> Option<String> {
+        let node = match change {
+            ClusterChange::Set(Settings { copies, .. }) => {
+                let (copies, nodes) = (usize::from((*copies)?), self.members().staying());
+                let text = format!("{copies} copies need as many nodes, and this cluster has {nodes}");
+                return (copies > nodes).then_some(text);
+            }
+            ClusterChange::Grant(grant) => return self.keys.fault_of_grant(grant),
+            ClusterChange::Revoke(_) | ClusterChange::Require(_) => return None,
+            ClusterChange::Gone(node) | ClusterChange::Seat(Seat { node, .. }) | ClusterChange::Leave(node, _) => *node,
+        };
+        let Some(member) = self.ring().member(node) else { return Some(format!("this cluster has no node {node}")) };
+        match change {
+            ClusterChange::Gone(_) if member.up => {
+                Some(format!("node {node} is running: stop it first, then repeat this command"))
+            }
+            ClusterChange::Leave(_, leaving) => self.fault_of_leaving(member, *leaving),
+            _ => None,
+        }
+    }
+
+    /// Whether a member can be removed: it leaves, does not vote, and no record names it.
+    pub fn is_free(&self, member: &Member) -> bool {
+        let is_named = self.images.names(member.node) && !Mutant::RemoveWhileNamed.is_planted();
+        member.leaving != Leaving::No && !member.voter && !is_named
+    }
+
+    /// Applies `RecordBody::Removed`, if the member is free.
+    pub(crate) fn remove_member(&mut self, index: LogIndex, node: NodeId, incarnation: Incarnation) -> Outcome {
+        if !self.members().get(node).is_some_and(|member| member.incarnation == incarnation && self.is_free(member)) {
+            return Outcome::Ignored;
+        }
+        self.cluster.remove(index, node);
+        Outcome::Removed(node)
+    }
+
+    fn fault_of_leaving(&self, member: &Member, leaving: Leaving) -> Option<String> {
+        if let Some(fault) = self.members().fault_of_leaving(member.node) {
+            return Some(fault);
+        }
+        if member.up || leaving == Leaving::Anyway {
+            return None;
+        }
+        let (count, names) = self.only_on(member.node);
+        (count > 0).then(|| {
+            let (node, names) = (member.node, names.join(", "));
+            format!(
+                "node {node} is down and has the only copy of {count} images: {names}. Start it, and repeat this command; or give \
+                 these images up with --lose"
+            )
+        })
+    }
+
+    /// How many images only this node stores, and the names of some.
+    fn only_on(&self, node: NodeId) -> (u64, Vec<String>) {
+        let is_elsewhere = |holder: &Holder| holder.address.node != node && self.members().is_living(holder);
+        let is_only_here = |Holders { whole, .. }: &Holders| {
+            whole.iter().any(|holder| holder.address.node == node) && !whole.iter().any(is_elsewhere)
+        };
+        let count = self.count_images(is_only_here);
+        let oldest = self.images.from(LogIndex(0)).take(FORMER_LOOKS_MAX);
+        let mut names = Vec::new();
+        for (_, ready) in oldest.filter(|(_, ready)| is_only_here(&ready.holders)).take(NAMES_SHOWN) {
+            names.push(match self.images.descriptions().get(ready.described) {
+                Some(description) => format!("{:?} from {}", description.name(), ready.sender),
+                None => format!("{} from {}", ready.image, ready.sender),
+            });
+        }
+        if count > names.len() as u64 {
+            names.push("...".to_owned());
+        }
+        (count, names)
+    }
+}
+
+#[cfg(test)]
+#[path = "copying_test.rs"]
+mod tests;

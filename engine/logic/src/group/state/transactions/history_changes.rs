@@ -1,0 +1,165 @@
+//! What `RecordBody::ChangeHistory` means: settings, deleting without retaining, and erasing.
+//!
+//! Erasing marks the owner and frees its bytes at once. Its forwards follow, a bounded number in each record. An
+//! ordered inbox has no gaps, so an erased image behind other waiting ones keeps its place there, without bytes or
+//! description.
+
+use std::collections::BTreeSet;
+
+use proto::error::Refusal;
+use proto::history::{HistoryAction, HistoryChange};
+use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::pools::InboxChanged;
+
+use super::configuring::text_of_pool;
+use crate::group::state::State;
+use crate::group::state::inboxes::Deletion;
+use crate::group::state::shared::{Fault, Freed, Outcome, Place};
+use crate::seam::limits::TRIM_IMAGES_MAX;
+use crate::seam::mutant::{Mutant, sized};
+
+/// What one record has deleted so far.
+struct Removal<'a> {
+    state: &'a mut State,
+    images: u64,
+    steps: u64,
+    inboxes: BTreeSet<InboxId>, // in which images waited
+    freed: Vec<Freed>,
+}
+
+pub(super) fn apply(state: &mut State, change: &HistoryChange) -> Outcome {
+    let mut removal = Removal { state, images: 0, steps: 0, inboxes: BTreeSet::new(), freed: Vec::new() };
+    if let Err(fault) = removal.carry_out(change) {
+        return Outcome::Inbox(Err(fault), Vec::new());
+    }
+    let is_unfinished = removal.steps_left() == 0;
+    let changed =
+        InboxChanged { inbox: change.inbox, images: removal.images, is_unfinished, ..InboxChanged::default() };
+    Outcome::History(changed, removal.inboxes.into_iter().collect(), removal.freed)
+}
+
+impl Removal<'_> {
+    fn steps_left(&self) -> u64 {
+        sized(TRIM_IMAGES_MAX, 2).saturating_sub(self.steps.max(self.images))
+    }
+
+    fn carry_out(&mut self, change: &HistoryChange) -> Result<(), Fault> {
+        let inbox = change.inbox;
+        if !change.name.is_empty() {
+            self.state.check_inbox(&change.name, inbox)?;
+        }
+        match change.body {
+            HistoryAction::Retain { retention } => {
+                self.state.inboxes.set_retention(inbox, retention, self.state.log_time_ms);
+                self.state.schedule(inbox);
+            }
+            HistoryAction::RetainByDefault { for_ms } => self.state.history.set_default_ms(for_ms),
+            HistoryAction::DeleteWaiting { .. } if self.state.inboxes.is_pool(inbox) => {
+                return Err((Refusal::BadRequest, text_of_pool(&change.name)));
+            }
+            HistoryAction::DeleteWaiting { upto } => self.delete_waiting(inbox, upto),
+            HistoryAction::DeleteRetained { upto } => {
+                while self.steps_left() > 0
+                    && let Some((place, _)) = self.state.history.first(inbox).filter(|(place, _)| *place <= upto)
+                {
+                    self.remove((inbox, place));
+                }
+            }
+            HistoryAction::Erase { record, original } => match self.state.images.owner_of(record) {
+                None => {} // The request is repeated.
+                Some(owner) if owner.image != original => {
+                    return Err((
+                        Refusal::BadRequest,
+                        format!("record {record} does not have the bytes of image {original}"),
+                    ));
+                }
+                Some(owner) if change.name.is_empty() || Mutant::EraseInOtherInboxes.is_planted() => {
+                    self.erase(owner.owner)
+                }
+                Some(_) if self.state.find_place(inbox, record).is_none_or(|place| self.remove((inbox, place))) => {}
+                Some(_) => {
+                    let text = "it waits behind other images in an ordered inbox: receive or drop those first, or ask an administrator";
+                    return Err((Refusal::BadRequest, text.to_owned()));
+                }
+            },
+            HistoryAction::Trim { bytes } => {
+                while self.steps_left() > 0
+                    && let Some(owner) = self.state.images.first_erasing()
+                {
+                    self.erase_forwards(owner);
+                }
+                let trimmed = self.state.trim(bytes, self.steps_left(), &mut self.freed);
+                self.steps += trimmed;
+                self.images += trimmed;
+            }
+        }
+        Ok(())
+    }
+
+    fn delete_waiting(&mut self, inbox: InboxId, upto: InboxSeq) {
+        let state = self.state.inboxes.at(inbox);
+        for place in (state.acked.0 + 1..=upto.min(state.last).0).take(self.steps_left() as usize).map(InboxSeq) {
+            let record = self.state.inboxes.dequeue((inbox, place));
+            self.state.withdraw((inbox, place), record);
+            self.state.leave_inbox((inbox, place), &mut self.freed);
+            self.inboxes.insert(inbox);
+            self.images += 1;
+        }
+    }
+
+    fn erase(&mut self, owner: LogIndex) {
+        let ready = self.state.images.at(owner);
+        if !ready.is_erased {
+            self.freed.push(Freed { image: ready.image, index: owner, holders: ready.holders.all().collect() });
+            self.state.images.erase(owner);
+            self.remove_everywhere(owner);
+        }
+        self.erase_forwards(owner);
+    }
+
+    fn erase_forwards(&mut self, owner: LogIndex) {
+        while self.steps_left() > 0 {
+            let Some(forward) = self.state.images.forwards_of(owner).next() else { break };
+            self.state.images.erase(forward);
+            self.remove_everywhere(forward);
+        }
+        if let Some(ready) = self.state.images.get(owner) {
+            self.state.images.remove_if_unused(owner, &ready, &mut self.freed);
+        }
+    }
+
+    fn remove_everywhere(&mut self, record: LogIndex) {
+        for &inbox in self.state.images.at(record).receivers.as_slice() {
+            self.steps += 1;
+            if let Some(place) = self.state.find_place(inbox, record)
+                && !self.remove((inbox, place))
+            {
+                self.state.withdraw((inbox, place), record);
+                self.state.inboxes.count_deleted(inbox, record, Deletion::Dropped, self.state.log_time_ms);
+                self.inboxes.insert(inbox);
+            }
+        }
+    }
+
+    /// Removes a waiting or retained image. Returns false if that would leave a gap.
+    fn remove(&mut self, place @ (inbox, seq): Place) -> bool {
+        if self.state.history.is_retained(inbox, seq) {
+            self.state.forget(place, &mut self.freed);
+        } else {
+            if self.state.inboxes.is_pool(inbox) {
+                self.state.take_out(place);
+            } else if seq.0 > self.state.inboxes.at(inbox).acked.0 + 1 {
+                return false;
+            }
+            self.state.delete(place, Deletion::Dropped, &mut self.freed);
+            self.inboxes.insert(inbox);
+        }
+        self.images += 1;
+        true
+    }
+}
+
+#[cfg(all(test, feature = "mutants"))]
+#[allow(clippy::unwrap_used)]
+#[path = "history_changes_test.rs"]
+pub(super) mod tests;

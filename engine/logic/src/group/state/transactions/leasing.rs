@@ -1,0 +1,290 @@
+//! What the records about pools mean: which image a worker gets, and when one is finished. `pools` has the stages of an
+//! image.
+
+use proto::batches::{BATCH_BYTES_MAX, leases_from};
+use proto::description::Description;
+use proto::error::Refusal;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PLACES_MAX, REASON_OF_TIME, Stage};
+use proto::slips::WITHDRAWAL;
+use proto::versions::Version;
+use proto::workers::WorkerFacts;
+
+use super::configuring::text_of_no_pool;
+use crate::group::state::inboxes::Deletion;
+use crate::group::state::pools::{Lease, LeaseId};
+use crate::group::state::shared::{Fault, Freed, Outcome, Place};
+use crate::group::state::{State, mutants};
+use crate::seam::mutant::Mutant;
+
+const REASON_OF_DAMAGE: &str = "no node has its bytes any more";
+
+impl State {
+    /// How many images of a pool this worker could lease at that log time, up to `most`.
+    pub fn available(&self, inbox: InboxId, now_ms: u64, most: usize, worker: Option<&WorkerFacts>) -> usize {
+        let has_fresh = self.inboxes.is_pool(inbox) && self.may_lease_fresh();
+        let fresh = if has_fresh { most.min(self.fresh(inbox) as usize) } else { 0 };
+        fresh + self.due_for(inbox, now_ms, worker).take(most - fresh).count()
+    }
+
+    /// Why this change cannot be made; `None` if it can.
+    pub fn fault_of_inbox_change(&self, change: &InboxChange) -> Option<Fault> {
+        let name = &change.name;
+        match &change.body {
+            InboxAction::Configure { is_pool, rules, seal } => {
+                let has_rules = |()| self.check_rules(name, self.inboxes.id_of(name), *is_pool, rules);
+                self.check_registration(name, seal).and_then(has_rules).err()
+            }
+            _ if let Err(fault) = self.check_inbox(name, change.inbox) => Some(fault),
+            InboxAction::Tidy { .. } => None,
+            _ => (!self.inboxes.is_pool(change.inbox)).then(|| (Refusal::BadRequest, text_of_no_pool(name))),
+        }
+    }
+
+    /// Applies `RecordBody::ChangeInbox`.
+    pub(crate) fn change_inbox(
+        &mut self,
+        index: LogIndex,
+        change: &InboxChange,
+        worker: Option<&WorkerFacts>,
+    ) -> Outcome {
+        if let Some(fault) = self.fault_of_inbox_change(change) {
+            return Outcome::Inbox(Err(fault), Vec::new());
+        }
+        self.leases.forget_spent(self.log_time_ms);
+        let inbox = change.inbox;
+        let mut freed = Vec::new();
+        let mut changed = InboxChanged { inbox, ..InboxChanged::default() };
+        match change.body {
+            InboxAction::Configure { is_pool, rules, ref seal } => {
+                changed.inbox = self.inboxes.register(index, &change.name, seal);
+                self.configure(changed.inbox, is_pool, rules);
+            }
+            InboxAction::Lease { lease, lease_ms, place, done, wait_ms: _ } => {
+                changed.images = self.finish_worked((inbox, done), &mut freed).into();
+                self.lease(&mut changed, Lease { number: lease, duration_ms: lease_ms, worker }, place);
+            }
+            InboxAction::Renew { lease, lease_ms } => {
+                self.renew(&mut changed, Lease { number: lease, duration_ms: lease_ms, worker });
+            }
+            InboxAction::Done { ref places } => {
+                changed.images =
+                    places.iter().filter(|&&place| self.finish_worked((inbox, place), &mut freed)).count() as u64;
+            }
+            InboxAction::GiveBack { lease, how, ref reason } => {
+                changed.images = self.give_back((inbox, lease), how, reason, worker);
+            }
+            InboxAction::Revive { ref places } => {
+                changed.images = places.iter().filter(|&&place| self.leases.revive((inbox, place))).count() as u64;
+            }
+            InboxAction::Discard { ref places, is_received, lease } => {
+                self.discard(&mut changed, (places, lease), is_received, &mut freed)
+            }
+            InboxAction::Tidy { may_drop } => {
+                self.leases.end_overdue(|inbox| self.inboxes.rules_of(inbox), self.now());
+                changed.images = self.keep_limits(inbox, may_drop, &mut freed);
+            }
+        }
+        Outcome::Inbox(Ok(changed), freed)
+    }
+
+    /// Removes an image unless it is fresh. Returns whether it did.
+    pub(crate) fn finish(&mut self, place: Place, freed: &mut Vec<Freed>) -> bool {
+        let is_out = self.leases.remove(place).is_some();
+        if is_out {
+            self.receive(place, freed);
+        }
+        is_out
+    }
+
+    /// Moves fresh images up to a place out of the queue, without an attempt. Returns whether none is left up to there.
+    pub(crate) fn move_out(&mut self, inbox: InboxId, upto: u64) -> bool {
+        for _ in 0..PLACES_MAX {
+            let Some(place) = self.first_fresh(inbox).filter(|place| place.0 <= upto) else { return true };
+            self.take_out((inbox, place));
+        }
+        self.first_fresh(inbox).is_none_or(|place| place.0 > upto)
+    }
+
+    /// Moves these images out of the queue. Returns whether that is done: earlier versions move all before them, too.
+    fn move_named_out(&mut self, inbox: InboxId, places: &[InboxSeq]) -> bool {
+        if self.enabled() < Version::PAGES {
+            let last = places.iter().filter(|place| **place <= self.inboxes.at(inbox).last).max();
+            return last.is_none_or(|last| self.move_out(inbox, last.0));
+        }
+        places.iter().for_each(|&place| self.take_out((inbox, place)));
+        true
+    }
+
+    /// Removes an image unless no worker has seen it: before `Version::PAGES`, naming a later image took it out of the
+    /// queue, too.
+    fn finish_worked(&mut self, place: Place, freed: &mut Vec<Freed>) -> bool {
+        if Mutant::DoneTakesFresh.is_planted() && !self.leases.is_out(place) && place.1.0 > 0 {
+            return mutants::finish_next_fresh(self, place.0, freed);
+        }
+        let is_unseen = self.leases.get(place).is_some_and(|out| out.work.is_untried());
+        !(is_unseen && self.enabled() >= Version::EVIDENCE) && self.finish(place, freed)
+    }
+
+    /// Answers with the image of this lease. A new lease gets the `named` one, or else the next.
+    fn lease(&mut self, changed: &mut InboxChanged, lease: Lease<'_>, named: InboxSeq) {
+        let inbox = changed.inbox;
+        if let Some(worker) = lease.worker {
+            // A worker that asks again has never seen the image of this lease.
+            self.leases.correct((inbox, lease.number), Back::Untouched, "", worker);
+        }
+        if !self.leases.knows(inbox, lease.number) && !self.begin_lease(changed, lease, named) {
+            return;
+        }
+        let Some(out) = self.leases.of_lease((inbox, lease.number)) else {
+            changed.is_over = true;
+            return;
+        };
+        changed.lease_ms = out.until_ms.saturating_sub(self.log_time_ms);
+        changed.was_failed = out.was_failed;
+        // Whoever answers the worker adds the description.
+        let mut image = self.waiting_image((inbox, out.place), &self.images.at(out.record), &Description::default());
+        // Clients of protocol 8 know a suspect image by exactly this reason.
+        if let Some(work) = image.work.as_mut().filter(|work| work.is_suspect()) {
+            work.reason.truncate(REASON_OF_TIME.len());
+        }
+        changed.leased = Some(Box::new(image));
+    }
+
+    /// Returns whether the lease has got an image.
+    fn begin_lease(&mut self, changed: &mut InboxChanged, lease: Lease<'_>, named: InboxSeq) -> bool {
+        let inbox = changed.inbox;
+        let found =
+            if named.0 == 0 { self.next_to_lease(inbox, lease.worker) } else { self.named_to_lease(changed, named) };
+        let Some(place) = found.map(|place| (inbox, place)) else { return false };
+        let is_untried = self.leases.at(place).work.is_untried();
+        let batching = lease.worker.filter(|worker| worker.batch > 0 && named.0 == 0);
+        if batching.is_some_and(|worker| worker.is_waiting) && !is_untried {
+            return false;
+        }
+        let batching = batching.filter(|_| is_untried);
+        self.leases.grant(place, lease, batching.is_some(), &self.inboxes.rules_of(inbox), self.log_time_ms);
+        if let Some(worker) = batching {
+            self.fill_batch(place, worker.batch);
+        }
+        true
+    }
+
+    /// Adds images to one that was untried until it was leased just now.
+    fn fill_batch(&mut self, first: Place, batch: u32) {
+        let first = self.leases.at(first).clone();
+        let inbox = first.inbox;
+        let mut bytes = self.images.length_of(first.record);
+        for lease in leases_from(first.lease, batch).skip(1) {
+            let Some(place) = self.next_untried(inbox).filter(|_| !self.leases.knows(inbox, lease)) else { return };
+            let Some(record) = self.source_at((inbox, place)) else { return };
+            bytes += self.images.length_of(record);
+            if bytes > BATCH_BYTES_MAX {
+                return;
+            }
+            self.take_out((inbox, place));
+            self.leases.grant_with(&first, place, lease);
+        }
+    }
+
+    /// One whose wait is over, or else the oldest fresh one. Those fail that cannot have another attempt.
+    fn next_to_lease(&mut self, inbox: InboxId, worker: Option<&WorkerFacts>) -> Option<InboxSeq> {
+        for _ in 0..PLACES_MAX {
+            let place = self.due_for(inbox, self.log_time_ms, worker).next().or_else(|| self.next_fresh(inbox))?;
+            self.take_out((inbox, place));
+            let out = self.leases.at((inbox, place));
+            let is_damaged = self.images.is_damaged(out.record);
+            if !is_damaged && out.work.attempts < self.inboxes.rules_of(inbox).attempts() {
+                return Some(place);
+            }
+            self.leases.fail((inbox, place), is_damaged.then_some(REASON_OF_DAMAGE));
+        }
+        None
+    }
+
+    fn named_to_lease(&mut self, changed: &mut InboxChanged, place: InboxSeq) -> Option<InboxSeq> {
+        let inbox = changed.inbox;
+        changed.is_unfinished = !self.move_named_out(inbox, &[place]);
+        let out = self.leases.get((inbox, place)).filter(|out| out.work.stage != Stage::Leased)?;
+        if out.work.attempts >= self.inboxes.rules_of(inbox).attempts() {
+            self.leases.fail((inbox, place), None);
+        }
+        Some(place)
+    }
+
+    fn next_untried(&self, inbox: InboxId) -> Option<InboxSeq> {
+        let mut due = self.due_for(inbox, self.log_time_ms, None);
+        due.find(|&place| self.leases.at((inbox, place)).work.is_untried()).or_else(|| self.next_fresh(inbox))
+    }
+
+    fn next_fresh(&self, inbox: InboxId) -> Option<InboxSeq> {
+        self.first_fresh(inbox).filter(|_| self.may_lease_fresh())
+    }
+
+    fn due_for(&self, inbox: InboxId, now_ms: u64, worker: Option<&WorkerFacts>) -> impl Iterator<Item = InboxSeq> {
+        self.leases.due_for(inbox, self.inboxes.rules_of(inbox), now_ms, worker)
+    }
+
+    /// Renews one lease, or all of a batch.
+    fn renew(&mut self, changed: &mut InboxChanged, first: Lease<'_>) {
+        let rules = self.inboxes.rules_of(changed.inbox);
+        changed.is_over = true;
+        for number in leases_from(first.number, first.worker.map_or(0, |worker| worker.batch)) {
+            if let Some(until_ms) =
+                self.leases.renew(changed.inbox, Lease { number, ..first }, &rules, self.log_time_ms)
+            {
+                changed.is_over = false;
+                changed.lease_ms = until_ms.saturating_sub(self.log_time_ms);
+            }
+        }
+    }
+
+    /// Ends one lease, or all of a batch. Returns how many images they had.
+    fn give_back(&mut self, (inbox, lease): LeaseId, how: Back, reason: &str, worker: Option<&WorkerFacts>) -> u64 {
+        let rules = self.inboxes.rules_of(inbox);
+        let now = self.now();
+        if let Some(worker) = worker.filter(|worker| worker.batch > 0) {
+            let held: Vec<InboxSeq> = self.leases.held_by(inbox, lease, worker.batch).map(|out| out.place).collect();
+            held.iter().for_each(|&place| self.leases.give_back_of_batch((inbox, place), how, reason, &rules, now));
+            return held.len() as u64;
+        }
+        let stale = || Mutant::StaleLease.is_planted().then(|| mutants::any_leased(self, inbox))?;
+        let place = self.leases.of_lease((inbox, lease)).map(|out| out.place).or_else(stale);
+        if let Some(place) = place {
+            self.leases.give_back((inbox, place), how, reason, &rules, now);
+        } else if let Some(worker) = worker {
+            self.leases.correct((inbox, lease), how, reason, worker);
+        }
+        place.is_some().into()
+    }
+
+    fn discard(
+        &mut self,
+        changed: &mut InboxChanged,
+        (places, lease): (&[InboxSeq], u64),
+        is_received: bool,
+        freed: &mut Vec<Freed>,
+    ) {
+        let inbox = changed.inbox;
+        changed.is_unfinished = !self.move_named_out(inbox, places);
+        let is_withdrawal = is_received && lease == WITHDRAWAL && self.enabled() >= Version::EVIDENCE;
+        let lease = if is_withdrawal { 0 } else { lease };
+        for &place in places {
+            if let Some(out) = self.leases.get((inbox, place)).filter(|out| out.lease == lease) {
+                if is_withdrawal {
+                    self.withdraw((inbox, place), out.record);
+                }
+                match is_received {
+                    true => _ = self.finish((inbox, place), freed),
+                    false => self.delete((inbox, place), Deletion::Dropped, freed),
+                }
+                changed.images += 1;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+#[path = "leasing_test.rs"]
+pub(super) mod tests;

@@ -1,0 +1,25 @@
+//! The records that change several parts of the state. Each file calls only those above it in this list, and `views`.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `configuring` | names, rules, routes, links and settings |
+//! | `copying` | who gets, keeps or loses a copy of an image; when a member may go |
+//! | `removing` | what follows when an image leaves an inbox or the history |
+//! | `history_changes` | deleting and erasing on request |
+//! | `leasing` | which image of a pool a worker gets, and when it is finished |
+//! | `accepting` | whether an image, a result or a forward is accepted |
+
+mod accepting;
+mod configuring;
+mod copying;
+mod history_changes;
+mod leasing;
+mod removing;
+
+pub use self::accepting::Standing;
+pub use self::configuring::text_of_pool;
+pub use self::copying::Wanting;
+#[cfg(all(test, feature = "mutants"))]
+pub(crate) use self::history_changes::tests::Site;
+#[cfg(test)]
+pub(crate) use self::leasing::tests::Feed as PoolFeed;

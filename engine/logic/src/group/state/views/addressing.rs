@@ -1,0 +1,302 @@
+//! From the names that a sender gives to the inboxes that get its image. The leader chooses; applying only checks that
+//! no route has changed since.
+
+use std::borrow::Cow;
+
+use proto::error::Refusal;
+use proto::history::Forward;
+use proto::ids::{InboxId, LogIndex, SessionId};
+use proto::limits::RECEIVERS_MAX;
+use proto::links::{is_outbox, link_of, queue_of};
+use proto::peer::Intent;
+use proto::record::{Output, Ready};
+use proto::routes::{RULES_MAX, Routed, TEXT_OF_UNROUTED};
+use proto::seals::number_of;
+
+use crate::group::state::routing::{sender_of, text_of_unknown};
+use crate::group::state::shared::{Fault, Place};
+use crate::group::state::{State, mutants};
+use crate::seam::mutant::Mutant;
+
+/// Who gets an image.
+#[derive(Clone, Debug)]
+pub struct Addressed<'a> {
+    /// The receivers, without routes.
+    pub names: Cow<'a, [String]>,
+    /// For `Ready::receivers`.
+    pub inboxes: Vec<InboxId>,
+    /// For `Ready::routed`.
+    pub routed: Option<Box<Routed>>,
+}
+
+impl Addressed<'_> {
+    /// For `State::address_again`, if routes have chosen.
+    pub fn into_choice(self) -> Option<Addressed<'static>> {
+        Some(Addressed { routed: Some(self.routed?), names: self.names.into_owned().into(), inboxes: Vec::new() })
+    }
+}
+
+impl State {
+    /// All receivers of an image, or why none gets it.
+    pub fn address<'a>(&self, intent: &'a Intent) -> Result<Addressed<'a>, Fault> {
+        self.address_again(intent, None)
+    }
+
+    /// The same. It spares the rules if they are still those that made an `earlier` choice.
+    pub fn address_again<'a>(
+        &self,
+        intent: &'a Intent,
+        earlier: Option<&Addressed<'static>>,
+    ) -> Result<Addressed<'a>, Fault> {
+        // First, since the receivers that have it may be full by now.
+        if intent.as_output().and_then(|output| self.fault_of_output(&output)) == Some(Refusal::Repeated) {
+            return Err((Refusal::Repeated, "an output with this number was accepted before".to_owned()));
+        }
+        let mut addressed = match earlier {
+            Some(earlier @ Addressed { routed: Some(routed), .. }) if routed.revision == self.routes.revision() => {
+                earlier.clone()
+            }
+            _ => self.resolve(intent)?,
+        };
+        let input = intent.input.as_deref();
+        let seals = match input.filter(|_| intent.passes) {
+            Some(input) => self.seals_to_share(&input.name, &addressed.names)?,
+            None => intent.seals,
+        };
+        let image = (intent.fingerprint.length, intent.finishes());
+        if Mutant::FullTargetSkipped.is_planted() && addressed.routed.is_some() {
+            let fits = |name: &[String]| self.inboxes_for(intent.image.session, name, image, seals).is_ok();
+            mutants::skip_full_target(addressed.names.to_mut(), fits);
+        }
+        addressed.inboxes = self.inboxes_for(intent.image.session, &addressed.names, image, seals)?;
+        Ok(addressed)
+    }
+
+    /// The source of a forward and the inboxes that it names, or why it does not count now.
+    pub fn judge_forward(&self, forward: &Forward) -> Result<(LogIndex, Vec<InboxId>), Fault> {
+        let Forward { session, source, ref receivers, .. } = *forward;
+        let record = self.source_at(source).ok_or_else(|| (Refusal::NotWaiting, "the image is gone".to_owned()))?;
+        let name = &self.inboxes.at(source.0).name;
+        let length = self.images.length_of(record);
+        let seals = self.seals_to_share(name, receivers)?;
+        for receiver in receivers {
+            let inbox = self
+                .inboxes
+                .id_of(receiver)
+                .ok_or_else(|| (Refusal::UnknownReceiver, self.text_of_no_inbox(receiver)))?;
+            // Old images must not push unread ones out of an inbox that drops its oldest.
+            if let Some(fault) = self.why_full(inbox, length, None) {
+                return Err(fault);
+            }
+        }
+        Ok((record, self.inboxes_for(session, receivers, (length, None), seals)?))
+    }
+
+    /// Receivers for whom no more images should come over a link, if the session is that of one.
+    pub fn full_for(&self, session: SessionId, receivers: &[String]) -> Vec<String> {
+        if !self.sessions.is_of_link(session) {
+            return Vec::new();
+        }
+        let is_full =
+            |name: &str| self.inboxes.id_of(name).is_some_and(|inbox| self.check_room(inbox, 0, None).is_err());
+        // The other cluster does not know the rules.
+        let has_full = |name: &&String| {
+            self.routes.rules().get(*name).map_or_else(|| is_full(name), |route| route.targets().any(is_full))
+        };
+        receivers.iter().filter(has_full).cloned().collect()
+    }
+
+    /// The id that senders know a name by: its route's, or else its inbox's.
+    pub fn id_for_senders(&self, name: &str) -> Option<InboxId> {
+        self.routes.all().get(name).map(|status| status.id).or_else(|| self.inboxes.id_of(name))
+    }
+
+    /// Whether the name still has this inbox.
+    pub fn check_inbox(&self, name: &str, inbox: InboxId) -> Result<(), Fault> {
+        let text = match self.inboxes.id_of(name) {
+            Some(found) if found == inbox => return Ok(()),
+            Some(_) => format!("{name:?} was registered anew, and has another inbox now"),
+            None => self.text_of_no_inbox(name),
+        };
+        Err((Refusal::UnknownReceiver, text))
+    }
+
+    /// Why no inbox has this name, with the remedy.
+    pub fn text_of_no_inbox(&self, name: &str) -> String {
+        match self.routes.contains(name) {
+            true => format!(
+                "{name:?} is a route, not an inbox: name one of the inboxes that `helio route list {name}` shows"
+            ),
+            false => text_of_unknown(name),
+        }
+    }
+
+    /// Whether the routes are still those by which the leader made this record. Its inboxes must exist.
+    pub(crate) fn is_routed_as_now(&self, record: &Ready) -> bool {
+        match &record.routed {
+            Some(routed) => routed.revision == self.routes.revision() || Mutant::OutdatedRoute.is_planted(),
+            None if self.routes.all().is_empty() || Mutant::TakeOverLags.is_planted() => true,
+            None => self.names_given(record).all(|name| !self.routes.contains(name)),
+        }
+    }
+
+    /// The names that the sender gave, by which its retries are known. The record's inboxes must exist.
+    pub(crate) fn names_given<'a>(&'a self, record: &'a Ready) -> impl Iterator<Item = &'a str> {
+        let (names, inboxes) = match record.routed.as_ref().filter(|_| !Mutant::RetryByTargets.is_planted()) {
+            Some(routed) => (&routed.names[..], &[][..]),
+            None => (&[][..], &record.receivers[..]),
+        };
+        let direct = inboxes.iter().map(|inbox| &*self.inboxes.at(*inbox).name).filter(|name| !is_outbox(name));
+        names.iter().map(String::as_str).chain(direct)
+    }
+
+    /// Outputs count only in the order of their numbers. So one number tells all attempts which have arrived.
+    pub(crate) fn fault_of_output(&self, output: &Output) -> Option<Refusal> {
+        match self.leases.get(output.input).filter(|out| !self.images.is_erased(out.record)) {
+            None => Some(Refusal::NotWaiting),
+            Some(out) if output.number <= out.outputs => Some(Refusal::Repeated),
+            Some(out) => (output.number - out.outputs > 1).then_some(Refusal::Withdrawn),
+        }
+    }
+
+    /// Replaces routes by their targets.
+    fn resolve<'a>(&self, intent: &'a Intent) -> Result<Addressed<'a>, Fault> {
+        let routes = self.routes.rules();
+        if !intent.receivers.iter().any(|name| routes.contains_key(name)) {
+            return Ok(Addressed { names: Cow::Borrowed(&intent.receivers), inboxes: Vec::new(), routed: None });
+        }
+        if intent.seals != 0 {
+            return Err((Refusal::WrongSeal, "a route takes no sealed images: send them to their inboxes".to_owned()));
+        }
+        let sender = self.sessions.sender_of(intent.image.session);
+        let sender = self.links.shown_sender(&sender_of(&sender, intent.origin.as_ref()));
+        let refused = |why: String| Err((Refusal::BadRequest, format!("{TEXT_OF_UNROUTED}: {why}")));
+        let mut names: Vec<String> = Vec::new();
+        let mut matched = Vec::new();
+        for (position, name) in intent.receivers.iter().enumerate() {
+            let mut targets = vec![name.as_str()];
+            if let Some(route) = routes.get(name) {
+                let choice = route.choose(&sender, &intent.description);
+                if choice.targets.is_empty() {
+                    return refused(format!(
+                        "no rule of {name:?} matches it; `helio route add {name} --default --to INBOX` takes such images"
+                    ));
+                }
+                if let Some(input) = intent
+                    .input
+                    .as_ref()
+                    .filter(|input| intent.output == 0 && choice.targets.contains(&input.name.as_str()))
+                {
+                    return refused(format!(
+                        "{name:?} leads this result back into its pool {:?}; send results to another route, which `helio route add` makes",
+                        input.name
+                    ));
+                }
+                matched.extend(choice.rules.iter().map(|rule| (position * RULES_MAX + rule) as u64));
+                targets = choice.targets;
+            }
+            targets.retain(|target| !names.iter().any(|known| known == target));
+            names.extend(targets.into_iter().map(str::to_owned));
+            if names.len().max(matched.len()) > RECEIVERS_MAX {
+                return refused(format!(
+                    "it matches more than {RECEIVERS_MAX} rules or inboxes; send it to fewer routes"
+                ));
+            }
+        }
+        let routed = Routed { revision: self.routes.revision(), names: intent.receivers.clone(), matched };
+        Ok(Addressed { names: names.into(), inboxes: Vec::new(), routed: Some(routed.into()) })
+    }
+
+    /// The inboxes that a `Ready` record names for an image of `session`: those of the receivers in their order, then
+    /// the outboxes in which it waits for clients of other clusters. Or why it is refused.
+    pub(crate) fn inboxes_for(
+        &self,
+        session: SessionId,
+        receivers: &[String],
+        (length, input): (u64, Option<Place>),
+        seals: u64,
+    ) -> Result<Vec<InboxId>, Fault> {
+        self.check_memory(input)?;
+        // An image that came over a link is always accepted: its own cluster has accepted it already.
+        let is_of_link = self.sessions.is_of_link(session);
+        let mut inboxes = Vec::with_capacity(receivers.len());
+        let mut outboxes = Vec::new();
+        for receiver in receivers {
+            self.links.check(receiver, length)?;
+            let inbox = self.inboxes.id_of(receiver).ok_or_else(|| unknown(receiver))?;
+            if !is_of_link {
+                self.check_room(inbox, length, input)?;
+            }
+            inboxes.push(inbox);
+            if link_of(receiver).is_some() {
+                let outbox = self.outbox_for(session, receiver)?;
+                if !outboxes.contains(&outbox) {
+                    outboxes.push(outbox);
+                }
+            }
+        }
+        if !is_of_link {
+            self.check_seals(receivers, &inboxes, seals)?;
+        }
+        inboxes.append(&mut outboxes);
+        if Mutant::ForwardArrivals.is_planted() && is_of_link {
+            inboxes.extend(mutants::inboxes_over_all_links(self, receivers));
+        }
+        Ok(inboxes)
+    }
+
+    fn outbox_for(&self, session: SessionId, receiver: &str) -> Result<InboxId, Fault> {
+        let name = queue_of(receiver, &self.sessions.sender_of(session));
+        let outbox = self.inboxes.id_of(&name).ok_or_else(|| unknown(receiver))?;
+        let images = self.inboxes.at(outbox).images;
+        if images >= self.cluster.outbox_images_max() {
+            let text = format!(
+                "{images} images wait for {receiver:?} already; `helio link list` shows why, and \
+                 `helio link drop` deletes them"
+            );
+            return Err((Refusal::NoSpace, text));
+        }
+        Ok(outbox)
+    }
+
+    fn check_room(&self, inbox: InboxId, length: u64, input: Option<Place>) -> Result<(), Fault> {
+        self.why_full(inbox, length, input).filter(|_| !self.makes_room(inbox)).map_or(Ok(()), Err)
+    }
+
+    /// An image must be sealed for the keys that its receivers have now. Those that come over a link were accepted
+    /// before.
+    fn check_seals(&self, receivers: &[String], inboxes: &[InboxId], seals: u64) -> Result<(), Fault> {
+        let seal = |inbox: &InboxId| self.inboxes.at(*inbox).seal();
+        let sealed = inboxes.iter().position(|inbox| !seal(inbox).is_empty());
+        if sealed.is_none() && seals == 0
+            || seals == number_of(inboxes.iter().map(seal))
+            || seals != 0 && Mutant::AnySealPasses.is_planted()
+        {
+            return Ok(());
+        }
+        let text = match sealed {
+            Some(at) if seals == 0 => {
+                format!("{:?} takes only images that are sealed for its key {}", receivers[at], seal(&inboxes[at]))
+            }
+            _ => "the image is sealed for other keys than its receivers have now; send it again".to_owned(),
+        };
+        Err((Refusal::WrongSeal, text))
+    }
+
+    /// The number of the receivers' seals, if all can open an image of that inbox.
+    fn seals_to_share(&self, name: &str, receivers: &[String]) -> Result<u64, Fault> {
+        let seal = self.inboxes.seal_of(name);
+        if let Some(other) =
+            receivers.iter().find(|other| self.inboxes.inbox_of(other).is_some() && self.inboxes.seal_of(other) != seal)
+        {
+            let text =
+                format!("{name:?} and {other:?} do not have the same public key: save the images, and send them anew");
+            return Err((Refusal::WrongSeal, text));
+        }
+        Ok(number_of(receivers.iter().map(|_| seal)))
+    }
+}
+
+fn unknown(receiver: &str) -> Fault {
+    (Refusal::UnknownReceiver, text_of_unknown(receiver))
+}

@@ -1,0 +1,130 @@
+//! What has become of an image, for each of its receivers.
+
+use std::sync::Arc;
+
+use proto::description::{Description, Details};
+use proto::finding::{Fate, FoundImage, RELATED_MAX, Whereabouts};
+use proto::grants::{Grant, matches};
+use proto::history::ERASED_TYPE;
+use proto::ids::{InboxId, LogIndex};
+use proto::links::{is_outbox, is_remote, queue_of};
+use proto::pools::Stage;
+
+use crate::group::state::State;
+use crate::group::state::images::Image;
+use crate::group::state::shared::Place;
+
+/// Whether a key may neither send as the image's sender nor read it.
+pub(super) fn is_hidden(state: &State, grant: &Grant, ready: &Image) -> bool {
+    let mut receivers = ready.receivers.as_slice().iter().filter_map(|&inbox| state.inboxes.name_of(inbox));
+    !is_sender(grant, ready) && !receivers.any(|name| grant.may_read(name))
+}
+
+/// Who has sent the bytes.
+pub(super) fn first_sender(state: &State, ready: &Image) -> Arc<str> {
+    state.links.shown_sender(&state.images.at(ready.owner).sender)
+}
+
+/// What receivers are told instead of the stored description: a forward has an origin, and an erased image has nothing
+/// left.
+pub(super) fn shown_description(state: &State, record: LogIndex, ready: &Image, stored: Description) -> Description {
+    if ready.holders.whole.is_empty() && state.images.is_erased(record) {
+        let details = Details::default().with_content_type(ERASED_TYPE);
+        return details.and_then(|details| Description::new("erased", details)).expect("both are valid");
+    }
+    if ready.owner == record {
+        return stored;
+    }
+    let mut details = stored.details().clone();
+    if details.origin().is_none() {
+        details = details.clone().with_origin(&first_sender(state, ready)).unwrap_or(details);
+    }
+    Description::new(stored.name(), details).expect("its path is the same")
+}
+
+pub(super) fn fate_at(state: &State, place: Place) -> Fate {
+    match state.leases.stage_at(place) {
+        Some(Stage::Leased) => Fate::Leased,
+        Some(Stage::Failed) => Fate::Failed,
+        _ if state.inboxes.is_waiting(place.0, place.1) => Fate::Waiting,
+        _ if state.history.is_retained(place.0, place.1) => Fate::Received,
+        _ => Fate::Gone,
+    }
+}
+
+/// An image at one place, or with all receivers that a key may know of. `None` if it is gone.
+pub(super) fn found_image(
+    state: &State,
+    record: LogIndex,
+    place: Option<Place>,
+    stored: &Description,
+    grant: Option<&Grant>,
+) -> Option<FoundImage> {
+    let ready = state.images.get(record)?;
+    let owner = state.images.at(ready.owner);
+    let mut found = FoundImage::default();
+    found.receivers = match place {
+        Some(place) => vec![whereabouts(state, place, &ready).filter(|at| at.fate != Fate::Gone)?],
+        None => {
+            let may_know =
+                |at: &Whereabouts| grant.is_none_or(|grant| is_sender(grant, &ready) || grant.may_read(&at.name));
+            ready
+                .receivers
+                .as_slice()
+                .iter()
+                .filter_map(|&inbox| locate(state, inbox, record, &ready))
+                .filter(may_know)
+                .collect()
+        }
+    };
+    found.record = record;
+    found.image = ready.image;
+    found.original = owner.image;
+    found.original_record = ready.owner;
+    found.fingerprint = ready.fingerprint;
+    found.sender = state.links.shown_sender(&ready.sender).to_string();
+    found.description = shown_description(state, record, &ready, stored.clone());
+    found.accepted_ms = u64::from(ready.accepted_s) * 1000;
+    found.is_damaged = owner.holders.whole.is_empty();
+    found.is_erased = owner.is_erased;
+    found.input = ready.input;
+    found.results = state.images.results_of(record).take(RELATED_MAX).collect();
+    found.forwards = state.images.forwards_of(record).take(RELATED_MAX).collect();
+    Some(found)
+}
+
+fn locate(state: &State, inbox: InboxId, record: LogIndex, ready: &Image) -> Option<Whereabouts> {
+    let name = state.inboxes.name_of(inbox).filter(|name| !is_outbox(name))?;
+    let mut at = whereabouts(state, (inbox, state.find_place(inbox, record).unwrap_or_default()), ready)?;
+    let outbox = is_remote(name).then(|| state.inboxes.inbox_of(&queue_of(name, &ready.sender))).flatten();
+    if outbox.is_some_and(|(outbox, _)| state.find_place(outbox, record).is_some()) {
+        at.fate = Fate::Waiting;
+    } else if at.fate == Fate::Gone && state.inboxes.was_deleted(inbox, record) {
+        at.fate = Fate::Deleted;
+    }
+    Some(at)
+}
+
+fn whereabouts(state: &State, place: Place, ready: &Image) -> Option<Whereabouts> {
+    let mut at = Whereabouts::default();
+    state.inboxes.name_of(place.0)?.clone_into(&mut at.name);
+    (at.inbox, at.place) = place;
+    at.fate = fate_at(state, place);
+    at.since_ms = match at.fate {
+        Fate::Waiting => u64::from(ready.accepted_s) * 1000,
+        _ => state.history.received_ms(place).unwrap_or(0),
+    };
+    if let Some(out) = state.leases.get(place) {
+        at.attempts = out.work.attempts;
+        at.worker.clone_from(&out.worker);
+        at.reason.clone_from(&out.work.reason);
+        if out.since_ms > 0 {
+            at.since_ms = state.wall_ms.saturating_sub(state.log_time_ms.saturating_sub(out.since_ms));
+        }
+    }
+    Some(at)
+}
+
+fn is_sender(grant: &Grant, ready: &Image) -> bool {
+    grant.send_as.iter().any(|pattern| matches(pattern, &ready.sender))
+}

@@ -1,0 +1,252 @@
+//! When memory, an inbox or the history is full, and which image the cluster deletes next.
+//!
+//! Ages are log time, so no clock of a node can make an image expire early.
+
+use proto::capacity::Memory;
+use proto::error::Refusal;
+use proto::history::Retention;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::links::{is_link, is_outbox};
+use proto::pools::Stage;
+use proto::postponing::{ALL_INBOXES, GRACE_MS, Tally};
+use proto::rules::Rules;
+
+use crate::group::state::State;
+use crate::group::state::cluster::{Usage, retained_images_max};
+use crate::group::state::history::Schedule;
+use crate::group::state::shared::{Amount, Fault, Place};
+use crate::seam::limits::SEARCH_LOOKS_MAX;
+
+/// From this use of the memory for images on, nothing is retained by default.
+const MEMORY_PERCENT_MAX: u64 = 95;
+
+/// Memory.
+impl State {
+    /// `None` until a member has told its memory.
+    pub fn memory(&self) -> Option<Memory> {
+        Some(self.usage().memory(self.cluster.smallest()?))
+    }
+
+    /// Whether there is memory for another image or inbox. Pools must be able to drain: so a result has a reserve, and
+    /// needs none if it takes the place of its `input`.
+    pub fn check_memory(&self, input: Option<Place>) -> Result<(), Fault> {
+        // The default history is being trimmed by now.
+        let percent_max = if self.history.has_default() { 110 } else { 100 };
+        let Some(memory) = self.memory().filter(|memory| memory.image_percent() >= percent_max) else { return Ok(()) };
+        let is_last = |input: Place| {
+            self.inboxes.retention_of(input.0).is_none_or(|retention| retention.is_off())
+                && self.inboxes.record_at(input).is_none_or(|record| self.images.at(record).left == 1)
+        };
+        if input.is_some_and(|input| memory.image_percent() < 125 || is_last(input)) {
+            return Ok(());
+        }
+        let text = format!(
+            "the cluster's memory for images is full ({} wait, {} are retained): receive or drop some, retain less, or raise `memory_bytes`, on node {} first",
+            self.images.waiting(),
+            self.history.images(),
+            memory.node.0
+        );
+        Err((Refusal::NoSpace, text))
+    }
+
+    /// The same for a session. Tracks and temporary ones have a reserve, so that idempotency keys stop nobody else.
+    pub fn check_session(&self, sender: &str, has_reserve: bool) -> Result<(), Fault> {
+        let percent_max = if has_reserve { 150 } else { 100 };
+        let Some(memory) = self.memory().filter(|memory| memory.key_percent() >= percent_max && !is_link(sender))
+        else {
+            return Ok(());
+        };
+        let text = format!(
+            "the cluster's memory for idempotency keys and sessions is full ({} are kept): lower `session_idle_seconds` on all nodes, \
+             or raise `memory_bytes`, on node {} first",
+            self.sessions.len(),
+            memory.node.0
+        );
+        Err((Refusal::NoSpace, text))
+    }
+
+    /// Whether there is memory for a first attempt at another image.
+    pub(crate) fn may_lease_fresh(&self) -> bool {
+        self.cluster.smallest().is_none_or(|smallest| self.usage().allows_attempts(smallest))
+    }
+
+    fn usage(&self) -> Usage {
+        Usage {
+            sessions: self.sessions.len(),
+            decisions: self.sessions.decisions(),
+            senders: self.sessions.senders(),
+            images: self.images.len(),
+            image_bytes: self.images.bytes(),
+            places: self.inboxes.places().len(),
+            retained: self.history.images(),
+            attempted: self.leases.all().len() as u64,
+            items: self.inboxes.len() + self.deduplication.len() + self.images.numbered(),
+        }
+    }
+}
+
+/// Waiting images.
+impl State {
+    /// When the oldest image that is not leased expires, by log time.
+    pub fn expiry_of(&self, inbox: InboxId) -> Option<u64> {
+        let keep_ms = self.inboxes.rules_of(inbox).keep_ms?;
+        Some(self.waiting_since_ms(inbox, self.oldest_free(inbox)?.1).saturating_add(keep_ms))
+    }
+
+    /// The log time from which an image's age counts. If that is unknown, it counts from the inbox's first rules.
+    fn waiting_since_ms(&self, inbox: InboxId, record: LogIndex) -> u64 {
+        match self.images.at(record).log_ms {
+            0 => self.inboxes.at(inbox).extra.as_ref().map_or(self.log_time_ms, |extra| extra.since_ms),
+            accepted_ms => accepted_ms,
+        }
+    }
+
+    /// Whether an inbox that drops its oldest images has too many, and one that is not leased.
+    pub fn overflows(&self, inbox: InboxId) -> bool {
+        self.inboxes.rules_of(inbox).is_dropping()
+            && self.lack_of_room(inbox, 0, 0).is_some()
+            && self.oldest_free(inbox).is_some()
+    }
+
+    /// Why an inbox is too full for an image; `None` if it has room. `input` leaves with that image.
+    pub fn why_full(&self, inbox: InboxId, length: u64, input: Option<Place>) -> Option<Fault> {
+        let own = input.filter(|input| input.0 == inbox).and_then(|input| self.leases.get(input));
+        let (flag, most) = match own {
+            Some(input) => self.lack_of_room(inbox, 0, length.saturating_sub(self.images.length_of(input.record))),
+            None => self.lack_of_room(inbox, 1, length),
+        }?;
+        let name = &self.inboxes.at(inbox).name;
+        let command = if flag.starts_with("inbox") { "cluster set".to_owned() } else { format!("register {name}") };
+        let text = format!(
+            "too much waits for {name:?} ({flag} {most}): it must receive some, or `helio {command} --{flag}` allows more"
+        );
+        Some((Refusal::NoSpace, text))
+    }
+
+    /// See `InboxStatus::is_full`.
+    pub(crate) fn is_full(&self, inbox: InboxId) -> bool {
+        let state = self.inboxes.at(inbox);
+        self.lack_of_room(inbox, 1, state.bytes / state.images.max(1)).is_some() && !self.makes_room(inbox)
+    }
+
+    /// Whether a full inbox makes room by itself.
+    pub(crate) fn makes_room(&self, inbox: InboxId) -> bool {
+        self.inboxes.rules_of(inbox).is_dropping() && self.oldest_free(inbox).is_some()
+    }
+
+    /// Goes on counting the images that the tighter limits in `change` would delete within `GRACE_MS`, if nobody
+    /// received any. Postponed changes count as made. `None` if there is no such inbox.
+    pub fn preview(&self, name: &str, change: Rules, counted: Tally) -> Option<Tally> {
+        let id = self.inboxes.id_of(name)?;
+        let inbox = self.inboxes.at(id);
+        let tighter = self.inboxes.rules_of(id).tightened_by(self.inboxes.postponed_change(id), change);
+        let cluster = self.inboxes.postponed_change(ALL_INBOXES);
+        let present = self.cluster.config().inbox_max;
+        let least = |limits: [Option<u64>; 2], present| limits.into_iter().flatten().fold(present, u64::min);
+        let images_max = least([tighter.max_images, cluster.max_images], present.images);
+        let bytes_max = least([tighter.max_bytes, cluster.max_bytes], present.bytes);
+
+        let mut tally = Tally { is_unfinished: false, ..counted };
+        for (looks, (place, record)) in self.inboxes.places_after(id, counted.upto).enumerate() {
+            if looks == SEARCH_LOOKS_MAX {
+                return Some(Tally { is_unfinished: true, ..tally });
+            }
+            let age_ms = self.log_time_ms.saturating_sub(self.waiting_since_ms(id, record));
+            let is_old = tighter.keep_ms.is_some_and(|keep_ms| age_ms.saturating_add(GRACE_MS) >= keep_ms);
+            let images = inbox.images.saturating_sub(tally.images);
+            let is_full = images > images_max || images > 1 && inbox.bytes.saturating_sub(tally.bytes) > bytes_max;
+            if !(is_old || tighter.is_dropping() && is_full) {
+                break;
+            }
+            tally.upto = place;
+            tally.images = tally.images.saturating_add(1);
+            tally.bytes = tally.bytes.saturating_add(self.images.length_of(record));
+        }
+        Some(tally)
+    }
+
+    /// How many images of an inbox no worker has had.
+    pub(crate) fn fresh(&self, inbox: InboxId) -> u64 {
+        self.inboxes.get(inbox).map_or(0, |state| state.images - self.leases.counts(inbox).out())
+    }
+
+    pub(crate) fn first_fresh(&self, inbox: InboxId) -> Option<InboxSeq> {
+        let acked = self.inboxes.acked_of(inbox).filter(|_| self.fresh(inbox) > 0)?;
+        self.inboxes
+            .places_after(inbox, acked)
+            .map(|(place, _)| place)
+            .find(|&place| !self.leases.is_out((inbox, place)))
+    }
+
+    /// The oldest image that is not leased, and its record.
+    pub(crate) fn oldest_free(&self, inbox: InboxId) -> Option<(InboxSeq, LogIndex)> {
+        let is_free = |place| self.leases.stage_at((inbox, place)) != Some(Stage::Leased);
+        self.inboxes.places_after(inbox, InboxSeq(0)).find(|(place, _)| is_free(*place))
+    }
+
+    /// The limit that so many more images and bytes would exceed, by its flag.
+    fn lack_of_room(&self, inbox: InboxId, images: u64, bytes: u64) -> Option<(&'static str, u64)> {
+        self.inboxes.at(inbox).exceeded_limit(Amount { images, bytes }, self.cluster.config().inbox_max)
+    }
+}
+
+/// Retained images.
+impl State {
+    /// Whether `HistoryAction::Trim` would change anything at this log time.
+    pub fn needs_trimming(&self, log_ms: u64) -> bool {
+        self.images.first_erasing().is_some()
+            || self.history.images() > 0 && self.next_to_trim(log_ms, self.default_limits()).is_some()
+    }
+
+    /// Whether an inbox would retain an image that is received now.
+    pub(crate) fn retains(&self, id: InboxId) -> bool {
+        let inbox = self.inboxes.at(id);
+        match inbox.retention() {
+            Some(retention) => !retention.is_off(),
+            None => self.history.default_ms() > 0 && !is_outbox(&inbox.name) && !self.is_short_of_memory(),
+        }
+    }
+
+    pub(crate) fn schedule_of(&self, inbox: InboxId) -> Schedule {
+        let oldest = self.history.oldest(inbox).filter(|_| self.inboxes.retention_of(inbox).is_none());
+        Schedule { due_ms: self.next_due(inbox).map(|(due_ms, _)| due_ms), oldest_ms: oldest.map(|(log_ms, _)| log_ms) }
+    }
+
+    /// The image that goes first, with these limits for the default history.
+    pub(crate) fn next_to_trim(&self, log_ms: u64, limits: Amount) -> Option<Place> {
+        if let Some((_, inbox)) = self.history.first_due().filter(|(due_ms, _)| *due_ms <= log_ms) {
+            return Some((inbox, self.next_due(inbox)?.1));
+        }
+        let (oldest_ms, inbox) = self.history.first_yielding()?;
+        let used = self.history.default_use();
+        let is_over = used.images > limits.images || used.bytes > limits.bytes || self.is_short_of_memory();
+        let is_old = oldest_ms.saturating_add(self.history.default_ms()) <= log_ms;
+        (is_over || is_old).then_some((inbox, self.history.oldest(inbox)?.1))
+    }
+
+    /// A tenth of memory and room. When room is short a hundredth of that, so that senders seldom wait for it.
+    pub(crate) fn default_limits(&self) -> Amount {
+        let Some(smallest) = self.cluster.smallest() else { return Amount { images: u64::MAX, bytes: u64::MAX } };
+        let parts = if self.cluster.is_short_of_room() { 100 } else { 10 };
+        Amount { images: retained_images_max(smallest), bytes: self.cluster.room_bytes() / parts }
+    }
+
+    /// The image that an inbox loses next by its own limits, after the log time of that.
+    fn next_due(&self, inbox: InboxId) -> Option<(u64, InboxSeq)> {
+        let retention = self.inboxes.get(inbox).map_or(Some(Retention::OFF), |inbox| inbox.retention());
+        let by_retention = retention.and_then(|retention| {
+            let (log_ms, place) = self.history.oldest(inbox)?;
+            let is_over = retention.bytes.is_some_and(|bytes| self.history.sum_of(inbox).bytes > bytes);
+            Some((if is_over { 0 } else { log_ms.saturating_add(retention.for_ms?) }, place))
+        });
+        let by_rules = self.inboxes.rules_of(inbox).keep_ms.and_then(|keep_ms| {
+            let (place, record) = self.history.first(inbox)?;
+            Some((self.waiting_since_ms(inbox, record).saturating_add(keep_ms), place))
+        });
+        by_retention.into_iter().chain(by_rules).min()
+    }
+
+    fn is_short_of_memory(&self) -> bool {
+        self.memory().is_some_and(|memory| memory.image_percent() >= MEMORY_PERCENT_MAX)
+    }
+}

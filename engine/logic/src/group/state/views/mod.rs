@@ -1,0 +1,24 @@
+//! Answers that need several parts of the state. Nothing here changes it.
+//!
+//! | file | decides |
+//! |---|---|
+//! | `limits` | when memory, an inbox or the history is full, and which image goes next |
+//! | `addressing` | which inboxes get an image, or why none does |
+//! | `status` | lists of inboxes, histories and images |
+//! | `reader` | answers with descriptions, which may be on disk |
+//! | `search` | a search of the images that wait in one inbox |
+//! | `scan`, `fates` | a search of history, too; what has become of an image |
+
+mod addressing;
+mod fates;
+mod limits;
+mod reader;
+mod scan;
+mod search;
+mod status;
+
+pub use self::addressing::Addressed;
+pub(crate) use self::reader::Fetched;
+pub use self::reader::Reader;
+pub use self::scan::Scan;
+pub use self::status::Remembered;

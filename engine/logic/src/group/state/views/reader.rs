@@ -1,0 +1,140 @@
+//! Answers that have descriptions of images. An answer that lacks one is made again once it was read from disk.
+
+use std::collections::BTreeMap;
+
+use proto::batches::{BATCH_MAX, LeasedImage, Leases};
+use proto::description::Description;
+use proto::error::Refusal;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::inboxes::{PlacedImage, WaitingImage, WaitingPage};
+use proto::limits::WAITING_PAGE;
+use proto::links::link_of;
+use proto::pools::InboxChanged;
+
+use super::fates::shown_description;
+use crate::group::state::State;
+use crate::group::state::images::Image;
+use crate::seam::io::{InboxEntry, Piece};
+
+/// Descriptions that were read for one answer, by record.
+pub(crate) type Fetched = BTreeMap<LogIndex, Description>;
+
+/// Makes one answer.
+#[derive(Debug)]
+pub struct Reader<'a> {
+    pub(super) state: &'a State,
+    pub(super) fetched: &'a Fetched,
+    pub(super) missing: Vec<LogIndex>,
+}
+
+impl Reader<'_> {
+    /// At most `count` entries of an inbox after `after`, in order.
+    pub fn entries_after(&mut self, inbox: InboxId, after: InboxSeq, count: usize) -> Vec<InboxEntry> {
+        self.state
+            .inboxes
+            .places_after(inbox, after)
+            .take(count)
+            .map(|(seq, index)| self.entry(inbox, seq, index))
+            .collect()
+    }
+
+    /// The same, but they end before a missing description, unless that is the first.
+    pub(crate) fn entries_at_hand(&mut self, inbox: InboxId, after: InboxSeq, count: usize) -> Vec<InboxEntry> {
+        let mut entries = self.entries_after(inbox, after, count);
+        if let Some(&first) = self.missing.first() {
+            let lacking = entries.iter().position(|entry| self.state.images.at(entry.index).described == first);
+            entries.truncate(lacking.unwrap_or(0));
+            self.missing.truncate(usize::from(entries.is_empty()));
+        }
+        entries
+    }
+
+    /// The images that wait in the inbox of `name` after `after`, at most `WAITING_PAGE`; `None` if nobody has that
+    /// name.
+    pub fn waiting_after(&mut self, name: &str, after: InboxSeq) -> Option<WaitingPage> {
+        let (inbox, _) = self.state.inboxes.inbox_of(name)?;
+        let places = self.state.inboxes.places_after(inbox, after).take(WAITING_PAGE);
+        let images = places.map(|(seq, index)| self.waiting_image(inbox, seq, index)).collect();
+        Some(WaitingPage { inbox: self.state.inbox_status(inbox)?, images })
+    }
+
+    /// A chunk of the image that waits at a place of an inbox, or with `with_history` is retained there.
+    pub fn piece_at(&mut self, name: &str, seq: InboxSeq, offset: u64, with_history: bool) -> Result<Piece, Refusal> {
+        let (inbox, _) = self.state.inboxes.inbox_of(name).ok_or(Refusal::UnknownReceiver)?;
+        let retained = || self.state.history.record_at((inbox, seq)).filter(|_| with_history);
+        let index = self.state.inboxes.record_at((inbox, seq)).or_else(retained).ok_or(Refusal::NotWaiting)?;
+        let placed = PlacedImage { inbox, image: self.waiting_image(inbox, seq, index) };
+        let entry = self.entry(inbox, seq, index);
+        // Only its bytes are read ahead. The next image of a pool is probably another worker's.
+        let next = self
+            .state
+            .reader()
+            .entries_after(inbox, seq, usize::from(!with_history && !self.state.inboxes.is_pool(inbox)))
+            .pop();
+        Ok(Piece { offset, entry, placed, next })
+    }
+
+    /// The image at a place of an inbox.
+    pub fn image_at(&mut self, inbox: InboxId, seq: InboxSeq) -> Option<WaitingImage> {
+        Some(self.waiting_image(inbox, seq, self.state.inboxes.record_at((inbox, seq))?))
+    }
+
+    /// The batch that begins with this lease. A repeated request may have been allowed fewer images than it got before.
+    pub fn leases(&mut self, first: u64, changed: &InboxChanged) -> Leases {
+        let state = self.state;
+        let mut leases = Leases {
+            is_over: changed.is_over || changed.leased.is_some() && state.leases.end_of(changed.inbox, first).is_none(),
+            ..Leases::default()
+        };
+        for out in state.leases.held_by(changed.inbox, first, BATCH_MAX) {
+            leases.lease_ms = out.until_ms.saturating_sub(state.log_time_ms);
+            leases
+                .images
+                .extend(self.image_at(out.inbox, out.place).map(|image| LeasedImage { lease: out.lease, image }));
+        }
+        leases
+    }
+
+    /// `None` if it is missing, which is noted.
+    pub(super) fn description(&mut self, index: LogIndex, ready: &Image) -> Option<Description> {
+        let record = ready.described;
+        let found = self.fetched.get(&record).cloned().or_else(|| self.state.images.descriptions().get(record));
+        self.missing.extend(found.is_none().then_some(record));
+        Some(shown_description(self.state, index, ready, found?))
+    }
+
+    fn entry(&mut self, inbox: InboxId, seq: InboxSeq, index: LogIndex) -> InboxEntry {
+        let state = self.state;
+        let ready = state.images.at(index);
+        let owner = if ready.owner == index { &ready } else { &state.images.at(ready.owner) };
+        InboxEntry {
+            seq,
+            image: ready.image,
+            fingerprint: ready.fingerprint,
+            sender: state.links.shown_sender(&ready.sender),
+            description: self.description(index, &ready).unwrap_or_default(),
+            receivers: state
+                .inboxes
+                .name_of(inbox)
+                .and_then(link_of)
+                .map_or_else(Vec::new, |link| receivers_over(state, link, &ready)),
+            holders: owner.holders.whole.clone(),
+            index,
+            original: owner.image,
+            owner: ready.owner,
+        }
+    }
+
+    fn waiting_image(&mut self, inbox: InboxId, seq: InboxSeq, index: LogIndex) -> WaitingImage {
+        let ready = self.state.images.at(index);
+        let description = self.description(index, &ready).unwrap_or_default();
+        self.state.waiting_image((inbox, seq), &ready, &description)
+    }
+}
+
+/// For whom an image in an outbox is, as the other cluster calls them.
+fn receivers_over(state: &State, link: &str, ready: &Image) -> Vec<String> {
+    let names = ready.receivers.as_slice().iter().filter_map(|&inbox| state.inboxes.name_of(inbox));
+    let there = names.filter_map(|name| name.strip_suffix(link)?.strip_suffix('@'));
+    there.map(ToOwned::to_owned).collect()
+}

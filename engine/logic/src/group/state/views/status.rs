@@ -1,0 +1,268 @@
+//! Lists of inboxes and histories, and where an image is.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto::description::Description;
+use proto::error::Refusal;
+use proto::grants::Grant;
+use proto::history::{HISTORIES_PAGE, Histories, InboxHistory};
+use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, NodeId};
+use proto::inboxes::{InboxStatus, WaitingImage};
+use proto::limits::INBOXES_MAX;
+use proto::links::OUTBOXES;
+use proto::routes::RoutePage;
+use proto::slips::Slip;
+use proto::versions::Version;
+
+use super::fates::is_hidden;
+use super::reader::{Fetched, Reader};
+use crate::group::state::State;
+use crate::group::state::images::Image;
+use crate::group::state::persist::frozen::StoredImage;
+use crate::group::state::shared::{Amount, Place, bisect};
+use crate::seam::limits::LIST_LOOKS_MAX;
+
+/// What is left of an image's records in the state.
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+pub struct Remembered {
+    /// The sender; known while its session is open or the image has a row.
+    pub sender: Option<Arc<str>>,
+    /// Its sender said that it is finished.
+    pub is_finished: bool,
+    /// Length and checksum, unless nothing but `is_finished` is known.
+    pub fingerprint: Option<Fingerprint>,
+    /// Known while it has a row, if it is in memory.
+    pub description: Option<Description>,
+    /// Its own row, and that of a notice of its damage.
+    pub rows: Vec<StoredImage>,
+    /// The record that accepted it, or refused it with this reason. Known until the sender says that the image is
+    /// finished.
+    pub decided: Option<(LogIndex, Option<Refusal>)>,
+}
+
+/// The cluster and its inboxes.
+impl State {
+    /// Registered clients, open sessions, images not yet acknowledged by all.
+    pub fn counts(&self) -> (u64, u64, u64) {
+        let outboxes = self.links.all().len() as u64 * OUTBOXES;
+        (self.inboxes.len().saturating_sub(outboxes), self.sessions.len(), self.images.waiting())
+    }
+
+    /// The version that each member runs, or ran last.
+    pub fn versions(&self) -> Vec<(NodeId, Version)> {
+        self.members().all().map(|member| (member.node, self.cluster.span_of(member, self.log_time_ms).runs)).collect()
+    }
+
+    /// Routes from a name on, as a key may see them.
+    pub fn routes_from(&self, first: &str, grant: Option<&Grant>) -> RoutePage {
+        self.routes.page(first, grant, |name| self.inboxes.id_of(name).is_some())
+    }
+
+    /// At most `INBOXES_MAX` inboxes whose names begin with `prefix` and come after `after`, by name; and whether
+    /// others follow. Names with '@' belong to links; they are only there if `prefix` has one, too.
+    pub fn inboxes_after(&self, prefix: &str, after: &str) -> (Vec<InboxStatus>, bool) {
+        let is_asked = |name: &str| prefix.contains('@') || !name.contains('@');
+        self.page_of(self.inboxes.names_after(prefix, after).filter(|(name, _)| is_asked(name)))
+    }
+
+    /// The same, of the inboxes that a key may read. `None` if that takes more than `LIST_LOOKS_MAX` looks: a page
+    /// cannot end at a name that the key must not see.
+    pub fn readable_after(&self, grant: &Grant, prefix: &str, after: &str) -> Option<(Vec<InboxStatus>, bool)> {
+        let is_asked = |name: &str| name.starts_with(prefix) && (prefix.contains('@') || !name.contains('@'));
+        let (mut found, mut looks_left) = (BTreeMap::new(), LIST_LOOKS_MAX);
+        for pattern in &grant.receive {
+            let head = pattern.split('*').next().unwrap_or_default();
+            let candidates = match (head.starts_with(prefix), prefix.starts_with(head)) {
+                (true, _) => self.inboxes.names_after(head, after),
+                (_, true) => self.inboxes.names_after(prefix, after),
+                _ => continue,
+            };
+            // Without a star, only the first candidate can match.
+            let candidates = candidates.take(if head == pattern { 1 } else { usize::MAX });
+            let mut count = 0;
+            for (name, inbox) in candidates {
+                looks_left = looks_left.checked_sub(1)?;
+                if is_asked(name) && grant.may_read(name) {
+                    found.insert(name, inbox);
+                    count += 1;
+                }
+                if count > INBOXES_MAX {
+                    break;
+                }
+            }
+        }
+        Some(self.page_of(found.into_iter()))
+    }
+
+    /// The status of an inbox, if it exists.
+    pub fn inbox_status(&self, inbox: InboxId) -> Option<InboxStatus> {
+        let state = self.inboxes.get(inbox)?;
+        let oldest =
+            self.inboxes.places_after(inbox, InboxSeq(0)).next().map(|(_, index)| self.images.at(index).accepted_s);
+        let (expired, dropped) = state.extra.as_ref().map_or((0, 0), |extra| (extra.expired, extra.dropped));
+        Some(InboxStatus {
+            name: state.name.to_string(),
+            inbox,
+            acked: InboxSeq(state.last.0 - state.images),
+            images: state.images,
+            bytes: state.bytes,
+            oldest_ms: u64::from(oldest.unwrap_or(0)) * 1000,
+            seal: state.seal().to_owned(),
+            rules: Box::new(state.rules()),
+            expired,
+            dropped,
+            receivers: 0,
+            pool: state.is_pool().then(|| self.leases.counts(inbox)),
+            is_full: self.is_full(inbox),
+        })
+    }
+
+    /// What an inbox retains, if it exists.
+    pub fn history_of(&self, inbox: InboxId) -> Option<InboxHistory> {
+        let mut history = InboxHistory::default();
+        self.inboxes.name_of(inbox)?.clone_into(&mut history.name);
+        history.inbox = inbox;
+        history.retention = self.inboxes.retention_of(inbox);
+        Amount { images: history.images, bytes: history.bytes } = self.history.sum_of(inbox);
+        history.oldest_ms =
+            self.history.oldest(inbox).and_then(|(_, place)| self.history.received_ms((inbox, place))).unwrap_or(0);
+        Some(history)
+    }
+
+    /// What is retained from an inbox on, and the inbox of the next page.
+    pub fn histories_from(&self, first: InboxId, grant: Option<&Grant>) -> (Histories, InboxId) {
+        let mut histories = Histories::default();
+        histories.default_ms = self.history.default_ms();
+        Amount { images: histories.default_images_max, bytes: histories.default_bytes_max } = self.default_limits();
+        histories.damaged = self.images.damaged_retained();
+        let mut inboxes = self.inboxes.from(first).map(|(inbox, _)| inbox);
+        let has_any =
+            |inbox: &InboxId| self.history.sum_of(*inbox).images > 0 || self.inboxes.retention_of(*inbox).is_some();
+        let found = inboxes.by_ref().take(HISTORIES_PAGE).filter(has_any).filter_map(|inbox| self.history_of(inbox));
+        histories.inboxes = found.filter(|history| grant.is_none_or(|grant| grant.may_read(&history.name))).collect();
+        (histories, inboxes.next().unwrap_or_default())
+    }
+
+    fn page_of<'a>(&self, mut found: impl Iterator<Item = (&'a str, InboxId)>) -> (Vec<InboxStatus>, bool) {
+        let page = found.by_ref().take(INBOXES_MAX).filter_map(|(_, inbox)| self.inbox_status(inbox)).collect();
+        (page, found.next().is_some())
+    }
+}
+
+/// Single images.
+impl State {
+    /// For tools and tests: descriptions that are only on disk are empty in its answers.
+    pub fn reader(&self) -> Reader<'_> {
+        static NOTHING: Fetched = Fetched::new();
+        Reader { state: self, fetched: &NOTHING, missing: Vec::new() }
+    }
+
+    /// An answer, or the records whose descriptions it lacks.
+    pub(crate) fn read<T>(
+        &self,
+        fetched: &Fetched,
+        ask: impl FnOnce(&mut Reader<'_>) -> T,
+    ) -> Result<T, Vec<LogIndex>> {
+        let mut reader = Reader { state: self, fetched, missing: Vec::new() };
+        let answer = ask(&mut reader);
+        if reader.missing.is_empty() { Ok(answer) } else { Err(reader.missing) }
+    }
+
+    /// The slip of the last image from `sender` to `name` under that path.
+    pub fn slip(&self, sender: &str, name: &str, path: &str) -> Result<Option<Slip>, Refusal> {
+        let id = self.id_for_senders(name).ok_or(Refusal::UnknownReceiver)?;
+        Ok(self.deduplication.last(sender, id, path, self.now()))
+    }
+
+    /// Whether the image of a record waits, and a key may neither send as its sender nor read it.
+    pub fn is_hidden_from(&self, grant: &Grant, record: LogIndex) -> bool {
+        self.images.get(record).is_some_and(|ready| ready.left > 0 && is_hidden(self, grant, &ready))
+    }
+
+    /// How many receivers of these records have not acknowledged. A record that is not applied yet counts as one.
+    pub fn missing(&self, records: &[LogIndex]) -> u32 {
+        let of = |index: &LogIndex| match self.images.get(*index) {
+            Some(ready) => ready.left,
+            None => u32::from(*index > self.applied),
+        };
+        records.iter().map(of).sum()
+    }
+
+    /// The place at which an inbox has this record, waiting or retained.
+    pub fn find_place(&self, inbox: InboxId, record: LogIndex) -> Option<InboxSeq> {
+        self.place_from(inbox, record).filter(|(_, found)| *found == record).map(|(place, _)| place)
+    }
+
+    /// The record of an image that can be forwarded.
+    pub fn source_at(&self, place: Place) -> Option<LogIndex> {
+        let record = self.inboxes.record_at(place).or_else(|| self.history.record_at(place))?;
+        (self.inboxes.get(place.0).is_some() && !self.images.is_damaged(record)).then_some(record)
+    }
+
+    /// What is known of this image. Looks at all rows.
+    pub fn remembered(&self, image: ImageId) -> Remembered {
+        let session = self.sessions.get(image.session);
+        let mut found = Remembered {
+            sender: session.as_ref().map(|session| session.sender.clone()),
+            is_finished: session.is_some_and(|session| image.sequence < session.low_water),
+            ..Remembered::default()
+        };
+        for (index, ready) in self.images.from(LogIndex(0)).filter(|(_, ready)| ready.image == image) {
+            found.fingerprint = Some(ready.fingerprint);
+            found.description = self.images.descriptions().get(ready.described);
+            found.sender.get_or_insert_with(|| ready.sender.clone());
+            found.rows.push(self.with_places(index, &ready));
+        }
+        if let Some(known) = self.sessions.decision(image) {
+            found.fingerprint = Some(known.fingerprint);
+            found.decided = Some((known.index, known.refusal));
+        }
+        found
+    }
+
+    /// The row of a record.
+    pub fn stored_image(&self, index: LogIndex) -> Option<StoredImage> {
+        Some(self.with_places(index, &self.images.get(index)?))
+    }
+
+    /// All rows, ascending.
+    pub fn stored_images(&self) -> impl Iterator<Item = StoredImage> {
+        self.images.from(LogIndex(0)).map(|(index, ready)| self.with_places(index, &ready))
+    }
+
+    /// The rows that have the bytes of this record.
+    pub fn stored_forwards(&self, owner: LogIndex) -> impl Iterator<Item = StoredImage> {
+        self.images.forwards_of(owner).filter_map(|forward| self.stored_image(forward))
+    }
+
+    /// The first waiting or retained image of an inbox from this record on.
+    pub(super) fn place_from(&self, inbox: InboxId, record: LogIndex) -> Option<(InboxSeq, LogIndex)> {
+        let waiting = bisect(self.inboxes.places(), inbox, record);
+        waiting.into_iter().chain(bisect(self.history.table(), inbox, record)).min()
+    }
+
+    pub(crate) fn waiting_image(&self, (inbox, seq): Place, ready: &Image, description: &Description) -> WaitingImage {
+        WaitingImage {
+            seq,
+            image: ready.image,
+            fingerprint: ready.fingerprint,
+            sender: self.links.shown_sender(&ready.sender).to_string(),
+            name: description.name().to_owned(),
+            details: description.details().clone(),
+            accepted_ms: u64::from(ready.accepted_s) * 1000,
+            is_damaged: self.images.is_damaged(ready.owner),
+            work: self.leases.work_at((inbox, seq)),
+        }
+    }
+
+    fn with_places(&self, index: LogIndex, ready: &Image) -> StoredImage {
+        let mut stored = StoredImage::new(index, ready, self.images.descriptions().get(ready.described));
+        stored.is_erased = self.images.is_erased(index);
+        // The history of an unregistered inbox is being deleted.
+        let inboxes = ready.receivers.as_slice().iter().filter(|inbox| self.inboxes.get(**inbox).is_some());
+        let places = inboxes.filter_map(|&inbox| Some((inbox, self.find_place(inbox, index)?)));
+        (stored.waiting, stored.retained) = places.partition(|&(inbox, place)| self.inboxes.is_waiting(inbox, place));
+        stored
+    }
+}
