@@ -12,12 +12,12 @@ use proto::ids::InboxSeq;
 
 use crate::error::ClientError;
 use crate::limits::BATCH_IMAGES_MAX;
-use crate::shell::inbox::ImageSink;
-use crate::shell::layout::Layout;
-use crate::shell::naming::Naming;
-use crate::shell::options::Options;
-use crate::shell::record::Owner;
-use crate::shell::store::{Store, StoredFile};
+use crate::shell::receiving::inbox::ImageSink;
+use crate::shell::receiving::layout::Layout;
+use crate::shell::receiving::naming::Naming;
+use crate::shell::receiving::record::Owner;
+use crate::shell::receiving::store::{Store, StoredFile};
+use crate::shell::transport::options::Options;
 use crate::shell::worker::batches::READ_AHEAD;
 use crate::shell::worker::{Ending, Job, Worker};
 

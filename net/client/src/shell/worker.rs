@@ -47,12 +47,12 @@ use self::standing::Standing;
 use self::stock::Stock;
 use crate::error::ClientError;
 use crate::limits::{LEASE_WAIT, WORKER_DEADLINE};
-use crate::shell::client::AsyncClient;
-use crate::shell::options::{Options, random_u64};
-use crate::shell::pools::Taken;
-use crate::shell::reading::Pieces;
-use crate::shell::runtime::Runtime;
-use crate::shell::sender::{AsyncSender, PendingImage};
+use crate::shell::administration::client::AsyncClient;
+use crate::shell::administration::pools::Taken;
+use crate::shell::administration::reading::Pieces;
+use crate::shell::sending::sender::{AsyncSender, PendingImage};
+use crate::shell::transport::options::{Options, random_u64};
+use crate::shell::transport::runtime::Runtime;
 
 /// What the cluster hears instead of a reason that may quote a sealed image.
 const HIDDEN_REASON: &str = "the image is sealed, so only the worker's log says more";

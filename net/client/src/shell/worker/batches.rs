@@ -9,7 +9,7 @@ use proto::pools::{Back, InboxAction};
 use super::AsyncWorker;
 use super::job::{Job, span_of};
 use crate::error::ClientError;
-use crate::shell::reading::read_small;
+use crate::shell::administration::reading::read_small;
 
 /// Images that are asked for together. A node lets a key wait for twice as many.
 pub const READ_AHEAD: usize = 8;

@@ -15,11 +15,11 @@ use proto::workers::WorkerFacts;
 use super::job::{jobs_of, new_lease};
 use super::stock::{Holdings, Stock};
 use crate::limits::{BEHIND_MAX, DONE_DELAY, LEASE_WAIT, PREFETCH_BYTES_MAX, WORKER_DEADLINE, WORKER_PAUSE};
-use crate::shell::client::AsyncClient;
-use crate::shell::options::Options;
-use crate::shell::pools::Taken;
-use crate::shell::reading::read_small;
-use crate::shell::runtime::Runtime;
+use crate::shell::administration::client::AsyncClient;
+use crate::shell::administration::pools::Taken;
+use crate::shell::administration::reading::read_small;
+use crate::shell::transport::options::Options;
+use crate::shell::transport::runtime::Runtime;
 
 /// Reads of this process besides the first of each feeder. A node lets a key wait for 16.
 static SPARE_READS: Semaphore = Semaphore::new(12);

@@ -6,8 +6,8 @@ use proto::ids::{ClusterId, InboxId, LogIndex};
 use proto::inboxes::WaitingImage;
 use proto::pools::Work;
 
-use crate::shell::options::random_u64;
-use crate::shell::pools::Taken;
+use crate::shell::administration::pools::Taken;
+use crate::shell::transport::options::random_u64;
 
 /// A leased image.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 use std::sync::Arc;
 
 use super::describing::Changes;
-use crate::shell::source::{ImageSource, MemorySource};
+use crate::shell::sending::source::{ImageSource, MemorySource};
 
 /// How a job succeeds: with a result, with the image passed on, or with neither; and with any further outputs.
 ///

@@ -14,9 +14,9 @@ use super::standing::Standing;
 use super::stock::{Stock, batches_of};
 use crate::error::ClientError;
 use crate::limits::{HUNG_GRACE, RENEWAL_LOOK, WORKER_DEADLINE, WORKER_PAUSE};
-use crate::shell::client::AsyncClient;
-use crate::shell::options::Options;
-use crate::shell::runtime::Runtime;
+use crate::shell::administration::client::AsyncClient;
+use crate::shell::transport::options::Options;
+use crate::shell::transport::runtime::Runtime;
 
 /// Dropping it ends the renewals.
 #[derive(Debug)]

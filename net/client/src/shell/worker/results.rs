@@ -11,9 +11,9 @@ use super::shipment::{Shipment, Terms};
 use super::{AsyncWorker, Ending, Fault, Job, Results, Worker};
 use crate::error::{ClientError, SendError};
 use crate::session::SessionFailure;
-use crate::shell::sealing::TEXT_OF_PLAIN_RECEIVERS;
-use crate::shell::sender::{AsyncSender, PendingImage};
-use crate::shell::source::ImageSource;
+use crate::shell::sending::sealing::TEXT_OF_PLAIN_RECEIVERS;
+use crate::shell::sending::sender::{AsyncSender, PendingImage};
+use crate::shell::sending::source::ImageSource;
 
 #[blocking(Worker)]
 impl AsyncWorker {

@@ -9,7 +9,7 @@ use proto::error::Refusal;
 use crate::error::ClientError;
 use crate::limits::{WORKER_PAUSE, WORKER_WARNS_AGAIN};
 use crate::session::SessionFailure;
-use crate::shell::runtime::Runtime;
+use crate::shell::transport::runtime::Runtime;
 
 /// See the top of this file.
 #[derive(Clone, Debug, Default)]

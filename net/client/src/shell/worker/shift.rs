@@ -9,7 +9,7 @@ use event_listener::Event;
 use futures_lite::future::block_on;
 
 use crate::limits::ALONE_MAX;
-use crate::shell::runtime::Runtime;
+use crate::shell::transport::runtime::Runtime;
 
 static FLOOR: Mutex<Floor> = Mutex::new(Floor { shifts: 0, closed_until: None });
 static CHANGED: Event = Event::new();

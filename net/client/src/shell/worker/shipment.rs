@@ -12,8 +12,8 @@ use super::describing::{Changes, DescribeError, Lineage};
 use super::outcome::{Body, Bytes, Outcome};
 use super::{Fault, Job};
 use crate::error::SendError;
-use crate::shell::image::{Image, SealRule};
-use crate::shell::sender::AsyncSender;
+use crate::shell::sending::image::{Image, SealRule};
+use crate::shell::sending::sender::AsyncSender;
 
 /// Outputs of one job that are under way together.
 const OUTPUTS_AT_ONCE: usize = 16;

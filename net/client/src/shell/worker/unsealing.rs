@@ -10,8 +10,8 @@ use seal::OpenError;
 
 use super::{AsyncWorker, Ending, Job, Worker};
 use crate::error::ClientError;
-use crate::shell::inbox::opened_head;
-use crate::shell::store::load_keys;
+use crate::shell::receiving::inbox::opened_head;
+use crate::shell::receiving::store::load_keys;
 
 impl Worker {
     /// Writes the picture to `out`, and flushes that; a sealed one is opened with `SealOptions::own`. Returns `None` if it is whole.

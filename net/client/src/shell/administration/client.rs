@@ -1,0 +1,459 @@
+//! Calls that ask one question each.
+
+use std::time::{Duration, Instant};
+
+use client_macros::blocking;
+use proto::client::NodeStatus;
+use proto::error::Refusal;
+use proto::grants::Grant;
+use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
+use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxRequest, InboxStatus, PlacedImage, WaitingPage};
+use proto::members::ClusterChange;
+use proto::search::{Found, Search};
+use proto::versions::Version;
+
+use crate::credentials::KeySource;
+use crate::error::ClientError;
+use crate::limits::POLL_PAUSE;
+use crate::request::{Answer, Question};
+use crate::shell::administration::one_node::report_of;
+#[cfg(feature = "tokio")]
+use crate::shell::transport::multiplexer::Multiplexer;
+use crate::shell::transport::options::Options;
+use crate::shell::transport::requests::{Reply, Requests};
+use crate::shell::transport::runtime::Runtime;
+
+/// What a node says about itself, and the certificate that it showed.
+#[derive(Debug)]
+pub struct Look {
+    /// Its state.
+    pub status: NodeStatus,
+    /// Only over an encrypted connection.
+    pub certificate: Option<Vec<u8>>,
+}
+
+/// What has become of an accepted image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settled {
+    /// For so many receivers it still waits.
+    pub missing: u32,
+    /// For so many it was deleted, by a limit or from a pool. A node remembers that for the newest images, until it restarts.
+    pub deleted: u32,
+}
+
+/// Asks the node at `address` for its status, without trying again. See `look_at`.
+pub fn status_of(
+    address: &str,
+    key: Option<&KeySource>,
+    cluster: ClusterId,
+    timeout: Duration,
+) -> Result<NodeStatus, ClientError> {
+    look_at(address, key, cluster, timeout).map(|look| look.status)
+}
+
+/// Asks the node at `address` for its status, without trying again. Connecting, the handshake and the answer may take
+/// `timeout` each.
+pub fn look_at(
+    address: &str,
+    key: Option<&KeySource>,
+    cluster: ClusterId,
+    timeout: Duration,
+) -> Result<Look, ClientError> {
+    report_of(address, key, cluster, timeout)
+        .map(|report| Look { status: report.status, certificate: report.certificate })
+}
+
+/// Registers names, and asks nodes for their status and about inboxes. Each call repeats its question, at other nodes
+/// if need be, until the deadline. To ask one certain node, give only that one, with `Routing::Fixed`.
+#[derive(Debug)]
+pub struct Client(pub(in crate::shell) AsyncClient);
+
+/// A [`Client`] for tokio. A call that is cancelled may still take effect.
+#[derive(Debug)]
+pub struct AsyncClient {
+    route: Route,
+    pub(in crate::shell) runtime: Runtime,
+    pub(in crate::shell) deadline: Option<Duration>,
+    cluster: ClusterId,
+    pub(in crate::shell) enabled: Version, // as far as it knows
+    node: Version,                         // of the last one that it reached
+}
+
+#[derive(Debug)]
+enum Route {
+    Own(Box<Requests<()>>),
+    #[cfg(feature = "tokio")]
+    Shared(std::sync::Arc<Multiplexer>),
+}
+
+/// One connection for many [`AsyncClient`]s, whose calls run side by side. It closes when it and they are dropped.
+#[cfg(feature = "tokio")]
+#[derive(Debug)]
+pub struct SharedConnection {
+    multiplexer: std::sync::Arc<Multiplexer>,
+    deadline: Option<Duration>,
+}
+
+#[cfg(feature = "tokio")]
+impl SharedConnection {
+    /// Spawns its task, which connects with the first call. Panics outside a runtime.
+    pub fn new(options: Options) -> Result<SharedConnection, ClientError> {
+        Ok(SharedConnection { deadline: options.deadline, multiplexer: Multiplexer::start(options)?.into() })
+    }
+
+    /// It costs next to nothing.
+    pub fn client(&self) -> AsyncClient {
+        let known = self.multiplexer.known();
+        AsyncClient {
+            route: Route::Shared(self.multiplexer.clone()),
+            runtime: Runtime::Tokio,
+            deadline: self.deadline,
+            cluster: known.cluster,
+            enabled: known.enabled,
+            node: known.node.unwrap_or(Version::OWN),
+        }
+    }
+
+    /// How many of its clients exist.
+    pub fn clients(&self) -> usize {
+        std::sync::Arc::strong_count(&self.multiplexer) - 1
+    }
+
+    /// When a call last succeeded, so the cluster admitted its key.
+    pub fn answered_at(&self) -> Option<Instant> {
+        self.multiplexer.known().answered_at
+    }
+
+    /// Whether every further call fails, as after its key was refused.
+    pub fn has_ended(&self) -> bool {
+        self.multiplexer.known().has_failed
+    }
+}
+
+impl Client {
+    /// A client of these nodes; connects with the first call.
+    pub fn new(options: Options) -> Result<Client, ClientError> {
+        AsyncClient::on(Runtime::Threads, options).map(Client)
+    }
+
+    /// Runs code that is written for an [`AsyncClient`]. It may await nothing but the calls of that client.
+    pub fn block_on<T>(&mut self, calls: impl AsyncFnOnce(&mut AsyncClient) -> T) -> T {
+        futures_lite::future::block_on(calls(&mut self.0))
+    }
+}
+
+#[blocking(Client)]
+impl AsyncClient {
+    /// A client of these nodes; connects with the first call.
+    #[cfg(feature = "tokio")]
+    pub fn new(options: Options) -> Result<AsyncClient, ClientError> {
+        AsyncClient::on(Runtime::Tokio, options)
+    }
+
+    pub(in crate::shell) fn on(runtime: Runtime, options: Options) -> Result<AsyncClient, ClientError> {
+        let Options { deadline, cluster, .. } = options;
+        let route = Route::Own(Box::new(Requests::new(runtime, options)?));
+        Ok(AsyncClient { route, runtime, deadline, cluster, enabled: Version::FIRST, node: Version::OWN })
+    }
+
+    /// The cluster; unknown until it has answered.
+    pub fn cluster(&self) -> ClusterId {
+        self.cluster
+    }
+
+    /// Registers a name; a known one keeps its inbox. A client of another cluster, as `gallery@east`, can be registered once
+    /// there is a link and that cluster knows the client.
+    pub async fn register(&mut self, name: &str) -> Result<InboxId, ClientError> {
+        let invalid = |reason| ClientError::NameInvalid { name: name.to_owned(), reason };
+        proto::name::check_receiver(name).map_err(invalid)?;
+        // The key of a client of another cluster is the one that it has there.
+        let seal = self.remote_seal(name).await?.unwrap_or_default();
+        self.register_sealed(name, &seal).await
+    }
+
+    /// Registers a name, and the public key for which images are sealed from then on (`seal::Keys::public`).
+    pub async fn register_sealed(&mut self, name: &str, public: &str) -> Result<InboxId, ClientError> {
+        let Answer::Registered(inbox) =
+            self.ask("registering", Question::Register(name.to_owned(), public.to_owned())).await?
+        else {
+            unmatched()
+        };
+        Ok(inbox)
+    }
+
+    /// The public keys of these receivers, in their order; empty for those that want images as they are.
+    pub async fn seals(&mut self, names: &[String]) -> Result<Vec<String>, ClientError> {
+        let Answer::Seals(seals) = self.ask("asking for the receivers' keys", Question::Seals(names.to_vec())).await?
+        else {
+            unmatched()
+        };
+        Ok(seals)
+    }
+
+    /// The state of one of the nodes.
+    pub async fn status(&mut self) -> Result<NodeStatus, ClientError> {
+        let Answer::Status(status) = self.ask("asking for the status", Question::Status).await? else { unmatched() };
+        Ok(*status)
+    }
+
+    /// Changes the cluster's settings, or gives up a node that is down.
+    pub async fn change_cluster(&mut self, change: ClusterChange) -> Result<(), ClientError> {
+        let Answer::Probed(_) = self.ask("changing the cluster", Question::ChangeCluster(change)).await? else {
+            unmatched()
+        };
+        Ok(())
+    }
+
+    /// What each key allows, in the order of their ids.
+    pub async fn grants(&mut self) -> Result<Vec<Grant>, ClientError> {
+        Ok(self.keys().await?.into_iter().map(|key| key.grant).collect())
+    }
+
+    /// Commits a record that does nothing.
+    pub async fn probe(&mut self, payload: &[u8]) -> Result<LogIndex, ClientError> {
+        let Answer::Probed(index) = self.ask("committing a probe", Question::Probe(payload.to_vec())).await? else {
+            unmatched()
+        };
+        Ok(index)
+    }
+
+    /// Inboxes whose names begin with `prefix` and come after `after`, sorted by name, as one of the nodes knows them.
+    /// The answer may lag; see `InboxPage`.
+    pub async fn inboxes(&mut self, prefix: &str, after: &str) -> Result<InboxPage, ClientError> {
+        let Answer::Inboxes(page) =
+            self.ask("listing inboxes", Question::Inboxes(prefix.to_owned(), after.to_owned())).await?
+        else {
+            unmatched()
+        };
+        Ok(page)
+    }
+
+    /// The images that wait for `name` after the place `after`. They stay there, and the receiver does not notice.
+    ///
+    /// If `is_fresh`, images that were accepted before the call are in the list. Otherwise it is as one of the nodes knows it, which costs
+    /// less.
+    pub async fn waiting(&mut self, name: &str, after: InboxSeq, is_fresh: bool) -> Result<WaitingPage, ClientError> {
+        let Answer::Waiting(page) =
+            self.ask("listing images", Question::Waiting(name.to_owned(), after, is_fresh)).await?
+        else {
+            unmatched()
+        };
+        Ok(page)
+    }
+
+    /// As `waiting` without `is_fresh`. If no image is past `after`, it first waits until one comes or images leave the inbox, at
+    /// most for `timeout` or a few seconds. Call it in a loop: a node of the first release cannot wait, so calls to one begin with
+    /// a pause.
+    pub async fn watch(&mut self, name: &str, after: InboxSeq, timeout: Duration) -> Result<WaitingPage, ClientError> {
+        // Before version 9, each watch ends the one before it on its connection.
+        if self.node <= Version::FIRST || self.node < Version::WORKERS && !matches!(self.route, Route::Own(_)) {
+            self.runtime.sleep(POLL_PAUSE.min(timeout)).await;
+        }
+        let question = Question::Watch(name.to_owned(), after, self.wait_ms(timeout));
+        let Answer::Waiting(page) = self.ask("waiting for images", question).await? else { unmatched() };
+        Ok(page)
+    }
+
+    /// Some of the images that wait, as one of the nodes knows them. They stay there.
+    pub async fn search(&mut self, search: &Search) -> Result<Found, ClientError> {
+        // An older node would close the connection without a word.
+        if self.enabled < Version::SEARCH {
+            let status = self.status().await?;
+            self.enabled = self.enabled.max(status.enabled);
+            if status.version < Version::SEARCH {
+                let text = format!("searching needs a newer version: upgrade {}", status.node);
+                return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
+            }
+        }
+        let Answer::Found(found) = self.ask("searching the inbox", Question::Search(search.clone())).await? else {
+            unmatched()
+        };
+        Ok(found)
+    }
+
+    /// Reads a piece of an image that waits for `name`: from `offset`, a multiple of `CHUNK_BYTES_MAX`, to the next one or the
+    /// image's end. The image stays there.
+    pub async fn peek(&mut self, name: &str, seq: InboxSeq, offset: u64) -> Result<Vec<u8>, ClientError> {
+        Ok(self.peek_placed(name, seq, offset).await?.0)
+    }
+
+    /// As `peek`, and tells which image the bytes are of, unless the node is of the first release.
+    pub async fn peek_placed(
+        &mut self,
+        name: &str,
+        seq: InboxSeq,
+        offset: u64,
+    ) -> Result<(Vec<u8>, Option<PlacedImage>), ClientError> {
+        self.ask_for_piece(Question::Peek(name.to_owned(), seq, offset)).await
+    }
+
+    pub(in crate::shell) async fn ask_for_piece(
+        &mut self,
+        question: Question,
+    ) -> Result<(Vec<u8>, Option<PlacedImage>), ClientError> {
+        let mut reply = self.request(question).await?;
+        let piece = (std::mem::take(&mut reply.body), reply.placed.take().map(|placed| *placed));
+        reply.into_answer("reading an image", self.deadline).map(|_| piece)
+    }
+
+    /// What the cluster remembers of the last image with an ETag that `sender` sent to `name` under that path: see `proto::slips`.
+    pub async fn slip(
+        &mut self,
+        sender: &str,
+        name: &str,
+        path: &str,
+    ) -> Result<Option<proto::slips::Slip>, ClientError> {
+        let invalid = |reason| ClientError::NameInvalid { name: sender.to_owned(), reason };
+        proto::name::check_name(sender).map_err(invalid)?;
+        if self.enabled < Version::SLIPS && self.ask_enabled().await? < Version::SLIPS {
+            let text = "this needs a newer version on all nodes: upgrade those that `helio status` names".to_owned();
+            return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
+        }
+        // No image has a longer one, or an empty one.
+        let path = if path.len() > proto::limits::PATH_BYTES_MAX { "" } else { path };
+        let question = Question::Slip(sender.to_owned(), name.to_owned(), path.to_owned());
+        let Answer::Slip(slip) = self.ask("asking for an image", question).await? else { unmatched() };
+        Ok(slip)
+    }
+
+    /// The status of the inbox of `name`, from the leader.
+    pub async fn inbox(&mut self, name: &str) -> Result<InboxStatus, ClientError> {
+        Ok(self.ask_about_inbox(InboxRequest::LookUp(name)).await?.left)
+    }
+
+    /// Deletes the images that wait in an inbox up to and including `upto`, as if their receiver had acknowledged them.
+    /// So they are retained, unlike with `delete_waiting`. Their other receivers still get them. `on_progress` gets the total so far after each part.
+    pub async fn drop_images(
+        &mut self,
+        inbox: &InboxStatus,
+        upto: InboxSeq,
+        on_progress: impl FnMut(&InboxDropped),
+    ) -> Result<InboxDropped, ClientError> {
+        self.drop_all(inbox, upto, false, on_progress).await
+    }
+
+    /// Removes an inbox and its name. If images wait there and `with_images` is not set, nothing happens, and the answer says
+    /// how many are left. The name may be registered again; what was accepted before never arrives there.
+    pub async fn unregister(
+        &mut self,
+        inbox: &InboxStatus,
+        with_images: bool,
+        on_progress: impl FnMut(&InboxDropped),
+    ) -> Result<InboxDropped, ClientError> {
+        let upto = if with_images { InboxSeq(u64::MAX) } else { InboxSeq(0) };
+        self.drop_all(inbox, upto, true, on_progress).await
+    }
+
+    /// Waits until all receivers of an image have acknowledged it, at most for `timeout`, and returns how many have
+    /// not. Receivers that were unregistered, or whose copy was dropped, do not count. `records` are those of the
+    /// image's `Receipt`.
+    pub async fn wait_received(&mut self, records: &[LogIndex], timeout: Duration) -> Result<u32, ClientError> {
+        Ok(self.wait_settled(records, timeout).await?.missing)
+    }
+
+    /// As `wait_received`, and also tells for how many receivers the image was deleted instead.
+    pub async fn wait_settled(&mut self, records: &[LogIndex], timeout: Duration) -> Result<Settled, ClientError> {
+        let until = Instant::now().checked_add(timeout);
+        loop {
+            let left = until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
+            let wait_ms = self.wait_ms(left);
+            let settled =
+                match self.ask("waiting for the receivers", Question::Received(records.to_vec(), wait_ms)).await? {
+                    Answer::Received(missing) => Settled { missing, deleted: 0 },
+                    Answer::Deleted(missing, deleted) => Settled { missing, deleted },
+                    _ => unmatched(),
+                };
+            if settled.missing == 0 || left.is_zero() {
+                return Ok(settled);
+            }
+        }
+    }
+
+    /// For the next calls, unless the connection is shared.
+    pub(in crate::shell) fn set_deadline(&mut self, deadline: Option<Duration>) {
+        match &mut self.route {
+            Route::Own(requests) => {
+                self.deadline = deadline;
+                requests.session.deadline_us =
+                    deadline.map(|deadline| u64::try_from(deadline.as_micros()).unwrap_or(u64::MAX));
+            }
+            #[cfg(feature = "tokio")]
+            Route::Shared(_) => {}
+        }
+    }
+
+    /// How long a node may wait. It must answer before this client gives up.
+    pub(in crate::shell) fn wait_ms(&self, wanted: Duration) -> u32 {
+        let wait = wanted.min(self.deadline.map_or(wanted, |deadline| deadline / 2));
+        u32::try_from(wait.as_millis()).unwrap_or(u32::MAX)
+    }
+
+    async fn drop_all(
+        &mut self,
+        inbox: &InboxStatus,
+        upto: InboxSeq,
+        unregister: bool,
+        mut on_progress: impl FnMut(&InboxDropped),
+    ) -> Result<InboxDropped, ClientError> {
+        let mut all = InboxDropped { images: 0, bytes: 0, left: inbox.clone() };
+        loop {
+            let drop = InboxDrop { name: inbox.name.clone(), inbox: inbox.inbox, upto, unregister };
+            match self.ask_about_inbox(InboxRequest::Drop(&drop)).await {
+                Ok(part) => {
+                    (all.images, all.bytes) = (all.images + part.images, all.bytes + part.bytes);
+                    all.left = part.left;
+                }
+                // The inbox is already gone: the answer to an earlier attempt was lost.
+                Err(ClientError::Refused { refusal: Refusal::UnknownReceiver, .. }) if unregister => {
+                    (all.left.images, all.left.bytes) = (0, 0);
+                }
+                Err(error) => return Err(error),
+            }
+            if all.left.images == 0 || all.left.acked >= upto {
+                return Ok(all);
+            }
+            on_progress(&all);
+        }
+    }
+
+    async fn ask_about_inbox(&mut self, request: InboxRequest<'_>) -> Result<InboxDropped, ClientError> {
+        let Answer::Dropped(dropped) = self.ask("asking for the inbox", Question::Drop(request.into())).await? else {
+            unmatched()
+        };
+        Ok(dropped)
+    }
+
+    pub(crate) async fn ask(&mut self, what: &'static str, question: Question) -> Result<Answer, ClientError> {
+        let since = Instant::now();
+        let reply = self.request(question).await?;
+        tracing::debug!(what, elapsed_us = since.elapsed().as_micros() as u64, "asked");
+        reply.into_answer(what, self.deadline)
+    }
+
+    /// The bodies of several answers, unchecked. That of a refusal is empty. A shared connection is not asked.
+    pub(in crate::shell) async fn ask_for_pieces(&mut self, questions: Vec<Question>) -> Vec<Vec<u8>> {
+        match &mut self.route {
+            Route::Own(requests) => requests.ask_all(questions).await.into_iter().map(|reply| reply.body).collect(),
+            #[cfg(feature = "tokio")]
+            Route::Shared(_) => Vec::new(),
+        }
+    }
+
+    async fn request(&mut self, question: Question) -> Result<Reply, ClientError> {
+        let reply = match &mut self.route {
+            // Boxed, so that the many calls that wait on a shared connection stay small.
+            Route::Own(requests) => Box::pin(requests.ask(question)).await,
+            #[cfg(feature = "tokio")]
+            Route::Shared(multiplexer) => multiplexer.ask(question).await?,
+        };
+        self.cluster = reply.cluster;
+        self.enabled = self.enabled.max(reply.enabled);
+        self.node = reply.node;
+        Ok(reply)
+    }
+}
+
+/// For an answer of another kind than its question.
+pub(in crate::shell) fn unmatched() -> ! {
+    unreachable!("the session matches answers to questions")
+}

@@ -1,0 +1,55 @@
+//! Which version a cluster has enabled, for a client that was welcomed before it had enabled all.
+
+use std::time::Instant;
+
+use async_lock::Mutex;
+use proto::versions::Version;
+
+use crate::error::ClientError;
+use crate::limits::{ENABLED_KNOWN, ENABLING_PAUSE};
+use crate::shell::administration::client::AsyncClient;
+use crate::shell::transport::options::Options;
+use crate::shell::transport::runtime::Runtime;
+use crate::troubles::Troubles;
+
+/// Asks a node, and remembers its answer for a moment.
+#[derive(Debug)]
+pub(in crate::shell) struct Enabling {
+    options: Options,
+    known: Mutex<Option<(Version, Instant)>>,
+}
+
+impl Enabling {
+    pub fn new(options: &Options) -> Enabling {
+        Enabling { options: Options { idempotency_key: None, ..options.clone() }, known: Mutex::default() }
+    }
+
+    /// The enabled version. While the cluster may be about to enable another, it waits for that, up to the options' deadline.
+    pub async fn ask(&self, runtime: Runtime) -> Result<Version, ClientError> {
+        let mut known = self.known.lock().await;
+        if let Some((version, _)) = known.filter(|(_, at)| at.elapsed() < ENABLED_KNOWN) {
+            return Ok(version);
+        }
+        let version = AsyncClient::on(runtime, self.options.clone())?.ask_enabled().await?;
+        Ok(known.insert((version, Instant::now())).0)
+    }
+}
+
+impl AsyncClient {
+    /// See `Enabling::ask`.
+    pub(in crate::shell) async fn ask_enabled(&mut self) -> Result<Version, ClientError> {
+        let began = Instant::now();
+        loop {
+            let status = self.status().await?;
+            if !status.is_enabling {
+                self.enabled = self.enabled.max(status.enabled);
+                return Ok(self.enabled);
+            }
+            if let Some(deadline) = self.deadline.filter(|deadline| began.elapsed() >= *deadline) {
+                let (what, seconds) = ("waiting for the cluster to enable its version", deadline.as_secs());
+                return Err(ClientError::TimedOut { what, seconds, troubles: Troubles::default() });
+            }
+            self.runtime.sleep(ENABLING_PAUSE).await;
+        }
+    }
+}

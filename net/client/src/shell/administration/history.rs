@@ -1,0 +1,162 @@
+//! The calls of a `Client` about history: what is retained, finding and reading images, and deleting them for good.
+//!
+//! Until all nodes are upgraded to protocol 9, they are refused with `Refusal::VersionUnsupported`, unless they say otherwise.
+
+use std::time::Duration;
+
+use client_macros::blocking;
+use proto::error::Refusal;
+use proto::finding::{Findings, FoundImage, Query};
+use proto::history::{Histories, HistoryAction, HistoryChange, Retention};
+use proto::ids::{InboxId, InboxSeq};
+use proto::inboxes::{InboxStatus, PlacedImage};
+use proto::versions::Version;
+
+use crate::error::ClientError;
+use crate::request::{Answer, Question};
+use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+use crate::shell::administration::reading::Pieces;
+
+#[blocking(Client)]
+impl AsyncClient {
+    /// What is retained, as one of the nodes knows it. A cluster that is not upgraded retains nothing.
+    pub async fn histories(&mut self) -> Result<Histories, ClientError> {
+        let mut inboxes = Vec::new();
+        if self.enabled < Version::HISTORY && self.status().await?.enabled < Version::HISTORY {
+            return Ok(Histories::default());
+        }
+        let mut first = InboxId(0);
+        loop {
+            let Answer::Histories(mut page, next) = self.ask("listing history", Question::Histories(first)).await?
+            else {
+                unmatched()
+            };
+            inboxes.append(&mut page.inboxes);
+            if next <= first {
+                page.inboxes = inboxes;
+                return Ok(page);
+            }
+            first = next;
+        }
+    }
+
+    /// Sets what an inbox retains; `None` for the cluster's default. What is over the new limits is deleted at once.
+    pub async fn retain(&mut self, inbox: &InboxStatus, retention: Option<Retention>) -> Result<(), ClientError> {
+        self.change_history(change_of(inbox, HistoryAction::Retain { retention })).await.map(drop)
+    }
+
+    /// Sets for how long all other inboxes retain; zero turns that off. What is older is deleted at once.
+    pub async fn retain_by_default(&mut self, time: Duration) -> Result<(), ClientError> {
+        let for_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        self.change_history(HistoryChange::of_cluster(HistoryAction::RetainByDefault { for_ms })).await.map(drop)
+    }
+
+    /// The next images that fit. `Query::after` goes on from there, also after an empty answer.
+    pub async fn find(&mut self, query: &Query) -> Result<Findings, ClientError> {
+        self.require_history().await?;
+        let Answer::Findings(findings) = self.ask("searching", Question::Query(Box::new(query.clone()))).await? else {
+            unmatched()
+        };
+        Ok(findings)
+    }
+
+    /// The first `count` images that fit.
+    pub async fn find_first(&mut self, query: &Query, count: usize) -> Result<Vec<FoundImage>, ClientError> {
+        let mut images = Vec::new();
+        let mut rest = Some(query.clone());
+        while let Some(mut query) = rest.filter(|_| images.len() < count) {
+            query.limit = (query.limit as usize).min(count - images.len()) as u32;
+            let page = self.find(&query).await?;
+            rest = query.after(&page);
+            images.extend(page.images);
+        }
+        Ok(images)
+    }
+
+    /// Gives the bytes of an image that was found to `take`, piece by piece. The last piece is only given if all were right. A sealed
+    /// image stays sealed.
+    pub async fn read_found<E: From<ClientError>>(
+        &mut self,
+        image: &FoundImage,
+        mut take: impl FnMut(Vec<u8>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let Some(at) = image.receivers.iter().find(|at| at.place.0 > 0) else {
+            let text = format!("no inbox has image {} any more", image.image);
+            return Err(ClientError::Refused { refusal: Refusal::NotWaiting, text }.into());
+        };
+        let mut pieces = Pieces::new(self, &at.name, at.place, image.fingerprint).with_history();
+        while let Some(piece) = pieces.next().await? {
+            take(piece)?;
+        }
+        Ok(())
+    }
+
+    /// As `peek_placed`, of an image that waits or is retained. It works in every cluster.
+    pub async fn peek_history(
+        &mut self,
+        name: &str,
+        place: InboxSeq,
+        offset: u64,
+    ) -> Result<(Vec<u8>, Option<PlacedImage>), ClientError> {
+        self.ask_for_piece(Question::PeekHistory(name.to_owned(), place, offset)).await
+    }
+
+    /// Deletes the images that wait in an ordered inbox up to a place, without retaining them. Returns how many.
+    pub async fn delete_waiting(&mut self, inbox: &InboxStatus, upto: InboxSeq) -> Result<u64, ClientError> {
+        self.change_history(change_of(inbox, HistoryAction::DeleteWaiting { upto: seen_upto(inbox, upto) })).await
+    }
+
+    /// Deletes the images that an inbox retains up to a place. Returns how many.
+    pub async fn delete_retained(&mut self, inbox: &InboxStatus, upto: InboxSeq) -> Result<u64, ClientError> {
+        self.change_history(change_of(inbox, HistoryAction::DeleteRetained { upto: seen_upto(inbox, upto) })).await
+    }
+
+    /// With an administrator's key: frees the bytes of an image, and removes it and all that share them from every inbox. Returns from
+    /// how many places. One that waits behind others in an ordered inbox keeps its place, and is delivered as damaged: see `ERASED_TYPE`.
+    ///
+    /// Its results stay, and so does what receivers and other clusters have got. Freed blocks are not overwritten at once.
+    pub async fn erase(&mut self, image: &FoundImage) -> Result<u64, ClientError> {
+        let action = HistoryAction::Erase { record: image.original_record, original: image.original };
+        self.change_history(HistoryChange::of_cluster(action)).await
+    }
+
+    /// Removes an image from one inbox, and from no other. Returns whether it was there.
+    pub async fn erase_in(&mut self, inbox: &InboxStatus, image: &FoundImage) -> Result<bool, ClientError> {
+        let action = HistoryAction::Erase { record: image.record, original: image.original };
+        Ok(self.change_history(change_of(inbox, action)).await? > 0)
+    }
+
+    /// An older node would close the connection without a word.
+    pub(in crate::shell) async fn require_history(&mut self) -> Result<(), ClientError> {
+        if self.enabled >= Version::HISTORY || self.ask_enabled().await? >= Version::HISTORY {
+            return Ok(());
+        }
+        let text = "history needs a newer version on all nodes: upgrade those that `helio status` names";
+        Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text: text.to_owned() })
+    }
+
+    async fn change_history(&mut self, change: HistoryChange) -> Result<u64, ClientError> {
+        self.require_history().await?;
+        let mut images = 0;
+        loop {
+            let Answer::InboxChanged(changed) =
+                self.ask("changing history", Question::ChangeHistory(change.clone())).await?
+            else {
+                unmatched()
+            };
+            images += changed.images;
+            if !changed.is_unfinished {
+                return Ok(images);
+            }
+        }
+    }
+}
+
+fn change_of(inbox: &InboxStatus, body: HistoryAction) -> HistoryChange {
+    HistoryChange { name: inbox.name.clone(), inbox: inbox.inbox, body }
+}
+
+/// A repeated request must not delete what has come since the status was taken.
+fn seen_upto(inbox: &InboxStatus, upto: InboxSeq) -> InboxSeq {
+    upto.min(InboxSeq(inbox.acked.0 + inbox.images))
+}

@@ -1,0 +1,129 @@
+//! The calls of a `Client` for restricted keys, and for signing in to the console.
+//!
+//! Until all nodes are upgraded to protocol 9, those that make a key are refused with `Refusal::VersionUnsupported`.
+
+use client_macros::blocking;
+use proto::client::ClientRequest;
+use proto::error::Refusal;
+use proto::grants::{Grant, KeyId};
+use proto::ids::RequestId;
+use proto::terms::{Secret, SignInStep};
+use proto::versions::Version;
+
+use crate::credentials::TOKEN_BYTES;
+use crate::error::ClientError;
+use crate::request::{Answer, Question};
+use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+
+/// All that a cluster knows about a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KnownKey {
+    /// What it allows.
+    pub grant: Grant,
+    /// See `Client::grant_restricted`.
+    pub is_restricted: bool,
+    /// Of a sign-in link or its token: the key that made it.
+    pub parent: Option<KeyId>,
+}
+
+/// A token for the console, or the code in a sign-in link. It lasts 12 hours at most, and ends with the key that made it.
+#[derive(Clone, Debug)]
+pub struct SignInKey(Secret);
+
+impl SignInKey {
+    /// A new one, which no cluster knows yet.
+    pub fn random() -> SignInKey {
+        let mut bytes = [0; TOKEN_BYTES];
+        getrandom::fill(&mut bytes).expect("Linux has random numbers");
+        SignInKey(Secret(bytes))
+    }
+
+    /// From 64 hex digits.
+    pub fn parse(text: &str) -> Option<SignInKey> {
+        let digits: Vec<u32> = text.chars().map(|digit| digit.to_digit(16)).collect::<Option<_>>()?;
+        let digits: [u32; 2 * TOKEN_BYTES] = digits.try_into().ok()?;
+        Some(SignInKey(Secret(std::array::from_fn(|at| (digits[2 * at] * 16 + digits[2 * at + 1]) as u8))))
+    }
+
+    /// Its 64 hex digits.
+    pub fn reveal(&self) -> String {
+        self.0.0.map(|byte| format!("{byte:02x}")).concat()
+    }
+
+    /// By what the cluster knows it.
+    pub fn id(&self) -> KeyId {
+        self.0.id()
+    }
+}
+
+#[blocking(Client)]
+impl AsyncClient {
+    /// All keys but revoked tokens, in the order of their ids.
+    pub async fn keys(&mut self) -> Result<Vec<KnownKey>, ClientError> {
+        let mut all: Vec<KnownKey> = Vec::new();
+        loop {
+            let question = Question::Keys(all.last().map(|last| last.grant.key));
+            let Answer::Keys(page, terms) = self.ask("asking for the keys", question).await? else { unmatched() };
+            let is_over = !page.more || page.grants.is_empty();
+            for grant in page.grants {
+                let own = terms.iter().find(|terms| terms.key == grant.key).copied().unwrap_or_default();
+                all.push(KnownKey { grant, is_restricted: own.is_restricted, parent: own.parent });
+            }
+            if is_over {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Grants a key that may not change the rules or public keys of its receivers, nor unregister them. No later grant lifts that.
+    pub async fn grant_restricted(&mut self, grant: Grant) -> Result<(), ClientError> {
+        let request = ClientRequest::Restrict { request: RequestId(1), grant: grant.clone() };
+        request
+            .check()
+            .map_err(|error| ClientError::Refused { refusal: Refusal::BadRequest, text: error.to_string() })?;
+        self.require_terms().await?;
+        self.ask("making the key", Question::Restrict(grant)).await.map(drop)
+    }
+
+    /// Gives `token` the rights of this client's key.
+    pub async fn sign_in(&mut self, token: &SignInKey) -> Result<(), ClientError> {
+        self.require_terms().await?;
+        self.ask("signing in", Question::SignIn(SignInStep::Token, token.0)).await.map(drop)
+    }
+
+    /// Makes `code` a key that can only be redeemed, once, for a token with the rights of this client's key.
+    pub async fn make_sign_in_link(&mut self, code: &SignInKey) -> Result<(), ClientError> {
+        self.require_terms().await?;
+        self.ask("making the sign-in link", Question::SignIn(SignInStep::Link, code.0)).await.map(drop)
+    }
+
+    /// Exchanges this client's key, the code of a link, for `token`. That may close the connection before it is answered: after
+    /// `Refusal::NotPermitted`, only trying the token tells whether it worked.
+    pub async fn redeem_sign_in_link(&mut self, token: &SignInKey) -> Result<(), ClientError> {
+        self.ask("signing in", Question::SignIn(SignInStep::Redeem, token.0)).await.map(drop)
+    }
+
+    /// Revokes a token, or a link and its token. Returns `false` unless it is a sign-in that this client's key has made, or is.
+    pub async fn sign_out(&mut self, key: &SignInKey) -> Result<bool, ClientError> {
+        let question = Question::SignIn(SignInStep::End, key.0);
+        match async {
+            self.require_terms().await?;
+            self.ask("signing out", question).await
+        }
+        .await
+        {
+            Err(ClientError::Refused { refusal: Refusal::BadRequest | Refusal::VersionUnsupported, .. }) => Ok(false),
+            answer => answer.map(|_| true),
+        }
+    }
+
+    /// An older node would close the connection without a word.
+    async fn require_terms(&mut self) -> Result<(), ClientError> {
+        if self.enabled >= Version::TERMS || self.ask_enabled().await? >= Version::TERMS {
+            return Ok(());
+        }
+        let text = "such a key needs a newer version on all nodes: upgrade those that `helio status` names";
+        Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text: text.to_owned() })
+    }
+}

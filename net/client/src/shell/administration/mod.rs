@@ -1,0 +1,23 @@
+//! Calls that ask one question each. Most are methods of `Client`.
+//!
+//! | file | has |
+//! |---|---|
+//! | `client` | the type; registering, lists and status |
+//! | `pools`, `postponing` | an inbox's rules, single images of a pool, and limits that begin later |
+//! | `history`, `replay`, `reading` | finding, erasing and sending again; reading an image that stays |
+//! | `keys`, `links`, `routes` | keys, other clusters, and routes |
+//! | `one_node`, `enabling` | questions to one certain node; the version that is enabled |
+//! | `probe` | the load of commit measurements |
+
+pub mod client;
+pub(crate) mod enabling;
+pub(crate) mod history;
+pub(crate) mod keys;
+pub mod links;
+pub(crate) mod one_node;
+pub(crate) mod pools;
+pub(crate) mod postponing;
+pub mod probe;
+pub(crate) mod reading;
+pub(crate) mod replay;
+pub(crate) mod routes;

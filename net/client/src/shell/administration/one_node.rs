@@ -1,0 +1,125 @@
+//! Calls that ask one certain node, once. Connecting, the handshake and the answer may take `timeout` each.
+
+use std::time::{Duration, Instant};
+
+use futures_lite::future::block_on;
+use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
+use proto::condition::Condition;
+use proto::error::Refusal;
+use proto::ids::{ClusterId, NodeId, RequestId};
+use proto::versions::Version;
+
+use crate::credentials::KeySource;
+use crate::error::ClientError;
+use crate::session::ConnectFailure;
+use crate::shell::transport::connection::Connection;
+use crate::shell::transport::runtime::Runtime;
+
+/// All that a node says about itself. [`crate::health`] judges it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct NodeReport {
+    /// Its state.
+    pub status: NodeStatus,
+    /// Its faults; `None` from a node before `Version::HEALTH`.
+    pub condition: Option<Condition>,
+    /// Only over an encrypted connection.
+    pub certificate: Option<Vec<u8>>,
+}
+
+/// Asks the node at `address` for its status and condition, without trying again.
+pub fn report_of(
+    address: &str,
+    key: Option<&KeySource>,
+    cluster: ClusterId,
+    timeout: Duration,
+) -> Result<NodeReport, ClientError> {
+    block_on(async { Call::open(Runtime::Threads, address, key, cluster, timeout).await?.report().await })
+}
+
+#[cfg(feature = "tokio")]
+impl NodeReport {
+    /// [`report_of`] for tokio.
+    pub async fn fetch(
+        address: &str,
+        key: Option<&KeySource>,
+        cluster: ClusterId,
+        timeout: Duration,
+    ) -> Result<NodeReport, ClientError> {
+        Call::open(Runtime::Tokio, address, key, cluster, timeout).await?.report().await
+    }
+}
+
+/// Makes `node`, at `address`, give up the copies that it cannot read now. Images that have no other copy are lost for good.
+pub fn give_up_unreadable(
+    node: NodeId,
+    address: &str,
+    key: Option<&KeySource>,
+    cluster: ClusterId,
+    timeout: Duration,
+) -> Result<(), ClientError> {
+    let mut call = block_on(Call::open(Runtime::Threads, address, key, cluster, timeout))?;
+    if block_on(call.report())?.condition.is_none() {
+        let text = format!("this needs version {}: upgrade {node}", Version::HEALTH);
+        return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
+    }
+    let request = ClientRequest::GiveUp { request: RequestId(2), node };
+    block_on(call.ask(&request, |reply| matches!(reply, ClientReply::ProbeDone { .. }).then_some(())))
+}
+
+struct Call<'a> {
+    address: &'a str,
+    connection: Connection,
+    timeout: Duration,
+}
+
+impl<'a> Call<'a> {
+    async fn open(
+        runtime: Runtime,
+        address: &'a str,
+        key: Option<&KeySource>,
+        cluster: ClusterId,
+        timeout: Duration,
+    ) -> Result<Call<'a>, ClientError> {
+        match Connection::open_in_steps(runtime, address, key, (Target::Any, cluster), timeout, || {}).await {
+            Ok((connection, _)) => Ok(Call { address, connection, timeout }),
+            Err(ConnectFailure::Unreachable { text }) => Err(ClientError::Connection { address: address.into(), text }),
+            Err(ConnectFailure::Refused { refusal, text, .. }) => Err(ClientError::Refused { refusal, text }),
+        }
+    }
+
+    async fn report(&mut self) -> Result<NodeReport, ClientError> {
+        let (status, condition) = self
+            .ask(&ClientRequest::Status { request: RequestId(1) }, |reply| match reply {
+                ClientReply::Status { status, condition, .. } => Some((*status, condition.map(|condition| *condition))),
+                _ => None,
+            })
+            .await?;
+        Ok(NodeReport { status, condition, certificate: self.connection.certificate() })
+    }
+
+    /// Waits for the reply that `pick` takes. Others say that the members changed meanwhile.
+    async fn ask<T>(
+        &mut self,
+        request: &ClientRequest,
+        pick: impl Fn(ClientReply) -> Option<T>,
+    ) -> Result<T, ClientError> {
+        let failed = |text: String| ClientError::Connection { address: self.address.to_owned(), text };
+        let connection = &mut self.connection;
+        connection.queue(request, &[]).and_then(|()| connection.push()).map_err(|error| failed(error.to_string()))?;
+        let until = Instant::now() + self.timeout;
+        loop {
+            let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
+            let reply =
+                connection.next(&mut Vec::new(), Some(left)).await.map_err(|error| failed(error.to_string()))?;
+            if let Some(ClientReply::Failure { refusal, text, .. }) = reply {
+                return Err(ClientError::Refused { refusal, text });
+            }
+            match reply.map(&pick) {
+                Some(Some(answer)) => return Ok(answer),
+                Some(None) if Instant::now() < until => {}
+                Some(None) | None => return Err(failed("connected, but the node did not answer".to_owned())),
+            }
+        }
+    }
+}

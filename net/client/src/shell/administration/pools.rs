@@ -1,0 +1,156 @@
+//! The calls of a `Client` that change an inbox: its rules, and single images of a pool.
+
+use client_macros::blocking;
+use proto::batches::{LeasedImage, Leases};
+use proto::error::Refusal;
+use proto::ids::{InboxId, InboxSeq};
+use proto::inboxes::InboxStatus;
+use proto::name::check_name;
+use proto::pools::{InboxAction, InboxChange, InboxChanged, PLACES_MAX};
+use proto::rules::Rules;
+use proto::versions::Version;
+use proto::workers::WorkerFacts;
+
+use crate::error::ClientError;
+use crate::request::{Answer, Question};
+use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+
+pub(in crate::shell) const TEXT_OF_NO_POOLS: &str =
+    "pools and limits of inboxes need a newer version on all nodes: upgrade those that `helio status` names";
+
+/// What a worker's request has leased.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Taken {
+    /// In the order of their leases.
+    pub images: Vec<LeasedImage>,
+    /// How long the leases last from now.
+    pub lease_ms: u64,
+    /// The first lease has no image any more, and never gets another.
+    pub is_over: bool,
+    /// If the leases run out, that costs no attempt. Only such images should wait behind others.
+    pub is_shared: bool,
+}
+
+#[blocking(Client)]
+impl AsyncClient {
+    /// Registers a name unless it is known, and changes its rules: see `Rules`. With `is_pool` a new name becomes a pool, and a known
+    /// one must be one. `public` is as for `register_sealed`, or empty.
+    pub async fn configure(
+        &mut self,
+        name: &str,
+        is_pool: bool,
+        rules: Rules,
+        public: &str,
+    ) -> Result<InboxId, ClientError> {
+        check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
+        let body = InboxAction::Configure { is_pool, rules, seal: public.to_owned() };
+        Ok(self.change_inbox(name, InboxId(0), body).await?.inbox)
+    }
+
+    /// Lets failed images of a pool wait again, without attempts. Returns how many of them had failed.
+    pub async fn retry(&mut self, pool: &InboxStatus, places: &[InboxSeq]) -> Result<u64, ClientError> {
+        self.change_places(pool, places, |places| InboxAction::Revive { places }).await
+    }
+
+    /// Deletes images of a pool, unless they are leased. Returns how many.
+    pub async fn discard(&mut self, pool: &InboxStatus, places: &[InboxSeq]) -> Result<u64, ClientError> {
+        self.change_places(pool, places, |places| InboxAction::Discard { places, is_received: false, lease: 0 }).await
+    }
+
+    /// One change, as it is. A `Worker` does that for a program.
+    pub async fn change_inbox(
+        &mut self,
+        name: &str,
+        inbox: InboxId,
+        body: InboxAction,
+    ) -> Result<InboxChanged, ClientError> {
+        self.change_inbox_as(name, inbox, body, None).await
+    }
+
+    /// As `change_inbox`. If a worker says who it is, its wait for a lease ends without an image when one comes: ask again.
+    pub async fn change_inbox_as(
+        &mut self,
+        name: &str,
+        inbox: InboxId,
+        body: InboxAction,
+        worker: Option<WorkerFacts>,
+    ) -> Result<InboxChanged, ClientError> {
+        if matches!(body, InboxAction::Lease { .. }) && worker.as_ref().is_some_and(|worker| worker.batch > 0) {
+            return Err(ClientError::Refused {
+                refusal: Refusal::BadRequest,
+                text: "this call leases one image: leave `batch` at 0".to_owned(),
+            });
+        }
+        let Answer::InboxChanged(changed) = self.ask_to_change(name, inbox, body, worker).await? else { unmatched() };
+        Ok(changed)
+    }
+
+    /// As `change_inbox_as`, and a lease may be one of a batch: see `WorkerFacts::batch`.
+    pub async fn work(
+        &mut self,
+        name: &str,
+        inbox: InboxId,
+        body: InboxAction,
+        worker: WorkerFacts,
+    ) -> Result<Taken, ClientError> {
+        let lease = if let InboxAction::Lease { lease, .. } = body { lease } else { 0 };
+        match self.ask_to_change(name, inbox, body, Some(worker)).await? {
+            Answer::Leased(Leases { images, lease_ms, is_over }) => {
+                let work = images.first().and_then(|first| first.image.work.as_ref());
+                let is_shared = work.is_some_and(|work| work.attempts == 1 && work.reason.is_empty());
+                Ok(Taken { images, lease_ms, is_over, is_shared })
+            }
+            Answer::InboxChanged(InboxChanged { leased, lease_ms, is_over, .. }) => {
+                let images = Vec::from_iter(leased.map(|image| LeasedImage { lease, image: *image }));
+                Ok(Taken { images, lease_ms, is_over, is_shared: false })
+            }
+            _ => unmatched(),
+        }
+    }
+
+    async fn ask_to_change(
+        &mut self,
+        name: &str,
+        inbox: InboxId,
+        body: InboxAction,
+        worker: Option<WorkerFacts>,
+    ) -> Result<Answer, ClientError> {
+        // An older node would close the connection without a word.
+        if self.enabled < Version::POOLS && self.ask_enabled().await? < Version::POOLS {
+            return Err(ClientError::Refused {
+                refusal: Refusal::VersionUnsupported,
+                text: TEXT_OF_NO_POOLS.to_owned(),
+            });
+        }
+        let change = InboxChange { name: name.to_owned(), inbox, body };
+        change
+            .check_with(worker.as_ref())
+            .map_err(|error| ClientError::Refused { refusal: Refusal::BadRequest, text: error.to_string() })?;
+        let what = if change.body.is_work() { "working on the pool" } else { "changing the inbox" };
+        let question = match worker {
+            Some(worker) => Question::Work(change, Box::new(worker)),
+            None => Question::ChangeInbox(change),
+        };
+        self.ask(what, question).await
+    }
+
+    async fn change_places(
+        &mut self,
+        pool: &InboxStatus,
+        places: &[InboxSeq],
+        action: fn(Vec<InboxSeq>) -> InboxAction,
+    ) -> Result<u64, ClientError> {
+        let mut images = 0;
+        for part in places.chunks(PLACES_MAX) {
+            loop {
+                let changed = self.change_inbox(&pool.name, pool.inbox, action(part.to_vec())).await?;
+                images += changed.images;
+                if !changed.is_unfinished {
+                    break;
+                }
+            }
+        }
+        Ok(images)
+    }
+}

@@ -1,0 +1,115 @@
+//! The calls of a `Client` that change limits with care: first see what they delete, and let them begin later.
+//!
+//! Until all nodes are upgraded to protocol 9, they are refused with `Refusal::VersionUnsupported`.
+
+use std::time::Duration;
+
+use client_macros::blocking;
+use proto::error::Refusal;
+use proto::ids::InboxId;
+use proto::inboxes::InboxStatus;
+use proto::postponing::{ALL_INBOXES, Postponement, Tally};
+use proto::rules::Rules;
+use proto::versions::Version;
+
+use crate::error::ClientError;
+use crate::request::{Answer, Question};
+use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+
+/// The waiting images that a change of limits would delete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LimitsPreview {
+    /// How many.
+    pub images: u64,
+    /// Their bytes.
+    pub bytes: u64,
+}
+
+/// A change of limits that has not begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PostponedLimits {
+    /// `None` for the cluster's limits, which hold for every inbox.
+    pub inbox: Option<InboxId>,
+    /// What changes.
+    pub change: Rules,
+    /// Counted from the newest record that the node has applied. Only time in which the cluster has a leader counts.
+    pub begins_in: Duration,
+}
+
+#[blocking(Client)]
+impl AsyncClient {
+    /// What the new or tighter limits in `change` would delete within ten minutes, if nobody received anything. Changes nothing.
+    pub async fn preview_limits(&mut self, name: &str, change: Rules) -> Result<LimitsPreview, ClientError> {
+        self.require_postponing().await?;
+        change.check().map_err(bad_request)?;
+        let mut counted = Tally::default();
+        loop {
+            let question = Question::Preview(name.to_owned(), change, counted);
+            let Answer::Previewed(tally) = self.ask("counting what the limits delete", question).await? else {
+                unmatched()
+            };
+            if !tally.is_unfinished {
+                return Ok(LimitsPreview { images: tally.images, bytes: tally.bytes });
+            }
+            counted = tally;
+        }
+    }
+
+    /// Changes the limits of an inbox after `delay`, which is at most a day. Without an inbox, `max_images` and `max_bytes` change
+    /// the cluster's. Setting a limit meanwhile replaces its postponed value.
+    pub async fn postpone_limits(
+        &mut self,
+        inbox: Option<&InboxStatus>,
+        change: Rules,
+        delay: Duration,
+    ) -> Result<(), ClientError> {
+        self.require_postponing().await?;
+        let postponement = Postponement {
+            name: inbox.map(|inbox| inbox.name.clone()).unwrap_or_default(),
+            inbox: inbox.map_or(ALL_INBOXES, |inbox| inbox.inbox),
+            change,
+            delay_ms: u64::try_from(delay.as_millis()).unwrap_or(u64::MAX),
+        };
+        postponement.check().map_err(bad_request)?;
+        self.ask("postponing the limits", Question::Postpone(postponement)).await.map(drop)
+    }
+
+    /// The postponed changes of the cluster, and of the inboxes that the key may read. A cluster that is not upgraded has none.
+    pub async fn postponed_limits(&mut self) -> Result<Vec<PostponedLimits>, ClientError> {
+        let mut all = Vec::new();
+        if self.enabled < Version::EVIDENCE && self.status().await?.enabled < Version::EVIDENCE {
+            return Ok(all);
+        }
+        let mut first = ALL_INBOXES;
+        loop {
+            let Answer::Postponed(page) = self.ask("listing postponed limits", Question::Postponed(first)).await?
+            else {
+                unmatched()
+            };
+            all.extend(page.changes.iter().map(|postponed| PostponedLimits {
+                inbox: Some(postponed.inbox).filter(|inbox| *inbox != ALL_INBOXES),
+                change: postponed.change,
+                begins_in: Duration::from_millis(postponed.due_ms.saturating_sub(page.now_ms)),
+            }));
+            if page.next <= first {
+                return Ok(all);
+            }
+            first = page.next;
+        }
+    }
+
+    /// An older node would close the connection without a word.
+    async fn require_postponing(&mut self) -> Result<(), ClientError> {
+        if self.enabled >= Version::EVIDENCE || self.ask_enabled().await? >= Version::EVIDENCE {
+            return Ok(());
+        }
+        let text = "postponing limits needs a newer version on all nodes: upgrade those that `helio status` names";
+        Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text: text.to_owned() })
+    }
+}
+
+fn bad_request(error: impl ToString) -> ClientError {
+    ClientError::Refused { refusal: Refusal::BadRequest, text: error.to_string() }
+}

@@ -1,0 +1,81 @@
+//! Reads an image that stays in its inbox, piece by piece, and compares its checksum.
+
+use std::collections::BTreeMap;
+
+use proto::checksum::{crc64, crc64_combine};
+use proto::error::Refusal;
+use proto::ids::{Fingerprint, InboxSeq};
+use proto::limits::CHUNK_BYTES_MAX;
+
+use crate::error::ClientError;
+use crate::request::Question;
+use crate::shell::administration::client::AsyncClient;
+
+/// See the top of this file.
+#[derive(Debug)]
+pub(in crate::shell) struct Pieces<'a> {
+    client: &'a mut AsyncClient,
+    name: &'a str,
+    place: InboxSeq,
+    wanted: Fingerprint,
+    read: Fingerprint,
+    whole: Option<Vec<u8>>,
+    question: fn(String, InboxSeq, u64) -> Question,
+}
+
+impl<'a> Pieces<'a> {
+    pub fn new(client: &'a mut AsyncClient, name: &'a str, place: InboxSeq, wanted: Fingerprint) -> Pieces<'a> {
+        Pieces {
+            client,
+            name,
+            place,
+            wanted,
+            read: Fingerprint { length: 0, checksum: 0 },
+            whole: None,
+            question: Question::Peek,
+        }
+    }
+
+    /// The image may be a retained one.
+    pub fn with_history(self) -> Pieces<'a> {
+        Pieces { question: Question::PeekHistory, ..self }
+    }
+
+    /// With all its bytes, if they were fetched and checked before.
+    pub fn with_whole(self, whole: Option<Vec<u8>>) -> Pieces<'a> {
+        Pieces { read: if whole.is_some() { self.wanted } else { self.read }, whole, ..self }
+    }
+
+    /// The next piece. The last one is only given if all were right.
+    pub async fn next(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
+        if self.read.length == self.wanted.length {
+            return Ok(self.whole.take());
+        }
+        let (piece, _) =
+            self.client.ask_for_piece((self.question)(self.name.to_owned(), self.place, self.read.length)).await?;
+        let length = piece.len() as u64;
+        let checksum = crc64_combine(self.read.checksum, crc64(&piece), length);
+        self.read = Fingerprint { length: self.read.length + length, checksum };
+        if length == 0 || self.read.length >= self.wanted.length && self.read != self.wanted {
+            let text = format!("the bytes at place {} of {:?} are not those of its image", self.place, self.name);
+            return Err(ClientError::Refused { refusal: Refusal::Damaged, text });
+        }
+        Ok(Some(piece))
+    }
+}
+
+/// The bytes of those images that are one piece and come intact. `Pieces` reads the others, and tells what is wrong with them.
+pub(in crate::shell) async fn read_small(
+    client: &mut AsyncClient,
+    name: &str,
+    images: &[(InboxSeq, Fingerprint)],
+) -> BTreeMap<InboxSeq, Vec<u8>> {
+    let small = || images.iter().filter(|(_, wanted)| wanted.length <= CHUNK_BYTES_MAX as u64);
+    let questions = small().map(|(place, _)| Question::Peek(name.to_owned(), *place, 0)).collect();
+    let bodies = client.ask_for_pieces(questions).await;
+    small()
+        .zip(bodies)
+        .filter(|((_, wanted), body)| body.len() as u64 == wanted.length && crc64(body) == wanted.checksum)
+        .map(|((place, _), body)| (*place, body))
+        .collect()
+}

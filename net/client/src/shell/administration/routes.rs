@@ -1,0 +1,113 @@
+//! The calls of a `Client` about routes. A `Sender` needs none: it sends to a route as to an inbox.
+
+use client_macros::blocking;
+use proto::error::Refusal;
+use proto::ids::LogIndex;
+use proto::name::check_name;
+use proto::routes::{Route, RouteChange, RoutePage, RouteStatus};
+use proto::versions::Version;
+
+use crate::error::ClientError;
+use crate::request::{Answer, Question};
+use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+
+/// How often a change is made anew because another one came between.
+const TRIES_MAX: usize = 200;
+
+#[blocking(Client)]
+impl AsyncClient {
+    /// The routes that the key may read or send to, as one of the nodes knows them. That costs no record. A cluster that is not
+    /// upgraded has none.
+    pub async fn routes(&mut self) -> Result<Vec<RouteStatus>, ClientError> {
+        let mut routes = Vec::new();
+        let mut first = String::new();
+        loop {
+            let page = self.route_page(&first, false).await?;
+            routes.extend(page.routes);
+            if page.next <= first {
+                return Ok(routes);
+            }
+            first = page.next;
+        }
+    }
+
+    /// The route of this name, with every change that was confirmed before.
+    pub async fn route(&mut self, name: &str) -> Result<Option<RouteStatus>, ClientError> {
+        Ok(self.route_and_revision(name).await?.0)
+    }
+
+    /// With an administrator's key: changes a route in one step, or makes it. Images that are accepted afterwards follow the new rules.
+    /// A new route that takes the name of an inbox gets that as its default, unless it has one.
+    ///
+    /// `change` may be called again, also on its own result, which it should then leave as it is. If it leaves a new route empty, none is made.
+    ///
+    /// ```no_run
+    /// # use client::{Client, Options, RouteRule};
+    /// let mut client = Client::new(Options::new(["127.0.0.1:7400"]))?;
+    /// client.change_route("line", |route| _ = route.add(&RouteRule::to(["archive", "detect"])))?;
+    /// # Ok::<(), client::ClientError>(())
+    /// ```
+    pub async fn change_route(&mut self, name: &str, mut change: impl FnMut(&mut Route)) -> Result<(), ClientError> {
+        self.replace_route(name, |known| {
+            let mut route = known.cloned().unwrap_or_else(|| Route::new(name));
+            change(&mut route);
+            name.clone_into(&mut route.name);
+            (known.is_some() || route.targets().next().is_some()).then_some(route)
+        })
+        .await
+    }
+
+    /// With an administrator's key: removes a route, if there is one. An inbox of its name gets the images again.
+    pub async fn remove_route(&mut self, name: &str) -> Result<(), ClientError> {
+        self.replace_route(name, |_| None).await
+    }
+
+    async fn replace_route(
+        &mut self,
+        name: &str,
+        mut make: impl FnMut(Option<&Route>) -> Option<Route>,
+    ) -> Result<(), ClientError> {
+        if self.enabled < Version::ROUTES && self.ask_enabled().await? < Version::ROUTES {
+            let text = "routes need a newer version on all nodes: upgrade those that `helio status` names".to_owned();
+            return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
+        }
+        for _ in 0..TRIES_MAX {
+            let (known, revision) = self.route_and_revision(name).await?;
+            // Also without a difference: the key may lack the right, and see nothing.
+            let wanted = make(known.as_ref().map(|known| &*known.route));
+            let change = RouteChange {
+                revision,
+                is_removed: wanted.is_none(),
+                route: wanted.unwrap_or_else(|| Route::new(name)).into(),
+            };
+            let Answer::InboxChanged(changed) = self.ask("changing the route", Question::ChangeRoute(change)).await?
+            else {
+                unmatched()
+            };
+            if !changed.is_unfinished {
+                return Ok(());
+            }
+        }
+        Err(ClientError::Refused {
+            refusal: Refusal::Busy,
+            text: "others keep changing the routes; try again".to_owned(),
+        })
+    }
+
+    async fn route_and_revision(&mut self, name: &str) -> Result<(Option<RouteStatus>, LogIndex), ClientError> {
+        check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
+        let page = self.route_page(name, true).await?;
+        Ok((page.routes.into_iter().find(|status| status.route.name == name), page.revision))
+    }
+
+    async fn route_page(&mut self, first: &str, is_fresh: bool) -> Result<RoutePage, ClientError> {
+        if self.enabled < Version::ROUTES && self.status().await?.enabled < Version::ROUTES {
+            return Ok(RoutePage::default());
+        }
+        let Answer::Routes(page) = self.ask("listing routes", Question::Routes(first.to_owned(), is_fresh)).await?
+        else {
+            unmatched()
+        };
+        Ok(page)
+    }
+}

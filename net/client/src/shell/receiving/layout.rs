@@ -1,0 +1,137 @@
+//! A template for the paths of received files. `naming` and `directory` treat its result like a path from a sender.
+
+use std::str::FromStr;
+use std::sync::{Arc, Once};
+
+use proto::client::ImageHead;
+use proto::limits::{FILE_NAME_BYTES_MAX, PATH_BYTES_MAX};
+use proto::name::{check_file_name, check_name};
+use time::OffsetDateTime;
+
+use crate::file_name::with_mark;
+use crate::shell::receiving::naming::own_path;
+use crate::sidecar::modified_of;
+
+/// Stands for a value that is missing or empty.
+const UNKNOWN: &str = "unknown";
+
+type Value = fn(&ImageHead) -> Option<String>;
+
+/// All fields but the path and labels.
+const FIELDS: [(&str, Value); 11] = [
+    ("sender", |head| Some(head.sender.clone())),
+    ("origin", |head| Some(head.details.origin().unwrap_or(&head.sender).to_owned())),
+    ("name", |head| Some(head.name.clone())),
+    ("stem", |head| Some(head.name.rsplit_once('.').map_or(&*head.name, |(stem, _)| stem).to_owned())),
+    ("ext", |head| Some(head.name.rsplit_once('.')?.1.to_owned())),
+    ("place", |head| Some(format!("{:012}", head.seq.0))),
+    ("date", |head| Some(time_of(head)?.date().to_string())),
+    ("year", |head| Some(time_of(head)?.year().to_string())),
+    ("month", |head| Some(format!("{:02}", u8::from(time_of(head)?.month())))),
+    ("day", |head| Some(format!("{:02}", time_of(head)?.day()))),
+    ("hour", |head| Some(format!("{:02}", time_of(head)?.hour()))),
+];
+
+/// Where in a directory the file of an image goes. No value leads out of it. docs/receiving.md lists the fields.
+///
+/// ```
+/// let layout: client::Layout = "{origin}/{date}/{label.verdict}/{name}".parse()?;
+/// # Ok::<(), client::LayoutError>(())
+/// ```
+#[derive(Clone, Debug)]
+pub struct Layout(Vec<Piece>);
+
+/// Why a text is not a layout. `Display` has the remedy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct LayoutError(String);
+
+#[derive(Clone, Debug)]
+enum Piece {
+    Text(String),
+    Path,
+    Label(String, Arc<Once>), // with the warning that an image lacks it
+    Field(Value),
+}
+
+impl FromStr for Layout {
+    type Err = LayoutError;
+
+    fn from_str(text: &str) -> Result<Layout, LayoutError> {
+        let is_name = |part: &str| !part.is_empty() && check_file_name(part).is_ok() && !part.contains('\\');
+        if text.len() > PATH_BYTES_MAX || !text.split('/').all(is_name) {
+            return Err(LayoutError(format!(
+                "a layout is a relative path like {{sender}}/{{path}}, of up to {PATH_BYTES_MAX} bytes, without .. or a backslash"
+            )));
+        }
+        let mut pieces = Vec::new();
+        let mut rest = text;
+        while let Some(start) = rest.find(['{', '}']) {
+            let field = rest[start..].strip_prefix('{').and_then(|field| field.split_once('}'));
+            let (field, after) =
+                field.ok_or_else(|| LayoutError("a brace is unmatched; write a field as {name}".to_owned()))?;
+            pieces.extend([Piece::Text(rest[..start].to_owned()), Piece::of(field)?]);
+            rest = after;
+        }
+        pieces.push(Piece::Text(rest.to_owned()));
+        if !["{path}", "{name}", "{stem}", "{place}", "{label."].iter().any(|field| text.contains(field)) {
+            return Err(LayoutError("it does not name the files; end it with /{path} or /{name}".to_owned()));
+        }
+        Ok(Layout(pieces))
+    }
+}
+
+impl Layout {
+    /// The path for an image. Each part is a valid file name.
+    pub(super) fn path_of(&self, head: &ImageHead) -> String {
+        let path = self.fill(head, |value| {
+            let value = value.replace(|letter: char| matches!(letter, '/' | '\\') || letter.is_control(), "_");
+            value.strip_prefix('.').map(|rest| format!("_{rest}")).unwrap_or(value)
+        });
+        path.split('/').map(|part| with_mark(part, "", FILE_NAME_BYTES_MAX)).collect::<Vec<_>>().join("/")
+    }
+
+    /// Whether a file's path has every value unchanged.
+    pub(super) fn is_kept(&self, head: &ImageHead, path: &str, ending: &str) -> bool {
+        path == self.fill(head, |value| value) + ending
+    }
+
+    fn fill(&self, head: &ImageHead, clean: fn(String) -> String) -> String {
+        let or_unknown =
+            |value: Option<String>| value.filter(|value| !value.is_empty()).map_or(UNKNOWN.to_owned(), clean);
+        let texts = self.0.iter().map(|piece| match piece {
+            Piece::Text(text) => text.clone(),
+            Piece::Path => own_path(head),
+            Piece::Label(key, warning) => {
+                let value = head.details.label(key);
+                if value.is_none() {
+                    warning.call_once(|| {
+                        tracing::warn!("an image has no label {key:?}; the layout has `{UNKNOWN}` for all such")
+                    });
+                }
+                or_unknown(value.map(str::to_owned))
+            }
+            Piece::Field(value) => or_unknown(value(head)),
+        });
+        texts.collect()
+    }
+}
+
+impl Piece {
+    fn of(field: &str) -> Result<Piece, LayoutError> {
+        if field == "path" {
+            return Ok(Piece::Path);
+        }
+        if let Some(key) = field.strip_prefix("label.").filter(|key| check_name(key).is_ok()) {
+            return Ok(Piece::Label(key.to_owned(), Arc::new(Once::new())));
+        }
+        FIELDS.iter().find(|(name, _)| *name == field).map(|(_, value)| Piece::Field(*value)).ok_or_else(|| {
+            let known = FIELDS.map(|(name, _)| name).join(", ");
+            LayoutError(format!("there is no field {field:?}; use path, {known}, or label.KEY for a label"))
+        })
+    }
+}
+
+fn time_of(head: &ImageHead) -> Option<OffsetDateTime> {
+    modified_of(&head.details)
+}

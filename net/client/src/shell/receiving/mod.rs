@@ -1,0 +1,27 @@
+//! Receiving from an ordered inbox, and storing images as files.
+//!
+//! | file | has |
+//! |---|---|
+//! | `inbox`, `claim` | the receiver; holding an inbox without receiving |
+//! | `directory_inbox`, `store` | the receiver that writes files; when one is safely stored |
+//! | `naming`, `layout`, `sidecar_file` | an image's path, and the file with its labels |
+//! | `batch`, `syncing`, `directory` | many files share their syncs, in a directory that stays the same |
+//! | `record` | what a directory has received |
+
+pub(crate) mod batch;
+pub mod claim;
+pub(crate) mod directory;
+pub mod directory_inbox;
+pub mod inbox;
+pub(crate) mod layout;
+pub mod naming;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod naming_test;
+pub(crate) mod record;
+pub(crate) mod sidecar_file;
+pub mod store;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod store_test;
+pub(crate) mod syncing;

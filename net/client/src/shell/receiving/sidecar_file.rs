@@ -1,0 +1,74 @@
+//! The sidecar of a received image. It gets its name just before the picture does, so no picture is ever seen without it.
+//!
+//! A kill between the two leaves a sidecar alone. Its text names the image, which takes it over when it comes again.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+
+use proto::client::ImageHead;
+use proto::ids::Fingerprint;
+use rustix::fs::OFlags;
+
+use crate::shell::receiving::directory::Directory;
+use crate::sidecar::{self, Sidecar};
+
+#[derive(Debug)]
+pub(super) struct SidecarFile {
+    pub partial: String,
+    pub text: String,
+}
+
+impl SidecarFile {
+    /// For the image that is whole under the name `partial`. Nothing is written yet.
+    pub fn new(head: &ImageHead, content: Fingerprint, partial: &str) -> SidecarFile {
+        SidecarFile { partial: format!("{partial}-0"), text: sidecar::text_of(head, content) }
+    }
+
+    /// Writes it under its partial name, without a sync.
+    pub fn write(&self, directory: &Directory) -> io::Result<File> {
+        let mut file = directory.create(&self.partial)?;
+        file.write_all(self.text.as_bytes())?;
+        directory.finish(&file)?;
+        Ok(file)
+    }
+
+    /// Whether it can be beside a picture of this name.
+    pub fn fits(&self, directory: &Directory, picture: &str) -> io::Result<bool> {
+        Ok(!directory.has(&name_for(picture))? || self.is_beside(directory, picture))
+    }
+
+    /// As `Directory::rename_new`, for a picture and this sidecar. If the picture does not get the name, another may be tried.
+    pub fn rename_with(&self, directory: &Directory, partial: &str, picture: &str) -> io::Result<bool> {
+        let own = name_for(picture);
+        let is_new = directory.rename_new(&self.partial, &own)?;
+        if !is_new && !self.is_beside(directory, picture) {
+            return Ok(false);
+        }
+        let renamed = directory.rename_new(partial, picture);
+        if matches!(renamed, Ok(true)) {
+            // If it stays, the next start removes it.
+            let _ = directory.remove(&self.partial);
+        } else if is_new && directory.has(partial)? {
+            directory.rename_new(&own, &self.partial)?;
+        }
+        renamed
+    }
+
+    fn is_beside(&self, directory: &Directory, picture: &str) -> bool {
+        let text = open(directory, picture).and_then(|file| io::read_to_string(file.take(sidecar::BYTES_MAX)).ok());
+        text.as_ref() == Some(&self.text)
+    }
+}
+
+pub(super) fn name_for(picture: &str) -> String {
+    format!("{picture}.json")
+}
+
+/// Whether a picture has a sidecar for this content. Its bytes were synced before it got its name.
+pub(super) fn exists(directory: &Directory, picture: &str, content: Fingerprint) -> bool {
+    open(directory, picture).and_then(|file| Sidecar::read(file).ok()?.content()) == Some(content)
+}
+
+fn open(directory: &Directory, picture: &str) -> Option<File> {
+    directory.open_file(&name_for(picture), OFlags::RDONLY).ok()?
+}

@@ -1,0 +1,384 @@
+//! Stores the images of an inbox as files in a directory.
+//!
+//! ```text
+//! DIR/000000000042-photo.jpg     image 42 of the inbox: durable, whole, its checksum verified
+//! DIR/000000000043-b.jpg.damaged image 43, of which no node has the bytes any more: a text that says so
+//! DIR/.heliograph-partial-RUN-N  an image that is being received; RUN is random, N counts
+//! DIR/.heliograph-inbox          whose images these are, and what was received: `record`
+//! DIR/DCIM/photo.jpg             an image under its own path, if the user wants that: `naming`
+//! DIR/DCIM/photo.jpg.json        its details, if the user wants that: `sidecar_file`
+//! ```
+//! An image is written under a partial name. A `Batch` makes those that are whole durable under their own names; only then
+//! may they be acknowledged. One that comes again counts as received only if the record names it and its file has the right
+//! bytes, and all of that is synced before the acknowledgement.
+//!
+//! A sealed image is received whole, and then replaced by the picture in it. If it cannot be opened, it is not acknowledged.
+
+use std::fs::File;
+use std::io::{self, BufReader, ErrorKind, Read, Seek, Write};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use proto::checksum::{Sums, crc64};
+use proto::client::ImageHead;
+use proto::history::ERASED_TYPE;
+use proto::ids::{Fingerprint, InboxSeq};
+use rustix::fs::OFlags;
+use seal::{Keys, OpenError};
+
+use crate::credentials::warn_if_public;
+use crate::error::ClientError;
+use crate::limits::{BATCH_BYTES_MAX, BATCH_IMAGES_MAX, READ_BUFFER_BYTES};
+use crate::session::SessionFailure;
+pub use crate::shell::receiving::batch::StoredFile;
+use crate::shell::receiving::batch::{Batch, Whole};
+use crate::shell::receiving::directory::Directory;
+use crate::shell::receiving::inbox::{ImageSink, opened_head};
+use crate::shell::receiving::layout::Layout;
+use crate::shell::receiving::naming::Naming;
+use crate::shell::receiving::record::{Entry, Owner, RECORD, Record};
+use crate::shell::receiving::sidecar_file::{self, SidecarFile};
+use crate::shell::transport::options::{SealOptions, random_u64};
+
+/// How the names of files begin that are being received.
+pub(super) const PARTIAL: &str = ".heliograph-partial";
+
+/// Enough for a batch that is being kept, the next one, and an image that has begun.
+const PARTIALS: usize = 2 * BATCH_IMAGES_MAX + 1;
+
+/// The directory of one receiver.
+#[derive(Debug)]
+pub(in crate::shell) struct Store {
+    directory: Arc<Directory>,
+    pub naming: Naming,
+    pub layout: Option<Layout>, // only with `Naming::Paths`
+    pub has_sidecars: bool,
+    record: Option<Arc<Record>>, // none before `bind`
+    current: Option<(ImageHead, File)>,
+    partial: String,           // the name of the current file, if there is one
+    run: u64,                  // in partial names, so that no receiver on another machine takes our file for its own
+    number: usize,             // of the next partial name; they are used in turn
+    whole: Vec<(Whole, File)>, // at most BATCH_IMAGES_MAX, in the order of the inbox
+    seals: SealOptions,
+    keys: Option<Keys>, // to open sealed images
+}
+
+impl Store {
+    /// Opens (or creates) the directory for this receiver, and makes sure that it can be written to.
+    pub fn open(path: &Path, receiver: &str, seals: &SealOptions) -> Result<Store, ClientError> {
+        let keys = seals.own.as_deref().map(load_keys).transpose()?.flatten();
+        let mut directory = Directory::open(path)?;
+        let record = Record::open(&directory).map_err(|error| directory.at(RECORD, error))?;
+        if let Some(found) = record.as_ref().map(|record| &record.owner.receiver).filter(|found| *found != receiver) {
+            return Err(ClientError::DirectoryOfOtherReceiver { path: path.to_owned(), found: found.clone() });
+        }
+        let run = random_u64();
+        // That also removes what a receiver left when it was killed. No image was acknowledged under such a name.
+        let probe = directory.probe(&partial_name(run, 0)).and_then(|()| directory.remove_matching(is_partial));
+        probe.map_err(|error| match error.kind() {
+            ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => directory
+                .at("", io::Error::new(error.kind(), "cannot be written to by this user: name another directory")),
+            _ => directory.at("", error),
+        })?;
+        Ok(Store {
+            directory: Arc::new(directory),
+            naming: Naming::Places,
+            layout: None,
+            has_sidecars: false,
+            record: record.map(Arc::new),
+            run,
+            number: 0,
+            current: None,
+            partial: String::new(),
+            whole: Vec::new(),
+            seals: seals.clone(),
+            keys,
+        })
+    }
+
+    /// The inbox whose images are here, if there ever were any.
+    pub fn owner(&self) -> Option<&Owner> {
+        self.record.as_ref().map(|record| &record.owner)
+    }
+
+    /// Makes this the directory of `owner`, for ever.
+    pub fn bind(&mut self, owner: Owner) -> Result<(), ClientError> {
+        match &self.record {
+            Some(record) => assert_eq!(record.owner, owner, "the inbox is opened only if it is the one of the record"),
+            None => {
+                let made = Record::create(&self.directory, &partial_name(self.run, 0), owner);
+                self.record = Some(Arc::new(made.map_err(|error| self.directory.at(RECORD, error))?));
+            }
+        }
+        Ok(())
+    }
+
+    /// Turns the session's "wrong cluster" into an error that names this directory, if it belongs to a cluster.
+    pub fn explain(&self, error: ClientError) -> ClientError {
+        match (error, self.owner()) {
+            (ClientError::Session(SessionFailure::WrongCluster { .. }), Some(owner)) => {
+                ClientError::DirectoryOfOtherCluster { path: self.directory.path().to_owned(), found: owner.cluster }
+            }
+            (error, _) => error,
+        }
+    }
+
+    /// Fails if the path no longer leads to this directory.
+    pub fn check_path(&self) -> Result<(), ClientError> {
+        self.directory.check_path()
+    }
+
+    /// Whether another image may be received before `keep`.
+    pub fn has_room(&self) -> bool {
+        let bytes: u64 = self.whole.iter().map(|(image, _)| image.content.length).sum();
+        self.whole.len() < BATCH_IMAGES_MAX && bytes < BATCH_BYTES_MAX
+    }
+
+    /// The places of the images that are whole and not kept yet.
+    pub fn places(&self) -> Vec<InboxSeq> {
+        self.whole.iter().map(|(image, _)| image.head.seq).collect()
+    }
+
+    /// The whole images. They must be kept before the next batch is taken.
+    pub(super) fn take_batch(&mut self) -> Batch {
+        let (images, files) = self.whole.drain(..).unzip();
+        let record = self.record.clone().expect("`bind` was before any image");
+        Batch {
+            directory: self.directory.clone(),
+            record,
+            naming: self.naming,
+            layout: self.layout.clone(),
+            images,
+            files,
+        }
+    }
+
+    /// Keeps the whole images at once: see `Batch::keep`.
+    pub fn keep(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
+        if self.current.is_none() {
+            self.number = 0;
+        }
+        self.take_batch().keep(stored)
+    }
+
+    /// Throws away the images that are whole.
+    pub fn discard(&mut self) {
+        self.whole.drain(..).for_each(|(image, _)| drop(self.directory.remove(&image.partial)));
+    }
+
+    /// The current image is whole. `content` is the fingerprint of its file.
+    fn set_aside(&mut self, content: Fingerprint, ending: &'static str) {
+        let (head, file) = self.current.take().expect("`begin` was first");
+        let sidecar = (self.has_sidecars && ending.is_empty()).then(|| SidecarFile::new(&head, content, &self.partial));
+        self.whole.push((Whole { head, partial: std::mem::take(&mut self.partial), content, ending, sidecar }, file));
+        self.number = (self.number + 1) % PARTIALS;
+    }
+
+    /// Replaces the received file by the picture in it, if it is a sealed image. Returns the fingerprint of what is there then.
+    fn unseal(&mut self) -> Result<Fingerprint, ClientError> {
+        let (head, sealed) = self.current.as_ref().expect("`begin` was first");
+        let (fingerprint, is_ours) = (head.fingerprint, head.name == seal::OUTER_NAME);
+        let mut start = [0; seal::MAGIC.len()];
+        let is_sealed = sealed.read_exact_at(&mut start, 0).is_ok() && start == seal::MAGIC;
+        if is_sealed && self.keys.is_none() {
+            self.reload_keys();
+        }
+        // Without keys, a file that was encrypted by hand is a file like any other.
+        if !is_sealed || self.keys.is_none() && !is_ours {
+            return Ok(fingerprint);
+        }
+        let (head, mut sealed) = self.current.take().expect("looked at above");
+        let mut opened = self.open_sealed(&mut sealed)?;
+        if matches!(opened, Some(Err(_))) && self.reload_keys() {
+            opened = self.open_sealed(&mut sealed)?;
+        }
+        let error = match opened.transpose() {
+            Ok(Some((name, picture))) => {
+                self.current = Some((opened_head(head, name), picture.file));
+                return Ok(Fingerprint { length: picture.length, checksum: picture.sums.finish().1 });
+            }
+            Ok(None) => None,
+            Err(error) => Some(error),
+        };
+        let directory = &self.directory;
+        let failed = |error| directory.at(&self.partial, error);
+        if !self.seals.keeps_unopened {
+            let (seq, sender, own) = (head.seq, head.sender, self.seals.own.clone());
+            return Err(ClientError::Unopened { seq, sender, own, error });
+        }
+        let mut file = directory.create(&self.partial).map_err(failed)?;
+        sealed.rewind().and_then(|()| io::copy(&mut sealed, &mut file)).map_err(failed)?;
+        self.current = Some((head, file));
+        Ok(fingerprint)
+    }
+
+    /// Writes the picture in a sealed image to a new partial file; `None` without keys.
+    fn open_sealed(&self, sealed: &mut File) -> Result<Option<Opened>, ClientError> {
+        let Some(keys) = &self.keys else { return Ok(None) };
+        let failed = |error| self.directory.at(&self.partial, error);
+        sealed.rewind().map_err(failed)?;
+        // The file that was there loses its name, and stays readable.
+        let file = self.directory.create(&self.partial).map_err(failed)?;
+        let mut picture = Summing { file, sums: Sums::new(), length: 0 };
+        match seal::open_with(keys, BufReader::new(&*sealed), &mut picture) {
+            Err(OpenError::Io(error)) => Err(failed(error)),
+            opened => Ok(Some(opened.map(|name| (name, picture)))),
+        }
+    }
+
+    /// Reads the keys again, since their file may have been renewed. Returns whether it could.
+    fn reload_keys(&mut self) -> bool {
+        let Some(Ok(Some(keys))) = self.seals.own.as_deref().map(load_keys) else { return false };
+        self.keys = Some(keys);
+        true
+    }
+
+    /// Whether the file of `entry` exists with the right content. If so, it is durable on return.
+    fn holds(&self, record: &Record, entry: &Entry) -> Result<bool, ClientError> {
+        let directory = &self.directory;
+        // A file that cannot be read counts as missing: the image comes again, under another name.
+        let Ok(Some(mut file)) = directory.open_file(&entry.file, OFlags::RDONLY) else { return Ok(false) };
+        if !fingerprint_of(&mut file).is_ok_and(|found| found == entry.content) {
+            return Ok(false);
+        }
+        let synced = file.sync_all().and_then(|()| record.sync()).and_then(|()| directory.sync(&entry.file));
+        if let Err(error) = synced {
+            // Another sync might succeed without having written anything, so the file must not count again. But it stays: an
+            // earlier run may have acknowledged it, or the cluster may have lost the image.
+            let _ = record.erase(entry.seq);
+            return Err(directory.at(&entry.file, error));
+        }
+        directory.check_path()?;
+        Ok(true)
+    }
+}
+
+/// Unlike other sinks, it has an image durably only after `keep`.
+impl ImageSink for Store {
+    fn has(&mut self, head: &ImageHead) -> Result<bool, ClientError> {
+        let record = self.record.as_ref().expect("`bind` was before any image");
+        let entry = record.entry(head.seq).map_err(|error| self.directory.at(RECORD, error))?;
+        let is_this = |entry: &Entry| (entry.image, entry.checksum) == (head.image, head.fingerprint.checksum);
+        let Some(entry) = entry.filter(is_this) else { return Ok(false) };
+        // The stored image also counts if the cluster has lost it since; a notice of that does not count for the image.
+        let is_notice = fingerprint_of_text(&notice(head)) == entry.content;
+        let is_described = !self.has_sidecars || sidecar_file::exists(&self.directory, &entry.file, entry.content);
+        Ok((head.is_damaged || !is_notice && is_described) && self.holds(record, &entry)?)
+    }
+
+    fn begin(&mut self, head: &ImageHead) -> Result<(), ClientError> {
+        self.abort();
+        self.partial = partial_name(self.run, self.number);
+        let file = self.directory.create(&self.partial).map_err(|error| self.directory.at(&self.partial, error))?;
+        self.current = Some((head.clone(), file));
+        Ok(())
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
+        let (_, file) = self.current.as_mut().expect("`begin` was first");
+        file.write_all(bytes).map_err(|error| self.directory.at(&self.partial, error))
+    }
+
+    fn finish(&mut self) -> Result<(), ClientError> {
+        let content = self.unseal()?;
+        self.set_aside(content, "");
+        Ok(())
+    }
+
+    fn damaged(&mut self, head: &ImageHead) -> Result<(), ClientError> {
+        let text = notice(head);
+        self.begin(head)?;
+        self.write(text.as_bytes())?;
+        self.set_aside(fingerprint_of_text(&text), ".damaged");
+        Ok(())
+    }
+
+    fn abort(&mut self) {
+        self.current = None;
+        // If it stays, another image or the next start removes it.
+        if !self.partial.is_empty() {
+            let _ = self.directory.remove(&std::mem::take(&mut self.partial));
+        }
+    }
+}
+
+/// The name and the file of a picture, or why it stays sealed.
+type Opened = Result<(Option<seal::Inside>, Summing), OpenError>;
+
+/// A file that is written, and its checksum.
+struct Summing {
+    file: File,
+    sums: Sums,
+    length: u64,
+}
+
+impl Write for Summing {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let count = self.file.write(bytes)?;
+        self.sums.update(&bytes[..count]);
+        self.length += count as u64;
+        Ok(count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+fn partial_name(run: u64, number: usize) -> String {
+    format!("{PARTIAL}-{run:016x}-{number}")
+}
+
+/// Whether a receiver has made this name. Those of earlier versions have no run, and their first has no number.
+fn is_partial(name: &str) -> bool {
+    let Some(rest) = name.strip_prefix(PARTIAL) else { return false };
+    rest.is_empty() || rest.starts_with('-') && rest.chars().all(|letter| letter == '-' || letter.is_ascii_hexdigit())
+}
+
+/// The private keys in a file, if there is one.
+pub(in crate::shell) fn load_keys(path: &Path) -> Result<Option<Keys>, ClientError> {
+    match crate::text_file::read(path) {
+        Ok(text) => {
+            warn_if_public(path);
+            let unusable = |error| ClientError::SealKeyUnusable { path: path.to_owned(), error };
+            Keys::parse(&text).map(Some).map_err(unusable)
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(ClientError::File { path: path.to_owned(), error }),
+    }
+}
+
+/// The text in place of an image that was lost.
+fn notice(head: &ImageHead) -> String {
+    let ImageHead { seq, image, fingerprint, sender, name, .. } = head;
+    if head.details.content_type() == Some(ERASED_TYPE) {
+        return format!(
+            "The image at place {seq} of this inbox was erased by an administrator.\nimage {image}, from {sender}\n"
+        );
+    }
+    format!(
+        "The image at place {seq} of this inbox was lost: no node of the cluster has its bytes any more.\n\
+         image {image}, {} bytes, from {sender}, named {name}\n",
+        fingerprint.length
+    )
+}
+
+fn fingerprint_of_text(text: &str) -> Fingerprint {
+    Fingerprint { length: text.len() as u64, checksum: crc64(text.as_bytes()) }
+}
+
+fn fingerprint_of(source: &mut impl Read) -> io::Result<Fingerprint> {
+    let (mut sums, mut length, mut buffer) = (Sums::new(), 0, vec![0; READ_BUFFER_BYTES]);
+    loop {
+        match source.read(&mut buffer) {
+            Ok(0) => return Ok(Fingerprint { length, checksum: sums.finish().1 }),
+            Ok(count) => {
+                sums.update(&buffer[..count]);
+                length += count as u64;
+            }
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+}

@@ -1,0 +1,365 @@
+//! The sender.
+//!
+//! Its user reads an image once for its checksum (`start`). The driver reads it again: 1 MiB of memory for each sender, however large
+//! the images, and on a slow line as much as the credit.
+
+mod driver;
+mod pending;
+mod shared;
+mod shortcuts;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+use client_macros::blocking;
+use futures_channel::oneshot;
+use futures_lite::future::block_on;
+use proto::checksum::session_key;
+use proto::error::Refusal;
+use proto::ids::{ClusterId, ImageId, Sequence, SessionId};
+use proto::limits::SEQUENCE_MAX;
+use proto::tracks::track_secret;
+use proto::versions::Version;
+
+use self::driver::{Command, Driver, Upload};
+pub use self::pending::{PendingImage, Receipt};
+use self::shared::Shared;
+use crate::error::{ClientError, SendError};
+use crate::sender::{ImageJob, Input, Keyed, SenderSession, too_large};
+use crate::session::Key;
+use crate::shell::administration::enabling::Enabling;
+use crate::shell::administration::pools::TEXT_OF_NO_POOLS;
+pub use crate::shell::sending::identity::{OpenKey, PendingKey, PendingTrack, Track, TrackState};
+use crate::shell::sending::image::{Identity, Image};
+use crate::shell::sending::sealing::{Outgoing, Sealing};
+use crate::shell::transport::options::Options;
+use crate::shell::transport::runtime::Runtime;
+use crate::shell::transport::wire::{Commander, Wire};
+
+/// What an idempotency key stands for: see `Sender::recall`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Recalled {
+    /// This very image was accepted under it.
+    Accepted(Receipt),
+    /// Another image was.
+    Other,
+    /// It is free for an image.
+    Nothing,
+}
+
+/// A sender: one session, driven by a thread of its own. Dropping it ends the connection, and does not wait for images
+/// that are not accepted yet. May be shared by threads.
+#[derive(Debug)]
+pub struct Sender(AsyncSender);
+
+/// A [`Sender`] for tokio, driven by a task of its own. An image whose call is cancelled may still be accepted.
+#[derive(Debug)]
+pub struct AsyncSender {
+    runtime: Runtime,
+    name: String,
+    session: SessionId,
+    commander: Commander<Command>,
+    shared: Arc<Shared>,
+    key_last: AtomicU64,
+    sealing: Arc<Sealing>,
+    enabling: Enabling,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Sender {
+    /// Connects and opens a session for `sender`, or says why not. Waits until the options' deadline.
+    pub fn connect(options: Options, sender: &str) -> Result<Sender, ClientError> {
+        block_on(AsyncSender::on(Runtime::Threads, options, sender)).map(Sender)
+    }
+}
+
+#[blocking(Sender)]
+impl AsyncSender {
+    /// Connects and opens a session for `sender`, or says why not. Waits until the options' deadline.
+    #[cfg(feature = "tokio")]
+    pub async fn connect(options: Options, sender: &str) -> Result<AsyncSender, ClientError> {
+        AsyncSender::on(Runtime::Tokio, options, sender).await
+    }
+
+    pub(in crate::shell) async fn on(
+        runtime: Runtime,
+        options: Options,
+        sender: &str,
+    ) -> Result<AsyncSender, ClientError> {
+        let mut of_session = options.session()?;
+        if let Some(key) = &options.idempotency_key {
+            (of_session.session_key, of_session.is_repeated) = (session_key(sender, key), true);
+        }
+        let session = SenderSession::new(of_session, sender)
+            .map_err(|reason| ClientError::NameInvalid { name: sender.to_owned(), reason })?;
+        let mut wire = Wire::new(runtime, options.key.clone());
+        let commander = wire.commander().map_err(ClientError::Resources)?;
+        let shared = Arc::new(Shared::default());
+        let driver = Driver::new(wire, session, shared.clone(), options.deadline_seconds());
+        let mut sender = AsyncSender {
+            runtime,
+            name: sender.to_owned(),
+            session: SessionId(0),
+            commander,
+            shared,
+            key_last: AtomicU64::new(0),
+            sealing: Arc::new(Sealing::new(runtime, &options, sender)),
+            enabling: Enabling::new(&options),
+            thread: runtime.spawn("heliograph-sender", driver.run()).map_err(ClientError::Resources)?,
+        };
+        sender.session = sender.shared.wait_opened(runtime, options.deadline).await?;
+        Ok(sender)
+    }
+
+    /// The session's id.
+    pub fn session(&self) -> SessionId {
+        self.session
+    }
+
+    /// The cluster that all its receipts are from. Put it into `Options::cluster` before you ask about them.
+    pub fn cluster(&self) -> ClusterId {
+        self.shared.lock().cluster
+    }
+
+    /// Whether it can send nothing more, as when another cluster has taken the addresses of its own.
+    pub fn has_ended(&self) -> bool {
+        self.shared.lock().ended
+    }
+
+    /// Sends an image, and waits until it is accepted.
+    pub async fn send(&self, image: Image) -> Result<Receipt, SendError> {
+        self.send_and(image, |pending| pending).await
+    }
+
+    /// As `send`, but returns once it has read the image for its checksum, so that many can be under way. They are accepted in the
+    /// order of these calls. It waits while `SHELL_IMAGES_MAX` are under way. An image larger than the cluster accepts is not read.
+    pub async fn start(&self, mut image: Image) -> Result<PendingImage, SendError> {
+        let identity = image.identities.pop();
+        if !image.identities.is_empty() {
+            return Err(invalid("an image has at most one idempotency key, track or input"));
+        }
+        let key = match (identity, image.previous) {
+            (Some(Identity::Key(key)), Some(previous)) if image.fingerprint.is_some() => {
+                let id = ImageId { sequence: Sequence(previous.sequence.0.saturating_add(1)), ..previous };
+                if id.session.0 == 0 || id.sequence.0 > SEQUENCE_MAX {
+                    return Err(invalid(format!("no image follows {previous}")));
+                }
+                let keyed = Keyed { image: id, secret: session_key(&self.name, &key), is_recall: false };
+                return self.hand_over(image, Numbering::Key(keyed)).await;
+            }
+            (_, Some(_)) => return Err(invalid("`Image::after` needs `idempotency_key` and `fingerprint`")),
+            (None, None) => return self.hand_over(image, Numbering::Session(None)).await,
+            (Some(Identity::Result(input)), None) => {
+                return self.hand_over(image, Numbering::Session(Some(input))).await;
+            }
+            (Some(Identity::Track(track)), None) => {
+                let keyed =
+                    Keyed { image: track.image, secret: track_secret(&self.name, track.name), is_recall: false };
+                return self.hand_over(image, Numbering::Track(keyed)).await;
+            }
+            (Some(Identity::Key(key)), None) => self.open_key(&key).await?.await?,
+            (Some(Identity::OpenKey(key)), None) => key,
+        };
+        match self.recall(key, &image).await? {
+            Recalled::Accepted(receipt) => Ok(PendingImage::accepted(receipt)),
+            Recalled::Other => {
+                let text = "another image was accepted under this key; use a new key".to_owned();
+                Err(SendError::Refused { refusal: Refusal::DifferentBytes, text })
+            }
+            Recalled::Nothing => {
+                self.hand_over(image, Numbering::Key(Keyed { image: key.next, secret: key.secret, is_recall: false }))
+                    .await
+            }
+        }
+    }
+
+    /// Asks whether this image was accepted under the key, and never sends it.
+    pub async fn recall(&self, key: OpenKey, image: &Image) -> Result<Recalled, SendError> {
+        if !key.was_used() {
+            return Ok(Recalled::Nothing);
+        }
+        let id = ImageId { sequence: Sequence(key.next.sequence.0 - 1), ..key.next };
+        let keyed = Keyed { image: id, secret: key.secret, is_recall: true };
+        let pending = self.hand_over(image.clone(), Numbering::Key(keyed)).await?;
+        // The cluster would not be asked about an image that sealing has made too large.
+        self.check_length(pending.length)?;
+        match pending.await {
+            Ok(receipt) => Ok(Recalled::Accepted(receipt)),
+            Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }) => Ok(Recalled::Other),
+            Err(SendError::Refused { refusal, .. })
+                if !matches!(refusal, Refusal::VersionUnsupported | Refusal::SessionUnknown) =>
+            {
+                Ok(Recalled::Nothing)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Opens an idempotency key for `Image::under`. That takes a commit, so open keys some images ahead.
+    pub async fn open_key(&self, idempotency_key: &str) -> Result<PendingKey, SendError> {
+        self.open(session_key(&self.name, idempotency_key)).await
+    }
+
+    /// Opens a track, or asks about one. That takes a commit.
+    pub async fn open_track(&self, name: u128) -> Result<PendingTrack, SendError> {
+        if !self.has_enabled(Version::TRACKS).await? {
+            let text = "this needs a newer version on all nodes: upgrade those that `helio status` names".to_owned();
+            return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text });
+        }
+        Ok(PendingTrack { name, answer: self.open(track_secret(&self.name, name)).await?.answer })
+    }
+
+    /// Lets the cluster forget a track. There is no answer, and nothing happens without a connection.
+    pub fn close_track(&self, track: Track) {
+        self.commander.send(Command::EndSession(track.image.session, track_secret(&self.name, track.name)));
+    }
+
+    /// Whether an image for these receivers can have details. Unless it is sealed, all nodes must run a version that keeps them;
+    /// until then such an image is refused with `Refusal::VersionUnsupported`. It waits for a cluster that is just enabling that.
+    pub async fn keeps_details(&self, receivers: &[String]) -> Result<bool, SendError> {
+        Ok(self.has_enabled(Version::DETAILS).await? || !self.sealing().seals_of(receivers).await?.is_empty())
+    }
+
+    /// Whether all nodes run a version that takes `Image::passed_on`.
+    pub async fn can_pass(&self) -> Result<bool, SendError> {
+        self.has_enabled(Version::ROUTES).await
+    }
+
+    /// A function that tells whether bytes have moved on a slow line since it was last called. There, a whole chunk may take minutes,
+    /// and only whole chunks count as progress of an image.
+    pub fn watch_line(&self) -> impl FnMut() -> bool + Send + 'static {
+        let (shared, mut known) = (self.shared.clone(), 0);
+        move || {
+            let moved_at = shared.moved_at.load(Ordering::Relaxed);
+            std::mem::replace(&mut known, moved_at) != moved_at
+        }
+    }
+
+    /// From now on it sends at most so many bytes a second, evenly. Less than `limits::RATE_MIN` counts as that.
+    pub fn limit_rate(&self, bytes_per_second: u64) {
+        self.commander.send(Command::LimitRate(bytes_per_second));
+    }
+
+    /// Once an image with an idempotency key is refused although a new key may help, as for a full receiver, this sender gives up all
+    /// later ones. So none with a key overtakes it, and a new sender can repeat them in their order.
+    pub fn halt_at_passing_refusal(&self) {
+        self.commander.send(Command::MakeStrict);
+    }
+
+    /// Largest image that the cluster accepts.
+    pub fn image_bytes_max(&self) -> u64 {
+        self.shared.lock().image_bytes_max
+    }
+
+    fn check_length(&self, length: u64) -> Result<(), SendError> {
+        let image_bytes_max = self.image_bytes_max();
+        if length <= image_bytes_max {
+            return Ok(());
+        }
+        let text = too_large(length, image_bytes_max);
+        Err(SendError::Refused { refusal: Refusal::ImageTooLarge, text })
+    }
+
+    fn next_key(&self) -> Key {
+        Key(self.key_last.fetch_add(1, Ordering::Relaxed) + 1)
+    }
+
+    /// It asks for the receivers' keys again once an image was refused for them.
+    fn sealing(&self) -> &Arc<Sealing> {
+        if std::mem::take(&mut self.shared.lock().was_wrong_seal) {
+            self.sealing.forget();
+        }
+        &self.sealing
+    }
+
+    async fn has_enabled(&self, version: Version) -> Result<bool, SendError> {
+        if self.shared.lock().enabled >= version {
+            return Ok(true);
+        }
+        let enabled = Box::pin(self.enabling.ask(self.runtime)).await?;
+        // The session learns it before any thread submits an image that needs it.
+        self.commander.send(Command::Enabled(enabled));
+        self.shared.change(|state| state.enabled = state.enabled.max(enabled));
+        Ok(enabled >= version)
+    }
+
+    async fn open(&self, secret: u128) -> Result<PendingKey, SendError> {
+        let (tell, answer) = oneshot::channel();
+        self.shared.take_room().await?;
+        self.command(Command::OpenKey(self.next_key(), secret, tell))?;
+        Ok(PendingKey { secret, answer })
+    }
+
+    async fn send_and<F>(&self, image: Image, mut wait: impl FnMut(PendingImage) -> F) -> Result<Receipt, SendError>
+    where
+        F: Future<Output = Result<Receipt, SendError>>,
+    {
+        match wait(self.start(image.clone()).await?).await {
+            // A receiver got another key since this sender asked. What was refused never arrives.
+            Err(SendError::Refused { refusal: Refusal::WrongSeal, .. }) if image.may_be_sealed_anew() => {
+                wait(self.start(image).await?).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn hand_over(&self, image: Image, numbering: Numbering) -> Result<PendingImage, SendError> {
+        let (keyed, secret, input) = match numbering {
+            Numbering::Session(input) => (None, None, input),
+            Numbering::Key(keyed) => (Some(keyed), Some(keyed.secret), None),
+            Numbering::Track(keyed) => (Some(keyed), None, None),
+        };
+        if image.fingerprint.is_none() {
+            self.check_length(image.source.length())?;
+        }
+        let mut image = self.sealing().prepare(image, secret).await?;
+        self.has_enabled(image.description.details().needs()).await?; // If not, the session refuses the image.
+        // An older node would accept the result, and leave its input.
+        if input.is_some() && !self.has_enabled(Version::POOLS).await? {
+            return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text: TEXT_OF_NO_POOLS.to_owned() });
+        }
+        if input.as_ref().is_some_and(|input| input.is_passed || input.output > 0) && !self.can_pass().await? {
+            let text =
+                "outputs and passing on need a newer version on all nodes: upgrade those that `helio status` names"
+                    .to_owned();
+            return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text });
+        }
+        self.shared.take_room().await?;
+        let Outgoing { fingerprint, seals, .. } = image;
+        let receivers = std::mem::take(&mut image.receivers);
+        let job =
+            ImageJob { key: self.next_key(), receivers, fingerprint, name: image.description.name().to_owned(), seals };
+        let pending = PendingImage { slot: Arc::default(), length: fingerprint.length };
+        let upload = Upload { image, begun: Instant::now(), slot: pending.slot.clone(), keyed, input };
+        self.command(Command::Submit(job, Box::new(upload)))?;
+        Ok(pending)
+    }
+
+    fn command(&self, command: Command) -> Result<(), ClientError> {
+        self.commander.send(command).then_some(()).ok_or_else(|| self.shared.end_error())
+    }
+}
+
+/// Where an image's id comes from.
+enum Numbering {
+    /// With the input whose result it is.
+    Session(Option<Input>),
+    Key(Keyed),
+    Track(Keyed),
+}
+
+impl Drop for AsyncSender {
+    fn drop(&mut self) {
+        self.commander.send(Command::Stop);
+        if let Some(thread) = self.thread.take() {
+            // If the driver panicked, `Driver::drop` has told every image.
+            let _ = thread.join();
+        }
+    }
+}
+
+fn invalid(text: impl Into<String>) -> SendError {
+    SendError::Refused { refusal: Refusal::BadRequest, text: text.into() }
+}

@@ -1,0 +1,327 @@
+//! The thread or task of a sender. It drives the session, and reads each image a chunk at a time, when credit allows.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use futures_channel::oneshot;
+use proto::checksum::crc32;
+use proto::client::{ChunkHead, ClientRequest};
+use proto::error::Refusal;
+use proto::ids::{ImageId, Sequence, SessionId};
+use proto::limits::CHUNK_BYTES_MAX;
+use proto::versions::Version;
+
+use super::pending::{Receipt, Slot};
+use super::shared::Shared;
+use crate::error::{ClientError, SendError};
+use crate::limits::SENDER_TURN_INPUTS_MAX;
+use crate::sender::{ImageJob, Input, Keyed, SenderEvent, SenderInput, SenderSession};
+use crate::session::{Action, Key, LinkId, LinkInput, SessionFailure};
+use crate::shell::sending::sealing::Outgoing;
+use crate::shell::sending::source::bytes_of;
+use crate::shell::transport::runtime::Runtime;
+use crate::shell::transport::wire::{Told, Wire};
+
+#[derive(Debug)]
+pub(super) enum Command {
+    Submit(ImageJob, Box<Upload>),
+    OpenKey(Key, u128, KeyWaiter),
+    EndSession(SessionId, u128),
+    Enabled(Version),
+    LimitRate(u64),
+    MakeStrict,
+    Stop,
+}
+
+/// Gets the next image id in the session of an idempotency key or a track, and what a track accepted last.
+type KeyWaiter = oneshot::Sender<Result<(ImageId, Sequence), SendError>>;
+
+/// What the driver keeps of an image until its outcome.
+pub(super) struct Upload {
+    pub image: Outgoing,
+    pub begun: Instant, // when it was handed over, later when it was begun
+    pub slot: Arc<Slot>,
+    pub keyed: Option<Keyed>,
+    pub input: Option<Input>,
+}
+
+impl Upload {
+    /// Reads a chunk for the second time, and returns it with its CRC-32.
+    async fn read_chunk<'a>(
+        &'a self,
+        runtime: Runtime,
+        offset: u64,
+        length: usize,
+        buffer: &'a mut Vec<u8>,
+    ) -> Result<(&'a [u8], u32), SendError> {
+        let Outgoing { source, chunks, description, .. } = &self.image;
+        let unread = |error| SendError::source(description.shown(), error);
+        let known = chunks.as_ref().map(|chunks| chunks[(offset / CHUNK_BYTES_MAX as u64) as usize]);
+        if source.in_memory().is_some() {
+            // Bytes that are lent from memory cannot have changed.
+            let bytes = bytes_of(&**source, offset, length, buffer).map_err(unread)?;
+            return Ok((bytes, known.unwrap_or_else(|| crc32(bytes))));
+        }
+        let source = source.clone();
+        let mut lent = std::mem::take(buffer);
+        let read = move || io::Result::Ok((crc32(bytes_of(&*source, offset, length, &mut lent)?), lent));
+        let (found, filled) = runtime.offload(true, read).await.map_err(unread)?;
+        *buffer = filled;
+        if known.is_some_and(|known| known != found) {
+            return Err(SendError::SourceChanged { name: description.shown().to_owned() });
+        }
+        Ok((buffer, found))
+    }
+}
+
+impl std::fmt::Debug for Upload {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Upload").field("description", &self.image.description).finish_non_exhaustive()
+    }
+}
+
+impl Drop for Upload {
+    /// Ends the wait for an image that still had no outcome when its sender ended.
+    fn drop(&mut self) {
+        self.slot.finish(Err(ClientError::Closed.into()));
+    }
+}
+
+pub(super) struct Driver {
+    wire: Wire<Command>,
+    session: SenderSession,
+    shared: Arc<Shared>,
+    running: BTreeMap<Key, Box<Upload>>,
+    opening: BTreeMap<Key, KeyWaiter>,
+    buffer: Vec<u8>,
+    actions: Vec<Action<SenderEvent>>,
+    failure: Option<SessionFailure>,
+    deadline_seconds: u64,
+}
+
+impl Driver {
+    pub fn new(wire: Wire<Command>, session: SenderSession, shared: Arc<Shared>, deadline_seconds: u64) -> Driver {
+        Driver {
+            wire,
+            session,
+            shared,
+            running: BTreeMap::new(),
+            opening: BTreeMap::new(),
+            buffer: Vec::new(),
+            actions: Vec::new(),
+            failure: None,
+            deadline_seconds,
+        }
+    }
+
+    pub async fn run(mut self) {
+        self.step(SenderInput::Start).await;
+        while self.failure.is_none() {
+            let mut told = self.wire.listen(self.session.wake_at(), None).await;
+            if told.is_none() {
+                self.step(SenderInput::Tick).await;
+            }
+            // Handle everything that has already arrived before sending, so that the answers leave together.
+            let mut taken = 0;
+            while let Some(next) = told.take() {
+                if !self.on_told(next).await {
+                    return;
+                }
+                taken += 1;
+                if taken < SENDER_TURN_INPUTS_MAX {
+                    told = self.wire.listen_now();
+                }
+            }
+            self.end_turn();
+        }
+    }
+
+    /// Returns false when the sender is to stop.
+    async fn on_told(&mut self, told: Told<Command>) -> bool {
+        match told {
+            Told::Frame { link, reply, facts, .. } => {
+                self.step(SenderInput::Link(LinkInput::Reply { link, reply, body: facts })).await;
+            }
+            Told::Link(input) => self.step(SenderInput::Link(input)).await,
+            Told::Command(Command::Submit(job, mut image)) => {
+                let (details, keyed, input) =
+                    (image.image.description.details().clone(), image.keyed, image.input.take());
+                self.running.insert(job.key, image);
+                self.step(match (keyed, input) {
+                    (Some(keyed), _) => SenderInput::SubmitKeyed(job, details, keyed),
+                    (None, Some(Input { place, output: output @ 1.., .. })) => {
+                        SenderInput::SubmitOutput(job, details, place, output)
+                    }
+                    (None, Some(input)) if input.is_passed => SenderInput::SubmitPass(job, details, input.place),
+                    (None, Some(input)) => SenderInput::SubmitResult(job, details, input.place),
+                    (None, None) => SenderInput::SubmitWith(job, details),
+                })
+                .await;
+            }
+            Told::Command(Command::OpenKey(key, secret, waiter)) => {
+                self.opening.insert(key, waiter);
+                self.step(SenderInput::OpenKey { key, secret }).await;
+            }
+            Told::Command(Command::EndSession(session, key)) => {
+                if let Some(link) = self.session.link() {
+                    self.wire.send(link, &ClientRequest::EndSession { session, key });
+                }
+            }
+            Told::Command(Command::LimitRate(bytes_per_second)) => self.wire.limit_rate(bytes_per_second),
+            Told::Command(Command::MakeStrict) => self.session.make_strict(),
+            Told::Command(Command::Enabled(version)) => self.step(SenderInput::Enabled(version)).await,
+            Told::Command(Command::Stop) => {
+                if let Some((link, request)) = self.session.end() {
+                    self.wire.send(link, &request);
+                    self.wire.flush();
+                }
+                return false;
+            }
+        }
+        true
+    }
+
+    fn end_turn(&mut self) {
+        self.wire.flush();
+        self.shared.moved_at.store(self.session.moved_at(), Ordering::Relaxed);
+        if self.session.session().is_none() {
+            self.shared.lock().troubles = self.session.troubles();
+        }
+    }
+
+    async fn step(&mut self, input: SenderInput) {
+        let mut actions = std::mem::take(&mut self.actions);
+        self.session.step(self.wire.now_us(), input, &mut actions);
+        // `Failed` comes last, but the images that end before it report its reason.
+        if let Some(Action::Event(SenderEvent::Failed(failure))) = actions.last() {
+            self.failure = Some(failure.clone());
+            self.shared.change(|state| state.failure = Some(failure.clone()));
+        }
+        let mut unread: BTreeMap<Key, u64> = BTreeMap::new(); // of images that failed: the bytes that were not sent
+        for action in actions.drain(..) {
+            match self.wire.carry_out(action) {
+                None => {}
+                Some(SenderEvent::SendChunk { link, key, image, offset, length }) => {
+                    let is_sent = self.send_chunk(link, key, image, offset, length).await;
+                    if !is_sent {
+                        *unread.entry(key).or_default() += u64::from(length);
+                    }
+                }
+                Some(event) => self.on_event(event).await,
+            }
+        }
+        self.actions = actions;
+        for (key, unsent) in unread {
+            Box::pin(self.step(SenderInput::Withdraw { key, unsent })).await;
+        }
+    }
+
+    /// Returns false if the bytes cannot be read: then the image has failed.
+    async fn send_chunk(&mut self, link: LinkId, key: Key, image: ImageId, offset: u64, length: u32) -> bool {
+        let Some(running) = self.running.get(&key) else { return false };
+        match running.read_chunk(self.wire.runtime, offset, length as usize, &mut self.buffer).await {
+            Ok((bytes, crc32)) => {
+                let head = ChunkHead { image, offset, crc32 };
+                self.wire.send_chunk(link, &ClientRequest::Chunk(head), bytes).await;
+                true
+            }
+            Err(error) => {
+                self.finish(key, Err(error)).await;
+                false
+            }
+        }
+    }
+
+    async fn on_event(&mut self, event: SenderEvent) {
+        match event {
+            SenderEvent::SendChunk { .. } => {}
+            SenderEvent::Begun { key, .. } => {
+                if let Some(image) = self.running.get_mut(&key) {
+                    image.begun = Instant::now();
+                }
+            }
+            SenderEvent::SessionOpened { session } => {
+                tracing::debug!(%session, "session opened");
+                self.shared.lock().cluster = self.session.cluster();
+                let told = (Some(session), self.session.image_bytes_max(), self.session.enabled());
+                self.shared.change(|state| (state.opened, state.image_bytes_max, state.enabled) = told);
+            }
+            SenderEvent::KeyOpened { key, session, next, accepted } => {
+                let next = ImageId { session, sequence: next };
+                // Fails only if nobody wants to know any more.
+                let _ = self.take_waiter(key).map(|waiter| waiter.send(Ok((next, accepted))));
+            }
+            SenderEvent::Progress { key, durable_end } => {
+                if let Some(image) = self.running.get(&key) {
+                    image.slot.lock().durable_end = durable_end;
+                    image.slot.changed.notify_all();
+                }
+            }
+            SenderEvent::Accepted { key, image, records, holders } => {
+                let Some(running) = self.running.get(&key) else { return };
+                let (fingerprint, elapsed) = (running.image.fingerprint, running.begun.elapsed());
+                running.slot.lock().durable_end = fingerprint.length;
+                let index = records.last().copied().unwrap_or_default();
+                self.finish(key, Ok(Receipt { image, fingerprint, index, records, holders, elapsed })).await;
+            }
+            SenderEvent::Refused { key, refusal, text } => {
+                if refusal == Refusal::WrongSeal {
+                    self.shared.lock().was_wrong_seal = true;
+                }
+                self.finish(key, Err(SendError::Refused { refusal, text })).await;
+            }
+            SenderEvent::GaveUp { key, begun, troubles } => {
+                let error = match &self.failure {
+                    Some(failure) => ClientError::Session(failure.clone()).into(),
+                    None => SendError::Unconfirmed { begun, seconds: self.deadline_seconds, troubles },
+                };
+                self.finish(key, Err(error)).await;
+            }
+            SenderEvent::Failed(failure) => tracing::debug!(?failure, "session ended"),
+        }
+    }
+
+    fn take_waiter(&mut self, key: Key) -> Option<KeyWaiter> {
+        self.opening.remove(&key).inspect(|_| self.shared.free_room())
+    }
+
+    async fn finish(&mut self, key: Key, outcome: Result<Receipt, SendError>) {
+        let Some(mut image) = self.running.remove(&key) else {
+            if let (Some(waiter), Err(error)) = (self.take_waiter(key), outcome) {
+                let _ = waiter.send(Err(error)); // Fails only if nobody wants to know any more.
+            }
+            return;
+        };
+        self.shared.free_room();
+        if let (Some(repeat), Ok(_) | Err(SendError::Refused { .. })) = (image.image.repeat.take(), &outcome) {
+            let is_accepted = outcome.is_ok();
+            self.wire.runtime.offload(true, move || repeat.settle(is_accepted)).await;
+        }
+        image.slot.finish(outcome);
+    }
+}
+
+impl Drop for Driver {
+    /// Ends all waits, however the thread ended.
+    fn drop(&mut self) {
+        let panicking = std::thread::panicking();
+        self.shared.change(|state| state.ended = true);
+        // Submissions that were on their way when the session ended.
+        while let Some(told) = self.wire.listen_now() {
+            if let Told::Command(Command::Submit(job, image)) = told {
+                self.running.insert(job.key, image);
+            }
+        }
+        for (_, image) in std::mem::take(&mut self.running) {
+            let error = match &self.failure {
+                Some(failure) => ClientError::Session(failure.clone()),
+                None if panicking => ClientError::ThreadEnded,
+                None => ClientError::Closed,
+            };
+            image.slot.finish(Err(error.into()));
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! What a sender and its driver both know.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use event_listener::Event;
+use proto::ids::{ClusterId, SessionId};
+use proto::versions::Version;
+
+use crate::error::ClientError;
+use crate::limits::SHELL_IMAGES_MAX;
+use crate::session::SessionFailure;
+use crate::shell::transport::runtime::Runtime;
+use crate::troubles::Troubles;
+
+#[derive(Debug, Default)]
+pub(super) struct Shared {
+    pub moved_at: AtomicU64, // see `SenderSession::moved_at`
+    state: Mutex<SharedState>,
+    changed: Event,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SharedState {
+    pub opened: Option<SessionId>,
+    pub cluster: ClusterId,
+    under_way: usize, // <= SHELL_IMAGES_MAX
+    pub troubles: Troubles,
+    pub image_bytes_max: u64, // since it was opened
+    pub enabled: Version,
+    pub failure: Option<SessionFailure>,
+    pub ended: bool,
+    pub was_wrong_seal: bool, // an image was refused for that
+}
+
+impl Shared {
+    pub fn lock(&self) -> MutexGuard<'_, SharedState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn change(&self, change: impl FnOnce(&mut SharedState)) {
+        change(&mut self.lock());
+        self.changed.notify(usize::MAX);
+    }
+
+    pub async fn wait_opened(&self, runtime: Runtime, deadline: Option<Duration>) -> Result<SessionId, ClientError> {
+        let began = Instant::now();
+        let deadline = deadline.unwrap_or(Duration::MAX);
+        loop {
+            let changed = self.changed.listen();
+            if let Some(session) = self.lock().opened {
+                return Ok(session);
+            }
+            self.lock().check()?;
+            let Some(left) = deadline.checked_sub(began.elapsed()) else {
+                let troubles = self.lock().troubles.clone();
+                return Err(ClientError::TimedOut { what: "opening a session", seconds: deadline.as_secs(), troubles });
+            };
+            runtime.wait(changed, left.min(Duration::from_secs(3600))).await;
+        }
+    }
+
+    /// For an image, or a key that is being opened.
+    pub async fn take_room(&self) -> Result<(), ClientError> {
+        loop {
+            let changed = {
+                let mut state = self.lock();
+                state.check()?;
+                if state.under_way < SHELL_IMAGES_MAX {
+                    state.under_way += 1;
+                    return Ok(());
+                }
+                self.changed.listen()
+            };
+            changed.await;
+        }
+    }
+
+    pub fn free_room(&self) {
+        let mut state = self.lock();
+        if state.under_way == SHELL_IMAGES_MAX {
+            self.changed.notify(usize::MAX);
+        }
+        state.under_way -= 1;
+    }
+
+    pub fn end_error(&self) -> ClientError {
+        self.lock().check().err().unwrap_or(ClientError::ThreadEnded)
+    }
+}
+
+impl SharedState {
+    fn check(&self) -> Result<(), ClientError> {
+        match &self.failure {
+            Some(failure) => Err(ClientError::Session(failure.clone())),
+            None if self.ended => Err(ClientError::ThreadEnded),
+            None => Ok(()),
+        }
+    }
+}

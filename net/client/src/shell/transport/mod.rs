@@ -1,0 +1,20 @@
+//! Connections to nodes, and how a call waits for them.
+//!
+//! | file | has |
+//! |---|---|
+//! | `options` | the nodes, key and deadline of a client |
+//! | `runtime` | whether a wait blocks the thread, or runs on tokio |
+//! | `socket`, `allowance` | a socket with TLS, and its rate limit |
+//! | `connection` | frames on one socket |
+//! | `wire` | carries out what a pure session asks of its connection |
+//! | `requests`, `multiplexer` | requests of one client, or of many that share a connection |
+
+pub(crate) mod allowance;
+pub mod connection;
+#[cfg(feature = "tokio")]
+pub(crate) mod multiplexer;
+pub mod options;
+pub(crate) mod requests;
+pub(crate) mod runtime;
+pub(crate) mod socket;
+pub(crate) mod wire;

@@ -1,0 +1,102 @@
+//! The options of a client: nodes, cluster, routing, deadline.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use proto::ids::ClusterId;
+use proto::name::is_address;
+
+use crate::credentials::KeySource;
+use crate::error::ClientError;
+use crate::limits::DEADLINE_DEFAULT_US;
+use crate::session::{Routing, SessionOptions};
+
+/// Where and how to connect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// Nodes to begin with, "host:port". The others are learned from the ring.
+    pub nodes: Vec<String>,
+    /// The cluster expected, or `ClusterId::UNKNOWN` to take the first that answers.
+    pub cluster: ClusterId,
+    /// Which node to prefer for sending.
+    pub routing: Routing,
+    /// Time without progress after which a call gives up. `None`: never.
+    pub deadline: Option<Duration>,
+    /// Makes it safe to send an image again, for days and at any node: a sender with the same name and key that sends the same
+    /// image gets the first answer. Each key is for one image.
+    pub idempotency_key: Option<String>,
+    /// The client's key file, for clusters that ask for one. Connections are then encrypted.
+    pub key: Option<KeySource>,
+    /// How images are sealed and opened.
+    pub seals: SealOptions,
+}
+
+/// How images are sealed for receivers that have a public key, and opened by them. Senders seal by themselves.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SealOptions {
+    /// A file in which this machine remembers the receivers' public keys. An image is not sent to a receiver whose key has changed.
+    /// `None`: the cluster is trusted to know them.
+    pub known: Option<PathBuf>,
+    /// Public keys that the user vouches for. If there are any, images go only to receivers that have one of them.
+    pub pinned: Vec<String>,
+    /// A folder for sealed images that are sent with an idempotency key, so that a repeated send has the same bytes.
+    pub kept: Option<PathBuf>,
+    /// The receiver's private keys, as `seal::Keys` reads them. Workers and directories use them; `Inbox` does not.
+    pub own: Option<PathBuf>,
+    /// A `DirectoryInbox` stores images that it cannot open as they are, instead of failing.
+    pub keeps_unopened: bool,
+}
+
+impl Options {
+    /// Options with these nodes, any cluster, routing to the home, and the default deadline of 60 s.
+    pub fn new<S: Into<String>>(nodes: impl IntoIterator<Item = S>) -> Options {
+        Options {
+            nodes: nodes.into_iter().map(Into::into).collect(),
+            cluster: ClusterId::UNKNOWN,
+            routing: Routing::Home,
+            deadline: Some(Duration::from_micros(DEADLINE_DEFAULT_US)),
+            idempotency_key: None,
+            key: None,
+            seals: SealOptions::default(),
+        }
+    }
+
+    /// Checks that there are nodes, that their addresses are well-formed, and that the key file is one. Every call that takes options does this first.
+    pub fn check(&self) -> Result<(), ClientError> {
+        if self.nodes.is_empty() {
+            return Err(ClientError::NoNodes);
+        }
+        if let Some(address) = self.nodes.iter().find(|address| !is_address(address)) {
+            return Err(ClientError::AddressInvalid { address: address.clone() });
+        }
+        if let Some(key) = &self.key {
+            let unusable = |error| ClientError::KeyUnusable { key: key.clone(), error };
+            key.load().and_then(|credentials| credentials.client_config()).map_err(unusable)?;
+        }
+        Ok(())
+    }
+
+    /// The same for a pure session.
+    pub(crate) fn session(&self) -> Result<SessionOptions, ClientError> {
+        self.check()?;
+        Ok(SessionOptions {
+            nodes: self.nodes.clone(),
+            cluster: self.cluster,
+            routing: self.routing,
+            // Only for jitter: without randomness, sessions that start together merely wait equally long.
+            seed: random_u64(),
+            session_key: u128::from(random_u64()) << 64 | u128::from(random_u64()),
+            is_repeated: false,
+            deadline_us: self.deadline.map(|deadline| u64::try_from(deadline.as_micros()).unwrap_or(u64::MAX)),
+        })
+    }
+
+    /// For errors.
+    pub(crate) fn deadline_seconds(&self) -> u64 {
+        self.deadline.map_or(0, |deadline| deadline.as_secs())
+    }
+}
+
+pub(in crate::shell) fn random_u64() -> u64 {
+    getrandom::u64().unwrap_or(0)
+}

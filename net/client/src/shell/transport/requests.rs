@@ -1,0 +1,162 @@
+//! Drives a `RequestSession`: within the calls of its one client, or as a task that many clients share.
+
+use std::time::Duration;
+
+use proto::client::ClientReply;
+use proto::ids::ClusterId;
+use proto::inboxes::PlacedImage;
+use proto::versions::Version;
+
+use crate::error::ClientError;
+use crate::request::{Answer, Question, RequestEvent, RequestInput, RequestSession};
+use crate::session::{Action, Key, LinkInput, SessionFailure};
+use crate::shell::transport::options::Options;
+use crate::shell::transport::runtime::Runtime;
+use crate::shell::transport::wire::{Told, Wire};
+
+/// How a request ended, and what its connection knows.
+#[derive(Debug)]
+pub(in crate::shell) struct Reply {
+    event: RequestEvent,
+    pub body: Vec<u8>,
+    pub placed: Option<Box<PlacedImage>>, // whose bytes those are
+    pub cluster: ClusterId,
+    pub node: Version,    // of the last node that it reached
+    pub enabled: Version, // as that node said when it was reached
+}
+
+impl Reply {
+    #[cfg(feature = "tokio")]
+    pub fn is_answer(&self) -> bool {
+        matches!(self.event, RequestEvent::Answered { .. })
+    }
+
+    pub fn into_answer(self, what: &'static str, deadline: Option<Duration>) -> Result<Answer, ClientError> {
+        match self.event {
+            RequestEvent::Answered { answer, .. } => Ok(answer),
+            RequestEvent::Refused { refusal, text, .. } => Err(ClientError::Refused { refusal, text }),
+            RequestEvent::GaveUp { troubles, .. } => {
+                Err(ClientError::TimedOut { what, seconds: deadline.unwrap_or_default().as_secs(), troubles })
+            }
+            RequestEvent::Failed(failure) => Err(ClientError::Session(failure)),
+        }
+    }
+}
+
+/// See the top of this file. `C` is what other tasks tell it.
+#[derive(Debug)]
+pub(in crate::shell) struct Requests<C> {
+    pub wire: Wire<C>,
+    pub session: RequestSession,
+    pub replies: Vec<(Key, Reply)>,
+    pub failure: Option<SessionFailure>,
+    key_last: Key,
+    actions: Vec<Action<RequestEvent>>,
+    node: Version,
+    enabled: Version,
+}
+
+impl<C: Send + 'static> Requests<C> {
+    pub fn new(runtime: Runtime, options: Options) -> Result<Requests<C>, ClientError> {
+        Ok(Requests {
+            session: RequestSession::new(options.session()?),
+            wire: Wire::new(runtime, options.key),
+            replies: Vec::new(),
+            failure: None,
+            key_last: Key(0),
+            actions: Vec::new(),
+            node: Version::OWN,
+            enabled: Version::FIRST,
+        })
+    }
+
+    /// For a client that has the connection for itself.
+    pub async fn ask(&mut self, question: Question) -> Reply {
+        self.ask_all([question]).await.pop().expect("each question has a reply")
+    }
+
+    /// The same for several at once. The replies are in their order.
+    pub async fn ask_all(&mut self, questions: impl IntoIterator<Item = Question>) -> Vec<Reply> {
+        // The last call may have been cancelled.
+        self.session.forget(|_| true);
+        self.replies.clear();
+        // What happened to the connection since then comes first: a question must not go to a link that ended.
+        while let Some(told) = self.wire.listen_now() {
+            self.on_told(Some(told));
+        }
+        let mut count = 0;
+        for question in questions {
+            self.begin(question);
+            count += 1;
+        }
+        loop {
+            self.wire.flush();
+            if self.replies.len() >= count {
+                self.replies.sort_by_key(|(key, _)| *key);
+                return self.replies.drain(..).map(|(_, reply)| reply).collect();
+            }
+            let told = self.wire.listen(self.session.wake_at(), None).await;
+            self.on_told(told);
+        }
+    }
+
+    /// Its reply appears in `replies` under the returned key.
+    pub fn begin(&mut self, question: Question) -> Key {
+        self.key_last.0 += 1;
+        self.step(RequestInput::Ask { key: self.key_last, question });
+        if self.key_last == Key(1) {
+            self.step(RequestInput::Start);
+        }
+        self.key_last
+    }
+
+    /// Handles what `Wire::listen` returned, unless it is a command.
+    pub fn on_told(&mut self, told: Option<Told<C>>) -> Option<C> {
+        match told {
+            None => self.step(RequestInput::Tick),
+            Some(Told::Command(command)) => return Some(command),
+            Some(Told::Link(input)) => {
+                if let LinkInput::Connected { welcome, .. } = &input {
+                    self.node = Version(welcome.version);
+                    self.enabled = self.enabled.max(welcome.enabled);
+                }
+                self.step(RequestInput::Link(input));
+            }
+            Some(Told::Frame { link, mut reply, body, facts }) => {
+                let placed = if let ClientReply::Peeked { placed, .. } = &mut reply { placed.take() } else { None };
+                let first = self.replies.len();
+                self.step(RequestInput::Link(LinkInput::Reply { link, reply, body: facts }));
+                // If the frame is an answer, that is the first event of its step.
+                if let Some((_, answer)) = self.replies.get_mut(first) {
+                    answer.body = body;
+                    answer.placed = placed;
+                }
+            }
+        }
+        None
+    }
+
+    fn step(&mut self, input: RequestInput) {
+        self.session.step(self.wire.now_us(), input, &mut self.actions);
+        // `Failed` comes last, but the requests that end before it report its reason.
+        for action in &self.actions {
+            if let Action::Event(RequestEvent::Failed(failure)) = action {
+                self.failure = Some(failure.clone());
+            }
+        }
+        for event in self.actions.drain(..).filter_map(|action| self.wire.carry_out(action)) {
+            let (RequestEvent::Answered { key, .. }
+            | RequestEvent::Refused { key, .. }
+            | RequestEvent::GaveUp { key, .. }) = event
+            else {
+                continue;
+            };
+            let event = self.failure.clone().map_or(event, RequestEvent::Failed);
+            let cluster = self.session.cluster();
+            self.replies.push((
+                key,
+                Reply { event, body: Vec::new(), placed: None, cluster, node: self.node, enabled: self.enabled },
+            ));
+        }
+    }
+}
