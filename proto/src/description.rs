@@ -71,13 +71,15 @@ impl Description {
                 out.push(0);
             }
         };
-        let details = self.details();
-        put(if details.path().is_some() { b'p' } else { b'n' }, Some(self.shown()));
-        put(b'm', details.modified_ns().map(|ns| ns.to_string()).as_deref());
-        put(b't', details.content_type());
-        put(b'e', details.etag());
-        put(b'o', details.origin());
-        details.0.iter().flat_map(|fields| &fields.labels).for_each(|label| put(b'l', Some(label)));
+        let Some(fields) = &self.details().0 else { return put(b'n', Some(self.shown())) };
+        // Without `..`, so that a new field does not compile until it is stored.
+        let Fields { path, modified_ns, content_type, labels, etag, origin } = &**fields;
+        put(if path.is_some() { b'p' } else { b'n' }, Some(self.shown()));
+        put(b'm', modified_ns.map(|ns| ns.to_string()).as_deref());
+        put(b't', content_type.as_deref());
+        put(b'e', etag.as_deref());
+        put(b'o', origin.as_deref());
+        labels.iter().for_each(|label| put(b'l', Some(label)));
     }
 
     /// The inverse of `pack`; `None` for other bytes.
