@@ -95,13 +95,15 @@ pub async fn send(call: &Call, details: Details, image: Spooled, etag: &str) -> 
         details.with_etag(etag).and_then(|details| Description::new("", details)).map_err(Fault::invalid)?;
     let described = Described { description, is_demanded: true };
     let sending = Sending { from: call.sender().to_owned(), to: call.bucket.clone(), described };
-    match Way::open(call.caller.clone(), sending, None).await?.send(image, Notes::default()).await {
-        Err(problem) if problem.status == StatusCode::CONFLICT => Err(sealed(call)),
-        Err(problem) if problem.status == StatusCode::ALREADY_REPORTED => {
+    let way = Way::open(call.caller.clone(), sending, None).await?;
+    match way.send_unless_repeated(image, Notes::default()).await {
+        Ok(Some(_)) => Ok(()),
+        Ok(None) => {
             call.slip().await?.into_iter().for_each(|slip| call.shelf().images().forget_deleted(slip.place));
             Ok(())
         }
-        sent => Ok(sent.map(drop)?),
+        Err(problem) if problem.status == StatusCode::CONFLICT => Err(sealed(call)),
+        Err(problem) => Err(problem.into()),
     }
 }
 

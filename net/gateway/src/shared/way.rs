@@ -144,6 +144,14 @@ impl Way {
         self.offer(image, notes).await?.map_err(problem_of)
     }
 
+    /// As `send`, for an image with an ETag. `None` if it repeats one that was accepted a short while ago.
+    pub async fn send_unless_repeated(self, image: Spooled, notes: Notes) -> Result<Option<Receipt>, Problem> {
+        match self.offer(image, notes).await? {
+            Err(SendError::Refused { refusal: Refusal::Repeated, .. }) => Ok(None),
+            outcome => Ok(Some(outcome?)),
+        }
+    }
+
     /// As `send`, for a worker's output. `None` if one of this number was accepted before.
     pub async fn send_output(
         self,
