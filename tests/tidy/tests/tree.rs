@@ -1,5 +1,7 @@
 //! What the sources may and may not contain.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use tidy::source::{self, Source, has_word, root, sources};
 
 /// Folders and files that may contain `unsafe`. Generated code is always allowed.
@@ -30,6 +32,18 @@ const LOGIC_FORBIDDEN: &[&str] = &[
     "RwLock",
     "sleep",
 ];
+
+/// In how many files of a package a type of one name may have methods.
+const FILES_OF_A_TYPE_MAX: usize = 4;
+/// Those that have more. Counts only fall.
+const SPREAD_TYPES: &[(&str, &str, usize)] = &[
+    ("engine/logic", "State", 10),
+    ("engine/logic", "Holder", 6),
+    ("net/client", "AsyncClient", 9),
+    ("net/client", "AsyncWorker", 6),
+];
+/// Lines of Rust beyond 120 columns: comments and texts, which rustfmt does not wrap. The count only falls.
+const LONG_LINES_MAX: usize = 1727;
 
 fn all() -> Vec<Source> {
     let found = sources("");
@@ -207,19 +221,51 @@ fn readme_is_read_in_five_minutes() {
 }
 
 #[test]
-fn architecture_names_every_file_that_decides() {
-    let text = std::fs::read_to_string(root().join("ARCHITECTURE.md")).expect("it can be read");
-    let files = sources("engine/logic/src").into_iter().filter(|file| !file.code_without_tests().is_empty());
-    let missing = files.filter_map(|file| {
-        let path = file.path.trim_start_matches("engine/logic/src/").trim_end_matches(".rs").to_owned();
-        let name = path.rsplit('/').find(|part| *part != "mod")?.to_owned();
-        let is_named = name == "lib"
-            || path.contains("_test")
-            || ["disk_model", "test_world"].contains(&name.as_str())
-            || text.lines().any(|line| has_word(line, &name));
-        (!is_named).then_some(path)
+fn each_folder_of_logic_says_what_its_files_decide() {
+    let files = sources("engine/logic/src");
+    let comment_of = |folder: &str| {
+        let paths = [format!("{folder}/mod.rs"), format!("{folder}/lib.rs"), format!("{folder}.rs")];
+        let file = files.iter().find(|file| paths.contains(&file.path)).expect("a folder has a module");
+        file.text.lines().take_while(|line| line.starts_with("//!")).collect::<String>()
+    };
+    let missing = files.iter().filter(|file| !file.path.contains("_test")).filter(|file| {
+        let module = file.path.trim_end_matches(".rs").trim_end_matches("/mod");
+        let (folder, name) = module.rsplit_once('/').expect("it is in a folder");
+        !["lib", "disk_model"].contains(&name) && !comment_of(folder).contains(&format!("`{name}`"))
     });
-    complain(missing.collect());
+    complain(missing.map(|file| format!("{}: its folder's comment does not name it", file.path)).collect());
+}
+
+#[test]
+fn no_type_spreads_over_more_files() {
+    let mut files: BTreeMap<(String, String), BTreeSet<String>> = BTreeMap::new();
+    for file in all().iter().filter(|file| !file.is_generated()) {
+        let Some((package, _)) = file.path.split_once("/src/") else { continue };
+        for name in file.code_without_tests().lines().filter_map(implemented_by) {
+            files.entry((package.to_owned(), name.to_owned())).or_default().insert(file.path.clone());
+        }
+    }
+    assert!(files.len() > 300, "only {} types were found", files.len());
+    let findings = files.iter().filter_map(|((package, name), paths)| {
+        let known = SPREAD_TYPES.iter().find(|known| (known.0, known.1) == (package, name));
+        let is_right = known.map_or(paths.len() <= FILES_OF_A_TYPE_MAX, |known| paths.len() == known.2);
+        (!is_right).then(|| format!("{name} is in {} files; split it, or lower its count: {paths:?}", paths.len()))
+    });
+    complain(findings.collect());
+}
+
+/// The type whose own methods begin in this line.
+fn implemented_by(line: &str) -> Option<&str> {
+    let head = line.strip_prefix("impl")?.strip_suffix(" {").filter(|head| !head.contains(" for "))?;
+    let named = if head.starts_with('<') { head.split_once("> ")?.1 } else { head.strip_prefix(' ')? };
+    named.split('<').next()
+}
+
+#[test]
+fn long_lines_become_no_more() {
+    let files = all().into_iter().filter(|file| !file.is_generated() && !file.path.starts_with("tests/compat/"));
+    let count: usize = files.map(|file| file.text.lines().filter(|line| line.chars().count() > 120).count()).sum();
+    assert!(count <= LONG_LINES_MAX, "{count} lines have more than 120 columns: wrap those that you added");
 }
 
 #[test]
