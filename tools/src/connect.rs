@@ -15,6 +15,9 @@ use crate::exit::{Cause, Failure};
 use crate::secret_file::file_failure;
 use crate::survey;
 
+/// Where a node listens unless it is told otherwise.
+pub const NODES_DEFAULT: &str = "127.0.0.1:7400";
+
 /// A command checks the state of the cluster after this long without progress.
 const QUIET: Duration = Duration::from_millis(300);
 /// Time until the next check if the cluster has no problem.
@@ -26,7 +29,7 @@ const TOLD_AGAIN: Duration = Duration::from_secs(10);
 #[derive(Args, Debug, Clone)]
 pub struct Nodes {
     /// Client addresses of nodes. One is enough; more of them help if that one is down.
-    #[arg(long, env = "HELIO_NODES", value_delimiter = ',', default_value = node::config::CLIENT_ADDRESS_DEFAULT, value_name = "HOST:PORT,...")]
+    #[arg(long, env = "HELIO_NODES", value_delimiter = ',', default_value = NODES_DEFAULT, value_name = "HOST:PORT,...")]
     pub nodes: Vec<String>,
     /// Your key file, if the cluster asks for one [default: ~/.config/heliograph/key.pem, if it exists]
     #[arg(long, env = "HELIO_KEY", value_name = "FILE", value_parser = OsStringValueParser::new().map(PathBuf::from))]
@@ -132,7 +135,7 @@ pub fn options(nodes: &Nodes) -> Result<Options, Failure> {
 
 /// More than a century is as good as for ever, and still fits into the clock.
 fn parse_timeout(text: &str) -> Result<u64, String> {
-    node::units::seconds(text).map(|seconds| seconds.ceil().min(u32::MAX.into()) as u64)
+    units::seconds(text).map(|seconds| seconds.ceil().min(u32::MAX.into()) as u64)
 }
 
 /// The key file that the user named, or has where it belongs. An empty name means none.

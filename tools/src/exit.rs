@@ -170,6 +170,18 @@ impl From<ClientError> for Failure {
     }
 }
 
+#[cfg(feature = "engine")]
+impl From<inspect::Error> for Failure {
+    fn from(error: inspect::Error) -> Failure {
+        let cause = match error {
+            inspect::Error::File(_) => Cause::File,
+            inspect::Error::Data(_) => Cause::Data,
+            inspect::Error::Usage(_) => Cause::Usage,
+        };
+        Failure::new(cause, error)
+    }
+}
+
 /// The failure for a call that failed.
 pub fn failure(error: &ClientError) -> Failure {
     Failure::new(cause_of(error), error)

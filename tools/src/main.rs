@@ -5,6 +5,7 @@
     clippy::print_stderr,
     reason = "they panic where nothing can be written: `say!` and `note!`"
 )]
+#![cfg_attr(not(feature = "engine"), allow(dead_code, unused_variables, reason = "the full program uses them"))]
 
 /// As `println!`, which would panic when nobody reads the output any more.
 macro_rules! say {
@@ -20,19 +21,19 @@ macro_rules! note {
     };
 }
 
+#[cfg(feature = "engine")]
 mod authority;
 mod command;
 mod connect;
 mod details;
 mod exit;
-mod format1;
 mod health;
 mod history;
+#[cfg(feature = "engine")]
 mod key_file;
 mod logging;
 mod moment;
 mod new_file;
-mod picture;
 mod routes;
 mod secret_file;
 mod signals;
@@ -51,6 +52,15 @@ use crate::logging::Logging;
 const NODE_LOG: &str = "info";
 const COMMAND_LOG: &str = "warn";
 
+#[cfg(not(feature = "engine"))]
+const EXAMPLES: &str = "\
+This build has only the commands of a client. Nodes, keys and the console need the full program.
+
+Examples:
+  helio send cat.png --to gallery
+  helio inbox gallery --out pictures
+";
+#[cfg(feature = "engine")]
 const EXAMPLES: &str = "\
 Try it:
   helio demo
@@ -80,8 +90,10 @@ struct Arguments {
 #[derive(Subcommand, Debug)]
 enum Command {
     /// Run a node until SIGTERM or SIGINT
+    #[cfg(feature = "engine")]
     Node(command::node::NodeArguments),
     /// Serve programs that speak HTTP, on a machine without a node
+    #[cfg(feature = "engine")]
     Gateway(command::gateway::GatewayArguments),
     /// Register names, so that they can receive images
     Register(command::register::RegisterArguments),
@@ -92,6 +104,7 @@ enum Command {
     Route(command::route::RouteCommand),
     /// Make keys, so that only those who have one can use a cluster
     #[command(subcommand)]
+    #[cfg(feature = "engine")]
     Keys(command::keys::KeysCommand),
     /// Send images to other clusters
     #[command(subcommand)]
@@ -124,22 +137,30 @@ enum Command {
     /// Show the state of the cluster and its nodes
     Status(command::status::StatusArguments),
     /// Look at the cluster and its images in a browser
+    #[cfg(feature = "engine")]
     Console(command::console::ConsoleArguments),
     /// Inspect the log files of a node, running or not, or repair them
     #[command(subcommand)]
+    #[cfg(feature = "engine")]
     Log(command::log::LogCommand),
     /// Inspect the snapshots of a node
     #[command(subcommand)]
+    #[cfg(feature = "engine")]
     Snapshot(command::snapshot::SnapshotCommand),
     /// Show the history of an image from the data directories of nodes, running or not
+    #[cfg(feature = "engine")]
     Trace(command::trace::TraceArguments),
     /// Move names and waiting images from a stopped cluster of format 1 to a running one
+    #[cfg(feature = "engine")]
     Migrate(command::migrate::MigrateArguments),
     /// Save the waiting pictures from what is left of stopped nodes, into a folder or a new cluster
+    #[cfg(feature = "engine")]
     Salvage(command::salvage::SalvageArguments),
     /// Check whether this machine can run a node, and say what to change if not
+    #[cfg(feature = "engine")]
     Doctor(command::doctor::DoctorArguments),
     /// Run a demo: start three nodes on this machine, kill one of them, and compare every byte
+    #[cfg(feature = "engine")]
     Demo(command::demo::DemoArguments),
     /// Print a script that completes commands and flags in a shell
     Completions(command::completions::CompletionsArguments),
@@ -147,6 +168,7 @@ enum Command {
     Manual(command::manual::ManualArguments),
     /// Make a small copy of a picture
     #[command(hide = true)]
+    #[cfg(feature = "engine")]
     Thumbnail(command::thumbnail::ThumbnailArguments),
     /// End the commands of a worker that was killed
     #[command(hide = true)]
@@ -159,9 +181,14 @@ Example:
 }
 
 fn main() -> ExitCode {
-    disk::memory::keep_huge_pages();
+    #[cfg(feature = "engine")]
+    {
+        disk::memory::keep_huge_pages();
+        inspect::on_warning(exit::note);
+    }
     let arguments = Arguments::parse();
     let log = arguments.log.as_deref().unwrap_or(match arguments.command {
+        #[cfg(feature = "engine")]
         Command::Node(_) | Command::Gateway(_) => NODE_LOG,
         _ => COMMAND_LOG,
     });
@@ -174,7 +201,9 @@ fn main() -> ExitCode {
 /// `log` is the filter from the command line, if any.
 fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
     match command {
+        #[cfg(feature = "engine")]
         Command::Node(arguments) => command::node::run(&arguments),
+        #[cfg(feature = "engine")]
         Command::Gateway(arguments) => command::gateway::run(&arguments),
         Command::Register(arguments) => command::register::run(&arguments),
         Command::Peek(arguments) => command::peek::run(&arguments),
@@ -185,6 +214,7 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::List(arguments) => command::list::run(&arguments),
         Command::Cluster(which) => command::cluster::run(&which),
         Command::Route(which) => command::route::run(&which),
+        #[cfg(feature = "engine")]
         Command::Keys(which) => command::keys::run(&which),
         Command::Link(which) => command::link::run(&which),
         Command::Unregister(arguments) => command::drop::run_unregister(&arguments),
@@ -194,15 +224,24 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Work(arguments) => command::work::run(&arguments),
         Command::Retry(arguments) => command::retry::run(&arguments),
         Command::Status(arguments) => command::status::run(&arguments),
+        #[cfg(feature = "engine")]
         Command::Console(arguments) => command::console::run(&arguments),
+        #[cfg(feature = "engine")]
         Command::Log(which) => command::log::run(&which),
+        #[cfg(feature = "engine")]
         Command::Snapshot(which) => command::snapshot::run(&which),
+        #[cfg(feature = "engine")]
         Command::Trace(arguments) => command::trace::run(&arguments),
+        #[cfg(feature = "engine")]
         Command::Migrate(arguments) => command::migrate::run(&arguments),
+        #[cfg(feature = "engine")]
         Command::Salvage(arguments) => command::salvage::run(&arguments),
+        #[cfg(feature = "engine")]
         Command::Doctor(arguments) => command::doctor::run(&arguments),
+        #[cfg(feature = "engine")]
         Command::Demo(arguments) => command::demo::run(&arguments, log),
         Command::Completions(arguments) => command::completions::run(&arguments, Arguments::command()),
+        #[cfg(feature = "engine")]
         Command::Thumbnail(arguments) => command::thumbnail::run(&arguments),
         Command::Guard => {
             command::work::guard::run();
@@ -223,6 +262,11 @@ mod tests {
         let readme = include_str!("../../README.md");
         let shown = readme.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
         assert!(include_str!("../../net/client/examples/first_picture.rs").ends_with(shown));
+    }
+
+    #[test]
+    fn commands_look_for_a_node_where_it_listens_by_default() {
+        assert_eq!(connect::NODES_DEFAULT, node::config::CLIENT_ADDRESS_DEFAULT);
     }
 
     /// `helio` and all its subcommands.

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use client::health::{Findings, Health};
 use client::{Client, ClientError, NodeReport, Options, Routing};
-use node::keys::valid_until_ms;
 use proto::client::{NodeStatus, RelayStatus};
 use proto::condition::Condition;
 use proto::counts::FIRST_TIME_US;
@@ -452,4 +451,10 @@ fn condition_json(condition: &Condition) -> Value {
         },
         "discarded": Value::from_iter(condition.discarded.iter().map(|(reason, messages)| (reason.word(), messages))),
     })
+}
+
+/// When a certificate expires, in milliseconds since the Unix epoch.
+fn valid_until_ms(certificate: &[u8]) -> Option<u64> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    u64::try_from(parsed.validity().not_after.timestamp()).ok()?.checked_mul(1000)
 }

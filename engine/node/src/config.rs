@@ -19,6 +19,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches, ValueEnum};
 use client::text_file;
 use disk::drives::Wanted;
 use serde::{Deserialize, Serialize};
+use units::SECONDS;
 
 use proto::ids::{ClusterId, NodeId};
 use proto::limits::{CORES_MAX, DRIVES_MAX, HOLDERS_MAX, IMAGE_BYTES_MAX, IMAGE_BYTES_MAX_DEFAULT, NODES_MAX};
@@ -26,7 +27,6 @@ use proto::name::is_address;
 
 pub use self::sizes::Sizes;
 use crate::cpus;
-use crate::units::{self, SECONDS};
 
 /// Default address for clients. Without keys, only programs on this machine may connect.
 pub const CLIENT_ADDRESS_DEFAULT: &str = "127.0.0.1:7400";

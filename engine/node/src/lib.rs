@@ -37,7 +37,6 @@ mod run;
 mod setup;
 mod stop;
 mod storage;
-pub mod units;
 
 pub use clients::guests::Guests;
 pub use config::{ConfigError, FlushChoice, MemberConfig, NodeConfig};
@@ -48,3 +47,4 @@ pub use run::{Listeners, run, run_beside, run_with};
 pub use setup::beginning::is_new;
 pub use setup::obstacles::{obstacles, of_machine as machine_obstacles};
 pub use stop::StopHandle;
+pub use units;

@@ -13,7 +13,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::{Client, KeySource, Options, Routing};
-use proto::client::{NodeStatus, RoleKind};
+pub use local::readiness::READY_PATIENCE;
+use local::readiness::{POLL, STATUS_PATIENCE, leader_of_all, leader_of_most, wait_for_ports};
+use proto::client::NodeStatus;
 use proto::ids::NodeId;
 use proto::versions::Version;
 use tempfile::TempDir;
@@ -22,16 +24,8 @@ use crate::address::{free_ports, own_address};
 use crate::process::Process;
 use crate::{Problem, Shape, discards, keyring, problem};
 
-/// How long a node may take to answer a question about itself.
-const STATUS_PATIENCE: Duration = Duration::from_millis(1_500);
-/// How often a condition is checked.
-const POLL: Duration = Duration::from_millis(15);
-/// How long a whole cluster may take until it is ready. Bootstrap zeroes segments first; a loaded machine is slow.
-pub const READY_PATIENCE: Duration = Duration::from_secs(40);
 /// How long a node may take to stop cleanly.
 pub const STOP_PATIENCE: Duration = Duration::from_secs(20);
-/// How long the ports of a process may stay taken after its end.
-const PORTS_PATIENCE: Duration = Duration::from_secs(5);
 /// Lines of each node's log shown when a test fails.
 const LOG_TAIL_LINES: usize = 40;
 
@@ -521,23 +515,12 @@ impl Cluster {
         numbers.iter().try_for_each(|&number| self.kill(number))
     }
 
-    /// The kernel ends a killed process's io_uring, and with it the listening sockets that had an accept under way, some
-    /// milliseconds after the process itself.
     fn wait_ports_free(&self, number: u64) -> Result<(), Problem> {
-        let start = Instant::now();
         let Addresses { client, peer } = self.address(number);
         // Ports in another network cannot be bound from here, but connections to them must be refused.
         let is_elsewhere = self.place(number).is_some_and(|place| place.ip.is_some());
         let look = |address: &str| if is_elsewhere { refuses(address) } else { TcpListener::bind(address).map(drop) };
-        loop {
-            match look(client).and_then(|()| look(peer)) {
-                Ok(()) => return Ok(()),
-                Err(error) if start.elapsed() > PORTS_PATIENCE => {
-                    return Err(Problem(format!("ports of node {number} stay taken after its end: {error}")));
-                }
-                Err(_) => thread::sleep(Duration::from_millis(1)),
-            }
-        }
+        wait_for_ports(number, || look(client).and_then(|()| look(peer)))
     }
 
     /// Notes that a node ended by itself, and returns its exit status. `None`: it still runs.
@@ -623,18 +606,7 @@ impl Cluster {
     /// Waits until all running nodes know the same leader, which runs, and count exactly the running nodes as up.
     pub fn wait_ready(&mut self, patience: Duration) -> Result<NodeId, Problem> {
         let leader = self.wait_for("the nodes are ready", patience, |cluster| {
-            let mut leaders = Vec::new();
-            let running: Vec<NodeId> = cluster.running().into_iter().map(NodeId).collect();
-            for &number in &running {
-                let status = cluster.status(number.0)?;
-                let up: Vec<NodeId> =
-                    status.ring.members().iter().filter(|member| member.up).map(|member| member.node).collect();
-                if up != running {
-                    return Err(Problem(format!("{number} counts {up:?} as up, but {running:?} run")));
-                }
-                leaders.push(status.leader);
-            }
-            cluster.agreed(&leaders)
+            leader_of_all(&cluster.running(), |number| cluster.status(number))
         })?;
         if std::mem::take(&mut self.must_stop_retaining) {
             self.stop_retaining()?;
@@ -661,24 +633,8 @@ impl Cluster {
         self.wait_for("a leader is known", patience, |cluster| {
             let told: Vec<NodeStatus> =
                 cluster.running().into_iter().filter_map(|number| cluster.status(number).ok()).collect();
-            let found = told.iter().find(|status| status.role == RoleKind::Leader).map(|status| status.node);
-            let Some(leader) = found else { return Err(Problem("no node says it is the leader".into())) };
-            let followers = told.iter().filter(|status| status.leader == leader).count() as u64;
-            if followers * 2 > cluster.setup.nodes {
-                Ok(leader)
-            } else {
-                Err(Problem(format!("{followers} know {leader} as leader")))
-            }
+            leader_of_most(&told, cluster.setup.nodes)
         })
-    }
-
-    fn agreed(&self, leaders: &[NodeId]) -> Result<NodeId, Problem> {
-        match leaders.first() {
-            Some(&first) if first.0 > 0 && leaders.iter().all(|&other| other == first) && self.is_running(first.0) => {
-                Ok(first)
-            }
-            _ => Err(Problem(format!("leaders known: {leaders:?}"))),
-        }
     }
 
     /// Fails if any node logged an unexpected discard, in any of its runs, unless `Setup::checks_discards` is off.

@@ -12,19 +12,29 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("wire-derive", &[]),
     ("proto", &["wire-derive"]),
     ("executor", &[]),
+    ("units", &[]),
     ("logic", &["proto"]),
     ("disk", &["logic", "proto", "executor"]),
     ("link", &["proto", "executor"]),
     ("seal", &[]),
     ("client-macros", &[]),
     ("client", &["proto", "seal", "client-macros"]),
-    ("node", &["proto", "logic", "disk", "link", "client", "executor"]),
+    ("node", &["proto", "logic", "disk", "link", "client", "executor", "units"]),
     ("gateway", &["client", "proto", "seal"]),
     ("watch", &["client", "proto"]),
-    ("cluster", &["client", "proto"]),
+    ("inspect", &["node", "disk", "logic", "client", "proto"]),
+    ("picture", &["seal"]),
+    ("local", &["client", "proto"]),
+    ("cluster", &["local", "client", "proto"]),
     ("sim", &["logic", "client", "proto"]),
     ("tidy", &[]),
-    ("tools", &["node", "watch", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster"]),
+    (
+        "tools",
+        &[
+            "node", "watch", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster", "inspect",
+            "local", "picture", "units",
+        ],
+    ),
     ("bench", &["node", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster"]),
 ];
 
@@ -123,6 +133,31 @@ fn crates_that_decide_or_simulate_cannot_reach_the_runtime() {
         if name == "node" {
             assert!(reaches, "this test sees no arrow to glommio at all");
         }
+    }
+}
+
+/// The crates that `helio` is made of, with these flags for cargo.
+fn parts_of_helio(flags: &[&str]) -> BTreeSet<String> {
+    let output = Command::new(env!("CARGO"))
+        .args(["tree", "--offline", "--locked", "--package", "tools", "--edges", "normal", "--prefix", "none"])
+        .args(flags)
+        .current_dir(source::root())
+        .output()
+        .expect("cargo runs");
+    assert!(output.status.success(), "cargo tree: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout)
+        .lines()
+        .filter_map(|line| Some(line.split_once(' ')?.0.to_owned()))
+        .collect()
+}
+
+#[test]
+fn helio_has_nothing_of_the_tests_and_its_client_build_no_engine() {
+    let full = parts_of_helio(&[]);
+    let client = parts_of_helio(&["--no-default-features"]);
+    assert!(!full.contains("cluster") && client.contains("watch"), "{full:?}");
+    for name in ["glommio-ng", "raft", "logic", "disk", "node", "gateway", "tokio", "image"] {
+        assert!(full.contains(name) && !client.contains(name), "{name}");
     }
 }
 

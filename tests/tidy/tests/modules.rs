@@ -82,7 +82,7 @@ fn files_of_each_crate_name_each_other_in_one_direction() {
 fn reader_of_format_1_is_used_only_by_migrate_and_uses_nothing_of_ours() {
     const OURS: &[&str] = &["crate", "proto", "logic", "disk", "client", "seal", "gateway", "cluster", "node", "link"];
     let (reader, others): (Vec<_>, Vec<_>) =
-        sources("tools/src").into_iter().partition(|file| file.path.starts_with("tools/src/format1/"));
+        sources("tools").into_iter().partition(|file| file.path.starts_with("tools/inspect/src/format1/"));
     assert!(reader.len() > 3, "only {} files of the reader were found", reader.len());
     for file in &reader {
         for name in OURS {
@@ -93,7 +93,7 @@ fn reader_of_format_1_is_used_only_by_migrate_and_uses_nothing_of_ours() {
         assert!(!file.code.contains(leaves), "{} names {leaves}", file.path);
     }
     for file in others.iter().filter(|file| !file.path.starts_with("tools/src/command/migrate")) {
-        let named = file.lines_with("format1").find(|(_, line)| *line != "mod format1;");
+        let named = file.lines_with("format1").find(|(_, line)| *line != "pub mod format1;");
         assert_eq!(named, None, "{}", file.path);
     }
 }

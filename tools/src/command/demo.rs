@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use client::{Client, MemorySource, Options, PendingImage, Receipt, Routing, Sender};
-use cluster::{Cluster, Ledger, Problem, Received, Setup, Shape};
+use local::{Cluster, Ledger, Problem, Received, Setup};
 use serde_json::json;
 
 pub use self::arguments::DemoArguments;
@@ -80,16 +80,16 @@ fn stay(cluster: &mut Cluster, photographs: &[Photograph], interrupt: &Arc<Atomi
     let options = cluster.options(Routing::Any, PATIENCE);
     let door = gateway::open("", options.clone(), cluster.folder().to_owned())
         .map_err(|failure| Problem(format!("cannot serve HTTP: {}", failure.text)))?;
-    let sender = Sender::connect(options.clone(), SENDER).map_err(cluster::problem("sender"))?;
+    let sender = Sender::connect(options.clone(), SENDER).map_err(local::problem("sender"))?;
     let mut ledger = Ledger::new();
     for photograph in 0..photographs.len() {
         let flying = submit(&sender, &mut ledger, photographs, photograph, &[])?;
-        flying.pending.wait().map_err(cluster::problem("sending for visitors"))?;
+        flying.pending.wait().map_err(local::problem("sending for visitors"))?;
     }
     pipeline::register(&options)?;
     pipeline::start(&options, photographs, interrupt);
     note!("cameras send through the route line to the pool detect, whose workers pass some on for review");
-    note!("to see trouble, end a node: kill -9 {}", cluster.process(3).id());
+    note!("to see trouble, end a node: kill -9 {}", cluster.process_id(3));
     let (address, name) = (door.address(), pipeline::REVIEW);
     note!("the nodes keep running. Open http://{address}/#/inboxes/{name} in a browser; Ctrl-C ends them");
     while !interrupt.load(Ordering::Acquire) {
@@ -99,15 +99,14 @@ fn stay(cluster: &mut Cluster, photographs: &[Photograph], interrupt: &Arc<Atomi
 }
 
 fn prepare(arguments: &DemoArguments, log: Option<&str>, interrupt: Arc<AtomicBool>) -> Result<Cluster, Problem> {
-    let program: PathBuf = std::env::current_exe().map_err(cluster::problem("cannot find the own executable"))?;
-    let mut setup = Setup::of_shape(program, Shape { cores: CORES, ..Shape::PLAIN });
-    setup.settings = NODE_SETTINGS.map(str::to_owned).to_vec();
-    setup.parent = arguments.dir.clone();
-    setup.interrupt = interrupt;
-    if let Some(log) = log {
-        setup.log = log.to_owned();
-    }
-    Cluster::prepare(setup)
+    let program: PathBuf = std::env::current_exe().map_err(local::problem("cannot find the own executable"))?;
+    Cluster::prepare(Setup {
+        program,
+        settings: format!("cores = {CORES}\n{}", NODE_SETTINGS.join("\n")),
+        log: log.unwrap_or("info").to_owned(),
+        parent: arguments.dir.clone().unwrap_or_else(std::env::temp_dir),
+        interrupt,
+    })
 }
 
 /// A photograph on its way.
@@ -145,7 +144,7 @@ struct Outcome {
 
 impl<'a> Demo<'a> {
     fn new(cluster: &'a mut Cluster, photographs: &'a [Photograph], interrupt: Arc<AtomicBool>) -> Demo<'a> {
-        let nodes = cluster.numbers().len();
+        let nodes = cluster.numbers().count();
         Demo {
             cluster,
             photographs,
@@ -161,10 +160,10 @@ impl<'a> Demo<'a> {
         let folder = self.cluster.folder().display().to_string();
         note!("starting three nodes with {CORES} cores each in {folder}");
         self.cluster.start_all()?;
-        let leader = self.cluster.wait_ready(cluster::nodes::READY_PATIENCE)?.0;
+        let leader = self.cluster.wait_ready(local::readiness::READY_PATIENCE)?.0;
         for number in self.cluster.numbers() {
             let role = if number == leader { "leader" } else { "follower" };
-            let (process, address) = (self.cluster.process(number).id(), self.cluster.address(number).client.clone());
+            let (process, address) = (self.cluster.process_id(number), self.cluster.address(number).to_owned());
             note!("  n{number}  process {process}  {address}  {role}");
         }
         self.register()?;
@@ -188,7 +187,7 @@ impl<'a> Demo<'a> {
 
         let live = gallery.finish(self.photographs.len(), PATIENCE)?;
         note!("{} has all {}; now {} connects", RECEIVERS[0], live.len(), RECEIVERS[1]);
-        let archived = cluster::receive(self.options_any(), RECEIVERS[1], self.photographs.len(), PATIENCE)?;
+        let archived = local::receive(self.options_any(), RECEIVERS[1], self.photographs.len(), PATIENCE)?;
         self.ledger.check(RECEIVERS[0], &live)?;
         self.ledger.check(RECEIVERS[1], &archived)?;
         workers.finish(self.photographs)?;
@@ -199,9 +198,9 @@ impl<'a> Demo<'a> {
     }
 
     fn register(&mut self) -> Result<(), Problem> {
-        let mut client = Client::new(self.options_any()).map_err(cluster::problem("client"))?;
+        let mut client = Client::new(self.options_any()).map_err(local::problem("client"))?;
         for name in RECEIVERS {
-            let inbox = client.register(name).map_err(cluster::problem(format!("registering {name}")))?;
+            let inbox = client.register(name).map_err(local::problem(format!("registering {name}")))?;
             note!("registered {name} (inbox {inbox})");
         }
         Ok(())
@@ -227,7 +226,7 @@ impl<'a> Demo<'a> {
         let slot = via as usize - 1;
         if self.senders[slot].is_none() {
             let sender = Sender::connect(self.cluster.options_of(via, PATIENCE), SENDER);
-            self.senders[slot] = Some(sender.map_err(cluster::problem(format!("sender at n{via}")))?);
+            self.senders[slot] = Some(sender.map_err(local::problem(format!("sender at n{via}")))?);
         }
         let sender = self.senders[slot].as_ref().expect("opened above");
         submit(sender, &mut self.ledger, self.photographs, photograph, &[POOL])
@@ -238,7 +237,7 @@ impl<'a> Demo<'a> {
         let start = Instant::now();
         let receipt = loop {
             if let Some(outcome) = flying.pending.outcome() {
-                break outcome.map_err(cluster::problem(format!("sending {name}")))?;
+                break outcome.map_err(local::problem(format!("sending {name}")))?;
             }
             if self.interrupt.load(Ordering::Acquire) || start.elapsed() > PATIENCE * 2 {
                 return Err(Problem(format!("{name} was not accepted within {:?}", PATIENCE * 2)));
@@ -261,8 +260,8 @@ impl<'a> Demo<'a> {
             if at == 0 {
                 // This sender begins at the leader, and switches to another node by itself when the leader dies.
                 let mut options = self.options_any();
-                options.nodes.sort_by_key(|address| *address != self.cluster.address(leader).client);
-                let sender = Sender::connect(options, SENDER).map_err(cluster::problem("sender at the leader"))?;
+                options.nodes.sort_by_key(|address| *address != self.cluster.address(leader));
+                let sender = Sender::connect(options, SENDER).map_err(local::problem("sender at the leader"))?;
                 under.push((submit(&sender, &mut self.ledger, self.photographs, photograph, &[POOL])?, via));
                 self.anywhere.push(sender);
             } else {
@@ -304,7 +303,7 @@ fn submit(
     let receivers = Vec::from_iter(RECEIVERS.iter().chain(pools).map(|name| (*name).to_owned()));
     let number = ledger.begin(name, &receivers, bytes.clone());
     let source = Arc::new(MemorySource(bytes.clone()));
-    let pending = sender.submit(source, name, &receivers).map_err(cluster::problem(format!("sending {name}")))?;
+    let pending = sender.submit(source, name, &receivers).map_err(local::problem(format!("sending {name}")))?;
     Ok(Flying { photograph, number, pending })
 }
 

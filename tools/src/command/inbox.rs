@@ -350,5 +350,5 @@ fn show(file: &StoredFile, arguments: &InboxArguments) {
 
 /// A script may compute a time that is already over.
 fn time_left(text: &str) -> Result<f64, String> {
-    if text.parse().is_ok_and(|seconds: f64| seconds < 0.0) { Ok(0.0) } else { node::units::seconds(text) }
+    if text.parse().is_ok_and(|seconds: f64| seconds < 0.0) { Ok(0.0) } else { units::seconds(text) }
 }

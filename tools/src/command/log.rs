@@ -9,12 +9,9 @@ pub mod fake_log;
 mod filter;
 mod follow;
 pub mod history;
-mod live_segment;
-pub mod names;
 mod print;
 mod repair;
 pub mod routes;
-pub mod segments;
 mod stat;
 mod verify;
 
@@ -27,8 +24,8 @@ use self::arguments::DumpArguments;
 pub use self::arguments::LogCommand;
 use self::filter::Filter;
 use self::print::Printer;
-use self::segments::{Segment, segments};
 use crate::exit::{Failure, printed};
+use inspect::log::segments::{Segment, segments};
 
 /// Dump, stat, verify or repair.
 pub fn run(command: &LogCommand) -> Result<(), Failure> {

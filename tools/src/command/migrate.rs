@@ -20,8 +20,8 @@ use serde_json::json;
 pub use self::arguments::MigrateArguments;
 use self::transfer::{OldImage, OldInbox, Outcome, Source};
 use crate::exit::{Cause, Failure};
-use crate::format1::{self, Bytes, Image, Inbox, OldCluster};
 use crate::table::{Table, counted, grouped};
+use inspect::format1::{self, Bytes, Image, Inbox, OldCluster};
 
 /// Time between two lines about the progress.
 const TELL_EVERY: Duration = Duration::from_secs(5);
@@ -86,7 +86,7 @@ fn migrate(old: &OldCluster, arguments: &MigrateArguments, report: &Report<'_>) 
         has_sealed: false,
         bytes_of: Box::new(|number, position| {
             let bytes = bytes_of(old, &old.inboxes[number].waiting[position])?;
-            Ok(bytes.map(|bytes| Arc::new(bytes) as Arc<dyn ImageSource>))
+            Ok(bytes.map(|bytes| Arc::new(OldBytes(bytes)) as Arc<dyn ImageSource>))
         }),
         on_image: Box::new(|number, position, outcome| report.on_image(number, position, outcome)),
     };
@@ -105,13 +105,15 @@ fn old_inbox(inbox: &Inbox) -> OldInbox {
     OldInbox { id: inbox.id, name: inbox.name.clone(), seal: String::new(), pool: None, images: images.collect() }
 }
 
-impl ImageSource for Bytes {
+struct OldBytes(Bytes);
+
+impl ImageSource for OldBytes {
     fn length(&self) -> u64 {
-        Bytes::length(self)
+        self.0.length()
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        Bytes::read_at(self, offset, buffer)
+        self.0.read_at(offset, buffer)
     }
 }
 

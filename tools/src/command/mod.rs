@@ -1,23 +1,32 @@
-//! One file per subcommand of `helio`.
+//! One file per subcommand of `helio`. Those behind the feature `engine` need more than the client library.
 
 pub mod cluster;
 pub mod completions;
+#[cfg(feature = "engine")]
 pub mod console;
+#[cfg(feature = "engine")]
 pub mod demo;
+#[cfg(feature = "engine")]
 pub mod doctor;
 pub mod drop;
 pub mod erase;
 mod filters;
 pub mod find;
+#[cfg(feature = "engine")]
 pub mod gateway;
 pub mod inbox;
+#[cfg(feature = "engine")]
 pub mod keys;
 pub mod link;
 pub mod list;
+#[cfg(feature = "engine")]
 pub mod log;
 pub mod manual;
+#[cfg(feature = "engine")]
 pub mod metrics;
+#[cfg(feature = "engine")]
 pub mod migrate;
+#[cfg(feature = "engine")]
 pub mod node;
 pub mod peek;
 mod reference;
@@ -27,31 +36,23 @@ mod retention;
 pub mod retry;
 pub mod route;
 pub mod rules;
+#[cfg(feature = "engine")]
 pub mod salvage;
 pub mod send;
+#[cfg(feature = "engine")]
 pub mod service;
+#[cfg(feature = "engine")]
 pub mod snapshot;
 pub mod status;
+#[cfg(feature = "engine")]
 pub mod thumbnail;
 mod tightening;
+#[cfg(feature = "engine")]
 pub mod trace;
 pub mod whereabouts;
 pub mod work;
 
-use std::path::Path;
-
-use disk::{DataDirView, DirError};
 use proto::ids::{Holder, NodeId};
-
-use crate::exit::{Cause, Failure};
-
-/// The data directory at `path`; `None` if it is something else, such as a folder with copies of some files.
-pub fn data_dir_at(path: &Path) -> Result<Option<DataDirView>, Failure> {
-    match DataDirView::open(path) {
-        Err(error @ DirError::NeedsMigration { .. }) => Err(Failure::new(Cause::Data, error)),
-        opened => Ok(opened.ok()),
-    }
-}
 
 /// The nodes among `holders`, each once, as "n1 n3".
 pub fn node_names(holders: &[Holder]) -> String {

@@ -56,7 +56,7 @@ pub struct NodeArguments {
 pub fn run(arguments: &NodeArguments) -> Result<(), Failure> {
     let config = configuration(arguments).map_err(|error| failure(&error))?;
     // A directory of format 1 is refused first: no other remedy would help, and the checks of the machine write into it.
-    super::data_dir_at(&config.data)?;
+    inspect::data_dir_at(&config.data)?;
     let stop = StopHandle::new();
     on_stop(stop.flag(), Second::Exits)?;
     if arguments.exit_with_parent {

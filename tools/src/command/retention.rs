@@ -2,11 +2,11 @@
 
 use clap::Args;
 use client::{Client, Histories, InboxHistory, Retention};
-use node::units::size;
 use proto::limits::BLOCK_BYTES;
 use proto::postponing::GRACE_MS;
 use proto::rules::KEEP_MS_MAX;
 use serde_json::{Value, json};
+use units::size;
 
 use super::rules::{milliseconds, time_in_words};
 use crate::exit::{Cause, Failure};

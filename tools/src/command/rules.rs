@@ -2,9 +2,9 @@
 
 use clap::{Args, ValueEnum};
 use client::{PostponedLimits, Rules};
-use node::units::{SECONDS, duration, size};
 use proto::rules::{ATTEMPTS_MAX, KEEP_MS_MAX, LEASE_MS_MIN, WORK_MS_MAX};
 use serde_json::{Value, json};
+use units::{SECONDS, duration, size};
 
 use crate::table::counted;
 

@@ -1,29 +1,9 @@
 //! `helio salvage`: gets the waiting pictures out of whatever is left of stopped nodes. It only reads their files.
 //!
-//! ```text
-//! directory, files           what is there; reading past errors
-//! chunks, log, snapshots     what is intact in those files, by the parsers of `logic` and `disk`
-//! replay, estimate, history  what the records of one directory mean, before and after a gap
-//! rows, forwards, erasures   what damaged snapshots and single records add to that
-//! remains, owners            the pictures of all directories
-//! folder, report             where they go, unless `migrate::transfer` sends them
-//! ```
+//! `inspect::salvage` finds them. They go into a `folder`, unless `migrate::transfer` sends them; `report` tells.
 
-mod chunks;
-mod directory;
-mod erasures;
-mod estimate;
-mod files;
 mod folder;
-mod forwards;
-mod history;
-mod log;
-mod owners;
-mod remains;
-mod replay;
 mod report;
-mod rows;
-mod snapshots;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,17 +12,17 @@ use clap::Args;
 use client::{Description, Details, ImageSource};
 use proto::limits::NAME_BYTES_MAX;
 
-use self::directory::Directory;
 use self::folder::Folder;
-use self::history::Standing;
-use self::remains::{Inbox, Remains, UNKNOWN, Wanted, label_of, title_of};
-use self::report::Report;
+use self::report::{Report, title_of};
 use super::log::routes::text_of_route;
 use super::migrate::arguments::Destination;
 use super::migrate::sending::{self, check_outside};
 use super::migrate::transfer::{OldImage, OldInbox, Outcome, Source};
 use crate::exit::{Cause, Failure};
 use crate::table::counted;
+use inspect::salvage::directory::{self, Directory};
+use inspect::salvage::history::Standing;
+use inspect::salvage::remains::{Inbox, Remains, UNKNOWN, Wanted, label_of};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -60,7 +60,7 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    let folder = super::data_dir_at(path)?.map_or_else(|| path.to_owned(), |view| view.snapshots_dir());
+    let folder = inspect::data_dir_at(path)?.map_or_else(|| path.to_owned(), |view| view.snapshots_dir());
     let entries = fs::read_dir(&folder).map_err(|error| failure(format!("cannot be read: {error}")))?;
     let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     files.retain(|path| path.extension().is_some_and(|extension| extension == "snap"));

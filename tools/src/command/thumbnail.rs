@@ -4,10 +4,10 @@ use std::io::{self, Read, Write};
 
 use clap::Args;
 use gateway::Decoder;
+use picture::{FILE_BYTES_MAX, PictureError};
 use rustix::process::{Resource, Rlimit, nice, setrlimit};
 
 use crate::exit::{Cause, Failure};
-use crate::picture::{self, FILE_BYTES_MAX, PictureError};
 
 /// Bytes of memory: for the file and its pixels, each of which a decoder may copy once.
 const MEMORY_BYTES_MAX: u64 = 1280 << 20;

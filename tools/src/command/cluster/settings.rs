@@ -2,9 +2,9 @@
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use node::units::{self, SECONDS};
 use proto::limits::IMAGE_BYTES_MAX;
 use proto::members::Settings;
+use units::SECONDS;
 
 /// Declares each setting: its flag, which is also its name in the output, and its field in `Settings`.
 macro_rules! settings {

@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use client::{Inbox, Options};
-use cluster::{Problem, Received};
+use local::{Problem, Received};
 
 /// How often the receiver checks whether it should end.
 const LOOK: Duration = Duration::from_millis(100);
@@ -26,23 +26,23 @@ pub struct LiveInbox {
 impl LiveInbox {
     /// Opens the inbox of `name` and begins to receive and acknowledge.
     pub fn open(options: Options, name: &str) -> Result<LiveInbox, Problem> {
-        let mut inbox = Inbox::open(options, name).map_err(cluster::problem(format!("inbox {name}")))?;
+        let mut inbox = Inbox::open(options, name).map_err(local::problem(format!("inbox {name}")))?;
         let (sender, images) = sync_channel(QUEUE_IMAGES_MAX);
         let done = Arc::new(AtomicBool::new(false));
         let is_done = done.clone();
         let name = name.to_owned();
         let thread = std::thread::spawn(move || {
             while !is_done.load(Ordering::Acquire) {
-                let delivery = inbox.receive(LOOK).map_err(cluster::problem(format!("inbox {name}")))?;
+                let delivery = inbox.receive(LOOK).map_err(local::problem(format!("inbox {name}")))?;
                 let Some(delivery) = delivery else { continue };
                 let (head, bytes) = (delivery.head, delivery.bytes);
-                inbox.acknowledge(head.seq).map_err(cluster::problem(format!("inbox {name}")))?;
+                inbox.acknowledge(head.seq).map_err(local::problem(format!("inbox {name}")))?;
                 let image = Received { seq: head.seq, image: head.image, name: head.name, bytes, at: Instant::now() };
                 if sender.send(image).is_err() {
                     break;
                 }
             }
-            match inbox.flush(FLUSH_PATIENCE).map_err(cluster::problem(format!("inbox {name}")))? {
+            match inbox.flush(FLUSH_PATIENCE).map_err(local::problem(format!("inbox {name}")))? {
                 true => Ok(()),
                 false => {
                     Err(Problem(format!("inbox {name}: acknowledgements not committed within {FLUSH_PATIENCE:?}")))

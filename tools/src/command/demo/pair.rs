@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::{Client, MemorySource, PendingImage, Routing, Sender, find_link};
-use cluster::{Cluster, Ledger, Problem};
+use local::{Cluster, Ledger, Problem};
 use proto::links::LinkAction;
 use serde_json::json;
 
@@ -27,21 +27,21 @@ pub fn run(
     for (name, cluster) in [("west", &mut *west), ("east", &mut *east)] {
         note!("starting the three nodes of {name} in {}", cluster.folder().display());
         cluster.start_all()?;
-        cluster.wait_ready(cluster::nodes::READY_PATIENCE)?;
+        cluster.wait_ready(local::readiness::READY_PATIENCE)?;
     }
-    client_of(east)?.register(GALLERY).map_err(cluster::problem("registering in east"))?;
+    client_of(east)?.register(GALLERY).map_err(local::problem("registering in east"))?;
     let mut client = client_of(west)?;
-    let address = east.address(1).client.clone();
-    let link = find_link("east", &address, "", PATIENCE).map_err(cluster::problem("asking east"))?;
-    client.change_link(LinkAction::Add, link).map_err(cluster::problem("linking east"))?;
+    let address = east.address(1).to_owned();
+    let link = find_link("east", &address, "", PATIENCE).map_err(local::problem("asking east"))?;
+    client.change_link(LinkAction::Add, link).map_err(local::problem("linking east"))?;
     let receivers = [format!("{GALLERY}@east"), ARCHIVE.to_owned()];
     for name in &receivers {
-        client.register(name).map_err(cluster::problem(format!("registering {name}")))?;
+        client.register(name).map_err(local::problem(format!("registering {name}")))?;
     }
     note!("west is linked to east at {address}, and knows {} and {}", receivers[0], receivers[1]);
 
     let sender = Sender::connect(west.options(Routing::Any, PATIENCE * 2), SENDER);
-    let sender = sender.map_err(cluster::problem("a sender"))?;
+    let sender = sender.map_err(local::problem("a sender"))?;
     let mut ledger = Ledger::new();
     let mut flying: Vec<(usize, PendingImage)> = Vec::new();
     let half = photographs.len().div_ceil(2);
@@ -49,7 +49,7 @@ pub fn run(
         for Photograph { name, bytes } in photographs {
             let number = ledger.begin(name, &[GALLERY.to_owned(), ARCHIVE.to_owned()], bytes.clone());
             let pending = sender.submit(Arc::new(MemorySource(bytes.clone())), name, &receivers);
-            flying.push((number, pending.map_err(cluster::problem(format!("sending {name}")))?));
+            flying.push((number, pending.map_err(local::problem(format!("sending {name}")))?));
         }
         Ok::<(), Problem>(())
     };
@@ -63,15 +63,14 @@ pub fn run(
     }
     submit(&photographs[half..], &mut flying)?;
     for (number, pending) in flying {
-        pending.wait().map_err(cluster::problem("an image was not accepted"))?;
+        pending.wait().map_err(local::problem("an image was not accepted"))?;
         ledger.accepted(number);
     }
     note!("west has accepted all; starting the killed nodes again");
     west.start_node(killed[0].1)?;
     east.start_node(killed[1].1)?;
     for (name, cluster) in [(ARCHIVE, &*west), (GALLERY, &*east)] {
-        let received =
-            cluster::receive(cluster.options(Routing::Any, PATIENCE), name, photographs.len(), PATIENCE * 2)?;
+        let received = local::receive(cluster.options(Routing::Any, PATIENCE), name, photographs.len(), PATIENCE * 2)?;
         ledger.check(name, &received)?;
     }
     tell(arguments, photographs, &killed, start.elapsed());
@@ -79,7 +78,7 @@ pub fn run(
 }
 
 fn client_of(cluster: &Cluster) -> Result<Client, Problem> {
-    Client::new(cluster.options(Routing::Any, PATIENCE)).map_err(cluster::problem("client"))
+    Client::new(cluster.options(Routing::Any, PATIENCE)).map_err(local::problem("client"))
 }
 
 fn tell(arguments: &DemoArguments, photographs: &[Photograph], killed: &[(&str, u64)], elapsed: Duration) {

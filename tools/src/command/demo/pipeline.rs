@@ -13,10 +13,9 @@ use std::thread;
 use std::time::Duration;
 
 use client::{Client, Description, Details, Fault, Job, MemorySource, Options, RouteRule, Rules, Sender, Worker};
-use cluster::{Problem, problem};
+use local::{Problem, problem};
 
 use super::images::Photograph;
-use crate::picture;
 
 pub const REVIEW: &str = "review";
 const LINE: &str = "line";

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use client::{Client, Options, Rules, Worker};
-use cluster::{Problem, problem};
+use local::{Problem, problem};
 use proto::checksum::crc64;
 
 use super::arguments::PATIENCE;
@@ -44,7 +44,7 @@ impl Workers {
     /// Waits for the results, and checks that each photograph has exactly one, made from its bytes.
     pub fn finish(mut self, photographs: &[Photograph]) -> Result<(), Problem> {
         // A lease that was granted just before the kill may have to expire first.
-        let received = cluster::receive(self.options.clone(), RESULTS, photographs.len(), 3 * PATIENCE)?;
+        let received = local::receive(self.options.clone(), RESULTS, photographs.len(), 3 * PATIENCE)?;
         self.is_over.store(true, Ordering::Release);
         for thread in self.threads.drain(..) {
             thread.join().unwrap_or_else(|_| Err(Problem("a worker ended unexpectedly".into())))?;

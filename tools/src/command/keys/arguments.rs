@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use node::units::{self, DAYS};
+use units::DAYS;
 
 use crate::authority::parse_host;
 use crate::connect::Nodes;

@@ -3,9 +3,9 @@
 use std::sync::LazyLock;
 
 use clap::ValueEnum;
+use inspect::log::record_of;
 use logic::group::log::{EntryKind, Found, SegmentHeader};
 use proto::capacity::Capacity;
-use proto::codec::decode_record;
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{InboxId, InboxSeq};
 use proto::links::LinkChange;
@@ -109,9 +109,7 @@ pub struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     pub fn new(segment: &'a SegmentHeader, found: &'a Found<'a>) -> Entry<'a> {
-        let is_record = found.header.kind == EntryKind::Record && !found.payload.is_empty();
-        let record = is_record.then(|| decode_record(found.payload).map_err(|error| error.to_string()));
-        Entry { segment, found, record }
+        Entry { segment, found, record: record_of(found) }
     }
 
     /// None: this program cannot decode the record.

@@ -3,14 +3,14 @@
 use std::str::FromStr;
 
 use clap::Args;
+use inspect::log::id_of_forward;
+use inspect::log::names::Names;
 use logic::group::log::EntryKind;
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::ImageId;
 use proto::record::{Ready, Record, RecordBody};
 
 use super::entry::{Entry, Kind};
-use super::history::id_of;
-use super::names::Names;
 use crate::moment;
 
 /// Which entries of a log are shown.
@@ -135,7 +135,7 @@ impl Filter {
         let image = match entry.known().map(|record| &record.body) {
             Some(RecordBody::Ready(ready)) => Some(ready.image),
             Some(RecordBody::Refused { image, .. }) => Some(*image),
-            Some(RecordBody::Forward(forward)) => Some(id_of(forward)),
+            Some(RecordBody::Forward(forward)) => Some(id_of_forward(forward)),
             Some(RecordBody::ChangeHistory(HistoryChange { body: HistoryAction::Erase { original, .. }, .. })) => {
                 Some(*original)
             }

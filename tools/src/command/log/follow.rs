@@ -20,12 +20,12 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::arguments::DumpArguments;
 use super::filter::Filter;
-use super::live_segment::{LiveSegment, Shown};
 use super::print::Printer;
-use super::segments::{no_segment, unread};
-use crate::command::data_dir_at;
 use crate::exit::{Cause, Failure, printed};
 use crate::signals::{Second, on_stop};
+use inspect::data_dir_at;
+use inspect::log::live_segment::{LiveSegment, Shown};
+use inspect::log::segments::{no_segment, unread};
 
 /// Time between two turns.
 const POLL: Duration = Duration::from_millis(200);
@@ -45,7 +45,7 @@ pub fn run(arguments: &DumpArguments) -> Result<(), Failure> {
             Ok(()) if stop.load(Ordering::Acquire) || is_output_closed() => return Ok(()),
             Ok(()) => thread::sleep(POLL),
             Err(Trouble::Print(error)) => return printed(Err(error)),
-            Err(Trouble::Read(path, error)) => return Err(unread(&path, &error)),
+            Err(Trouble::Read(path, error)) => return Err(unread(&path, &error).into()),
         }
     }
 }
@@ -56,13 +56,13 @@ fn folder(path: &Path) -> Result<PathBuf, Failure> {
         return Ok(view.log_dir());
     }
     match segments_in(path) {
-        Ok(segments) if segments.is_empty() => Err(no_segment(path)),
+        Ok(segments) if segments.is_empty() => Err(no_segment(path).into()),
         Ok(_) => Ok(path.to_owned()),
         Err(_) if path.is_file() => Err(Failure::new(
             Cause::Usage,
             format!("{}: --follow goes on from segment to segment: name the data directory", path.display()),
         )),
-        Err(error) => Err(unread(path, &error)),
+        Err(error) => Err(unread(path, &error).into()),
     }
 }
 

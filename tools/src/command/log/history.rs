@@ -1,23 +1,18 @@
 //! Forwards and changes of history, as the inspector shows them. Which images they concern is not in the records: `helio trace` knows.
 
+use inspect::log::id_of_forward;
 use proto::history::{Forward, HistoryAction, HistoryChange, Retention};
-use proto::ids::{ImageId, Sequence};
 use serde_json::{Value, json};
-
-/// The id that a forward gets if it counts.
-pub fn id_of(forward: &Forward) -> ImageId {
-    ImageId { session: forward.session, sequence: Sequence(forward.source.1.0) }
-}
 
 pub fn text_of_forward(forward: &Forward) -> String {
     let Forward { source: (inbox, place), receivers, .. } = forward;
-    format!("forward {} of place {place} in {inbox} for {receivers:?}", id_of(forward))
+    format!("forward {} of place {place} in {inbox} for {receivers:?}", id_of_forward(forward))
 }
 
 pub fn json_of_forward(forward: &Forward) -> Value {
     let Forward { source: (inbox, place), previous, receivers, .. } = forward;
     json!({
-        "image": id_of(forward).to_string(), "source": { "inbox": inbox.0, "place": place.0 }, "previous": previous.0,
+        "image": id_of_forward(forward).to_string(), "source": { "inbox": inbox.0, "place": place.0 }, "previous": previous.0,
         "to": receivers,
     })
 }

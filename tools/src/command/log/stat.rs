@@ -7,8 +7,8 @@ use logic::group::log::EntryKind;
 use serde_json::{Value, json};
 
 use super::entry::Entry;
-use super::segments::{Segment, is_end};
 use crate::table::{Table, counted, grouped};
+use inspect::log::segments::{Segment, is_end};
 
 #[derive(Default)]
 struct Count {

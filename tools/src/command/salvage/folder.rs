@@ -22,11 +22,11 @@ use proto::ids::{ClusterId, Fingerprint};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde_json::Value;
 
-use super::files::PIECE_BYTES;
-use super::history::Image;
-use super::remains::label_of;
 use crate::exit::{Cause, Failure};
 use crate::secret_file::{file_failure, is_taken, make_folder};
+use inspect::salvage::files::PIECE_BYTES;
+use inspect::salvage::history::Image;
+use inspect::salvage::remains::label_of;
 
 const LIST: &str = "@salvaged.jsonl";
 const DRAFT: &str = "@salvaging";

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use proto::ids::ClusterId;
 use serde_json::{Value, json};
 
-use super::history::Need;
-use super::remains::{Remains, label_of, title_of};
 use crate::command::migrate::transfer::Outcome;
 use crate::details;
 use crate::exit::{Cause, Failure};
 use crate::table::{Table, counted, grouped};
+use inspect::salvage::history::{Image, Need};
+use inspect::salvage::remains::{Remains, UNKNOWN, label_of};
 
 /// Time between two lines about the progress.
 const TELL_EVERY: Duration = Duration::from_secs(5);
@@ -122,4 +122,11 @@ impl<'a> Report<'a> {
         );
         Err(Failure::new(cause, text))
     }
+}
+
+/// Names a picture for people.
+pub fn title_of(image: &Image) -> String {
+    let sender = image.sender.as_deref().unwrap_or(UNKNOWN);
+    let bytes = grouped(image.object.fingerprint.length);
+    format!("{:?} from {sender} ({bytes} bytes, {})", image.description.shown(), image.object.image)
 }

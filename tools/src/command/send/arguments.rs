@@ -7,7 +7,6 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use client::limits::RATE_MIN;
 use client::{ClientError, Options, Sender};
-use node::units;
 use watch::{PathLabels, Settings};
 
 use crate::connect::Nodes;

@@ -6,9 +6,9 @@ use proto::ids::{ClusterId, Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, N
 use proto::record::{Record, RecordBody};
 use proto::ring::Member;
 
-use super::{At, Life};
 use crate::command::log::fake_log;
 use crate::command::trace::print::told;
+use inspect::trace::life::{At, Life};
 
 /// The second of its session.
 const IMAGE: ImageId = ImageId { session: SessionId(4), sequence: Sequence(2) };

@@ -9,45 +9,13 @@ use proto::pools::Stage;
 use serde_json::{Value, json};
 
 use super::arguments::TraceArguments;
-use super::life::{At, Event, Life, Receiver, Waiting, What};
-use super::merge::Ranges;
-use super::witness::{Chunk, CoreChunks, Witness};
 use crate::details;
 use crate::exit::printable_lines;
 use crate::moment;
 use crate::table::{Table, counted, grouped};
-
-/// The results.
-pub struct Report {
-    pub life: Life,
-    pub directories: Vec<Directory>,
-    /// First and last entry that any log has.
-    pub indexes: Option<(u64, u64)>,
-}
-
-/// One data directory, compared with the others.
-pub struct Directory {
-    pub witness: Witness,
-    /// Entries that others have, and this one lacks.
-    pub lacks: Ranges,
-    /// Entries of its own that were replaced in the logs of others.
-    pub differs: Ranges,
-    /// Those of them that it knows to be committed. In one cluster this is impossible.
-    pub denies: Ranges,
-}
-
-impl Report {
-    /// Whether any record or slot concerns the image itself, and not only its session.
-    pub fn is_found(&self) -> bool {
-        let is_told = self
-            .life
-            .events
-            .iter()
-            .any(|event| !matches!(event.what, What::SessionOpened { .. } | What::SessionEnded { .. }));
-        let mut cores = self.directories.iter().flat_map(|directory| &directory.witness.cores);
-        is_told || cores.any(|core| !core.chunks.is_empty())
-    }
-}
+use inspect::trace::life::{At, Event, Life, Receiver, Waiting, What};
+use inspect::trace::witness::{Chunk, CoreChunks};
+use inspect::trace::{Directory, Report};
 
 /// Prints the report.
 pub fn print(arguments: &TraceArguments, report: &Report) -> io::Result<()> {

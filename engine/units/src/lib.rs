@@ -93,12 +93,12 @@ pub fn whole<T: TryFrom<u64>>(
 }
 
 /// A size in a file: a number, or text with a unit.
-pub(crate) fn size_key<'de, D: Deserializer<'de>, T: TryFrom<u128>>(key: D) -> Result<T, D::Error> {
+pub fn size_key<'de, D: Deserializer<'de>, T: TryFrom<u128>>(key: D) -> Result<T, D::Error> {
     size(&key.deserialize_any(Typed("a size, such as 1048576 or \"64M\""))?).map_err(de::Error::custom)
 }
 
 /// Whole seconds in a file: a number, or text with a unit.
-pub(crate) fn seconds_key<'de, D: Deserializer<'de>>(key: D) -> Result<u64, D::Error> {
+pub fn seconds_key<'de, D: Deserializer<'de>>(key: D) -> Result<u64, D::Error> {
     let text = key.deserialize_any(Typed("a duration, such as 3600 or \"1h\""))?;
     whole(SECONDS, 0..=u64::MAX)(&text).map_err(de::Error::custom)
 }

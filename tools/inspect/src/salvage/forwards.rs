@@ -10,7 +10,7 @@ use proto::record::RecordBody;
 
 use super::history::{History, Image, Need};
 use super::log::Log;
-use crate::command::log::history::id_of;
+use crate::log::id_of_forward;
 
 /// Adds the forwards that `state` has not applied, as doubtful or as unfollowed.
 pub fn follow(history: &mut History, state: &State, log: &Log) {
@@ -25,11 +25,11 @@ pub fn follow(history: &mut History, state: &State, log: &Log) {
         let source = sources.get_or_insert_with(|| by_place(history)).get(&(forward.source.0, forward.source.1.0));
         let receivers = forward.receivers.iter().map(|name| inboxes.get(name).copied().filter(|_| !is_remote(name)));
         let Some((source, receivers)) = source.zip(receivers.collect()) else {
-            history.unfollowed.push((index, id_of(forward), forward.source));
+            history.unfollowed.push((index, id_of_forward(forward), forward.source));
             continue;
         };
         let image = Image {
-            object: ObjectId { image: id_of(forward), ..source.object },
+            object: ObjectId { image: id_of_forward(forward), ..source.object },
             index,
             sender: history.senders.get(&forward.session).cloned(),
             receivers,

@@ -6,11 +6,11 @@ use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex};
 use proto::versions::Version;
 
 use super::{At, Life, Open, Portrait, Receiver, What};
-use crate::command::log::history::id_of;
+use crate::log::id_of_forward;
 
 impl Life {
     pub(super) fn on_forward(&mut self, at: &At, forward: &Forward) {
-        let is_own = id_of(forward) == self.image;
+        let is_own = id_of_forward(forward) == self.image;
         match self.row_at(at) {
             Some(row) if is_own => {
                 let description = Some(row.item.description.clone()).filter(|known| !known.name().is_empty());

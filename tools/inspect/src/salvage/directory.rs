@@ -13,8 +13,8 @@ use proto::ids::ClusterId;
 use proto::limits::{DRIVES_MAX, SECTOR_BYTES};
 
 use super::files;
-use crate::command::data_dir_at;
-use crate::exit::{Cause, Failure};
+use crate::directory::data_dir_at;
+use crate::error::Error;
 
 const SET_ASIDE: &str = "before-rejoin-";
 
@@ -38,15 +38,15 @@ pub struct Directory {
 }
 
 /// Opens the named directories, and their drives that are still in place. Each comes once.
-pub fn open_all(paths: &[PathBuf]) -> Result<Vec<Directory>, Failure> {
+pub fn open_all(paths: &[PathBuf]) -> Result<Vec<Directory>, Error> {
     let mut all = paths.iter().map(|path| Directory::open(path)).collect::<Result<Vec<_>, _>>()?;
     let mut drives = Vec::new();
     for owner in &all {
         for drive in owner.view.iter().flat_map(DataDirView::drive_paths) {
             match owner.has_drive(&drive).then(|| Directory::open(&drive)) {
                 Some(Ok(directory)) => drives.push(directory),
-                Some(Err(failure)) => note!("warning: a drive of {} is left out: {failure}", owner.path.display()),
-                None => note!(
+                Some(Err(failure)) => warn!("warning: a drive of {} is left out: {failure}", owner.path.display()),
+                None => warn!(
                     "warning: {} had a drive at {}: name it, too, unless you have",
                     owner.path.display(),
                     drive.display()
@@ -59,35 +59,35 @@ pub fn open_all(paths: &[PathBuf]) -> Result<Vec<Directory>, Failure> {
     all.dedup_by(|one, other| one.path == other.path);
     for directory in &all {
         if directory.is_empty() {
-            note!("warning: {}: has no log, snapshot or image", directory.path.display());
+            warn!("warning: {}: has no log, snapshot or image", directory.path.display());
         }
         for (_, aside) in files::numbered(&directory.path, SET_ASIDE, "") {
             if all.iter().all(|other| other.path != aside) {
-                note!("warning: {}: may have further images, and is only read if you name it", aside.display());
+                warn!("warning: {}: may have further images, and is only read if you name it", aside.display());
             }
         }
     }
     if all.iter().all(Directory::is_empty) {
-        return Err(Failure::new(
-            Cause::Data,
-            "nothing to read: name data directories or drives, which contain `core-0`; for all in one folder, FOLDER/*",
+        return Err(Error::Data(
+            "nothing to read: name data directories or drives, which contain `core-0`; for all in one folder, FOLDER/*"
+                .to_owned(),
         ));
     }
     Ok(all)
 }
 
 /// The one cluster that the files name. Chunk files name none.
-pub fn cluster_of(directories: &[Directory]) -> Result<ClusterId, Failure> {
+pub fn cluster_of(directories: &[Directory]) -> Result<ClusterId, Error> {
     let mut named = directories.iter().flat_map(Directory::clusters);
     let Some((cluster, first)) = named.next() else { return Ok(ClusterId::UNKNOWN) };
     let Some((_, other)) = named.find(|(other, _)| *other != cluster) else { return Ok(cluster) };
     let text = format!("{} and {} are of different clusters: salvage each by itself", first.display(), other.display());
-    Err(Failure::new(Cause::Data, text))
+    Err(Error::Data(text))
 }
 
 impl Directory {
-    fn open(named: &Path) -> Result<Directory, Failure> {
-        let refusal = |text: &str| Failure::new(Cause::Data, format!("{}: {text}", named.display()));
+    fn open(named: &Path) -> Result<Directory, Error> {
+        let refusal = |text: &str| Error::Data(format!("{}: {text}", named.display()));
         let path = fs::read_dir(named).and_then(|_| named.canonicalize());
         let path = path.map_err(|error| refusal(&format!("{error}: name a directory that you can read")))?;
         let lock = files::open(&path.join("LOCK")).ok();
@@ -157,12 +157,12 @@ fn parts<H>(
     folder: &Path,
     suffix: &str,
     decode: impl Fn(&[u8; SECTOR_BYTES]) -> Result<Option<H>, u32>,
-) -> Result<Vec<Part<H>>, Failure> {
+) -> Result<Vec<Part<H>>, Error> {
     let part = |(number, path): (u64, PathBuf)| {
         let sector = files::read(&path, SECTOR_BYTES as u64);
         let header = sector.first_chunk().map_or(Ok(None), &decode).map_err(|version| {
             let remedy = if version == 1 { "`helio migrate`" } else { "the release that wrote it" };
-            Failure::new(Cause::Data, format!("{}: has format {version}: use {remedy}", path.display()))
+            Error::Data(format!("{}: has format {version}: use {remedy}", path.display()))
         })?;
         Ok(Part { number, path, header })
     };

@@ -43,7 +43,7 @@ pub fn read(directory: &Directory, log: &Log, cluster: ClusterId) -> (State, Lat
             Ok((mark, loaded)) if log.fork.is_none_or(|fork| mark.index.0 < fork) => {
                 state = loaded;
                 if let Err(error) = describe(&mut state, LogIndex(0)..=mark.index, &pages) {
-                    note!(
+                    warn!(
                         "warning: {}: {error}; some images lose their names, unless another directory has them",
                         part.path.display()
                     );
@@ -51,7 +51,7 @@ pub fn read(directory: &Directory, log: &Log, cluster: ClusterId) -> (State, Lat
                 break;
             }
             Ok(_) => {}
-            Err(error) => note!("warning: {}: {error}", part.path.display()),
+            Err(error) => warn!("warning: {}: {error}", part.path.display()),
         }
         let payloads = header.iter().flat_map(|header| intact_payloads(header.seed(), &bytes));
         pieces.extend(payloads.filter_map(|payload| decode_piece(&payload).ok()));

@@ -18,9 +18,9 @@ use proto::ids::{ClusterId, CoreId, ImageId, LogIndex, NodeId};
 use proto::limits::BLOCK_BYTES;
 use proto::record::Record;
 
-use crate::command::log::entry::Entry;
-use crate::command::log::segments::{Segment, Unread};
-use crate::exit::{Cause, Failure};
+use crate::error::Error;
+use crate::log::record_of;
+use crate::log::segments::{Segment, Unread};
 
 /// Maximum faults that are reported of one directory.
 const FAULTS_MAX: usize = 16;
@@ -71,14 +71,14 @@ pub struct Witness {
 
 impl Witness {
     /// Reads the directory. Damage in it is recorded as a fault, not returned as an error.
-    pub fn read(path: &Path, image: ImageId) -> Result<Witness, Failure> {
+    pub fn read(path: &Path, image: ImageId) -> Result<Witness, Error> {
         let view = DataDirView::open(path).map_err(|error| match error {
             DirError::Foreign { .. } | DirError::Missing { .. } => {
                 let text =
                     format!("{}: is not the data directory of a node: name one, or a copy of it", path.display());
-                Failure::new(Cause::File, text)
+                Error::File(text)
             }
-            other => Failure::new(Cause::File, other),
+            other => Error::File(other.to_string()),
         })?;
         let mut witness = Witness {
             path: path.to_owned(),
@@ -107,7 +107,7 @@ impl Witness {
     pub fn record(&self, place: &Place) -> Option<Result<Record, String>> {
         let reader = self.segments[place.segment as usize].reader();
         match reader.entry(place.offset) {
-            Ok(found) => Entry::new(reader.header(), &found).record,
+            Ok(found) => record_of(&found),
             // A running node has reused the segment for newer entries.
             Err(reason) => Some(Err(reason.to_string())),
         }

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use disk::log_files::SegmentMap;
 use logic::group::log::{Bad, HeaderError, Reader, Reason};
 
-use crate::command::data_dir_at;
-use crate::exit::{Cause, Failure};
+use crate::directory::data_dir_at;
+use crate::error::Error;
 
 /// A segment begins with this, whatever the file's name.
 const MAGIC: &[u8] = b"HELIOSEG";
@@ -52,7 +52,7 @@ impl Segment {
 }
 
 /// The segments at `path`: a segment, a folder of them, or a data directory.
-pub fn segments(path: &Path) -> Result<Vec<Segment>, Failure> {
+pub fn segments(path: &Path) -> Result<Vec<Segment>, Error> {
     let is_single = !path.is_dir();
     // The spare segment has only old entries.
     let is_spare = |path: &PathBuf| path.file_name().is_some_and(|name| name == "spare");
@@ -70,7 +70,7 @@ pub fn segments(path: &Path) -> Result<Vec<Segment>, Failure> {
             // A file in a folder that cannot be mapped is not a segment, or was removed meanwhile.
             Err(Unread::Open(_) | Unread::Header(_, false)) if !is_single => {}
             Err(Unread::Open(error) | Unread::Bytes(error)) => return Err(unread(&file, &error)),
-            Err(Unread::Header(error, _)) if !is_single => note!("helio: {}: bad: {error}", file.display()),
+            Err(Unread::Header(error, _)) if !is_single => warn!("helio: {}: bad: {error}", file.display()),
             Err(Unread::Header(error, _)) => {
                 let text = format!("is not a log segment ({error}): name a segment, or the data directory");
                 return Err(failure(&file, &text));
@@ -90,12 +90,12 @@ pub fn is_end(bad: &Bad) -> bool {
 }
 
 /// The failure if `path` has no segment.
-pub fn no_segment(path: &Path) -> Failure {
+pub fn no_segment(path: &Path) -> Error {
     failure(path, "has no log segment: name a segment, a folder of them, or a data directory")
 }
 
 /// The failure if `path` cannot be read.
-pub fn unread(path: &Path, error: &io::Error) -> Failure {
+pub fn unread(path: &Path, error: &io::Error) -> Error {
     match error.kind() {
         ErrorKind::NotFound => failure(path, "does not exist: name a segment, a folder of them, or a data directory"),
         ErrorKind::PermissionDenied => failure(path, "may not be read by this user: run this as the user of the node"),
@@ -103,6 +103,6 @@ pub fn unread(path: &Path, error: &io::Error) -> Failure {
     }
 }
 
-fn failure(path: &Path, text: &str) -> Failure {
-    Failure::new(Cause::File, format!("{}: {text}", path.display()))
+fn failure(path: &Path, text: &str) -> Error {
+    Error::File(format!("{}: {text}", path.display()))
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use client::{Inbox, Options};
 use proto::ids::{ImageId, InboxSeq};
 
-use crate::{Problem, problem};
+use crate::problem::{Problem, problem};
 
 /// How long an inbox is watched for images that should not come.
 const EXTRA_WATCH: Duration = Duration::from_millis(250);

@@ -19,8 +19,7 @@ use super::history::{History, Image, Key, Need, Receiver, Standing};
 use super::log::{self, Log};
 use super::replay::replay;
 use super::{erasures, owners, snapshots};
-use crate::exit::Failure;
-use crate::table::grouped;
+use crate::error::Error;
 
 /// Stands for a sender or receiver whose record is lost.
 pub const UNKNOWN: &str = "unknown";
@@ -55,7 +54,7 @@ pub struct Inbox {
 
 impl Remains {
     /// Erased pictures are never listed.
-    pub fn read(directories: &[Directory], wanted: Wanted) -> Result<Remains, Failure> {
+    pub fn read(directories: &[Directory], wanted: Wanted) -> Result<Remains, Error> {
         let cluster = directory::cluster_of(directories)?;
         let chunks = Chunks::find(directories);
         let objects = chunks.held.iter().flatten().copied().collect();
@@ -131,13 +130,6 @@ impl Remains {
 /// Identifies a picture in its inbox, whichever directories a run is given.
 pub fn label_of(image: &Image) -> String {
     format!("{}-{:016x}", id_of(&image.object), image.key(InboxId(0)).content)
-}
-
-/// Names a picture for people.
-pub fn title_of(image: &Image) -> String {
-    let sender = image.sender.as_deref().unwrap_or(UNKNOWN);
-    let bytes = grouped(image.object.fingerprint.length);
-    format!("{:?} from {sender} ({bytes} bytes, {})", image.description.shown(), image.object.image)
 }
 
 fn id_of(object: &ObjectId) -> String {

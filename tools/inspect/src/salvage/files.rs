@@ -63,7 +63,7 @@ pub fn numbered(folder: &Path, prefix: &str, suffix: &str) -> Vec<(u64, PathBuf)
 /// Any part of a directory may be missing, so that alone is worth no warning.
 pub fn or_warn<T>(path: &Path, outcome: io::Result<T>) -> Option<T> {
     if let Some(error) = outcome.as_ref().err().filter(|error| error.kind() != ErrorKind::NotFound) {
-        note!("warning: {}: cannot be read completely: {error}; if that can be cured, run again", path.display());
+        warn!("warning: {}: cannot be read completely: {error}; if that can be cured, run again", path.display());
     }
     outcome.ok()
 }

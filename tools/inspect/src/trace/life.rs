@@ -16,7 +16,7 @@ use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex, Node
 use proto::pools::Work;
 use proto::record::{Copies, Ready, Record, RecordBody};
 
-use crate::command::log::names::Names;
+use crate::log::names::Names;
 
 /// Something that happened to the image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -473,8 +473,3 @@ impl Life {
         told.into_iter().for_each(|what| self.tell(at, what));
     }
 }
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-#[path = "life_test.rs"]
-mod tests;

@@ -24,18 +24,25 @@ const QUALITY: u8 = 80;
 /// Why a file gives no picture.
 #[derive(Debug, thiserror::Error)]
 pub enum PictureError {
+    /// It is encrypted.
     #[error("it is sealed, so only its receiver can see it")]
     Sealed,
+    /// Its format is none that is decoded.
     #[error("it is no JPEG, PNG, GIF, WebP, BMP, TIFF, PGM or PPM")]
     Unknown,
+    /// The file is too large.
     #[error("it has more than {} MiB", FILE_BYTES_MAX >> 20)]
     Long,
+    /// Its width and height are too large.
     #[error("it has {0} by {1} pixels, which is too many to show")]
     Large(u32, u32),
+    /// The file is truncated.
     #[error("the file ends before its picture does")]
     Cut,
+    /// The decoder gave up.
     #[error("it cannot be decoded: {0}")]
     Damaged(#[from] ImageError),
+    /// The same for a TIFF.
     #[error("it cannot be decoded: {0}")]
     DamagedTiff(#[from] tiff::TiffError),
 }
@@ -142,7 +149,7 @@ mod tests {
 
     use super::*;
 
-    const PHOTOGRAPH: &[u8] = include_bytes!("../images/grace_hopper.jpg");
+    const PHOTOGRAPH: &[u8] = include_bytes!("../../images/grace_hopper.jpg");
 
     fn saved(picture: impl Into<DynamicImage>, format: ImageFormat) -> Vec<u8> {
         let mut file = Cursor::new(Vec::new());

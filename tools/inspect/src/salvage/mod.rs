@@ -1,0 +1,23 @@
+//! Finds the waiting images in whatever is left of stopped nodes.
+//!
+//! ```text
+//! directory, files           what is there; reading past errors
+//! chunks, log, snapshots     what is intact in those files, by the parsers of `logic` and `disk`
+//! replay, estimate, history  what the records of one directory mean, before and after a gap
+//! rows, forwards, erasures   what damaged snapshots and single records add to that
+//! remains, owners            the images of all directories
+//! ```
+
+pub mod chunks;
+pub mod directory;
+mod erasures;
+mod estimate;
+pub mod files;
+mod forwards;
+pub mod history;
+mod log;
+mod owners;
+pub mod remains;
+mod replay;
+mod rows;
+mod snapshots;

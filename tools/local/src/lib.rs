@@ -1,0 +1,15 @@
+//! Nodes as processes on this machine, and the check that every image arrives exactly once, intact and in order.
+//!
+//! `helio demo` runs a `Cluster`. The tests' fixture can do more, and is made of the same parts.
+
+pub mod address;
+pub mod ledger;
+mod nodes;
+mod problem;
+pub mod process;
+pub mod readiness;
+
+pub use ledger::{Ledger, Received, receive};
+pub use nodes::{Cluster, Setup};
+pub use problem::{Problem, problem};
+pub use process::Process;

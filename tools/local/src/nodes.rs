@@ -1,0 +1,211 @@
+//! The three nodes of a demo: started, asked, killed and started again by their number, from 1.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use client::{Client, Options, Routing};
+use proto::client::NodeStatus;
+use proto::ids::NodeId;
+use tempfile::TempDir;
+
+use crate::address::{free_ports, own_address};
+use crate::problem::{Problem, problem};
+use crate::process::Process;
+use crate::readiness::{POLL, STATUS_PATIENCE, leader_of_all, leader_of_most, wait_for_ports};
+
+const NODES: u64 = 3;
+/// Of a node's log, quoted when it has ended by itself.
+const LOG_TAIL_LINES: usize = 3;
+
+/// Which cluster to make.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// The executable whose subcommand `node` runs a node.
+    pub program: PathBuf,
+    /// Further lines of every node's configuration file.
+    pub settings: String,
+    /// What the nodes log.
+    pub log: String,
+    /// Where the folder of the cluster is made.
+    pub parent: PathBuf,
+    /// Once set, every wait ends with an error.
+    pub interrupt: Arc<AtomicBool>,
+}
+
+/// The processes and their folder. Dropping it kills all that still run and removes the folder.
+#[derive(Debug)]
+pub struct Cluster {
+    setup: Setup,
+    addresses: Vec<String>, // of each node, for clients and for peers
+    processes: BTreeMap<u64, Process>,
+    folder: TempDir, // last, so that the processes are gone before their files
+}
+
+impl Cluster {
+    /// Chooses addresses on loopback, and makes the folder and the configuration files. It starts nothing.
+    pub fn prepare(setup: Setup) -> Result<Cluster, Problem> {
+        let mut builder = tempfile::Builder::new();
+        builder.prefix("heliograph-").permissions(fs::Permissions::from_mode(0o700));
+        let folder = builder.tempdir_in(&setup.parent).map_err(problem("cannot make a folder for the nodes"))?;
+        let ip = own_address();
+        let ports = free_ports(ip, 2 * NODES as usize).map_err(problem(format!("cannot bind to {ip}")))?;
+        let addresses = ports.iter().map(|port| format!("{ip}:{port}")).collect();
+        let cluster = Cluster { setup, addresses, processes: BTreeMap::new(), folder };
+        cluster.numbers().try_for_each(|number| cluster.write_config(number))?;
+        Ok(cluster)
+    }
+
+    /// Of all nodes.
+    pub fn numbers(&self) -> impl Iterator<Item = u64> + use<> {
+        1..=NODES
+    }
+
+    /// Of those that were started and not killed.
+    pub fn running(&self) -> Vec<u64> {
+        self.processes.keys().copied().collect()
+    }
+
+    /// Of a running node.
+    pub fn process_id(&self, number: u64) -> u32 {
+        self.processes[&number].id()
+    }
+
+    /// Where clients reach a node.
+    pub fn address(&self, number: u64) -> &str {
+        self.addresses_of(number)[0]
+    }
+
+    /// The folder with the nodes' data and logs.
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// Keeps that after the cluster is dropped, and returns its path.
+    pub fn keep_folder(&mut self) -> &Path {
+        self.folder.disable_cleanup(true);
+        self.folder()
+    }
+
+    /// Client options that know all nodes.
+    pub fn options(&self, routing: Routing, deadline: Duration) -> Options {
+        let mut options = Options::new(self.numbers().map(|number| self.address(number).to_owned()));
+        options.routing = routing;
+        options.deadline = Some(deadline);
+        options
+    }
+
+    /// Client options that know only one node.
+    pub fn options_of(&self, number: u64, deadline: Duration) -> Options {
+        Options { nodes: vec![self.address(number).to_owned()], ..self.options(Routing::Fixed, deadline) }
+    }
+
+    /// Starts all nodes, and does not wait for them.
+    pub fn start_all(&mut self) -> Result<(), Problem> {
+        self.numbers().try_for_each(|number| self.start_node(number))
+    }
+
+    /// The same for one that is not running.
+    pub fn start_node(&mut self, number: u64) -> Result<(), Problem> {
+        let mut command = Command::new(&self.setup.program);
+        command.env_remove("RUST_LOG").env_remove("HELIO_NODES");
+        command
+            .args(["node", "--exit-with-parent", "--log", &self.setup.log, "--config"])
+            .arg(self.path(number, ".toml"));
+        let process = Process::start(&mut command, &self.path(number, ".log"));
+        self.processes.insert(number, process.map_err(problem(format!("cannot start node {number}")))?);
+        Ok(())
+    }
+
+    /// SIGKILL; on return the process is gone and its ports are free.
+    pub fn kill(&mut self, number: u64) -> Result<(), Problem> {
+        let process = self.processes.remove(&number).ok_or_else(|| Problem(format!("node {number} is not running")))?;
+        process.kill().map_err(problem(format!("cannot kill node {number}")))?;
+        let addresses = self.addresses_of(number);
+        wait_for_ports(number, || addresses.iter().try_for_each(|address| TcpListener::bind(address).map(drop)))
+    }
+
+    /// Waits for `leader_of_all`.
+    pub fn wait_ready(&mut self, patience: Duration) -> Result<NodeId, Problem> {
+        self.wait_for("the nodes are ready", patience, |cluster| {
+            leader_of_all(&cluster.running(), |number| cluster.status(number))
+        })
+    }
+
+    /// Waits for `leader_of_most`.
+    pub fn wait_leader(&mut self, patience: Duration) -> Result<NodeId, Problem> {
+        self.wait_for("a leader is known", patience, |cluster| {
+            let told: Vec<_> = cluster.processes.keys().filter_map(|&number| cluster.status(number).ok()).collect();
+            leader_of_most(&told, NODES)
+        })
+    }
+
+    fn wait_for(
+        &mut self,
+        what: &str,
+        patience: Duration,
+        leader_of: impl Fn(&Cluster) -> Result<NodeId, Problem>,
+    ) -> Result<NodeId, Problem> {
+        let start = Instant::now();
+        loop {
+            let error = match leader_of(self) {
+                Ok(leader) => return Ok(leader),
+                Err(error) => error,
+            };
+            if self.setup.interrupt.load(Ordering::Acquire) {
+                return Err(Problem(format!("{what}: interrupted")));
+            }
+            self.check_alive()?;
+            if start.elapsed() > patience {
+                return Err(Problem(format!("{what}: not within {patience:?}; last: {error}")));
+            }
+            thread::sleep(POLL);
+        }
+    }
+
+    fn check_alive(&mut self) -> Result<(), Problem> {
+        for (&number, process) in &mut self.processes {
+            let Some(status) = process.ended().map_err(problem(format!("node {number}")))? else { continue };
+            let log = fs::read(self.path(number, ".log")).unwrap_or_default();
+            let log = String::from_utf8_lossy(&log);
+            let lines: Vec<&str> = log.lines().collect();
+            let tail = lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join(" | ");
+            return Err(Problem(format!("node {number} ended by itself ({status}): {tail}")));
+        }
+        Ok(())
+    }
+
+    fn status(&self, number: u64) -> Result<NodeStatus, Problem> {
+        Client::new(self.options_of(number, STATUS_PATIENCE))
+            .and_then(|mut client| client.status())
+            .map_err(problem(format!("status of node {number}")))
+    }
+
+    fn write_config(&self, number: u64) -> Result<(), Problem> {
+        let lines_of = |number| {
+            let [client, peer] = self.addresses_of(number);
+            format!("node = {number}\nclient = {client:?}\npeer = {peer:?}\n")
+        };
+        let members: String = self.numbers().map(|member| format!("[[members]]\n{}", lines_of(member))).collect();
+        let text =
+            format!("{}data = {:?}\n{}\n{members}", lines_of(number), self.path(number, ""), self.setup.settings);
+        fs::write(self.path(number, ".toml"), text)
+            .map_err(problem(format!("cannot write the configuration of node {number}")))
+    }
+
+    fn addresses_of(&self, number: u64) -> [&str; 2] {
+        let first = 2 * (number as usize - 1);
+        [&self.addresses[first], &self.addresses[first + 1]]
+    }
+
+    fn path(&self, number: u64, ending: &str) -> PathBuf {
+        self.folder().join(format!("node{number}{ending}"))
+    }
+}

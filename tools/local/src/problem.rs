@@ -1,0 +1,18 @@
+//! An error that only people read.
+
+/// What went wrong, for people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem(pub String);
+
+impl std::fmt::Display for Problem {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Problem {}
+
+/// `context: error`, to be used with `map_err`.
+pub fn problem<E: std::fmt::Display>(context: impl std::fmt::Display) -> impl FnOnce(E) -> Problem {
+    move |error| Problem(format!("{context}: {error}"))
+}
