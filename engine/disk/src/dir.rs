@@ -177,6 +177,13 @@ pub struct DataDir {
     locks: Vec<File>,
 }
 
+impl Drop for DataDir {
+    fn drop(&mut self) {
+        // Closing is not enough while another thread starts a process, which shares the descriptors for a moment.
+        self.locks.iter().for_each(|lock| _ = lock.unlock());
+    }
+}
+
 impl DataDir {
     /// Opens and locks the directory. Creates it if `create` is set and it does not exist or is empty. Blocking.
     pub fn open(path: &Path, node: NodeId, cores: u16, create: bool) -> Result<DataDir, DirError> {

@@ -35,6 +35,15 @@ fn a_second_process_is_refused_while_the_first_lives() {
 }
 
 #[test]
+fn the_lock_ends_although_a_starting_process_shares_its_descriptor() {
+    let temp = test_dir();
+    let first = open(temp.path()).unwrap();
+    let _inherited = first.locks[0].try_clone().unwrap();
+    drop(first);
+    open(temp.path()).unwrap();
+}
+
+#[test]
 fn a_directory_with_other_files_is_refused_and_not_changed() {
     let temp = test_dir();
     fs::write(temp.path().join("holiday.jpg"), b"precious").unwrap();

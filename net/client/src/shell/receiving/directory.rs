@@ -44,6 +44,13 @@ pub(super) struct Directory {
     drafts: Drafts,
 }
 
+impl Drop for Directory {
+    fn drop(&mut self) {
+        // Closing is not enough while another thread starts a process, which shares the descriptor for a moment.
+        let _ = self.top.handle().unlock();
+    }
+}
+
 impl Directory {
     /// Opens the directory, or creates it, and locks it. Refuses one that has taken the place of a known folder.
     pub fn open(path: &Path) -> Result<Directory, ClientError> {
@@ -333,7 +340,17 @@ mod tests {
 
     use rustix::io::Errno;
 
-    use super::{rename_after_look, rename_by_link, rename_new};
+    use super::{Directory, rename_after_look, rename_by_link, rename_new};
+
+    #[test]
+    fn the_lock_ends_although_a_starting_process_shares_its_descriptor() {
+        let folder = tempfile::tempdir().unwrap();
+        let first = Directory::open(folder.path()).unwrap();
+        let _inherited = first.top.handle().try_clone().unwrap();
+        assert!(Directory::open(folder.path()).is_err());
+        drop(first);
+        Directory::open(folder.path()).unwrap();
+    }
 
     #[test]
     fn no_way_to_rename_replaces_a_file_or_a_link() {
