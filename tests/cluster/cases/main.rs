@@ -1,4 +1,5 @@
-//! Tests with real node processes: what must be true of the product, checked from outside.
+//! Tests with real node processes: what must be true of the product, checked from outside. These belong to
+//! `cargo test-long`; `features.rs` has the main paths.
 //!
 //! Clusters have the shape of `tests/shape` and `HELIO_SHAPE`, unless a test says why it needs another one.
 //!
@@ -9,23 +10,17 @@
 
 mod addresses;
 mod archives;
-mod basics;
 mod capacity;
 mod cores;
-mod crashes;
 mod crowd;
-mod details;
 mod errors;
-mod fanout;
 mod garbage;
 mod handlers;
 mod healing;
 mod histories;
 mod history;
-mod inboxes;
 mod inspector;
 mod key_files;
-mod links;
 mod logs;
 mod majority;
 mod members;
@@ -33,18 +28,14 @@ mod mistakes;
 mod one_address;
 mod outputs;
 mod pauses;
-mod pools;
-mod receiving;
 mod rejoin;
 mod remedies;
 mod repair;
 mod repeats;
 mod retries;
-mod routes;
 mod salvage;
-mod seals;
-mod sending;
 mod servers;
+#[allow(dead_code, reason = "two programs share it")]
 mod setup;
 mod sidecars;
 mod sizes;

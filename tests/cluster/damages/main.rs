@@ -47,7 +47,7 @@ pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
 /// Trials end after this many wrong ones.
 const WRONG_MAX: usize = 10;
 const EXIT_USAGE: u8 = 2;
-/// Damages and rounds for each size of sectors: of a plain `cargo test`, and of `--full`.
+/// Damages and rounds for each size of sectors: of `cargo test-long`, and of `--full`.
 const SHORT: (u64, u64) = (40, 1);
 const FULL: (u64, u64) = (10_000, 300);
 
