@@ -59,12 +59,16 @@ impl Relays {
     }
 
     /// What the relays reported last. One that never had an image to send reports nothing.
+    ///
+    /// A helper that has neither got an image through nor failed is left out: it would hide the home's failure.
     pub fn statuses(&self) -> Vec<RelayStatus> {
         let status = |relay: &Relay| {
             let new = || RelayStatus { outbox: relay.outbox.clone(), up: true, ..RelayStatus::default() };
             self.told.get(&relay.outbox).cloned().unwrap_or_else(new)
         };
-        self.running.iter().map(status).collect()
+        let is_untried =
+            |status: &RelayStatus| self.helps.contains_key(&status.outbox) && status.up && status.images == 0;
+        self.running.iter().map(status).filter(|status| !is_untried(status)).collect()
     }
 
     fn wanted(&self, cx: &Context<'_>) -> Vec<Relay> {
@@ -85,4 +89,27 @@ impl Relays {
 fn is_home(cx: &Context<'_>, outbox: &str) -> bool {
     let home = cx.view.ring.home(outbox);
     home.is_some_and(|member| member.core_for(outbox) == cx.me)
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::ids::ClusterId;
+    use proto::links::Link;
+
+    use super::*;
+
+    #[test]
+    fn helper_counts_only_once_it_has_got_through_or_failed() {
+        let relay = Relay { outbox: outbox("east", 0), link: Link::default(), source: ClusterId(1) };
+        let outbox = relay.outbox.clone();
+        let mut relays = Relays { running: vec![relay], ..Relays::default() };
+        assert!(relays.statuses()[0].up, "a home without images works, as far as is known");
+        relays.helps.insert(outbox.clone(), u64::MAX);
+        assert_eq!(relays.statuses(), []);
+        for (up, images, is_listed) in [(true, 0, false), (false, 0, true), (true, 1, true)] {
+            let status = RelayStatus { outbox: outbox.clone(), up, images, ..RelayStatus::default() };
+            relays.told.insert(outbox.clone(), status.clone());
+            assert_eq!(relays.statuses(), Vec::from_iter(is_listed.then_some(status)));
+        }
+    }
 }
