@@ -126,8 +126,9 @@ pub enum DirError {
     },
     /// It was made for another number of cores.
     #[error(
-        "{path}: was made for `cores = {found}`, not {cores}: start the node with `cores = {found}`. To change the number, see \
-         \"Cores and CPUs\" in docs/configuration.md"
+        "{path}: was made for `cores = {found}`, not {cores}: start the node with `cores = {found}`. To \
+         change the number, start it with --rejoin and another, empty data directory; see \"Cores and CPUs\" in \
+         docs/configuration.md"
     )]
     OtherCores {
         /// The directory.
