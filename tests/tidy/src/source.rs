@@ -26,7 +26,7 @@ impl Source {
         let begins_tests = |&(at, _): &(usize, &str)| {
             // A module in a file of its own has only its name here.
             let after = &self.code[at..];
-            after.find(['{', ';']).is_some_and(|end| after[end..].starts_with('{'))
+            after.find(['{', ';']).is_some_and(|end| after[end..].starts_with('{') && after[..end].contains("mod "))
         };
         match self.code.match_indices("#[cfg(test)]").find(begins_tests) {
             Some((end, _)) => &self.code[..end],

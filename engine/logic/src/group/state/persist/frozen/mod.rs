@@ -4,6 +4,7 @@
 //! Freezing copies only the head and the lists of pages; keys, routes and pages are shared until they change. Inboxes,
 //! leases and slips stay with their parts, each in a `CowMap`. So only what changes while the snapshot is made costs
 //! memory.
+//! The large parts leave as pages: see `tables`.
 
 mod tables;
 
