@@ -28,6 +28,8 @@ PROGRAMS = {line.split()[0] for line in LINES} | {"age-keygen", "chown", "ulimit
 COMMANDS = set(LINES) | {quoted for quoted in QUOTED if quoted.split()[0] in PROGRAMS}
 #: The package is built with the first. The second needs Docker; `run` tries its seccomp profile with runc.
 ELSEWHERE = {"cargo build --release", "docker compose --file tools/container/compose.yaml up --build"}
+#: These machines have no cargo. `.ci/run blocking` checks this build.
+ELSEWHERE.add("cargo build --release --no-default-features")
 DATA = "/var/lib/heliograph/node"
 HTTP = "http://127.0.0.1:7480"
 
