@@ -137,7 +137,7 @@ fn a_followed_log_shows_each_entry_once_across_segments_and_restarts() {
         wait_until("the images are followed", || images(&ready.shown()).len() >= (round + 1) * IMAGES);
         // Fills more than a segment, in steps smaller than the log that is kept: one step late, a reader misses nothing.
         for _ in 0..4 {
-            cluster::probes::commit(&cluster.options(Routing::Any, PATIENCE), 300).unwrap();
+            cluster::probes::commit(&cluster.options(Routing::Any, PATIENCE), 300, PATIENCE).unwrap();
             wait_settled(&mut cluster);
             for (number, following) in &followed {
                 let upto = cluster.status(*number).unwrap().committed.0;

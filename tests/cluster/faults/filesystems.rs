@@ -122,7 +122,7 @@ pub fn outrun(cluster: &Cluster) -> Result<(), Problem> {
     let mut client = client::Client::new(options.clone()).map_err(problem("client"))?;
     // Waits for a leader.
     client.probe(&[0]).map_err(problem("a probe"))?;
-    cluster::probes::commit(&options, 4000)
+    cluster::probes::commit(&options, 4000, PATIENCE)
 }
 
 fn check_doctor(config: &Path, warning: Option<&str>) -> Result<(), Problem> {

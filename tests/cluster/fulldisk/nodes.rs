@@ -63,7 +63,7 @@ pub fn run(folder: &Path) {
     }
     // Other programs take the last byte. The log reuses its own space, however much is written.
     fill(&folder.join("taken")).unwrap();
-    cluster::probes::commit(&cluster.options(Routing::Any, PATIENCE), PROBES).unwrap();
+    cluster::probes::commit(&cluster.options(Routing::Any, PATIENCE), PROBES, PATIENCE).unwrap();
     for number in cluster.numbers() {
         cluster.stop(number).unwrap();
         cluster.start_node(number).unwrap();

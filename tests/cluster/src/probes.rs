@@ -7,24 +7,22 @@ use proto::client::Target;
 
 use crate::{Problem, problem};
 
-/// For how long all probes may be refused.
-const PATIENCE: Duration = Duration::from_secs(90);
-
 /// Commits `count` probes of 1,000 bytes. Refused ones are repeated: a key is rate-limited, and a leader may hand over.
-pub fn commit(options: &Options, count: u64) -> Result<(), Problem> {
+/// One try may take `patience`, and all three times that.
+pub fn commit(options: &Options, count: u64, patience: Duration) -> Result<(), Problem> {
     let mut missing = count;
-    let mut progressed = Instant::now();
+    let begun = Instant::now();
     while missing > 0 {
-        if progressed.elapsed() > PATIENCE {
+        if begun.elapsed() > 3 * patience {
             return Err(Problem(format!("{missing} probes are refused for good")));
         }
-        let plan = ProbePlan { in_flight: 16, payload_bytes: 1000, duration: PATIENCE, count_max: Some(missing) };
+        let plan = ProbePlan { in_flight: 16, payload_bytes: 1000, duration: patience, count_max: Some(missing) };
         let mut load = ProbeLoad::connect(options, Target::Any).map_err(problem("probes"))?;
-        let committed = load.run(&plan, |_| {}).map_err(problem("probes"))?.committed;
-        if committed > 0 {
-            missing -= committed;
-            progressed = Instant::now();
+        let report = load.run(&plan, |_| {}).map_err(problem("probes"))?;
+        if report.committed + report.refused != missing {
+            return Err(Problem(format!("not all of {missing} probes were answered: {report:?}")));
         }
+        missing = report.refused;
     }
     Ok(())
 }
