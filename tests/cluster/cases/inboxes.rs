@@ -1,6 +1,8 @@
 //! Operators list, empty and remove inboxes, and senders wait until their images are received.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
 use std::thread;
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use cluster::{Cluster, Ledger, Problem};
 use proto::ids::InboxSeq;
 use serde_json::{Value, json};
 
-use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send, three_nodes};
+use crate::setup::{HELIO, PATIENCE, cluster, helio, receive_and_check, register, send, three_nodes};
 
 /// What `helio list` prints at a node.
 fn list(nodes: &str, pattern: &str) -> Vec<Value> {
@@ -82,6 +84,37 @@ fn inboxes_are_listed_and_are_emptied_or_removed_only_with_consent() {
     send(&sender, &mut again, "again.png", &["gallery"], 3000);
     receive_and_check(&cluster, &again, "gallery");
     cluster.check_alive().unwrap();
+}
+
+#[test]
+fn list_waits_for_an_election_and_is_outdated_only_after_its_timeout() {
+    let mut cluster = three_nodes();
+    register(&cluster, &["gallery"]);
+    let first = cluster.address(1).client.clone();
+    assert_eq!(list(&first, "*").len(), 1);
+    cluster.kill_together(&[2, 3]).unwrap();
+    let mut client = Client::new(cluster.options_of(1, PATIENCE)).unwrap();
+    let is_cut_off = |_: &mut Cluster| match client.inboxes("", "").unwrap().contact {
+        true => Err(Problem("it has a leader".into())),
+        false => Ok(()),
+    };
+    cluster.wait_for("node 1 has no leader", PATIENCE, is_cut_off).unwrap();
+    let outdated = helio(&first, &["list", "--timeout", "1"]);
+    assert!(outdated.code == 4 && outdated.stdout.contains("gallery"), "{outdated:?}");
+    assert!(outdated.stderr.contains("recent changes may be missing"), "{outdated:?}");
+
+    let waiting = [&["list"][..], &["route", "list"]].map(|words| {
+        let mut command = cluster::command_at(HELIO, &first);
+        let mut child = command.args(words).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+        let (mut told, mut line) = (BufReader::new(child.stderr.take().unwrap()), String::new());
+        told.read_line(&mut line).unwrap();
+        assert!(line.contains("trying again"), "{words:?}: {line}");
+        (child, told)
+    });
+    cluster.start_node(2).unwrap();
+    for (mut child, _told) in waiting {
+        assert!(child.wait().unwrap().success());
+    }
 }
 
 #[test]

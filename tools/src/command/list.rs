@@ -35,8 +35,8 @@ One line for each name:
 
 Routes are named below the table, and left out of the JSON.
 
-Any node answers. If it cannot reach a leader, the list may be out of date. Then a line on standard error says so, and the \
-exit code is 4.
+Any node answers. If it reaches no leader within --timeout, the list may be out of date. Then a line on standard error says \
+so, and the exit code is 4.
 
 Examples:
   helio list
@@ -78,7 +78,9 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
             }
         }
         let Some(last) = page.inboxes.last().filter(|_| page.more) else { break };
-        page = client.inboxes(prefix, &last.name)?;
+        let next = client.inboxes(prefix, &last.name)?;
+        // An election that begins now outdates nothing.
+        page = InboxPage { contact: page.contact && (next.contact || next.applied >= page.applied), ..next };
     }
     if !arguments.json {
         table.print();
@@ -103,18 +105,21 @@ pub fn need_contact(page: &InboxPage) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The first page of a node that has applied everything committed before this command began. Without a leader, the page
-/// may be older.
+/// The first page of a node that has applied everything committed before this command began. If no leader is found in time, the page
+/// may be older, and has no `contact`.
 pub fn first_page(client: &mut Client, prefix: &str) -> Result<InboxPage, Failure> {
-    let mut mark = None;
+    let mut mark: Option<LogIndex> = None;
     loop {
         let page = client.inboxes(prefix, "")?;
-        if !page.contact || mark.is_some_and(|mark: LogIndex| page.applied >= mark) {
-            return Ok(page);
-        }
         match mark {
-            None => mark = Some(client.probe(&[])?),
-            Some(_) => thread::sleep(LAG_WAIT),
+            Some(mark) if page.applied >= mark => return Ok(InboxPage { contact: true, ..page }),
+            Some(_) if page.contact => thread::sleep(LAG_WAIT),
+            // A probe waits for the end of an election.
+            _ => match client.probe(&[]) {
+                Ok(index) => mark = mark.or(Some(index)),
+                Err(_) if !page.contact => return Ok(page),
+                Err(error) => return Err(error.into()),
+            },
         }
     }
 }

@@ -132,11 +132,8 @@ pub fn explain_cluster_limits(client: &mut Client, limits: Rules) -> Result<Loss
             || limits.max_bytes.is_some_and(|most| inbox.bytes > most)
     };
     let mut page = list::first_page(client, "")?;
-    if !page.contact {
-        // An outdated list proves nothing. This waits for a leader.
-        client.probe(&[])?;
-        page = list::first_page(client, "")?;
-    }
+    // An outdated list proves nothing.
+    list::need_contact(&page)?;
     loop {
         // Outboxes have no rules.
         for inbox in page.inboxes.iter().filter(exceeds).filter(|inbox| check_name(&inbox.name).is_ok()) {
