@@ -1,6 +1,8 @@
 //! What the tests of HTTP share: gateways in this process, and requests to them.
 
+use std::env;
 use std::net::TcpListener;
+use std::process::Command;
 use std::sync::Arc;
 
 use client::{Options, Routing};
@@ -9,7 +11,7 @@ use cluster::http::Answer;
 use gateway::{Gateway, Running, serve};
 use serde_json::{Value, json};
 
-use crate::setup::PATIENCE;
+use crate::setup::{PATIENCE, run};
 
 /// What the tests want to know of an answer.
 pub trait Judge {
@@ -52,4 +54,16 @@ pub fn gateway(cluster: &Cluster, number: u64) -> Running {
     let (spool, names, report) = (cluster.folder().to_owned(), Vec::new(), Arc::new(|| json!({})));
     cluster.authorize(listener.local_addr().unwrap()).unwrap();
     serve(listener, Gateway { options, spool, names, report, node: None, metrics: None }).unwrap()
+}
+
+/// Runs `body`, which is the test of that name, in a process of its own. All gateways of a process share their budgets, so a test that
+/// uses one up would get other tests refused.
+pub fn alone(name: &str, body: fn()) {
+    if env::var_os("HELIO_TEST_ALONE").is_some() {
+        return body();
+    }
+    let mut command = Command::new(env::current_exe().unwrap());
+    command.args(["--exact", name]).env("HELIO_TEST_ALONE", "1");
+    let ran = run(command);
+    assert!(ran.code == 0 && ran.stdout.contains(" 1 passed"), "{}{}", ran.stdout, ran.stderr);
 }
