@@ -213,7 +213,8 @@ impl<'a> Rounds<'a> {
             .and_then(|slot| self.bytes.get(slot * SECTOR_BYTES..))
             .and_then(|rest| rest.first_chunk::<SECTOR_BYTES>());
         let Some(sector) = sector else { return Slot::Unreadable };
-        if sector.iter().all(|byte| *byte == 0) {
+        // One comparison, not a loop: a start reads the ring many times, and most of a young one is zeros.
+        if *sector == [0; SECTOR_BYTES] {
             return Slot::Zero;
         }
         match RoundRecord::decode(sector) {

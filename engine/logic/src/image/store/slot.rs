@@ -136,7 +136,7 @@ pub fn table_of(slots: impl Iterator<Item = Slot>, signature: u64) -> Vec<u8> {
 pub fn damaged_slots(table: &[u8], file: FileId, signature: u64) -> usize {
     let slots = table.chunks_exact(SLOT_BYTES).take(FILE_BLOCKS as usize).enumerate();
     let is_damaged = |&(block, bytes): &(usize, &[u8])| {
-        bytes.iter().any(|byte| *byte != 0) && Slot::decode(bytes, file, block as u32, signature).is_none()
+        bytes != [0; SLOT_BYTES] && Slot::decode(bytes, file, block as u32, signature).is_none()
     };
     slots.filter(is_damaged).count()
 }
