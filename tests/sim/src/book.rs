@@ -132,9 +132,9 @@ impl Book {
         self.fulfilled.iter().all(|&is| is) && self.missing(inboxes).is_none()
     }
 
-    /// An accepted image that a receiver lacks.
+    /// An accepted image that a receiver lacks. This is asked after every step, so it looks at the newest first.
     pub fn missing(&self, inboxes: &[InboxUser]) -> Option<(u64, usize)> {
-        let accepted = self.images.iter().filter(|(_, image)| image.accepted_us.is_some());
+        let accepted = self.images.iter().rev().filter(|(_, image)| image.accepted_us.is_some());
         accepted
             .flat_map(|(&content, image)| {
                 (0..inboxes.len()).filter(|&inbox| self.is_due(image, inbox)).map(move |inbox| (content, inbox))

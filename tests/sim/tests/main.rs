@@ -5,7 +5,6 @@ mod full;
 mod lines;
 mod links;
 mod members;
-mod mutants;
 mod power;
 mod repair;
 mod rot;
