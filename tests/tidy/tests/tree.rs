@@ -289,3 +289,18 @@ fn blanking_knows_comments_strings_and_lifetimes() {
     assert_eq!(code.matches("unsafe").count(), 1, "{code}");
     assert!(code.lines().nth(1).expect("a second line").contains("fn f<'a>(c: char)"), "{code}");
 }
+
+#[test]
+fn settings_for_a_quick_build_do_not_reach_dist() {
+    let manifest = std::fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let settings = |table: &str| -> BTreeMap<&str, &str> {
+        let lines = manifest.lines().skip_while(|line| *line != table).skip(1);
+        let lines = lines.take_while(|line| !line.starts_with('[')).filter(|line| !line.starts_with('#'));
+        lines.filter_map(|line| line.split_once(" = ")).collect()
+    };
+    let best = |key: &str| if key.ends_with(".codegen-units") { "1" } else { "3" };
+    let quick = settings("[profile.release.package]");
+    assert!(!quick.is_empty());
+    let undone: BTreeMap<&str, &str> = quick.into_keys().map(|key| (key, best(key))).collect();
+    assert_eq!(settings("[profile.dist.package]"), undone, "undo each setting of a package in Cargo.toml");
+}
