@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The exit code is 0 if everything passed, 1 if something failed, and 77 if nothing failed but something could not run.
-//! Without any of these arguments nothing is run, so that `cargo test --workspace` stays short.
+//! Without any of these arguments nothing is run.
 
 mod addresses;
 mod far;
@@ -132,7 +132,7 @@ const SOAK: Scenario = fast("soak", soak::soak);
 fn main() -> ExitCode {
     let ours = ["--full", "--short", "--only", "--soak", "--helio", "--help", "-h"];
     let is_ours = |argument: String| ours.iter().any(|own| argument.split('=').next() == Some(own));
-    // `cargo test` runs every test program, perhaps with arguments for the usual ones.
+    // `cargo test --test '*'` runs every test program, perhaps with arguments for the usual ones.
     if !std::env::args().skip(1).any(is_ours) {
         println!("\nnot run: the test bed runs only on request:");
         println!("    cargo test -p tools --test bed -- --short   (or --full, --soak, --help)\n");

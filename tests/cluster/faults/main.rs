@@ -151,7 +151,7 @@ const PARTS: [(PartName, &str, Run); 23] = [
 fn main() -> ExitCode {
     let ours = ["--full", "--short", "--seed", "--only", "--keep", "--inside", "--work", "--help", "-h"];
     if !std::env::args().skip(1).any(|argument| ours.iter().any(|own| argument.split('=').next() == Some(own))) {
-        // `cargo test` runs every test program, perhaps with arguments for the usual ones.
+        // `cargo test --test '*'` runs every test program, perhaps with arguments for the usual ones.
         println!("\nnot run: the process faults run only on request:");
         println!("    cargo test --release -p tools --test faults -- --short   (or --full, --help)\n");
         println!("test result: ok. 0 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.00s\n");
