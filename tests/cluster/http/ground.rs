@@ -56,8 +56,8 @@ pub fn gateway(cluster: &Cluster, number: u64) -> Running {
     serve(listener, Gateway { options, spool, names, report, node: None, metrics: None }).unwrap()
 }
 
-/// Runs `body`, which is the test of that name, in a process of its own. All gateways of a process share their budgets, so a test that
-/// uses one up would get other tests refused.
+/// Runs `body`, which is the test of that name, in a process of its own. All gateways of a process share their
+/// budgets, so a test that uses one up would get other tests refused.
 pub fn alone(name: &str, body: fn()) {
     if env::var_os("HELIO_TEST_ALONE").is_some() {
         return body();
