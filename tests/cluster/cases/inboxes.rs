@@ -90,18 +90,28 @@ fn inboxes_are_listed_and_are_emptied_or_removed_only_with_consent() {
 fn list_waits_for_an_election_and_is_outdated_only_after_its_timeout() {
     let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
-    let first = cluster.address(1).client.clone();
+    let leader = cluster.wait_leader(PATIENCE).unwrap().0;
+    let first = cluster.address(leader).client.clone();
     assert_eq!(list(&first, "*").len(), 1);
-    cluster.kill_together(&[2, 3]).unwrap();
-    let mut client = Client::new(cluster.options_of(1, PATIENCE)).unwrap();
+    let others: Vec<u64> = cluster.numbers().into_iter().filter(|&number| number != leader).collect();
+    cluster.kill_together(&others).unwrap();
+    // It still takes itself for the leader.
+    let outdated = helio(&first, &["list", "--timeout", "5"]);
+    assert!(outdated.code == 4 && outdated.stdout.contains("gallery"), "{outdated:?}");
+    assert!(outdated.stderr.contains("recent changes may be missing"), "{outdated:?}");
+
+    let mut client = Client::new(cluster.options_of(leader, PATIENCE)).unwrap();
     let is_cut_off = |_: &mut Cluster| match client.inboxes("", "").unwrap().contact {
         true => Err(Problem("it has a leader".into())),
         false => Ok(()),
     };
-    cluster.wait_for("node 1 has no leader", PATIENCE, is_cut_off).unwrap();
-    let outdated = helio(&first, &["list", "--timeout", "1"]);
-    assert!(outdated.code == 4 && outdated.stdout.contains("gallery"), "{outdated:?}");
-    assert!(outdated.stderr.contains("recent changes may be missing"), "{outdated:?}");
+    cluster.wait_for("the node has no leader", PATIENCE, is_cut_off).unwrap();
+    for words in [["cluster", "list"], ["cluster", "set"], ["link", "list"], ["keys", "list"]] {
+        if words[0] != "keys" || cluster.administrator().is_some() {
+            let ran = helio(&first, &words).ok();
+            assert!(ran.stderr.contains("may be out of date"), "{words:?}: {ran:?}");
+        }
+    }
 
     let waiting = [&["list"][..], &["route", "list"]].map(|words| {
         let mut command = cluster::command_at(HELIO, &first);
@@ -111,7 +121,7 @@ fn list_waits_for_an_election_and_is_outdated_only_after_its_timeout() {
         assert!(line.contains("trying again"), "{words:?}: {line}");
         (child, told)
     });
-    cluster.start_node(2).unwrap();
+    cluster.start_node(others[0]).unwrap();
     for (mut child, _told) in waiting {
         assert!(child.wait().unwrap().success());
     }

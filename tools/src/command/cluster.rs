@@ -20,6 +20,7 @@ pub use self::arguments::ClusterCommand;
 use self::arguments::ClusterSetArguments;
 use super::rules;
 use super::tightening::{GRACE, Start, explain_cluster_limits, explain_default_retention, note_grace, postponed_of};
+use crate::command::list::warn_if_outdated;
 use crate::connect::{self, Nodes, Watch};
 use crate::exit::{Cause, Failure};
 use crate::survey;
@@ -74,6 +75,7 @@ fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
         None => client.histories()?.default_ms,
     };
     let NodeStatus { settings: known, .. } = client.status()?;
+    warn_if_outdated(&mut client);
     // The node that answers may not have applied the change yet.
     let shown = settings::named(&settings::changed(&known, &wanted));
     let shown = shown.into_iter().map(|(name, value)| (name, value.unwrap_or_default()));
@@ -160,7 +162,9 @@ fn are_counted(count: u64, what: &str) -> String {
 
 fn status_of(nodes: &Nodes) -> Result<NodeStatus, Failure> {
     let (_watch, mut client) = connect::watched(nodes)?;
-    Ok(client.status()?)
+    let status = client.status()?;
+    warn_if_outdated(&mut client);
+    Ok(status)
 }
 
 /// Removes a node, and waits until it is no member any more.

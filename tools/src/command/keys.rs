@@ -22,6 +22,7 @@ use self::arguments::{AuthorityStep, KeysClientArguments};
 use self::client_files::{ClientFiles, credentials_path};
 use self::twin::twin_of;
 use crate::authority::{Folder, KeysError};
+use crate::command::list::warn_if_outdated;
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 use crate::key_file::trusts_any;
@@ -206,6 +207,7 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
 fn list(nodes: &Nodes, is_json: bool) -> Result<(), Failure> {
     let mut client = Client::new(administrator(nodes)?.0)?;
     let mut keys = client.keys()?;
+    warn_if_outdated(&mut client);
     keys.sort_by(|one, other| one.grant.name.cmp(&other.grant.name));
     if is_json {
         for key in &keys {

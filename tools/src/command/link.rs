@@ -15,7 +15,7 @@ use proto::links::{Link, LinkAction, is_outbox, link_of};
 use serde_json::json;
 
 use crate::command::drop::{self, DropArguments};
-use crate::command::list::age;
+use crate::command::list::{age, warn_if_outdated};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 use crate::moment::now_ms;
@@ -189,6 +189,7 @@ fn outboxes(client: &mut Client, link: &str) -> Result<Vec<InboxStatus>, Failure
 fn list(arguments: &LinkListArguments) -> Result<(), Failure> {
     let mut client = connect::client(&arguments.nodes)?;
     let links = client.links()?;
+    warn_if_outdated(&mut client);
     let (before, began) = (outboxes(&mut client, "")?, Instant::now());
     if before.iter().any(|outbox| outbox.images > 0) {
         thread::sleep(RATE_TIME);

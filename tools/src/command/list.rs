@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
-use client::{Client, InboxHistory, PostponedLimits};
+use client::{Client, ClientError, InboxHistory, PostponedLimits};
 use proto::grants::matches;
 use proto::ids::LogIndex;
 use proto::inboxes::{InboxPage, InboxStatus};
@@ -33,7 +33,7 @@ One line for each name:
   notes    whether it is full; of a pool, its images by their stage, and its workers; what expired or was dropped; the rules,
            limits that begin later, and the received images that it retains
 
-Routes are named below the table, and left out of the JSON.
+Routes are named below the table, and left out of the JSON. A key sees only the names for which it may receive.
 
 Any node answers. If it reaches no leader within --timeout, the list may be out of date. Then a line on standard error says \
 so, and the exit code is 4.
@@ -105,8 +105,15 @@ pub fn need_contact(page: &InboxPage) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The first page of a node that has applied everything committed before this command began. If no leader is found in time, the page
-/// may be older, and has no `contact`.
+/// For commands that show what one node knows, and succeed without a leader.
+pub fn warn_if_outdated(client: &mut Client) {
+    if client.inboxes("", "").is_ok_and(|page| !page.contact) {
+        note!("helio: the node that answers has no leader, so this may be out of date; see `helio status`");
+    }
+}
+
+/// The first page of a node that has applied everything committed before this command began. If no leader is found in
+/// time, the page may be older, and has no `contact`.
 pub fn first_page(client: &mut Client, prefix: &str) -> Result<InboxPage, Failure> {
     let mut mark: Option<LogIndex> = None;
     loop {
@@ -117,6 +124,8 @@ pub fn first_page(client: &mut Client, prefix: &str) -> Result<InboxPage, Failur
             // A probe waits for the end of an election.
             _ => match client.probe(&[]) {
                 Ok(index) => mark = mark.or(Some(index)),
+                // A leader takes a moment to notice that it has lost its majority.
+                Err(ClientError::TimedOut { .. }) => return Ok(InboxPage { contact: false, ..page }),
                 Err(_) if !page.contact => return Ok(page),
                 Err(error) => return Err(error.into()),
             },

@@ -45,7 +45,9 @@ pub fn run(arguments: &ListArguments) -> Result<(), Failure> {
     need_contact(&caught_up)?;
     match &arguments.name {
         Some(name) if all.is_empty() => return Err(unknown(name)),
-        None if all.is_empty() && !arguments.json => say!("no routes; `helio route add NAME --to INBOX` makes one"),
+        None if all.is_empty() && !arguments.json => {
+            say!("no routes that you may see; `helio route add NAME --to INBOX` makes one")
+        }
         _ => {}
     }
     Ok(())
