@@ -178,7 +178,31 @@ Workers run it. When standard input ends, it kills the process groups in the las
 Example:
   true | helio guard")]
     Guard,
+    /// This needs the full program
+    #[cfg(not(feature = "engine"))]
+    #[command(name = "node", aliases = ENGINE_COMMANDS.into_iter().skip(1), hide = true, disable_help_flag = true)]
+    Lacking {
+        #[arg(allow_hyphen_values = true, hide = true)]
+        words: Vec<std::ffi::OsString>,
+    },
 }
+
+/// The commands that a build without the engine lacks.
+#[cfg(any(test, not(feature = "engine")))]
+const ENGINE_COMMANDS: [&str; 12] = [
+    "node",
+    "gateway",
+    "keys",
+    "console",
+    "log",
+    "snapshot",
+    "trace",
+    "migrate",
+    "salvage",
+    "doctor",
+    "demo",
+    "thumbnail",
+];
 
 fn main() -> ExitCode {
     #[cfg(feature = "engine")]
@@ -248,6 +272,11 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
             Ok(())
         }
         Command::Manual(arguments) => command::manual::run(&arguments, Arguments::command()),
+        #[cfg(not(feature = "engine"))]
+        Command::Lacking { .. } => Err(Failure::new(
+            exit::Cause::Usage,
+            "this build has only the commands of a client: use the full program, as on a node's machine",
+        )),
     }
 }
 
@@ -267,6 +296,14 @@ mod tests {
     #[test]
     fn commands_look_for_a_node_where_it_listens_by_default() {
         assert_eq!(connect::NODES_DEFAULT, node::config::CLIENT_ADDRESS_DEFAULT);
+    }
+
+    #[test]
+    fn build_without_the_engine_knows_which_commands_it_lacks() {
+        let variants = include_str!("main.rs").split("enum Command {").nth(1).unwrap().split("\n}").next().unwrap();
+        let gated = variants.split("#[cfg(feature = \"engine\")]").skip(1);
+        let names: Vec<String> = gated.map(|rest| rest.split('(').next().unwrap().trim().to_lowercase()).collect();
+        assert_eq!(names, ENGINE_COMMANDS);
     }
 
     /// `helio` and all its subcommands.

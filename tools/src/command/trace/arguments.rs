@@ -28,6 +28,8 @@ Exit code 0 if a record or a chunk of the image was found anywhere, 15 if not.
 Examples:
   helio trace s4.1 --data d1 d2 d3
   helio trace s4.1 --data /srv/heliograph --json")]
+// Clap would name the id last, where it counts as one more directory.
+#[command(override_usage = "helio trace <IMAGE_ID> --data <DIR>... [OPTIONS]")]
 pub struct TraceArguments {
     /// The image: its id as `helio send` and `helio inbox` print it, e.g. s4.1.
     #[arg(value_name = "IMAGE_ID")]
