@@ -1,7 +1,5 @@
 //! The simulator must be able to fail: every wrong decision planted into logic is caught.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
