@@ -112,6 +112,9 @@ enum Command {
     /// Change settings while the cluster runs, or give up a node
     #[command(subcommand)]
     Cluster(command::cluster::ClusterCommand),
+    /// Save inboxes, routes, links, settings and the rights of keys in a file, or apply one
+    #[command(subcommand)]
+    Definitions(command::definitions::DefinitionsCommand),
     /// Remove names and their inboxes
     Unregister(command::drop::UnregisterArguments),
     /// Send images
@@ -237,6 +240,7 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Erase(arguments) => command::erase::run(&arguments),
         Command::List(arguments) => command::list::run(&arguments),
         Command::Cluster(which) => command::cluster::run(&which),
+        Command::Definitions(which) => command::definitions::run(&which),
         Command::Route(which) => command::route::run(&which),
         #[cfg(feature = "engine")]
         Command::Keys(which) => command::keys::run(&which),

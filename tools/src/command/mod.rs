@@ -4,6 +4,7 @@ pub mod cluster;
 pub mod completions;
 #[cfg(feature = "engine")]
 pub mod console;
+pub mod definitions;
 #[cfg(feature = "engine")]
 pub mod demo;
 #[cfg(feature = "engine")]

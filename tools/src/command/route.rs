@@ -1,10 +1,10 @@
 //! `helio route`: names to which senders send, and whose rules choose the inboxes.
 
 mod add;
-mod conditions;
+pub mod conditions;
 mod effects;
 mod list;
-mod remove;
+pub mod remove;
 mod trial;
 
 use clap::Subcommand;

@@ -26,6 +26,11 @@ macro_rules! settings {
             Settings { $($field: change.$field.or(known.$field),)* }
         }
 
+        /// The change that turns one into the other.
+        pub fn difference(before: &Settings, after: &Settings) -> Settings {
+            Settings { $($field: after.$field.filter(|_| after.$field != before.$field),)* }
+        }
+
         /// Each setting with its name.
         pub fn named(settings: &Settings) -> Vec<(&'static str, Option<u64>)> {
             vec![$((stringify!($name), settings.$field.map(u64::from)),)*]

@@ -86,7 +86,7 @@ pub fn run(arguments: &RemoveArguments) -> Result<(), Failure> {
 }
 
 /// Why senders may be refused after the change who were not before.
-fn risk(before: &RouteStatus, after: &Route) -> Option<String> {
+pub fn risk(before: &RouteStatus, after: &Route) -> Option<String> {
     let is_covered = |rule| after.rules.iter().any(|left| effects::covers(left, rule));
     if !effects::may_refuse(after) || before.route.default.is_empty() && before.route.rules.iter().all(is_covered) {
         return None;

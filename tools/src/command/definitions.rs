@@ -1,0 +1,218 @@
+//! `helio definitions`: what operators have set up in a cluster, as a file.
+//!
+//! | file | job |
+//! |---|---|
+//! | `present` | reads what a cluster has |
+//! | `text` | writes that as TOML |
+//! | `fields`, `wanted` | read a file |
+//! | `plan`, `links` | compare the two, and refuse what cannot work |
+//! | `consent` | finds what cannot be undone |
+//! | `step` | makes one change |
+
+mod consent;
+mod fields;
+mod links;
+mod plan;
+mod present;
+mod step;
+mod text;
+mod wanted;
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use client::text_file;
+use serde_json::json;
+
+use self::links::FarSides;
+use self::plan::Plan;
+use self::present::Present;
+use self::step::Outcome;
+use self::wanted::Wanted;
+use super::tightening::need_consent;
+use crate::connect::{self, Nodes};
+use crate::exit::{Cause, Failure};
+use crate::secret_file::{Draft, file_failure};
+use crate::table::counted;
+
+#[derive(Subcommand, Debug)]
+pub enum DefinitionsCommand {
+    /// Write the cluster's definitions as TOML, without any secret
+    Export(ExportArguments),
+    /// Show how the cluster differs from a file, and change it to match
+    Apply(ApplyArguments),
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The file has the settings, inboxes, routes and links, and the rights of keys. It has no images and no secrets. With \
+it and the cluster's authority, a new cluster admits the clients as they are. It needs an administrator's key.
+
+Examples:
+  helio definitions export
+  helio definitions export --out definitions.toml")]
+pub struct ExportArguments {
+    /// Write this file, whole or not at all, instead of printing.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Receivers in linked clusters that the command does not find by itself. It says if there are any.
+    #[arg(long, value_name = "NAME@LINK", value_delimiter = ',')]
+    receiver: Vec<String>,
+    #[command(flatten)]
+    nodes: Nodes,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The command checks the whole file, prints what changes, and then changes it. Repeat it after an interruption. What \
+the file does not name stays, unless you add --prune. A revoked key stays revoked.
+
+It asks before it deletes images, replaces a public key, or prunes keys or routes that are in use. In a script it \
+then changes nothing and ends with code 3, unless it has --yes.
+
+Examples:
+  helio definitions apply definitions.toml --dry-run
+  helio definitions apply definitions.toml --access east=west.pem
+  helio definitions apply definitions.toml --prune")]
+pub struct ApplyArguments {
+    /// What `helio definitions export` wrote, or a file of your own.
+    file: PathBuf,
+    /// Only show what would change.
+    #[arg(long)]
+    dry_run: bool,
+    /// Also remove the inboxes, limits, routes, rules and links that the file lacks, and revoke such keys.
+    #[arg(long)]
+    prune: bool,
+    /// Do not ask, even if images are deleted or keys revoked.
+    #[arg(long)]
+    yes: bool,
+    /// The key file for a new link, in place of its `access` in the file; may be given several times.
+    #[arg(long, value_name = "LINK=FILE", value_parser = parse_access)]
+    access: Vec<(String, PathBuf)>,
+    #[command(flatten)]
+    nodes: Nodes,
+    /// Print the plan as JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Runs the subcommand.
+pub fn run(command: &DefinitionsCommand) -> Result<(), Failure> {
+    match command {
+        DefinitionsCommand::Export(arguments) => export(arguments),
+        DefinitionsCommand::Apply(arguments) => apply(arguments),
+    }
+}
+
+fn export(arguments: &ExportArguments) -> Result<(), Failure> {
+    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let former = arguments.out.as_deref().map(former_export).transpose()?.unwrap_or_default();
+    let present = Present::read(&mut client, &[former.remote_receivers(), arguments.receiver.clone()].concat())?;
+    let text = text::of(&present);
+    match &arguments.out {
+        Some(path) => {
+            // A nightly export must not replace the only record of a lost cluster with that of its empty successor.
+            let had_names = !former.inboxes.is_empty() || !former.keys.is_empty();
+            if had_names && present.inboxes.is_empty() && present.keys.is_empty() {
+                return Err(irreplaceable(path, "has inboxes or keys, and this cluster has none"));
+            }
+            Draft::new(path, &text).and_then(Draft::renew).map_err(file_failure(path))?;
+        }
+        None => say!("{}", text.trim_end()),
+    }
+    if present.unlisted > 0 {
+        let receivers = counted(present.unlisted, "receiver");
+        note!("The export lacks {receivers} in linked clusters: name each with --receiver NAME@LINK.");
+    }
+    if present.has_postponed_limits {
+        note!("Some limits are postponed. The file has the values that they will have.");
+    }
+    // Programs can set values that the commands refuse. The day of a rebuild is too late to hear of that.
+    let path = arguments.out.as_deref().unwrap_or(Path::new("the export"));
+    Wanted::parse(path, text).map(drop).map_err(|failure| {
+        Failure::new(Cause::Failed, format!("the export is complete, but needs an edit before it applies: {failure}"))
+    })
+}
+
+/// What `--out` would replace. Any other kind of file is refused.
+fn former_export(path: &Path) -> Result<Wanted, Failure> {
+    let text = match text_file::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+        text => text.map_err(file_failure(path))?,
+    };
+    let is_replaceable = text.trim().is_empty() || text.starts_with(text::HEAD);
+    match Wanted::parse(path, text) {
+        Err(_) if !is_replaceable => Err(irreplaceable(path, "is not a file of definitions")),
+        parsed => Ok(parsed.unwrap_or_default()),
+    }
+}
+
+fn irreplaceable(path: &Path, reason: &str) -> Failure {
+    Failure::new(Cause::File, format!("{} {reason}: move it away, or name another file", path.display()))
+}
+
+fn apply(arguments: &ApplyArguments) -> Result<(), Failure> {
+    let path = &arguments.file;
+    let mut wanted = Wanted::parse(path, text_file::read(path).map_err(file_failure(path))?)?;
+    for (name, access) in &arguments.access {
+        let unknown = || Failure::new(Cause::Usage, format!("--access: {} has no link '{name}'", path.display()));
+        wanted.links.get_mut(name).ok_or_else(unknown)?.access = Some(access.clone());
+    }
+    let options = connect::options(&arguments.nodes)?;
+    let (watch, mut client) = connect::watched(&arguments.nodes)?;
+    let present = Present::read(&mut client, &wanted.remote_receivers())?;
+    let far_sides = FarSides::ask(&wanted, &present)?;
+    let plan = Plan::new(&wanted, &present, &far_sides, arguments.prune)?;
+    consent::check_own_key(&plan, &options)?;
+    show(&plan, arguments.json);
+    let risks = consent::risks(&mut client, &plan, &present)?.join("; ");
+    if !risks.is_empty() && arguments.dry_run {
+        note!("This needs your consent: {risks}.");
+    } else if !risks.is_empty() {
+        need_consent(arguments.yes, &format!("{risks}. Go on?"), &format!("{risks}. Nothing was changed"))?;
+    }
+    let mut revoked = Vec::new();
+    for change in plan.changes.iter().filter(|_| !arguments.dry_run) {
+        let outcome = change.step.make(&mut client).map_err(|failure| {
+            let text = format!("{}: {failure}. The changes before it are made; apply the file again", change.subject);
+            Failure::new(failure.cause, text)
+        })?;
+        revoked.extend((outcome == Outcome::StaysRevoked).then_some(change.subject.as_str()));
+        watch.on_news();
+    }
+    if !arguments.json {
+        match plan.changes.len() - revoked.len() {
+            0 => say!("nothing changes"),
+            count if arguments.dry_run => say!("{} to make; this was a dry run", counted(count as u64, "change")),
+            count => say!("{} made", counted(count as u64, "change")),
+        }
+    }
+    if revoked.is_empty() {
+        return Ok(());
+    }
+    let remedy = "All else is applied. Write `revoked = true` there, or a new cluster would admit it";
+    Err(Failure::new(Cause::Refused, format!("{}: stays revoked. {remedy}", revoked.join(", "))))
+}
+
+fn show(plan: &Plan<'_>, is_json: bool) {
+    if is_json {
+        let changes = plan.changes.iter().map(
+            |change| json!({ "action": change.action.word(), "subject": change.subject, "details": change.details }),
+        );
+        say!("{}", json!({ "changes": changes.collect::<Vec<_>>(), "kept": plan.kept }));
+        return;
+    }
+    for change in &plan.changes {
+        let colon = if change.details.is_empty() { "" } else { ": " };
+        say!("{:<7}{}{colon}{}", change.action.word(), change.subject, change.details.join(", "));
+    }
+    for subject in &plan.kept {
+        say!("keep   {subject} (not in the file; --prune removes it)");
+    }
+}
+
+fn parse_access(text: &str) -> Result<(String, PathBuf), &'static str> {
+    let (link, path) = text.split_once('=').ok_or("name the link and its key file, as in east=west.pem")?;
+    Ok((link.to_owned(), path.into()))
+}

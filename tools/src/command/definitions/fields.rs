@@ -1,0 +1,111 @@
+//! Reads one table of a file. A field that is named like a flag goes through that flag's parser.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+
+use clap::{Args, Command};
+use toml::{Spanned, Value};
+
+pub type Table = BTreeMap<Spanned<String>, Value>;
+
+/// What is wrong, and at which byte of the file.
+#[derive(Debug)]
+pub struct Mistake {
+    pub offset: usize,
+    pub text: String,
+}
+
+/// A table whose fields are asked for one by one. `finish` refuses those that nobody asked for.
+pub struct Fields {
+    offset: usize,
+    fields: BTreeMap<String, (usize, Value)>,
+    known: Vec<String>,
+}
+
+impl Fields {
+    pub fn new(offset: usize, table: Table) -> Fields {
+        let fields = table.into_iter().map(|(name, value)| (name.get_ref().clone(), (name.span().start, value)));
+        Fields { offset, fields: fields.collect(), known: Vec::new() }
+    }
+
+    /// A mistake of the table as a whole.
+    pub fn mistake(&self, text: impl ToString) -> Mistake {
+        Mistake { offset: self.offset, text: text.to_string() }
+    }
+
+    pub fn flag(&mut self, name: &str) -> Result<Option<bool>, Mistake> {
+        self.read(name, |value| value.as_bool().ok_or_else(|| "write true or false, without quotes".to_owned()))
+    }
+
+    pub fn one<T>(&mut self, name: &str, parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, Mistake> {
+        self.read(name, |value| parse(&word_of(value)?))
+    }
+
+    /// One text counts as a list.
+    pub fn list(&mut self, name: &str, check: fn(&str) -> Result<(), String>) -> Result<Option<Vec<String>>, Mistake> {
+        self.read(name, |value| {
+            let words = words_of(value)?;
+            words.iter().try_for_each(|word| check(word).map_err(|error| format!("{word:?}: {error}")))?;
+            Ok(words)
+        })
+    }
+
+    /// The flags of a command, with `_` in place of `-`.
+    pub fn flags<T: Args>(&mut self) -> Result<T, Mistake> {
+        let mut command = T::augment_args(Command::new("helio").no_binary_name(true).disable_help_flag(true));
+        let flags: Vec<String> = command.get_arguments().filter_map(|flag| Some(flag.get_long()?.to_owned())).collect();
+        let mut all = Vec::new();
+        for flag in flags {
+            let words = self.read(&flag.replace('-', "_"), |value| {
+                let words: Vec<String> = words_of(value)?.iter().map(|word| format!("--{flag}={word}")).collect();
+                command.try_get_matches_from_mut(&words).map_err(|error| reason_of(&error))?;
+                Ok(words)
+            })?;
+            all.extend(words.unwrap_or_default());
+        }
+        let parsed = command.try_get_matches_from(all).and_then(|matches| T::from_arg_matches(&matches));
+        parsed.map_err(|error| self.mistake(reason_of(&error)))
+    }
+
+    pub fn finish(&mut self) -> Result<(), Mistake> {
+        let Some((name, (offset, _))) = self.fields.iter().find(|(name, _)| !self.known.contains(name)) else {
+            return Ok(());
+        };
+        self.known.sort_unstable();
+        self.known.dedup();
+        let remedy = match self.fields[name].1 {
+            Value::Table(_) => "put a name with a dot in quotes".to_owned(),
+            _ => format!("use {}", self.known.join(", ")),
+        };
+        Err(Mistake { offset: *offset, text: format!("unknown field `{name}`: {remedy}") })
+    }
+
+    fn read<T>(&mut self, name: &str, parse: impl FnOnce(&Value) -> Result<T, String>) -> Result<Option<T>, Mistake> {
+        self.known.push(name.to_owned());
+        let Some((offset, value)) = self.fields.get(name) else { return Ok(None) };
+        parse(value).map(Some).map_err(|error| Mistake { offset: *offset, text: format!("{name}: {error}") })
+    }
+}
+
+/// As it would be typed after a flag.
+fn word_of(value: &Value) -> Result<String, String> {
+    match value {
+        Value::String(text) => Ok(text.clone()),
+        Value::Integer(number) => Ok(number.to_string()),
+        Value::Datetime(time) => Ok(time.to_string()),
+        other => Err(format!("write a whole number or a text in quotes, not this {}", other.type_str())),
+    }
+}
+
+fn words_of(value: &Value) -> Result<Vec<String>, String> {
+    match value {
+        Value::Array(values) => values.iter().map(word_of).collect(),
+        one => Ok(vec![word_of(one)?]),
+    }
+}
+
+/// Without the advice about a command line.
+fn reason_of(error: &clap::Error) -> String {
+    let whole = || error.to_string().split("\n\n").next().unwrap_or_default().replacen("error: ", "", 1);
+    error.source().map_or_else(whole, ToString::to_string)
+}
