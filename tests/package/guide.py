@@ -247,6 +247,7 @@ def other_cluster(own: Machine, east: Machine) -> None:
     shutil.copy(east.home / "west.pem", own.home)
     follow_block(own, "link add")
     east.until("helio inbox gallery --out pictures && cmp cat.png pictures/*1-cat.png")
+    assert "nothing changes" in follow_block(own, "definitions export")
     put = {"HOST:PORT": "10.1.0.1:7400"}
     for step in ["list", "add east HOST:PORT --access west.pem", "reset east HOST:PORT --access west.pem"]:
         follow(own, f"helio link {step}", put=put)

@@ -13,6 +13,7 @@ mod archives;
 mod capacity;
 mod cores;
 mod crowd;
+mod definitions;
 mod errors;
 mod garbage;
 mod handlers;

@@ -1,0 +1,394 @@
+//! Operators save a cluster's definitions, write them by hand, and rebuild a cluster as `docs/definitions.md` says.
+
+use std::fs;
+use std::net::{SocketAddr, TcpListener};
+use std::process::Stdio;
+
+use client::{Client, Routing};
+use cluster::{Cluster, Problem, Process, Setup};
+
+use crate::setup::{HELIO, PATIENCE, Ran, run, shaped, start, wait_enabled};
+
+const CAMERAS: usize = 30;
+const MANUAL: &str = include_str!("../../../docs/definitions.md");
+
+/// A cluster with keys, and an operator who works in its folder.
+struct Site {
+    cluster: Cluster,
+}
+
+impl Site {
+    fn new() -> Site {
+        Site::of(shaped())
+    }
+
+    fn of(setup: Setup) -> Site {
+        let site = Site { cluster: start(Setup { makes_keys: true, has_history: true, ..setup }, &[]) };
+        site.write("cat.png", "a picture");
+        site
+    }
+
+    /// The far side of a link, whose nodes are not the subject.
+    fn small() -> Site {
+        Site::of(Setup { nodes: 1, ..shaped() })
+    }
+
+    fn command(&self, words: &str) -> std::process::Command {
+        let mut command = self.cluster.client_command(HELIO);
+        command.current_dir(self.cluster.folder()).args(words.split(' '));
+        command.env("XDG_STATE_HOME", self.path("state")).env("XDG_CONFIG_HOME", self.path("config"));
+        command
+    }
+
+    fn helio(&self, words: &str) -> Ran {
+        run(self.command(words))
+    }
+
+    fn all(&self, commands: &[&str]) {
+        commands.iter().for_each(|words| drop(self.helio(words).ok()));
+    }
+
+    /// Runs a command that the manual shows.
+    fn follow(&self, words: &str) -> Ran {
+        assert!(MANUAL.contains(&format!("helio {words}")), "the manual does not say: {words}");
+        self.helio(words)
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.cluster.folder().join(name).to_str().unwrap().to_owned()
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).unwrap();
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    fn export(&self) -> String {
+        self.helio("definitions export").ok().stdout
+    }
+
+    fn apply(&self, text: &str, flags: &str) -> Ran {
+        self.write("own.toml", text);
+        self.helio(format!("definitions apply own.toml {flags}").trim_end())
+    }
+
+    fn waiting(&self, name: &str) -> u64 {
+        Client::new(self.cluster.options(Routing::Any, PATIENCE)).unwrap().inbox(name).unwrap().images
+    }
+
+    fn wait_for_images(&mut self, name: &str, count: u64) {
+        let mut client = Client::new(self.cluster.options(Routing::Any, PATIENCE)).unwrap();
+        let arrived = |_: &mut Cluster| match client.inbox(name).unwrap().images {
+            images if images == count => Ok(()),
+            images => Err(Problem(format!("{images} of {count} wait"))),
+        };
+        self.cluster.wait_for("the images have crossed the link", PATIENCE, arrived).unwrap();
+    }
+
+    /// Loses every disk, and forms a new cluster with the same keys and addresses.
+    fn destroy_and_form(&mut self) {
+        let numbers = self.cluster.numbers();
+        self.cluster.kill_together(&numbers).unwrap();
+        numbers.iter().for_each(|number| self.cluster.wipe(*number).unwrap());
+        self.cluster.start_all().unwrap();
+        self.cluster.wait_ready(PATIENCE).unwrap();
+        numbers.iter().for_each(|number| wait_enabled(&mut self.cluster, *number));
+    }
+
+    /// Makes a key for `other`, and links this cluster from there.
+    fn link_from(&self, other: &Site, name: &str, key: &str) {
+        self.helio(&format!("keys client linked --link --out {}", other.path(key))).ok();
+        other.helio(&format!("link add {name} {} --access {key}", self.cluster.address(1).client)).ok();
+    }
+
+    fn token(&self, file: &str) -> String {
+        self.read(file).lines().find_map(|line| line.strip_prefix("Token: ")).unwrap().to_owned()
+    }
+
+    /// Uploads with a token over HTTP, and with S3 credentials.
+    fn upload_through_a_gateway(&mut self) {
+        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let [http, s3]: [SocketAddr; 2] = listeners.map(|listener| listener.local_addr().unwrap());
+        let secret = self.cluster.key_file("s3.secret").unwrap();
+        let mut command = self.command(&format!("gateway --http {http} --s3 {s3} --s3-secret {}", secret.display()));
+        let _gateway = Process::start(&mut command, self.path("gateway.log").as_ref()).unwrap();
+        let bearer = format!("Bearer {}", self.token("scanner.pem"));
+        let line = "POST /v1/images?from=scanner&to=scans&name=a.png";
+        let post = |_: &mut Cluster| cluster::http::ask(http, line, &[("Authorization", &bearer)], b"a scan");
+        let answer = self.cluster.wait_for("the gateway answers", PATIENCE, post).unwrap();
+        assert!(answer.status < 300, "{answer:?}");
+
+        let credentials = self.read("scanner.s3");
+        let user: Vec<&str> = credentials.lines().filter_map(|line| Some(line.split_once(" = ")?.1)).collect();
+        let mut curl = cluster::command("curl");
+        curl.args(["--silent", "--fail-with-body", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
+        curl.args(["--user", &user.join(":"), "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]);
+        curl.args(["--upload-file", &self.path("cat.png"), &format!("http://{s3}/scans/b.png")]);
+        run(curl).ok();
+    }
+}
+
+/// Everything that a file can define.
+fn set_up_everything(west: &Site, east: &Site) {
+    east.helio("register archive").ok();
+    east.link_from(west, "east", "west.pem");
+    let secret = west.cluster.key_file("s3.secret").unwrap();
+    west.all(&[
+        "register gallery scans line.2 archive@east",
+        "register review --max-images 5000 --max-bytes 1.5G --when-full drop-oldest --keep-for 36h --retain-for off",
+        "register detect --pool --attempts 3 --retry-after 250ms --lease 20s --attempt-time 5m --retain-bytes 2G",
+        "register vault --seal --retain-for 30d",
+        "cluster set --image-bytes-max 10M --gone-seconds 1h --inbox-images-max 4000 --retain-for 2h",
+        "route add line --to detect",
+        "route add line --to gallery,archive@east",
+        "route add line --label verdict=\"fa\\il\" --from camera-* --path *.png --content-type image/* --to review",
+        "route add line --origin camera-1 --modified-since 2020-01-01T08:00:00.250Z --label a=b --to review",
+        "route remove line 1",
+        "route add line.2 --label verdict=fail --to review",
+        "route remove line.2 --default --yes",
+        "keys client gallery --receive gallery --no-manage --days 30",
+        &format!("keys client scanner --send-to scans --s3 --s3-secret {}", secret.display()),
+        "keys client stolen --send-to line",
+        "keys revoke stolen",
+    ]);
+    for camera in 0..CAMERAS {
+        west.helio(&format!("keys client camera-{camera} --send-to line")).ok();
+    }
+}
+
+#[test]
+fn destroyed_cluster_is_rebuilt_by_the_manual_and_unchanged_cameras_go_on() {
+    let mut west = Site::new();
+    let mut east = Site::small();
+    set_up_everything(&west, &east);
+    west.link_from(&east, "west", "east.pem");
+    east.helio("register scans@west").ok();
+    // A certificate is admitted unless its revocation is known.
+    let keys = west.cluster.key_file("admin.pem").unwrap().parent().unwrap().display().to_string();
+    west.all(&[&format!("keys node 9 --dir {keys}"), &format!("keys revoke --file {keys}/node-9.pem")]);
+    let send = |site: &Site, camera: usize| {
+        site.helio(&format!("send cat.png --from camera-{camera} --to line --key camera-{camera}.pem"))
+    };
+    send(&west, 0).ok();
+    east.wait_for_images("archive", 1);
+    west.helio("inbox gallery --out pictures --key gallery.pem").ok();
+    west.follow("definitions export --out definitions.toml").ok();
+    let saved = west.read("definitions.toml");
+    assert_eq!(saved, west.export());
+    let former = west.cluster.status(1).unwrap().cluster;
+
+    west.destroy_and_form();
+    send(&west, 0).fails(3, "does not know the key");
+    west.helio("definitions export --out definitions.toml").fails(10, "this cluster has none");
+    west.helio("definitions apply definitions.toml").fails(10, "--access east=FILE");
+    // It is killed at some point of its changes, and the other cluster is away.
+    east.cluster.stop_all().unwrap();
+    let mut command = west.command("definitions apply definitions.toml --access east=west.pem");
+    let mut killed = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let mut client = Client::new(west.cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let has_begun = |_: &mut Cluster| client.inbox("detect").map_err(|error| Problem(error.to_string()));
+    west.cluster.wait_for("it has begun", PATIENCE, has_begun).unwrap();
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+    west.follow("definitions apply definitions.toml --access east=west.pem").ok();
+    assert_eq!(west.export(), saved);
+    assert_eq!(west.follow("definitions apply definitions.toml").ok().stdout, "nothing changes\n");
+
+    (0..CAMERAS).for_each(|camera| drop(send(&west, camera).ok()));
+    assert_eq!(west.waiting("gallery"), CAMERAS as u64);
+    east.cluster.start_all().unwrap();
+    east.wait_for_images("archive", 1 + CAMERAS as u64);
+    west.upload_through_a_gateway();
+    west.helio("send cat.png --to vault").ok();
+    west.helio("inbox vault --out opened").ok();
+    west.helio("send cat.png --from stolen --to line --key stolen.pem").fails(3, "revoked");
+    west.helio(&format!("list --key {keys}/node-9.pem")).fails(3, "revoked");
+    west.helio("register gallery --max-images 1 --key gallery.pem").fails(3, "--no-manage");
+
+    // The former folder proves nothing about the new cluster.
+    assert_ne!(west.helio("inbox gallery --out pictures --key gallery.pem").code, 0);
+    let received = west.helio("inbox gallery --out new-pictures --key gallery.pem --json").ok();
+    assert_eq!(received.stdout.lines().count(), CAMERAS);
+    east.helio("send cat.png --to scans@west").ok();
+    east.helio(&format!("link reset west {} --access east.pem", west.cluster.address(1).client)).ok();
+    east.helio(&format!("link forget {former}")).ok();
+    west.wait_for_images("scans", 3);
+}
+
+#[test]
+fn export_has_no_secret_and_is_whole_or_refused() {
+    let west = Site::new();
+    let east = Site::small();
+    east.link_from(&west, "east", "west.pem");
+    west.all(&["register vault --seal", "keys client camera", "keys client operator --admin"]);
+    let text = west.export();
+    let link = Client::new(west.cluster.options(Routing::Any, PATIENCE)).unwrap().link("east").unwrap().unwrap();
+    let mut secrets = ["west.pem", "camera.pem", "operator.pem"].map(|file| west.token(file)).to_vec();
+    secrets.extend([format!("{:x}", link.key), link.key.to_string(), "SECRET-KEY".into(), "BEGIN".into()]);
+    secrets.iter().for_each(|secret| assert!(!text.contains(secret), "{secret} is in {text}"));
+    // An id in place of its token admits nobody.
+    let id = text.lines().find_map(|line| line.strip_prefix("id = ")).unwrap().trim_matches('"');
+    west.write("id.pem", &west.read("camera.pem").replace(&west.token("camera.pem"), id));
+    west.helio("list --key id.pem").fails(3, "does not know the key");
+
+    assert_eq!(west.helio("definitions export --key camera.pem").fails(3, "only administrators").stdout, "");
+    assert_eq!(west.helio("definitions export --key operator.pem").ok().stdout, text);
+    let key = west.read("camera.pem");
+    west.helio("definitions export --out camera.pem").fails(10, "not a file of definitions");
+    assert_eq!(west.read("camera.pem"), key);
+    west.helio("definitions export --out missing/all.toml").fails(10, "missing/all.toml");
+}
+
+#[test]
+fn receiver_behind_a_link_that_nothing_names_is_reported_and_then_remembered() {
+    let west = Site::small();
+    let east = Site::small();
+    east.helio("register vault --seal").ok();
+    east.link_from(&west, "east", "west.pem");
+    west.helio("register vault@east").ok();
+    let lacking = west.helio("definitions export").ok();
+    assert!(lacking.stderr.contains("lacks 1 receiver") && lacking.stdout.contains("INCOMPLETE"), "{lacking:?}");
+    for words in ["definitions export --out all.toml --receiver vault@east", "definitions export --out all.toml"] {
+        assert!(!west.helio(words).ok().stderr.contains("lacks"));
+        assert!(west.read("all.toml").contains("[inbox.\"vault@east\"]\nseal = \"age1"));
+    }
+}
+
+#[test]
+fn file_of_the_manual_applies_once_and_follows_edits() {
+    let west = Site::new();
+    let east = Site::small();
+    east.helio(&format!("keys client west --link --out {}", west.path("west.pem"))).ok();
+    let example = MANUAL.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
+    let text = example.replace("10.1.0.1:7400", &east.cluster.address(1).client);
+    west.apply(&text, "").fails(3, "register it there first");
+    east.helio("register archive").ok();
+    assert!(west.apply(&text, "--dry-run").ok().stdout.contains("add    inbox detect: pool = true"));
+    assert!(!west.export().contains("[inbox"));
+    west.apply(&text, "").ok();
+    assert_eq!(west.apply(&text, "--prune").ok().stdout, "nothing changes\n");
+    west.helio("send cat.png --label verdict=fail --to line").ok();
+    assert_eq!([west.waiting("detect"), west.waiting("review")], [1, 1]);
+
+    west.helio("keys client camera --send-to line").ok();
+    let edited = west.export().replace("send_to = [\"line\"]", "send_to = [\"review\"]");
+    let edited = edited.replace("to = [\"review\"]\n\n[[key]]", "to = [\"detect\"]\n\n[[key]]");
+    assert!(west.apply(&edited, "").ok().stdout.ends_with("2 changes made\n"));
+    assert_eq!(west.export(), edited);
+    west.helio("send cat.png --from camera --to review --key camera.pem").ok();
+}
+
+#[test]
+fn mistakes_are_refused_with_their_line_before_anything_changes() {
+    let site = Site::new();
+    site.all(&["register plain", "register vault --seal"]);
+    let before = site.export();
+    let key = format!("[[key]]\nname = \"a\"\nid = \"{}\"", "ab".repeat(32));
+    for (text, code, expected) in [
+        ("[inbox.a]\nmax_image = 5", 2, "line 3: unknown field `max_image`: use attempt_time"),
+        ("[inboxes.a]", 2, "line 2: unknown field `inboxes`"),
+        ("[inbox.a.b]", 2, "put a name with a dot in quotes"),
+        ("[inbox.first]", 2, "line 2: duplicate key"),
+        ("[inbox.\"a b\"]", 2, "line 2: the name has ' '"),
+        ("[inbox.a]\nmax_bytes = 5G", 2, "line 3"),
+        ("[inbox.a]\nmax_bytes = \"5X\"", 2, "line 3: max_bytes: \"5X\" is not a size"),
+        ("[inbox.a]\nkeep_for = 30", 2, "line 3: keep_for: its unit is unclear"),
+        ("[inbox.a]\nwhen_full = \"drop\"", 2, "drop-oldest"),
+        ("[inbox.a]\npool = \"yes\"", 2, "true or false"),
+        ("[inbox.a]\nseal = \"AGE-SECRET-KEY-1\"", 2, "public key"),
+        ("[settings]\nvoters = 4", 2, "line 3: voters"),
+        ("[[route.r.rule]]\npath = \"a?.png\"\nto = \"plain\"", 2, "line 3: path: the only wildcard"),
+        ("[[route.r.rule]]\npath = \"*.png\"", 2, "line 2: the rule has no target"),
+        ("[link.east]", 2, "addresses"),
+        (&key, 2, "line 2: the key has no rights"),
+        ("[[key]]\nid = \"abc\"", 2, "line 3: id: write all 64 hex digits"),
+        ("[inbox.a]\nattempts = 2", 3, "line 2: inbox a: only pools"),
+        ("[inbox.plain]\npool = true", 3, "its kind cannot change"),
+        ("[inbox.a]\nmax_bytes = \"9000T\"", 3, "raise inbox_bytes_max"),
+        ("[inbox.\"a@east\"]", 3, "its link is not defined"),
+        ("[route.r]\ndefault = [\"nobody\"]", 3, "line 2: route r: its target 'nobody' is not defined"),
+        ("[route.r]\ndefault = [\"vault\"]", 3, "sealed"),
+        ("[settings]\ncopies = 7", 3, "needs as many nodes"),
+    ] {
+        site.apply(&format!("[inbox.first]\n{text}\n"), "").fails(code, expected);
+    }
+    site.apply("", "--prune --yes").fails(2, "defines nothing");
+    assert_eq!(site.export(), before);
+}
+
+#[test]
+fn definitions_remove_nothing_without_prune_and_no_image_without_consent() {
+    let site = Site::new();
+    site.all(&[
+        "register gallery --max-images 100",
+        "register old",
+        "route add line --to gallery",
+        "route add line --label a=b --to old",
+        "route add former --to old",
+        "keys client operator --admin",
+        "send cat.png --label a=b --to line",
+    ]);
+    let before = site.export();
+    let text = "[inbox.gallery]\n[[route.line.rule]]\nto = \"gallery\"\n";
+    let kept = site.apply(text, "--yes").ok().stdout;
+    assert_eq!(kept.lines().filter(|line| line.starts_with("keep")).count(), 5, "{kept}");
+    site.apply(text, "--prune").fails(3, "1 key would be revoked for good; up to 1 image would be deleted");
+    site.apply(text, "--prune --yes --dry-run").ok();
+    site.apply(text, "--prune --yes --key operator.pem").fails(3, "would lose its rights");
+    assert_eq!((site.export(), site.waiting("old")), (before, 1));
+
+    site.apply(text, "--prune --yes").ok();
+    let after = site.export();
+    assert!(["inbox.old", "former", "max_images", "operator"].iter().all(|word| !after.contains(word)), "{after}");
+    assert_eq!(site.waiting("gallery"), 1);
+}
+
+#[test]
+fn definitions_that_tighten_limits_need_consent() {
+    let site = Site::new();
+    site.all(&["register waits --retain-for 7d", "register seen", "register vault --seal"]);
+    (0..3).for_each(|_| site.all(&["send cat.png --to waits,seen"]));
+    site.helio("inbox seen --out seen").ok();
+    let before = site.export();
+    for text in [
+        "[inbox.waits]\nkeep_for = \"1m\"",
+        "[inbox.waits]\nmax_images = 1\nwhen_full = \"drop-oldest\"",
+        "[settings]\ninbox_images_max = 1\n[inbox.waits]\nwhen_full = \"drop-oldest\"",
+        "[inbox.seen]\nretain_for = \"off\"",
+        "[inbox.seen]\nkeep_for = \"1m\"",
+        "[settings]\nretain_for = \"off\"",
+    ] {
+        site.apply(&format!("{text}\n[inbox.new]"), "").fails(3, "would be deleted. Nothing was changed: add --yes");
+    }
+    let seal = format!("[inbox.vault]\nseal = \"{}\"", seal::Keys::generate().public());
+    site.apply(&seal, "").fails(3, "another public key");
+    assert_eq!(site.export(), before);
+
+    // The inbox has its own retention before the default ends.
+    site.apply("[settings]\nretain_for = \"off\"\n[inbox.seen]\nretain_for = \"7d\"", "").ok();
+    assert_eq!(site.helio("find seen --json").ok().stdout.lines().count(), 3);
+    // A postponed limit is exported, and a file corrects it.
+    site.helio("register waits --keep-for 1m").ok();
+    assert!(site.export().contains("keep_for = \"1m\""));
+    site.apply("[inbox.waits]\nkeep_for = 0", "").ok();
+    assert!(!site.export().contains("keep_for"));
+    site.apply("[inbox.seen]\nretain_for = \"off\"", "--yes").ok();
+    assert!(site.export().contains("[inbox.seen]\nretain_for = \"off\""));
+}
+
+#[test]
+fn older_file_does_not_undo_a_revocation() {
+    let site = Site::new();
+    site.all(&["register gallery", "keys client camera"]);
+    let older = site.export();
+    site.helio("keys revoke camera").ok();
+    site.apply(&format!("{older}[inbox.new]"), "").fails(3, "stays revoked");
+    assert_eq!(site.waiting("new"), 0);
+    site.apply(&format!("{older}revoked = true"), "").ok();
+    assert!(site.apply(&format!("{older}revoked = true"), "").ok().stdout.ends_with("nothing changes\n"));
+    assert!(site.apply(&older, "").ok().stderr.contains("stays revoked"));
+    site.helio("list --key camera.pem").fails(3, "revoked");
+}
