@@ -5,9 +5,10 @@ import http.client
 import json
 import re
 import shutil
+import signal
 from pathlib import Path
 
-from processes import Failure, Process, wait_for
+from processes import Failure, Process, note, wait_for
 from shape import chosen
 
 SHAPE = chosen()
@@ -15,6 +16,8 @@ SHAPE = chosen()
 POOL_RULES = "lease_ms=3000&retry_after_ms=100&attempts=20"
 # A name that the node accepts in the header Host, without being told that it begins with a bucket.
 HOST_NAME = "first.pictures.localhost"
+# The kernel frees the lock and the ports of a killed node a little later.
+NOT_FREED_YET = re.compile(r"in use by|already in use|another process already listens")
 
 
 class Cluster:
@@ -31,13 +34,12 @@ class Cluster:
         self.urls = [f"http://{host}:{port + 2}" for host in self.hosts.values()]
         self.keys = self.folder / "keys" if SHAPE.keys else None
         # For commands of `helio`.
-        self.flags = ["--nodes", ",".join(f"{host}:{port}" for host in self.hosts.values())]
+        self.flags = self.client_flags(port)
         self.headers = {}
         self.nodes = {}
         self.folder.mkdir()
         if self.keys:
             self.run("keys", "init", "--nodes", SHAPE.nodes, "--dir", self.keys)
-            self.flags += ["--key", self.keys / "admin.pem"]
         self.start()
         if self.keys:
             token = re.search(r"^Token: (.*)", self.key_file("tester", "--admin").read_text(), re.MULTILINE)[1]
@@ -46,6 +48,10 @@ class Cluster:
             self.request("PUT", "/v1/retention?for_ms=0")
         for name, is_pool in inboxes.items():
             self.request("PUT", f"/v1/pools/{name}?{POOL_RULES}" if is_pool else f"/v1/inboxes/{name}")
+
+    def client_flags(self, port):
+        key = ["--key", self.keys / "admin.pem"] if self.keys else []
+        return ["--nodes", ",".join(f"{host}:{port}" for host in self.hosts.values()), *key]
 
     def run(self, *arguments):
         process = Process("administrator", "helio", *arguments)
@@ -68,31 +74,51 @@ class Cluster:
         parsed.read(self.key_file(user).with_suffix(".s3"))
         return parsed["default"]["aws_access_key_id"], parsed["default"]["aws_secret_access_key"]
 
-    def start_node(self, number):
-        members = [f"--member={other}={host}:{self.port},{host}:{self.port + 1}" for other, host in self.hosts.items()]
-        doors = ["--http", f"{self.hosts[number]}:{self.port + 2}", "--s3", f"{self.hosts[number]}:{self.port + 3}"]
-        keys = ["--key", self.keys / f"node-{number}.pem", "--s3-secret", self.keys / "s3.secret"] if self.keys else []
-        return Process(f"node{number}", "helio", "node", "--id", number, *SHAPE.flags(self.folder / f"data-{number}"),
-                       "--segment-bytes", "1M", *members, *doors, "--http-names", HOST_NAME, *keys)
+    def directories(self, number):
+        """The node's data directory and further drives."""
+        return [Path(directory) for directory in SHAPE.directories(self.folder / f"data-{number}")]
 
-    def start(self):
-        def is_ready():
+    def node_command(self, number, folder, port):
+        members = [f"--member={other}={host}:{port},{host}:{port + 1}" for other, host in self.hosts.items()]
+        doors = ["--http", f"{self.hosts[number]}:{port + 2}", "--s3", f"{self.hosts[number]}:{port + 3}"]
+        keys = ["--key", self.keys / f"node-{number}.pem", "--s3-secret", self.keys / "s3.secret"] if self.keys else []
+        return ["helio", "node", "--id", number, *SHAPE.flags(folder / f"data-{number}"),
+                "--segment-bytes", "1M", *members, *doors, "--http-names", HOST_NAME, *keys]
+
+    def try_start(self, *flags):
+        """Starts the nodes that are stopped. Returns None once all are ready, or the log of one that has ended."""
+        refusal = None
+
+        def is_decided():
+            nonlocal refusal
             for number in self.hosts:
                 node = self.nodes.get(number)
-                # The kernel frees the port (code 6) and the lock (code 5) of a killed node a little later.
-                if node is None or node.poll() in (5, 6):
-                    self.nodes[number] = self.start_node(number)
+                if node is None or node.has_ended() and NOT_FREED_YET.search(node.log.read_text()):
+                    command = self.node_command(number, self.folder, self.port)
+                    self.nodes[number] = Process(f"node{number}", *command, *flags)
                 elif node.returncode is not None:
-                    raise Failure(f"node {number} does not start:\n{node.log.read_text()}")
-            return all(self.attempt("GET", "/readyz", address=url.removeprefix("http://"))[0] == 200 for url in self.urls)
+                    del self.nodes[number]
+                    refusal = f"{node.log.name}, exit code {node.returncode}:\n{node.log.read_text()[-2000:]}"
+                    return True
+            addresses = [url.removeprefix("http://") for url in self.urls]
+            return all(self.attempt("GET", "/readyz", address=address)[0] == 200 for address in addresses)
 
-        wait_for("the nodes to start", is_ready)
+        wait_for("the nodes to start", is_decided)
+        return refusal
+
+    def start(self, *flags):
+        if refusal := self.try_start(*flags):
+            raise Failure(f"a node does not start, or has ended; {refusal}")
+
+    def stop(self, numbers, how=signal.SIGTERM):
+        nodes = [self.nodes.pop(number) for number in numbers]
+        for node in nodes:
+            note(f"{how.name} to {node.log.stem}")
+            node.send_signal(how)
+        wait_for("the nodes to stop", lambda: all(node.has_ended() for node in nodes))
 
     def kill(self):
-        for node in self.nodes.values():
-            node.kill()
-        while self.nodes:
-            self.nodes.popitem()[1].wait()
+        self.stop(list(self.nodes), signal.SIGKILL)
 
     def discard(self):
         self.kill()

@@ -2,12 +2,13 @@
 
 import glob
 import itertools
+import os
 import re
 import shlex
 import signal
 import subprocess
 import time
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 # For what must happen. Only a failing seed waits this long.
@@ -47,6 +48,21 @@ class Process(subprocess.Popen):
 
     def has_ended(self):
         return self.poll() is not None
+
+
+@contextmanager
+def frozen(processes):
+    """Halts the processes with all their threads, as the snapshot of a virtual machine does."""
+    running = [process for process in processes if not process.has_ended()]
+    for process in running:
+        note(f"SIGSTOP to {process.log.stem}")
+        os.kill(process.pid, signal.SIGSTOP)
+    for process in running:
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+    yield
+    for process in running:
+        note(f"SIGCONT to {process.log.stem}")
+        process.send_signal(signal.SIGCONT)
 
 
 def check_command_lines():
