@@ -19,6 +19,7 @@ class Pictures:
     def __init__(self):
         self.written = {}  # The description of each picture, by its bytes.
         self.given_up = set()  # Those that a person deleted, or allowed to be deleted.
+        self.undone = set()  # Those that a restore took away. Another restore may bring them back.
         self.threads = ThreadPoolExecutor(32)
         self.writers = []
 
@@ -74,7 +75,8 @@ class Pictures:
             temporary.replace(path)
 
     def missing(self, found):
-        return [picture for picture in self.written if picture not in found and picture not in self.given_up]
+        excused = self.given_up | self.undone
+        return [picture for picture in self.written if picture not in found and picture not in excused]
 
     def among(self, contents):
         return {content for content in contents if content in self.written}

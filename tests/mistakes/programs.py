@@ -100,6 +100,21 @@ class Watcher(Program):
         return [self.source, self.sent] if self.pictures.among(contents(self.sent.storage)) else [self.source]
 
 
+class JournalWatcher(Watcher):
+    """Watches a local folder, and keeps its journal in a known place."""
+
+    def __init__(self, random, pictures):
+        super().__init__(random, pictures, is_share=False)
+        self.journal = Path("journal")
+
+    def draw(self, random, cluster, is_careful):
+        # With the wait, removals are still due when a restore has undone their proof.
+        late = ["--remove-after", f"{REMOVE_AFTER_SECONDS}s"]
+        removal = random.choice([[], [], ["--remove"], ["--remove", *late], ["--move-to", self.sent.path, *late]])
+        return ["helio", "send", self.source.path, "--watch", "--to", "first", "--journal", self.journal,
+                *cluster.flags, *self.flags, *removal]
+
+
 class Uploader(Program):
     """Uploads a folder, and deletes each file for which it hears of success."""
 
@@ -132,23 +147,25 @@ class Uploader(Program):
 
 
 class Work(Program):
-    def __init__(self):
+    def __init__(self, plain=COMMANDS[0]):
         super().__init__("work")
+        self.plain = plain
 
     def draw(self, random, cluster, is_careful):
-        command = COMMANDS[0] if is_careful else random.choice(COMMANDS)
+        command = self.plain if is_careful else random.choice(COMMANDS)
         return ["helio", "work", "first", "--follow", "--result-to", "second", "--jobs", random.randint(1, 3),
                 *cluster.flags, "--", "sh", "-c", command, "sh", "{}"]
 
 
 class Module(Program):
-    def __init__(self, language, role, inbox):
+    def __init__(self, language, role, inbox, plain="plain"):
         super().__init__(f"{language}-{role}")
         self.language = language
+        self.plain = plain
         self.arguments = [role, inbox, "targets"]
 
     def draw(self, random, cluster, is_careful):
-        handler = "plain" if is_careful else random.choice(HANDLERS[self.language])
+        handler = self.plain if is_careful else random.choice(HANDLERS[self.language])
         return [*script(cluster, self.language), *self.arguments, handler]
 
 

@@ -1,4 +1,4 @@
-"""Plays one seed, in the namespaces that `run` makes for it: seed.py SEED HELIO WORK LOGS"""
+"""Plays one seed, in the namespaces that `run` makes for it: seed.py KIND SEED HELIO WORK LOGS"""
 
 import os
 import sys
@@ -9,13 +9,15 @@ from random import Random
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 import steps  # noqa: E402
+import travel_steps  # noqa: E402
 from folders import system  # noqa: E402
 from processes import Failure, check_command_lines, pause  # noqa: E402
-from programs import REMOVE_AFTER_SECONDS  # noqa: E402
 from shape import discards  # noqa: E402
+from travel_world import TravelWorld  # noqa: E402
 from world import World  # noqa: E402
 
 MISTAKES = 12
+TRAVELS = 4
 PAUSES = (0, 0.1, 0.3, 0.5, 0.8)
 
 
@@ -31,33 +33,33 @@ def enter(helio, work, logs):
     os.environ.update(HOME=str(home), TMPDIR=f"{home}/tmp", PATH=f"{home}/bin:{os.environ['PATH']}", AWS_EC2_METADATA_DISABLED="true")
 
 
-def play(seed):
+def play(seed, world, draw, count):
     started = time.monotonic()
-    world = World(Random(f"{seed} world"))
     world.rehearse(Random(f"{seed} rehearsal"))
-    for number, step in enumerate(steps.draw(world, Random(f"{seed} steps"), MISTAKES), 1):
+    for number, step in enumerate(draw(world, Random(f"{seed} steps"), count), 1):
         print(f"  {number:2}. {step.__name__.replace('_', ' ')} (at {time.monotonic() - started:.1f} s)")
         # A generator for each step, so that what timing changes in one step does not change the draws of the next.
         random = Random(f"{seed} step {number}")
         seconds = random.choice(PAUSES)
         step(world, random)
         pause(seconds)
-    pause(1)
-    if world.watcher and "--remove-after" in world.watcher.command:
-        time.sleep(REMOVE_AFTER_SECONDS)
-    world.check()
+    world.finish()
     check_command_lines()
     if found := discards(Path("logs").glob("*-node*.log")):
         raise Failure("\n".join(found))
     print(f"{world}: {len(world.pictures.written)} pictures, {len(world.delivered())} at their target, "
-          f"{len(world.pictures.given_up)} given up by the person")
+          f"{len(world.pictures.given_up | world.pictures.undone)} given up by the person")
 
 
 if __name__ == "__main__":
     if os.getpid() != 1:
         sys.exit("a seed needs namespaces of its own; start it with tests/mistakes/run")
-    enter(*sys.argv[2:])
+    kind, seed = sys.argv[1:3]
+    enter(*sys.argv[3:])
     try:
-        play(sys.argv[1])
+        if kind == "travel":
+            play(seed, TravelWorld(Random(f"{seed} world")), travel_steps.draw, TRAVELS)
+        else:
+            play(seed, World(Random(f"{seed} world")), steps.draw, MISTAKES)
     except Failure as failure:
         sys.exit(str(failure))

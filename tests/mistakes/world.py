@@ -3,13 +3,14 @@
     sources -> senders -> inbox "first" -> [worker -> inbox "second" ->] receiver -> targets
 """
 
+import time
 from pathlib import Path
 
 from cluster import Cluster
 from folders import contents, hidden_contents
 from pictures import Pictures
-from processes import Failure, wait_for
-from programs import Downloader, Inbox, Module, Uploader, Watcher, Work
+from processes import Failure, pause, wait_for
+from programs import REMOVE_AFTER_SECONDS, Downloader, Inbox, Module, Uploader, Watcher, Work
 
 PORTS = (7000, 7010)
 FAILED_STARTS_MAX = 20
@@ -113,6 +114,12 @@ class World:
                 fate = "is nowhere"
             print(f"LOST: {self.pictures.written[picture]} {fate}")
         raise Failure(f"{self}: {len(lost)} of {len(self.pictures.written)} pictures are lost")
+
+    def finish(self):
+        pause(1)
+        if self.watcher and "--remove-after" in self.watcher.command:
+            time.sleep(REMOVE_AFTER_SECONDS)
+        self.check()
 
     def __str__(self):
         return ", ".join(program.name for program in self.programs)

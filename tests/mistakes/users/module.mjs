@@ -3,6 +3,7 @@
 // A handler that runs to its end has saved the picture, or returned it as a result. KEY_FILE names the key, if one is needed.
 
 import { randomUUID } from "node:crypto";
+import { existsSync } from "node:fs";
 import { readFile, readdir, unlink, writeFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Heliograph } from "heliograph";
@@ -17,6 +18,11 @@ const slow = (image) => sleep(100).then(() => plain(image));
 const handlers = {
   plain,
   slow,
+  async gated(image) {
+    const result = await plain(image);
+    while (existsSync("gate")) await sleep(100);
+    return result;
+  },
   async flaky(image) {
     if (++calls % 3 === 0) throw new Error("the database is away");
     return plain(image);

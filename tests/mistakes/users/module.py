@@ -7,6 +7,7 @@ import asyncio
 import itertools
 import os
 import sys
+import time
 import uuid
 from pathlib import Path
 
@@ -22,6 +23,13 @@ def save(image):
 
 def plain(image):
     return image.read() if role == "relay" else save(image)
+
+
+def gated(image):
+    result = plain(image)
+    while os.path.exists("gate"):
+        time.sleep(0.1)
+    return result
 
 
 def flaky(image):

@@ -1,0 +1,284 @@
+"""How people go back in time. They do what the manual and the messages say.
+
+Each step leaves all nodes ready, and no program halted.
+"""
+
+import shutil
+import signal
+from contextlib import contextmanager
+
+from backups import Backup
+from cluster import SHAPE
+from folders import contents
+from processes import Failure, Process, frozen, note, pause, wait_for
+from programs import Inbox
+from steps import kill_the_nodes, reconfigure, stop
+from travel_world import GATE
+from world import PORTS
+
+# A watcher trusts what the cluster confirmed a second before, and cannot know better.
+LAST_REMOVAL_SECONDS = 1.5
+CLONE_SECONDS_MAX = 20
+
+
+def take_pictures(world, random):
+    for sender in world.senders:
+        sender.photograph(random)
+    world.scan(random.randint(0, 3))
+    world.deliver(2)
+
+
+def restart_a_program(world, random):
+    reconfigure(world, random, [random.choice([world.senders[0], *world.programs])], is_careful=True)
+
+
+@contextmanager
+def consumers_stopped(world, random):
+    for program in world.consumers:
+        stop(program, random)
+    yield
+    world.revive()
+
+
+@contextmanager
+def consumers_delayed(world, random):
+    """The worker and the receiver are stopped, halted, busy with an image, or not delayed at all."""
+    manner = random.choice(["stopped", "halted", "busy", "busy", "running", "running"])
+    note(f"the consumers are {manner}")
+    if manner == "stopped":
+        with consumers_stopped(world, random):
+            yield
+    elif manner == "halted":
+        with frozen([process for program in world.consumers for process in program.processes]):
+            yield
+    else:
+        if manner == "busy":
+            GATE.touch()
+        yield
+        GATE.unlink(missing_ok=True)
+
+
+@contextmanager
+def at_rest(program, random):
+    """Nothing writes to the program's files: it is stopped and started again, or only halted."""
+    if random.random() < 0.5:
+        stop(program, random)
+    with frozen(program.processes):
+        yield
+    program.revive()
+
+
+def copy_nodes(cluster, random, numbers, pictures=()):
+    """Copies all directories of these nodes at one instant."""
+    directories = [directory for number in numbers for directory in cluster.directories(number)]
+    if random.random() < 0.5:
+        with frozen([cluster.nodes[number] for number in numbers]):
+            return Backup(directories, pictures)
+    cluster.stop(numbers)
+    backup = Backup(directories, pictures)
+    cluster.start()
+    return backup
+
+
+def back_up_the_cluster(world, random):
+    cluster = world.cluster()
+    with consumers_delayed(world, random):
+        world.scan(random.randint(0, 3))
+        # Whatever waits now is in the backup, or reaches its target before.
+        world.backups["cluster"].append(copy_nodes(cluster, random, list(cluster.hosts), world.waiting()))
+
+
+def restore_the_cluster(world, random):
+    """Takes any backup, also one from a past that an earlier restore has abandoned."""
+    cluster = world.cluster()
+    backup = random.choice(world.backups["cluster"])
+    world.check_running()
+    with consumers_delayed(world, random):
+        world.scan(random.randint(0, 2))
+        if random.random() < 0.6:
+            world.send_and_wait(random)
+        if world.watcher:
+            world.watcher.photograph(random)
+            pause(0.7)
+        cluster.stop(list(cluster.hosts), random.choice([signal.SIGTERM, signal.SIGKILL]))
+        pause(LAST_REMOVAL_SECONDS)
+        backup.restore()
+        world.pictures.undone.update(world.pictures.missing(world.unsent() | world.delivered()))
+        world.pictures.undone -= backup.pictures
+        cluster.start()
+        # These take the places and ids that the programs remember from the other past.
+        world.scan(random.randint(4, 16))
+    world.deliver(2)
+
+
+def back_up_the_folders(world, random):
+    if watcher := world.watcher:
+        watcher.photograph(random)
+        with at_rest(watcher, random):
+            world.backups["source"].append(Backup([watcher.source.storage], world.unsent()))
+            world.backups["journal"].append(Backup([watcher.journal]))
+    if isinstance(world.receiver, Inbox):
+        with at_rest(world.receiver, random):
+            world.backups["target"].append(Backup([world.receiver.target.storage], world.delivered()))
+
+
+def restore_the_source(world, random):
+    world.check_running()
+    backup = random.choice(world.backups["source"])
+    with at_rest(world.watcher, random):
+        world.pictures.undone.update(world.unsent() - world.waiting() - world.delivered())
+        world.pictures.undone -= backup.pictures
+        backup.restore()
+
+
+def restore_the_journal(world, random):
+    stop(world.watcher, random)
+    random.choice(world.backups["journal"]).restore()
+    reconfigure(world, random, [world.watcher], is_careful=True)
+
+
+def restore_the_target(world, random):
+    backup = random.choice(world.backups["target"])
+    with at_rest(world.receiver, random):
+        # Unfinished files count, too: the receiver may have recorded them already.
+        files = [path.read_bytes() for path in world.receiver.target.storage.rglob("*") if path.is_file()]
+        world.pictures.given_up.update(world.pictures.among(files) - backup.pictures)
+        backup.restore()
+
+
+def start_with_an_outdated_directory(world, random):
+    """One of a node's directories is older than the others, until the person notices."""
+    cluster = world.cluster()
+    number = random.choice(list(cluster.hosts))
+    data, *drives = cluster.directories(number)
+    directory = random.choice([data, *drives, *drives])
+    with consumers_stopped(world, random):
+        # Without senders, a node that does start accepts nothing that putting its directory back would undo.
+        stop(world.senders[0], random)
+        with frozen([cluster.nodes[number]]):
+            outdated = Backup([directory])
+        world.scan(8, 150_000)
+        cluster.stop([number])
+        current = directory.rename("current")
+        directory.mkdir()
+        outdated.restore()
+        refusal = cluster.try_start()
+        if refusal is None:
+            world.blame(f"UNNOTICED: node {number} starts with an outdated {directory}")
+            pause(5)
+            cluster.stop([number])
+        elif "outdated" not in refusal:
+            world.blame(f"UNEXPLAINED: the node does not say that {directory} is outdated; {refusal}")
+        note(f"the current {directory} is put back")
+        shutil.rmtree(directory)
+        current.rename(directory)
+        cluster.start()
+        world.scan(8, 150_000)
+
+
+def start_without_a_chunk_file(world, random):
+    cluster = world.cluster()
+    number = random.choice(list(cluster.hosts))
+    with consumers_stopped(world, random):
+        world.scan(6, 20_000)
+        cluster.stop([number])
+        files = sorted(path for directory in cluster.directories(number) for path in directory.glob("core-*/*.chk"))
+        if not files:
+            cluster.start()
+            return
+        file = random.choice(files)
+        note(f"mv {file} away")
+        away = file.rename("away")
+        cluster.start()
+    world.scan(2)
+    pause(2)
+    cluster.stop([number])
+    if file.exists():
+        note(f"the file cannot be put back: the node has made another {file}")
+    else:
+        note(f"mv away {file}")
+        away.rename(file)
+    cluster.start()
+
+
+def start_clones(world, random):
+    """Copies of one or all nodes run at other ports, and a test receives from them."""
+    cluster = world.cluster()
+    numbers = random.choice([list(cluster.hosts), list(cluster.hosts), [random.choice(list(cluster.hosts))]])
+    folder = copy_nodes(cluster, random, numbers).folder
+    with consumers_stopped(world, random):
+        later = world.scan(6)
+        clones = [Process(f"clone{number}", *cluster.node_command(number, folder, PORTS[1])) for number in numbers]
+        test = Process("test-receiver", "helio", "inbox", "first", "--follow", "--out", folder / "taken",
+                       *cluster.client_flags(PORTS[1]))
+        # The clone of a single node may run on, since it has no peers to mislead.
+        must_end = clones if SHAPE.nodes > 1 else []
+        pause(CLONE_SECONDS_MAX if must_end else 2, until=lambda: all(clone.has_ended() for clone in clones))
+        faults = [f"UNNOTICED: {clone.log.stem} does not end with an error that says \"clone\""
+                  for clone in must_end if not (clone.poll() and "clone" in clone.log.read_text())]
+        for process in [test, *clones]:
+            process.end()
+        taken = set(contents(folder / "taken"))
+        faults += [f"LOST: {world.pictures.written[picture]} went to the test" for picture in later if picture in taken]
+        if faults:
+            raise Failure("\n".join(faults))
+        cluster.start()
+    shutil.rmtree(folder)
+
+
+def rejoin(cluster, number, snapshot=None):
+    """Replaces a node's directories by a snapshot, or by nothing."""
+    def can_stop():
+        return Process("can-stop", "helio", "cluster", "can-stop", number, *cluster.flags).wait() == 0 or pause(0.5)
+
+    wait_for(f"node {number} to be dispensable", can_stop)
+    cluster.stop([number])
+    if snapshot:
+        snapshot.restore()
+    else:
+        for directory in cluster.directories(number):
+            note(f"rm -r {directory}")
+            shutil.rmtree(directory)
+    refusal = cluster.try_start("--rejoin")
+    # The node cannot know that `can-stop` has agreed.
+    if refusal and "last cop" in refusal:
+        refusal = cluster.try_start("--rejoin", "--lose")
+    if refusal:
+        raise Failure(f"REFUSED: node {number} cannot rejoin; {refusal}")
+
+
+def rejoin_from_a_snapshot(world, random):
+    cluster = world.cluster()
+    number = random.choice(list(cluster.hosts))
+    snapshot = copy_nodes(cluster, random, [number])
+    with consumers_delayed(world, random):
+        world.scan(6)
+        rejoin(cluster, number, snapshot)
+
+
+def replace_machines_in_turn(world, random):
+    cluster = world.cluster()
+    with consumers_stopped(world, random):
+        world.scan(6)
+        for number in random.sample(list(cluster.hosts), 2):
+            rejoin(cluster, number)
+
+
+def draw(world, random, count):
+    weights = {restore_the_cluster: 6, start_without_a_chunk_file: 1.5}
+    if SHAPE.drives > 1:
+        weights[start_with_an_outdated_directory] = 3
+    if SHAPE.nodes > 1:
+        weights.update({start_clones: 3, rejoin_from_a_snapshot: 2, replace_machines_in_turn: 1})
+    else:
+        weights[start_clones] = 0.5
+    if world.watcher:
+        weights.update({restore_the_source: 1.5, restore_the_journal: 1.5})
+    if isinstance(world.receiver, Inbox):
+        weights[restore_the_target] = 3
+    others = [back_up_the_cluster, back_up_the_folders, back_up_the_folders, restart_a_program, kill_the_nodes]
+    travels = random.choices(list(weights), list(weights.values()), k=count)
+    steps = [back_up_the_folders, back_up_the_cluster] if restore_the_cluster in travels else [back_up_the_folders]
+    for travel in travels:
+        steps += [take_pictures, random.choice(others), travel] if random.random() < 0.5 else [take_pictures, travel]
+    return [*steps, take_pictures]
