@@ -74,6 +74,10 @@ groups:
         expr: heliograph_key_expires_seconds - time() < 30 * 86400
         annotations:
           summary: The key of {{ $labels.instance }} expires within 30 days. Run `helio keys renew`.
+      - alert: HeliographCannotRestart
+        expr: max(heliograph_troubles{kind="files_deleted"}) > 0
+        annotations:
+          summary: Files that a node needs were deleted. Read `helio status` before anything restarts it.
       - alert: HeliographNotHealthy
         expr: max by (kind) (heliograph_troubles) > 0
         for: 30m

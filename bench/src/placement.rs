@@ -177,6 +177,7 @@ pub fn shard_config() -> ShardConfig {
         memory_bytes: 1 << 30,
         beginning: Beginning::Forms,
         version: Version::OWN,
+        directory: 0,
     }
 }
 

@@ -111,6 +111,7 @@ impl ClientRequest {
             }
             Self::Histories { request, .. } => (Some(request), Query(Applied), Right::Any),
             Self::Routes { request, is_fresh, .. } => (Some(request), query(*is_fresh, Applied), Right::Any),
+            Self::Timelines { request, is_whole } => (Some(request), query(*is_whole, Applied), Right::Any),
             Self::ChangeRoute { request, .. } => (Some(request), Leader, Right::Administer),
             Self::Forward { request, forwarding } => (Some(request), Leader, Right::Forward(forwarding)),
             Self::ChangeHistory { request, change } => match change.body {
@@ -145,7 +146,7 @@ impl ClientRequest {
                 _ => (Some(request), Leader, Right::Manage(&postponement.name)),
             },
             Self::OpenSession { request, sender, .. } => (Some(request), Leader, Right::SendAs(sender)),
-            Self::Drop { request, drop } => match drop.into() {
+            Self::Drop { request, drop, .. } => match drop.into() {
                 InboxRequest::LookUp(name) => (Some(request), Leader, Right::LookUp(name)),
                 InboxRequest::Drop(drop) if drop.unregister => (Some(request), Leader, Right::Manage(&drop.name)),
                 InboxRequest::Drop(drop) => (Some(request), Leader, Right::Receive(&drop.name)),

@@ -40,6 +40,7 @@ use crate::ring::Ring;
 use crate::routes::{RouteChange, RoutePage};
 use crate::rules::Rules;
 use crate::terms::{Secret, SignInStep, Terms};
+use crate::timelines::Timeline;
 use crate::versions::Version;
 use crate::workers::WorkerFacts;
 
@@ -181,6 +182,8 @@ pub enum ClientRequest {
         /// What to delete.
         #[wire(flat(name, inbox, upto, unregister))]
         drop: InboxDrop,
+        /// Unless 0, nothing is dropped if `upto` has an image with another `Witness::digest`, or none yet.
+        witness: u64,
     },
     /// Asks whether all receivers of an image have acknowledged it. Any node answers, once they all have or the time is up.
     #[wire(kind = 0x010f)]
@@ -404,6 +407,14 @@ pub enum ClientRequest {
         /// What.
         change: RouteChange,
     },
+    /// Asks for the cluster's timelines.
+    #[wire(kind = 0x0128)]
+    Timelines {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// All of them, after a read barrier. Otherwise only the newest that the node knows.
+        is_whole: bool,
+    },
 }
 
 /// See `ClientRequest::Begin`.
@@ -446,6 +457,8 @@ pub struct Begin {
     /// Unless it is 0, this is no result, but that further output of `input`, which stays. Input and number are its idempotency key, for
     /// all senders: a number that was accepted is `Repeated`, and one that skips another is `Withdrawn`. Needs `Version::ROUTES`.
     pub output: u32,
+    /// Unless 0, the `Witness::digest` of `input`. With another image at that place, this one is refused.
+    pub witness: u64,
 }
 
 /// What accompanies a chunk's bytes.
@@ -484,6 +497,8 @@ pub enum ClientReply {
         credit: u64,
         /// The cluster has enabled at least this version.
         enabled: Version,
+        /// Changes when the cluster notices that it was restored or moved; 0 if it never did.
+        restored: u64,
     },
     /// Answers `Register`.
     #[wire(kind = 0x0202)]
@@ -533,6 +548,8 @@ pub enum ClientReply {
         /// Only to another cluster: receivers for whom it should accept no more images for now.
         #[wire(with = sparse)]
         full: Vec<String>,
+        /// The timeline of the records; 0 if they have none.
+        timeline: u64,
     },
     /// The image was not accepted.
     #[wire(kind = 0x0207)]
@@ -787,6 +804,16 @@ pub enum ClientReply {
         /// The images.
         leases: Leases,
     },
+    /// To `Timelines`.
+    #[wire(kind = 0x0225)]
+    Timelines {
+        /// Of the request.
+        request: RequestId,
+        /// Ascending.
+        timelines: Vec<Timeline>,
+        /// The last entry that the node has applied.
+        applied: LogIndex,
+    },
 }
 
 impl ClientReply {
@@ -830,6 +857,7 @@ impl ClientReply {
             | ClientReply::Forwarded { .. }
             | ClientReply::Routes { .. }
             | ClientReply::Leased { .. }
+            | ClientReply::Timelines { .. }
             | ClientReply::Previewed { .. }
             | ClientReply::Postponed { .. }
             | ClientReply::Peeked { .. }

@@ -142,7 +142,8 @@ fn broken_rules_of_client_replies_are_named() {
     let progress = ClientReply::Progress { image: IMAGE, durable_end: IMAGE_BYTES_MAX + 1 };
     refuse(Message::Reply(progress), "durable_end is 1073741825, expected 0 to 1073741824");
     let holders = vec![samples::ready().holders[0]; 2];
-    let accepted = ClientReply::Accepted { image: IMAGE, records: vec![LogIndex(1)], holders, full: Vec::new() };
+    let accepted =
+        ClientReply::Accepted { image: IMAGE, records: vec![LogIndex(1)], holders, full: Vec::new(), timeline: 0 };
     refuse(Message::Reply(accepted), "holders: item 1 repeats item 0");
     let ring = Ring::new(Default::default(), vec![Member { cores: 0, ..Member::new(NodeId(1)) }]);
     refuse(status(ring.clone()), "cores is 0, expected 1 to 256");
@@ -260,6 +261,7 @@ fn broken_rules_of_other_peer_messages_are_named() {
             input: None,
             passes: false,
             output: 0,
+            witness: 0,
         }))
     };
     refuse(intent(0, &["a"]), "fingerprint.length is 0, expected 1 to 1073741824");

@@ -326,6 +326,7 @@ fn table_without_its_required_fields_is_refused() {
         Kind::RequestLinks,
         Kind::RequestPostponed,
         Kind::RequestHistories,
+        Kind::RequestTimelines,
         Kind::ReplyCredit,
         Kind::ReplyProbeDone,
         Kind::ReplyPong,
@@ -443,6 +444,7 @@ fn list_that_refers_to_one_long_string_many_times_is_refused_before_it_takes_mem
         details: None,
         passes: false,
         output: 0,
+        witness: 0,
     };
     let root = request::Begin::create(&mut builder, &args);
     builder.finish_minimal(root);

@@ -6,6 +6,9 @@ use crate::capacity::Memory;
 use crate::discards::Discards;
 use crate::ids::NodeId;
 
+/// Items of `Condition::shortages`, and of `Condition::missing_files`.
+pub const FAULTS_MAX: usize = 8;
+
 /// See the top of this file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = reply::Condition)]
@@ -42,6 +45,17 @@ pub struct Condition {
     /// Messages that this node has discarded since it started.
     #[wire(with = sparse)]
     pub discarded: Discards,
+    /// Images that only one node stores, whether that is up or not, by that node.
+    #[wire(with = sparse)]
+    pub last_copies: Vec<(NodeId, u64)>,
+    /// Whether its log has no room for the records of new images.
+    pub is_log_full: bool,
+    /// What it has run out of, apart from bytes, and where.
+    #[wire(with = sparse)]
+    pub shortages: Vec<String>,
+    /// Some of the files that were deleted under it, and that its next start would miss.
+    #[wire(with = sparse)]
+    pub missing_files: Vec<String>,
 }
 
 /// A directory for images on which reads or writes fail.
@@ -57,4 +71,6 @@ pub struct FailedDrive {
     pub id: String,
     /// Whether it stores nothing more until the node restarts. Otherwise only reads fail, and they are tried again.
     pub is_retired: bool,
+    /// Whether the disk works, and the start missed chunk files or a drive that the node had.
+    pub is_incomplete: bool,
 }

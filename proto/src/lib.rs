@@ -45,6 +45,7 @@ pub mod slips;
 pub mod snapshot;
 mod stages;
 pub mod terms;
+pub mod timelines;
 pub mod tracks;
 pub mod tunnel;
 pub mod versions;

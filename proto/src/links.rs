@@ -116,6 +116,9 @@ pub fn is_outbox(name: &str) -> bool {
     name.starts_with('@')
 }
 
+/// As the prefix of a list: all receivers in linked clusters. Nodes before `Version::TIMELINES` list none for it.
+pub const ALL_REMOTE: &str = "@@";
+
 /// The name of an outbox.
 pub fn outbox(link: &str, number: u64) -> String {
     format!("@{link}/{number}")

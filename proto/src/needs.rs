@@ -21,6 +21,7 @@ impl RecordBody {
                 Version::ROUTES
             }
             RecordBody::Replacing(..) | RecordBody::Replaced(..) => Version::YIELDING,
+            RecordBody::Timeline { .. } | RecordBody::Found(_) => Version::TIMELINES,
             RecordBody::Capacity(_) => Version::PAGES,
             RecordBody::Enable { version, is_new: _ } => *version,
             RecordBody::ChangeInbox(_, None) => Version::POOLS,
@@ -81,7 +82,7 @@ impl LeaderRequest {
             | LeaderRequest::Probe { .. }
             | LeaderRequest::Return { .. }
             | LeaderRequest::Lost(_)
-            | LeaderRequest::Drop(_)
+            | LeaderRequest::Drop(..)
             | LeaderRequest::ChangeLink(_)
             | LeaderRequest::Copied(_) => Version::FIRST,
         }

@@ -543,7 +543,7 @@ pub enum LeaderRequest {
     /// The asking core lost the bytes of these records, and no other holder could replace them.
     Lost(#[wire(flat(holder, records))] Copies),
     /// Deletes images that nobody will receive, or a whole inbox.
-    Drop(#[wire(flat(name, inbox, upto, unregister))] InboxDrop),
+    Drop(#[wire(flat(name, inbox, upto, unregister))] InboxDrop, #[wire(name = witness)] u64),
     /// Changes a link to another cluster.
     ChangeLink(#[wire(name = change)] LinkChange),
     /// The asking core has all bytes of these records.
@@ -598,6 +598,8 @@ pub struct Intent {
     pub passes: bool,
     /// See `Begin::output`.
     pub output: u32,
+    /// See `Begin::witness`.
+    pub witness: u64,
 }
 
 impl Intent {
@@ -640,6 +642,8 @@ pub enum LeaderAnswer {
         full: Vec<String>,
         /// The nodes that have the bytes; none once all receivers have acknowledged the image.
         holders: Vec<Holder>,
+        /// The timeline of the record; 0 if it has none.
+        timeline: u64,
     },
     /// To `Ack`: committed.
     Acked {

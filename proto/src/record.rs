@@ -233,6 +233,15 @@ pub enum RecordBody {
     Replacing(#[wire(flat(holder, records))] Copies, #[wire(name = yielding)] Holder),
     /// As `Copied`. Where an image lacks no copy, the new holder takes the place of the second core.
     Replaced(#[wire(flat(holder, records))] Copies, #[wire(name = yielding)] Holder),
+    /// A leader begins its timeline.
+    Timeline {
+        /// Random, and never 0.
+        id: u64,
+        /// Tells the data directory of a cluster's only node from a copy of it; 0 if there are several nodes.
+        directory: u64,
+    },
+    /// A core has all bytes of these damaged images after all, and is their holder.
+    Found(#[wire(flat(holder, records))] Copies),
 }
 
 impl RecordBody {

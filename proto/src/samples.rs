@@ -8,6 +8,7 @@ mod history;
 mod pages;
 mod pools;
 mod routes;
+mod timelines;
 
 use crate::condition::Condition;
 use crate::description::{Description, Details};
@@ -270,6 +271,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
             input: None,
             passes: false,
             output: 0,
+            witness: 0,
         }),
         ClientRequest::Begin(Begin {
             key: 5,
@@ -287,6 +289,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
             input: None,
             passes: false,
             output: 0,
+            witness: 0,
         }),
         ClientRequest::Chunk(ChunkHead { image: IMAGE, offset: CHUNK_OFFSET, crc32: 0x89ab_cdef }),
         ClientRequest::OpenInbox {
@@ -303,7 +306,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
         ClientRequest::Ping,
         ClientRequest::Inboxes { request: REQUEST, prefix: "gal".to_owned(), after: "gallery".to_owned() },
         ClientRequest::Inboxes { request: REQUEST, prefix: String::new(), after: String::new() },
-        ClientRequest::Drop { request: REQUEST, drop: inbox_drop() },
+        ClientRequest::Drop { request: REQUEST, drop: inbox_drop(), witness: 0 },
         ClientRequest::ChangeLink { request: REQUEST, change: link_change() },
         ClientRequest::Links { request: REQUEST, is_fresh: true },
         ClientRequest::Grants { request: REQUEST, after: None },
@@ -340,6 +343,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
     ]
     .into_iter()
     .chain(history::requests(REQUEST))
+    .chain(timelines::requests(REQUEST))
     .chain([
         ClientRequest::Routes { request: REQUEST, first: "line".into(), is_fresh: true },
         ClientRequest::ChangeRoute { request: REQUEST, change: routes::change() },
@@ -397,6 +401,7 @@ pub fn client_replies() -> Vec<ClientReply> {
             image_bytes_max: 64 << 20,
             credit: 8 << 20,
             enabled: Version::FIRST,
+            restored: 0,
         },
         ClientReply::Registered { request: REQUEST, inbox: INBOX },
         ClientReply::SessionOpened {
@@ -412,6 +417,7 @@ pub fn client_replies() -> Vec<ClientReply> {
             records: vec![LogIndex(1234), LogIndex(1236)],
             holders: holders(),
             full: vec!["gallery".to_owned()],
+            timeline: 0,
         },
         ClientReply::Refused { image: IMAGE, refusal: Refusal::NoSpace, text: "disk of n2 is full".to_owned() },
         ClientReply::Credit { credit: 99 << 20 },
@@ -532,6 +538,7 @@ pub fn client_replies() -> Vec<ClientReply> {
     [
         all,
         history::replies(REQUEST),
+        timelines::replies(REQUEST),
         vec![
             ClientReply::Routes { request: REQUEST, page: routes::page() },
             ClientReply::Leased { request: REQUEST, leases: pools::leases(waiting_image()) },
@@ -868,6 +875,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
             input: None,
             passes: false,
             output: 0,
+            witness: 0,
         }),
         LeaderRequest::Withdraw {
             image: IMAGE,
@@ -896,7 +904,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::ChangeCluster(ClusterChange::Revoke(KeyId([3; 32]))),
         LeaderRequest::ChangeCluster(ClusterChange::Set(settings())),
         LeaderRequest::ChangeCluster(ClusterChange::Leave(NodeId(4), Leaving::Safely)),
-        LeaderRequest::Drop(inbox_drop()),
+        LeaderRequest::Drop(inbox_drop(), 0),
         LeaderRequest::ChangeInbox(pools::changes(INBOX, SEAL).next().expect("there are some"), None),
         LeaderRequest::Postpone(pools::postponement(INBOX)),
         LeaderRequest::ChangeInbox(pools::renewal(INBOX), Some(pools::worker())),
@@ -914,7 +922,12 @@ pub fn leader_answers() -> Vec<LeaderAnswer> {
     vec![
         LeaderAnswer::Registered { inbox: INBOX },
         LeaderAnswer::SessionOpened { session: LogIndex(4711), next: Sequence(2), accepted: Sequence(0) },
-        LeaderAnswer::Ready { index: LogIndex(1234), holders: holders(), full: vec!["gallery".to_owned()] },
+        LeaderAnswer::Ready {
+            index: LogIndex(1234),
+            holders: holders(),
+            full: vec!["gallery".to_owned()],
+            timeline: 0,
+        },
         LeaderAnswer::Acked { upto: vec![(INBOX, InboxSeq(15))] },
         LeaderAnswer::Applied { index: LogIndex(1236) },
         LeaderAnswer::Noted,
@@ -1018,6 +1031,7 @@ pub fn records() -> Vec<Record> {
             RecordBody::Replacing(copies(), holders()[1]),
             RecordBody::Replaced(copies(), holders()[1]),
         ])
+        .chain(timelines::records())
         .enumerate()
         .map(with_time)
         .collect()
@@ -1052,6 +1066,9 @@ pub fn pieces() -> Vec<Piece> {
         enabled: Version(8),
         reports: vec![(NodeId(2), Reported { time_ms: 1_763_803_310_000, span: SPAN })],
         routes_revision: LogIndex(0),
+        directory: 0,
+        restored: 0,
+        timelines: Vec::new(),
     };
     let chained = Head { chain: Some(9), checkpoints: vec![health::CHECKPOINT], ..head.clone() };
     let inbox = InboxItem {

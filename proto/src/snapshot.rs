@@ -30,6 +30,7 @@ use crate::ring::Ring;
 use crate::routes::RouteStatus;
 use crate::rules::Rules;
 use crate::terms::Terms;
+use crate::timelines::Timeline;
 use crate::versions::{Span, Version};
 
 /// The most items that one piece has, in all its lists together.
@@ -152,6 +153,13 @@ pub struct Head {
     pub wall_ms: u64,
     /// See `RoutePage::revision`.
     pub routes_revision: LogIndex,
+    /// The latest timelines, ascending.
+    #[wire(with = sparse)]
+    pub timelines: Vec<Timeline>,
+    /// As the last `RecordBody::Timeline` named it.
+    pub directory: u64,
+    /// The last timeline that began in another directory; 0 if none did.
+    pub restored: u64,
 }
 
 /// What a member said last about its version.

@@ -44,6 +44,8 @@ impl Version {
     pub const ROUTES: Version = Version(9);
     /// A holder without room for a repair is replaced.
     pub const YIELDING: Version = Version(9);
+    /// Timelines and witnesses, and bytes that are found again.
+    pub const TIMELINES: Version = Version(10);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -17,7 +17,7 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 36] = [
+const LATER_KINDS: [(Kind, &str); 38] = [
     (Kind::RequestChangeInbox, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSlip, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSearch, "nothing: a client sends it only to a node of version 8"),
@@ -33,6 +33,7 @@ const LATER_KINDS: [(Kind, &str); 36] = [
     (Kind::RequestForward, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::RequestRoutes, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::RequestChangeRoute, "nothing: a client sends it only once version 9 is enabled"),
+    (Kind::RequestTimelines, "nothing: a client sends it only to a node of version 10"),
     (Kind::ReplyInboxChanged, "nothing: it answers `ChangeInbox`"),
     (Kind::ReplySlip, "nothing: it answers `Slip`"),
     (Kind::ReplyFound, "nothing: it answers `Search`"),
@@ -43,6 +44,7 @@ const LATER_KINDS: [(Kind, &str); 36] = [
     (Kind::ReplyForwarded, "nothing: it answers `Forward`"),
     (Kind::ReplyRoutes, "nothing: it answers `Routes`"),
     (Kind::ReplyLeased, "nothing: it answers a request for a batch"),
+    (Kind::ReplyTimelines, "nothing: it answers `Timelines`"),
     (Kind::LinkKept, "nothing: bodies are sent whole again"),
     (Kind::PeerLag, "nothing: it is sent only once version 8 is enabled"),
     (Kind::PeerReceiving, "nothing: it is sent only once version 8 is enabled"),
@@ -98,6 +100,7 @@ fn every_reply_reaches_protocol_7_in_a_frame_and_with_codes_that_it_knows() {
                 | ClientReply::Forwarded { .. }
                 | ClientReply::Routes { .. }
                 | ClientReply::Leased { .. }
+                | ClientReply::Timelines { .. }
         ) {
             continue; // Protocol 7 cannot ask for it.
         }

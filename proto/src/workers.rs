@@ -2,6 +2,8 @@
 
 use wire_derive::Wire;
 
+use crate::timelines::Witness;
+
 /// Bytes of a worker's name.
 pub const WORKER_NAME_BYTES_MAX: usize = 64;
 
@@ -24,6 +26,10 @@ pub struct WorkerFacts {
     pub avoids_suspects: bool,
     /// Unless it is 0, `Lease`, `Renew` and `GiveBack` are about up to so many leases: see `batches`.
     pub batch: u32,
+    /// The images that it saw at the places which it finishes. The leader leaves out a place that has another one, and
+    /// keeps the witnesses out of the log.
+    #[wire(with = sparse)]
+    pub witnesses: Vec<Witness>,
 }
 
 impl WorkerFacts {

@@ -168,6 +168,12 @@ impl Folder {
         self.authorities.iter().all(|other| other.since <= self.authorities[0].since)
     }
 
+    /// Whole days until the first of its authorities expires.
+    pub fn days_left(&self) -> Option<i64> {
+        let certificates = self.authorities.iter().map(|authority| &authority.der);
+        crate::key_file::first_expiry_ms(certificates).map(crate::key_file::days_until)
+    }
+
     /// How many authorities are trusted.
     pub fn trusted(&self) -> usize {
         self.authorities.len()

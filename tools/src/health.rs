@@ -1,11 +1,14 @@
 //! The health of a cluster in JSON, for `helio status`, `/v1/cluster` and the console. `client::health` judges it.
 
-use client::health::Trouble;
+use client::health::{Obstacle, Trouble};
 use client::{Histories, Options};
 use serde_json::{Value, json};
 
 use crate::history;
 use crate::survey::{PATIENCE_MAX, Survey, glance};
+
+/// In a larger cluster, only `helio cluster can-stop` tells.
+const CAN_STOP_MEMBERS_MAX: usize = 300;
 
 /// The state of the cluster, as `helio status --json` prints it.
 pub fn report(options: &Options) -> Value {
@@ -28,6 +31,12 @@ pub fn json_of(survey: &Survey, histories: Option<&Histories>) -> Value {
         "troubles": health.troubles.iter().map(json_of_trouble).collect::<Vec<_>>(),
         "survives": { "nodes": health.survives.nodes, "zone": health.survives.zone, "text": health.survives.to_string() },
     });
+    let found = survey.findings();
+    let nodes = survey.ring.members().iter().map(|member| member.node);
+    let stoppable = nodes.filter(|node| Obstacle::to_stopping(&found, *node).is_empty()).map(|node| node.0);
+    // The work grows with the square of the members.
+    let is_small = survey.ring.members().len() <= CAN_STOP_MEMBERS_MAX;
+    report["health"]["can_stop"] = json!(is_small.then(|| stoppable.collect::<Vec<_>>()));
     report["history"] = json!(histories.map(json_of_histories));
     report
 }

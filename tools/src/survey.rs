@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
+use crate::key_file::{days_until, first_expiry_ms, valid_until_ms};
 use client::health::{Findings, Health};
 use client::{Client, ClientError, NodeReport, Options, Routing};
 use proto::client::{NodeStatus, RelayStatus};
@@ -49,6 +50,8 @@ pub struct Survey {
     pub conditions: BTreeMap<NodeId, Condition>,
     // When the keys of nodes expire, in milliseconds since the Unix epoch.
     pub keys: BTreeMap<NodeId, u64>,
+    /// The same for the first of the authorities that the asker trusts.
+    pub authority_ms: Option<u64>,
     // Addresses that did not answer, with the reason.
     pub silent: Vec<Silent>,
     // The newest ring.
@@ -67,7 +70,8 @@ pub fn look_briefly(options: &Options) -> Survey {
 /// A survey of bounded cost that begins with one node's answer, and writes nothing to the log.
 pub fn around(options: &Options, address: &str, report: NodeReport) -> Survey {
     // A leader resigns when it loses its majority.
-    let mut survey = Survey { commits: report.status.leader.0 > 0, ..Survey::default() };
+    let mut survey =
+        Survey { commits: report.status.leader.0 > 0, authority_ms: authority_ms(options), ..Survey::default() };
     survey.add(address, report);
     survey.is_partial = survey.ring.members().len() > AROUND_MEMBERS_MAX;
     if !survey.is_partial {
@@ -107,7 +111,7 @@ pub fn nodes_with(options: &Options, version: Version) -> Result<Vec<String>, Fa
 
 /// Asks the nodes of `options`, and the members that they name.
 pub fn look(options: &Options) -> Survey {
-    let mut survey = Survey::default();
+    let mut survey = Survey { authority_ms: authority_ms(options), ..Survey::default() };
     let mut asked: BTreeSet<String> = BTreeSet::new();
     let mut next: Vec<String> = options.nodes.clone();
     // At most two rounds: those given, then the members they name.
@@ -126,6 +130,10 @@ fn commits(options: &Options, survey: &Survey) -> bool {
     let nodes: Vec<String> = led.map(|(address, _)| address.clone()).collect();
     let options = Options { nodes, routing: Routing::Fixed, ..options.clone() };
     !options.nodes.is_empty() && Client::new(options).and_then(|mut client| client.probe(&[])).is_ok()
+}
+
+fn authority_ms(options: &Options) -> Option<u64> {
+    first_expiry_ms(options.key.as_ref()?.load().ok()?.authorities())
 }
 
 fn ask_all(options: &Options, addresses: &[String]) -> Vec<Result<NodeReport, ClientError>> {
@@ -198,6 +206,7 @@ impl Survey {
         found.is_forming = self.silent.iter().any(|silent| silent.is_forming);
         let days = |until_ms: u64| until_ms.saturating_sub(now_ms()) / 86_400_000;
         found.key_days = self.keys.iter().map(|(&node, &until_ms)| (node, days(until_ms))).collect();
+        found.authority_days = self.authority_ms.map(days_until);
         found
     }
 
@@ -451,10 +460,4 @@ fn condition_json(condition: &Condition) -> Value {
         },
         "discarded": Value::from_iter(condition.discarded.iter().map(|(reason, messages)| (reason.word(), messages))),
     })
-}
-
-/// When a certificate expires, in milliseconds since the Unix epoch.
-fn valid_until_ms(certificate: &[u8]) -> Option<u64> {
-    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
-    u64::try_from(parsed.validity().not_after.timestamp()).ok()?.checked_mul(1000)
 }

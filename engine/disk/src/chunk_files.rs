@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use crate::inventory;
 use glommio::allocate_dma_buffer_global;
 use glommio::io::{DmaBuffer, DmaFile, ReadResult};
 use logic::image::store::layout::{
@@ -194,7 +195,12 @@ impl ChunkFiles {
         let opened = self.inner.open.borrow_mut().remove(file);
         close(opened).await?;
         let path = self.path(file);
-        new_file::blocking(move || std::fs::remove_file(path)).await
+        let entry = inventory::entry_of_file(&self.inner.dir, self.inner.core, file);
+        new_file::blocking(move || {
+            _ = std::fs::remove_file(entry);
+            std::fs::remove_file(path)
+        })
+        .await
     }
 
     async fn open_to_write(&self, file: FileId) -> io::Result<()> {
@@ -214,6 +220,8 @@ impl ChunkFiles {
             Ok(()) => {}
             Err(error) => return Ok(Err(error)),
         }
+        let entry = inventory::entry_of_file(&inner.dir, inner.core, file);
+        _ = new_file::blocking(move || inventory::add(&entry)).await;
         self.open_to_write(file).await.map(Ok)
     }
 
@@ -346,7 +354,8 @@ impl ChunkFiles {
 
 /// Room for new files on a drive. Blocking.
 pub fn room(drive: &Path) -> io::Result<Room> {
-    Ok(Room { free_bytes: machine::free_bytes(drive)? })
+    // Without an inode there is no new file, however many bytes are free.
+    Ok(Room { free_bytes: if machine::lacks_inodes(drive)? { 0 } else { machine::free_bytes(drive)? } })
 }
 
 /// A file that is still in use is closed by the drop of its last user.

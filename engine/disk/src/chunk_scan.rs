@@ -1,11 +1,14 @@
 //! Reads the chunk files of one core on one drive for a start, and remembers those that the drive fails to read. Blocking.
 //!
 //! Such a file is left as it is until a later attempt has read it: a table written from a part of it would lose the other chunks.
+//! A file that the `inventory` names and the drive lacks is waited for in the same way.
 
 use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use logic::image::store::layout::{DATA_OFFSET, SLOT_BYTES};
+use logic::image::store::layout::{DATA_OFFSET, FILE_BYTES, SLOT_BYTES, drive_of};
 use logic::image::store::slot::Slot;
 use logic::seam::io::{ChunkFileStart, DriveId, FileId, Scanned};
 use proto::ids::CoreId;
@@ -14,6 +17,7 @@ use proto::limits::{BLOCK_BYTES, CHUNK_HEADER_BYTES};
 use crate::chunk_files::{self, ChunkFiles, ChunkOpenError, FoundChunkFile, SKIPS_MAX, failed};
 use crate::dir::{DataDir, chunk_files_in, core_dir_in};
 use crate::drives;
+use crate::inventory::{self, Inventory};
 use crate::repair::Repair;
 
 /// See the top of this file. Its methods return only errors that are not the device's fault.
@@ -23,6 +27,9 @@ pub struct ChunkScan {
     core: CoreId,
     drive: DriveId,
     unread: Option<BTreeSet<FileId>>, // `None` until they were listed
+    absent: BTreeSet<FileId>,
+    absent_drives: Vec<PathBuf>, // their entries in the inventory
+    unnoted: Vec<FileId>,        // the inventory lacks them
     /// The last read that the device failed.
     pub read_error: Option<ChunkOpenError>,
     /// A write or sync that the device failed. Nothing more may be confirmed on the drive then.
@@ -33,7 +40,17 @@ impl ChunkScan {
     /// Nothing is read yet.
     #[must_use]
     pub fn new(dir: Arc<DataDir>, core: CoreId, drive: DriveId) -> ChunkScan {
-        ChunkScan { dir, core, drive, unread: None, read_error: None, write_error: None }
+        ChunkScan {
+            dir,
+            core,
+            drive,
+            unread: None,
+            absent: BTreeSet::new(),
+            absent_drives: Vec::new(),
+            unnoted: Vec::new(),
+            read_error: None,
+            write_error: None,
+        }
     }
 
     /// How far it has come.
@@ -41,8 +58,9 @@ impl ChunkScan {
     pub fn scanned(&self) -> Scanned {
         match self.unread.as_ref().map(BTreeSet::last) {
             None => Scanned::Nothing,
-            Some(Some(&last)) => Scanned::Partly { last },
-            Some(None) => Scanned::All,
+            Some(Some(&last)) => Scanned::Partly { last: self.absent.last().map_or(last, |&other| last.max(other)) },
+            Some(None) if self.absent.is_empty() && self.absent_drives.is_empty() => Scanned::All,
+            Some(None) => Scanned::Incomplete { last: self.absent.last().copied() },
         }
     }
 
@@ -57,10 +75,49 @@ impl ChunkScan {
                 is_ours.and_then(|()| chunk_files_in(self.drive, &core_dir)).map_err(failed(&core_dir, "list it"));
             if let Some(files) = note(&mut self.read_error, listed)? {
                 note(&mut self.write_error, chunk_files::tidy(&core_dir))?;
-                self.unread = Some(files.into_iter().collect());
+                self.compare(files.into_iter().collect());
             }
+        } else {
+            // A shorter one is still being copied.
+            let view = self.dir.view();
+            let is_back = |file: &FileId| {
+                fs::metadata(view.chunk_path(self.core, *file)).is_ok_and(|found| found.len() >= FILE_BYTES)
+            };
+            self.unread.get_or_insert_default().extend(self.absent.extract_if(.., is_back));
         }
         Ok(self.unread.iter().flatten().copied().collect())
+    }
+
+    /// The first file that is absent.
+    #[must_use]
+    pub fn first_absent(&self) -> Option<PathBuf> {
+        self.absent.first().map(|file| self.dir.view().chunk_path(self.core, *file))
+    }
+
+    /// Brings the inventory up to date with the files that were listed. With `forgets`, nothing is absent afterwards.
+    pub fn take_stock(&mut self, forgets: bool) {
+        let entry = |file| inventory::entry_of_file(self.dir.view(), self.core, file);
+        self.unnoted.drain(..).for_each(|file| _ = inventory::add(&entry(file)));
+        if forgets {
+            let entries = std::mem::take(&mut self.absent).into_iter().map(entry).chain(self.absent_drives.drain(..));
+            entries.for_each(|entry| _ = fs::remove_file(entry));
+        }
+    }
+
+    /// Finds what is absent. The data directory also answers for drives that the node no longer has.
+    fn compare(&mut self, listed: BTreeSet<FileId>) {
+        let view = self.dir.view();
+        let Inventory { files, absent_drives } = Inventory::read(view, self.core);
+        let is_known = |drive: DriveId| view.drives().any(|(other, _)| other == drive);
+        let is_ours = |drive: DriveId| drive == self.drive || self.drive == DriveId(0) && !is_known(drive);
+        let (noted, elsewhere): (BTreeSet<FileId>, BTreeSet<FileId>) =
+            files.into_iter().filter(|file| is_ours(drive_of(*file))).partition(|file| drive_of(*file) == self.drive);
+        self.absent = &noted - &listed;
+        self.unnoted = listed.difference(&noted).copied().collect();
+        let drives = absent_drives.iter().filter(|(drive, _)| is_ours(*drive));
+        self.absent_drives = drives.map(|(drive, id)| inventory::entry_of_drive(view, self.core, *drive, id)).collect();
+        self.absent_drives.extend(elsewhere.into_iter().map(|file| inventory::entry_of_file(view, self.core, file)));
+        self.unread = Some(listed);
     }
 
     /// Reads and syncs one of them; `None` if the device fails. With `skips_errors`, the chunks that begin in unreadable blocks are lost.

@@ -13,6 +13,7 @@
 //! snapshots/ballast         space for the next snapshot: given up when the disk is full
 //! core-<n>/<16 digits>.chk  chunk files of core n
 //! core-<n>/scrub            how far its scrub has come
+//! inventory/                what the node has had: see `inventory`, `generations` and `last_start`
 //! before-rejoin-<n>/        old contents, moved there when the node rejoined the cluster (`set_aside`); only `helio salvage` reads it
 //! ```
 //! Invariants:
@@ -33,6 +34,7 @@ use crate::error::is_device_fault;
 use crate::reading;
 
 pub(crate) const LOCK: &str = "LOCK";
+pub(crate) const INVENTORY: &str = "inventory";
 const MARKER: &str = "HELIOGRAPH";
 const MARKER_NEW: &str = "HELIOGRAPH.new";
 const IDENTITY: &str = "identity";
@@ -360,6 +362,12 @@ impl DataDirView {
         self.path.join(VOTE)
     }
 
+    /// The marker.
+    #[must_use]
+    pub fn marker_path(&self) -> PathBuf {
+        self.path.join(MARKER)
+    }
+
     /// The node's identity.
     #[must_use]
     pub fn identity_path(&self) -> PathBuf {
@@ -586,7 +594,7 @@ fn first_foreign(path: &Path) -> Result<Content, DirError> {
         let name = entry.map_err(system(path, "list it"))?.file_name();
         let text = name.to_string_lossy();
         // What an interrupted `make_parts` leaves.
-        let made_by_us = [LOCK, MARKER_NEW, LOG, SNAPSHOTS, LOST_AND_FOUND].contains(&text.as_ref())
+        let made_by_us = [LOCK, MARKER_NEW, LOG, SNAPSHOTS, INVENTORY, LOST_AND_FOUND].contains(&text.as_ref())
             || [CORE, SET_ASIDE].iter().any(|start| text.starts_with(start));
         if [IDENTITY, VOTE].contains(&text.as_ref()) && path.join(LOG).is_dir() {
             return Err(DirError::MarkerDamaged { path: path.join(MARKER) });

@@ -3,6 +3,7 @@
 //! ```text
 //! LOCK                      as in the data directory
 //! HELIOGRAPH-DRIVE          marker: format, node, id (text, see `Marker`)
+//! GENERATION                see `generations`
 //! core-<n>/<16 digits>.chk  chunk files of core n
 //! before-rejoin-<n>/        old chunk files (`set_aside`); only `helio salvage` reads it
 //! ```
@@ -21,9 +22,12 @@ use std::path::{Path, PathBuf};
 
 use logic::seam::io::DriveId;
 use proto::ids::{CoreId, NodeId};
+use proto::limits::DRIVES_MAX;
 
 use crate::dir::{self, DataDir, DataDirView, DirError, Drive, system};
 use crate::error::is_device_fault;
+use crate::generations::{self, GENERATION, Outdated};
+use crate::inventory::{self, Inventory};
 use crate::{machine, reading, set_aside};
 
 const MARKER: &str = "HELIOGRAPH-DRIVE";
@@ -31,7 +35,8 @@ const MARKER_NEW: &str = "HELIOGRAPH-DRIVE.new";
 /// A marker is smaller than this.
 const MARKER_BYTES_MAX: u64 = 4096;
 /// What forgetting a drive means, for messages.
-const FORGETTING: &str = "its images are then fetched from other nodes, and those that only it had are lost";
+const FORGETTING: &str =
+    "its images are then fetched from other nodes, and `helio status` counts those that only it had";
 
 /// The drives that a start asks for.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +45,8 @@ pub struct Wanted<'a> {
     pub paths: &'a [PathBuf],
     /// The ids of drives that are given up.
     pub forget: &'a [String],
+    /// The ids of drives that are used although they, or the data directory, are outdated.
+    pub accept: &'a [String],
     /// The node rejoins its cluster: chunk files of its former data directory are set aside.
     pub rejoins: bool,
 }
@@ -65,6 +72,32 @@ pub enum DriveError {
     )]
     NotNamed {
         /// Where it was.
+        path: PathBuf,
+        /// Its id.
+        id: String,
+    },
+    /// It was copied before the node last wrote to it.
+    #[error(
+        "{path}: is an outdated copy of this node's drive, and lacks images: name or mount the current one. If that is \
+         lost for good, start the node once with --accept-outdated {id}: `helio status` then counts the images that \
+         are missing"
+    )]
+    Outdated {
+        /// The drive.
+        path: PathBuf,
+        /// Its id.
+        id: String,
+    },
+    /// The data directory was copied before the node last wrote to this drive.
+    #[error(
+        "{data}: is outdated: its drive {path} has newer images, which a start would overwrite. Use the current data \
+         directory. If that is lost for good, save the images with `helio salvage`; then start a node of a cluster \
+         with --rejoin, and a single node once with --accept-outdated {id}"
+    )]
+    DataOutdated {
+        /// The data directory.
+        data: PathBuf,
+        /// The drive.
         path: PathBuf,
         /// Its id.
         id: String,
@@ -117,9 +150,7 @@ pub enum DriveError {
         found: PathBuf,
     },
     /// A part of a listed drive is gone.
-    #[error(
-        "{part}: is missing from its drive: restore it. If you cannot, create it empty: its images are then fetched from other nodes"
-    )]
+    #[error("{part}: is missing from its drive: restore it. If you cannot, create it empty: {FORGETTING}")]
     PartMissing {
         /// The missing part.
         part: PathBuf,
@@ -143,6 +174,12 @@ pub fn check(data: &Path, node: NodeId, wanted: Wanted<'_>) -> Result<(), DriveE
 #[must_use]
 pub fn is_drive(path: &Path) -> bool {
     path.join(MARKER).exists()
+}
+
+/// Whether a drive has chunk files. Blocking.
+#[must_use]
+pub fn has_images(path: &Path) -> bool {
+    is_drive(path) && matches!(first_content(path), Ok(Some(_)))
 }
 
 /// The error of the device, if `path` is a listed drive of this data directory and fails. Blocking.
@@ -185,6 +222,15 @@ impl DataDir {
         // Check again under the locks: another node may have taken an empty directory meanwhile.
         judge(view.path(), view.node(), Some(&view), wanted)?;
         kept.iter().try_for_each(|drive| unless_failing(make_parts(&drive.path, view.cores())).map(drop))?;
+        let is_kept = |drive: &&Drive| kept.iter().any(|other| other.id == drive.id);
+        let forgotten = view.listed().iter().filter(|drive| !is_kept(drive));
+        let outdated = kept.iter().filter(|drive| {
+            generations::compare(&view, &drive.id, &drive.path) == Some(Outdated::Drive) && !wanted.rejoins
+        });
+        for drive in forgotten.chain(outdated) {
+            inventory::add_absent_drive(&view, drive.number, &drive.id).map_err(system(view.path(), "write to it"))?;
+        }
+        let absent = absent_drives(&view);
         for path in new {
             if let Some(folder) = set_aside::chunk_files(&path)? {
                 tracing::warn!(folder = %folder.display(), "set aside the images of the former data directory");
@@ -195,16 +241,23 @@ impl DataDir {
             dir::replace_file(&target, &path.join(MARKER_NEW), marker.encode().as_bytes())
                 .map_err(system(&target, "write it"))?;
             let is_free = |number: &DriveId| kept.iter().all(|drive| drive.number != *number);
-            let number = (1..).map(DriveId).find(is_free).expect("there are few drives");
+            let free = || (1..DRIVES_MAX as u64).map(DriveId).filter(is_free);
+            // A drive that was forgotten may come back.
+            let unused = free().find(|number| absent.iter().all(|drive| drive.number != *number));
+            let number = unused.or_else(|| free().next()).expect("there are few drives");
             tracing::info!(drive = %path.display(), "added a drive");
             kept.push(Drive { number, id: marker.id, path });
         }
         kept.sort_by_key(|drive| drive.number);
         self.set_drives(kept, locks)?;
+        for drive in self.view().listed().iter().filter(|drive| wanted.accept.contains(&drive.id)) {
+            tracing::warn!("--accept-outdated {}: leave it out of the next start", drive.id);
+            generations::advance(self.view(), drive.number).map_err(system(&drive.path, "write to it"))?;
+        }
         for id in wanted.forget {
             match view.listed().iter().find(|drive| drive.id == *id) {
                 Some(drive) => {
-                    tracing::warn!(drive = %drive.path.display(), "gave up a drive: fetching its images from other nodes")
+                    tracing::warn!(drive = %drive.path.display(), "forgot a drive: fetching its images from other nodes")
                 }
                 None => tracing::warn!("--forget-drive {id} has no effect, this node has no such drive: leave it out"),
             }
@@ -222,6 +275,8 @@ struct Judged {
 fn judge(data: &Path, node: NodeId, view: Option<&DataDirView>, wanted: Wanted<'_>) -> Result<Judged, DriveError> {
     let listed = view.map_or(&[][..], DataDirView::listed);
     let (mut kept, mut new) = (Vec::<Drive>::new(), Vec::new());
+    let mut returning = view.map(absent_drives).unwrap_or_default();
+    returning.retain(|drive| listed.iter().all(|other| other.number != drive.number));
     let mut seen = vec![data.to_owned()];
     for path in wanted.paths {
         let path = std::path::absolute(path).map_err(system(path, "resolve it"))?;
@@ -238,7 +293,7 @@ fn judge(data: &Path, node: NodeId, view: Option<&DataDirView>, wanted: Wanted<'
         if let Some(marker) = marker.as_ref().filter(|marker| marker.node != node.0) {
             return Err(DriveError::OtherNode { path, found: marker.node, node: node.0 });
         }
-        match listed.iter().find(|drive| Some(&drive.id) == id) {
+        match listed.iter().chain(&returning).find(|drive| Some(&drive.id) == id) {
             Some(drive) if wanted.forget.contains(&drive.id) => return Err(DriveError::StillThere { path }),
             Some(drive) => kept.push(Drive { path, ..drive.clone() }),
             None => new.push((path, marker.is_some())),
@@ -252,6 +307,14 @@ fn judge(data: &Path, node: NodeId, view: Option<&DataDirView>, wanted: Wanted<'
         } else {
             DriveError::NotNamed { path, id }
         });
+    }
+    for Drive { id, path, .. } in kept.iter().filter(|drive| !wanted.rejoins && !wanted.accept.contains(&drive.id)) {
+        let (id, path) = (id.clone(), path.clone());
+        match view.and_then(|view| generations::compare(view, &id, &path)) {
+            Some(Outdated::Drive) => return Err(DriveError::Outdated { path, id }),
+            Some(Outdated::DataDirectory) => return Err(DriveError::DataOutdated { data: data.to_owned(), path, id }),
+            None => {}
+        }
     }
     let cores = 0..view.map_or(0, DataDirView::cores);
     let mut parts = cores.flat_map(|core| kept.iter().map(move |drive| dir::core_dir_in(&drive.path, CoreId(core))));
@@ -269,6 +332,13 @@ fn judge(data: &Path, node: NodeId, view: Option<&DataDirView>, wanted: Wanted<'
         }
     }
     Ok(Judged { kept, new: new.into_iter().map(|(path, _)| path).collect() })
+}
+
+/// The drives whose chunks some core still misses. They have no paths.
+fn absent_drives(view: &DataDirView) -> Vec<Drive> {
+    let drives = (0..view.cores()).flat_map(|core| Inventory::read(view, CoreId(core)).absent_drives);
+    let drives = drives.filter(|(number, _)| (1..DRIVES_MAX as u64).contains(&number.0));
+    drives.map(|(number, id)| Drive { number, id, path: PathBuf::new() }).collect()
 }
 
 /// Whether two paths lead to one directory, or one into the other. They need not exist yet.
@@ -294,7 +364,7 @@ fn first_content(path: &Path) -> Result<Option<PathBuf>, DirError> {
     for entry in entries {
         let entry = entry.map_err(system(path, "list it"))?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        let is_nothing = [dir::LOCK, MARKER, MARKER_NEW, dir::LOST_AND_FOUND].contains(&name.as_str())
+        let is_nothing = [dir::LOCK, MARKER, MARKER_NEW, GENERATION, dir::LOST_AND_FOUND].contains(&name.as_str())
             || name.starts_with(dir::SET_ASIDE)
             || name.starts_with(dir::CORE) && !set_aside::holds(&entry.path())?;
         if !is_nothing {

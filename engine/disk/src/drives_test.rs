@@ -10,7 +10,7 @@ fn start(root: &Path, words: &str) -> Result<DataDir, DriveError> {
     let names = words.split_whitespace().filter(|word| !word.starts_with(['-', '!']));
     let paths: Vec<PathBuf> = names.map(|name| root.join(name)).collect();
     let forget: Vec<String> = words.split(' ').filter_map(|word| Some(word.strip_prefix('-')?.to_owned())).collect();
-    let wanted = Wanted { paths: &paths, forget: &forget, rejoins: words.contains('!') };
+    let wanted = Wanted { paths: &paths, forget: &forget, rejoins: words.contains('!'), accept: &[] };
     check(&root.join("data"), NodeId(1), wanted)?;
     let mut dir = DataDir::open(&root.join("data"), NodeId(1), 2, true)?;
     dir.attach(wanted).map(|()| dir)
@@ -73,11 +73,13 @@ fn absent_drive_is_refused_until_it_is_forgotten_by_its_id() {
     refused(root, "a b !", "mount it");
     assert!(DataDir::is_empty(&root.join("a")));
     drop(start(root, &format!("a b -{id}")).unwrap());
-    assert_eq!(listed(root), "0=data 1=a 2=b");
-    refused(root, "a b away", "If this drive was given up, empty it");
+    assert_eq!(listed(root), "0=data 2=b 3=a");
     // A flag that stays in the command does not give up the replacement.
-    fs::remove_dir_all(root.join("a")).unwrap();
+    fs::rename(root.join("a"), root.join("other")).unwrap();
     refused(root, &format!("a b -{id}"), "mount it");
+    // The number of the forgotten drive was kept free, so its images can be used again.
+    drop(start(root, "other b away").unwrap());
+    assert_eq!(listed(root), "0=data 1=away 2=b 3=other");
 }
 
 #[test]

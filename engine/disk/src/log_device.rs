@@ -10,10 +10,11 @@
 //! - A segment appears under its name only when it is complete: full length, zeros, header, durable.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
 use std::io;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -82,6 +83,7 @@ struct Device {
     method: Method,
     // Segments that nobody writes, mapped for reading.
     maps: RefCell<BTreeMap<SegmentId, Arc<SegmentMap>>>,
+    segments: RefCell<BTreeSet<SegmentId>>, // that should exist
     flushing: Cell<bool>,
     // The ring of round identifiers exists.
     has_rounds: Cell<bool>,
@@ -113,6 +115,7 @@ impl LogDevice {
             dir: files.dir,
             segment_bytes,
             method,
+            segments: RefCell::new(files.segments.keys().copied().collect()),
             maps: RefCell::new(files.segments),
             flushing: Cell::new(false),
             has_rounds: Cell::new(has_rounds),
@@ -162,7 +165,17 @@ impl LogDevice {
             Method::Direct(direct) => direct.adopt_prepared(segment, &header[..]).await?,
             Method::Mmap(mapped) => mapped.adopt_prepared(segment).await?,
         }
+        device.segments.borrow_mut().insert(segment);
         Ok(Ok(()))
+    }
+
+    /// The files that the next start needs.
+    #[must_use]
+    pub fn paths(&self) -> Vec<PathBuf> {
+        let device = &*self.device;
+        let segments = device.segments.borrow();
+        let rounds = device.has_rounds.get().then(|| device.dir.rounds_path());
+        segments.iter().map(|segment| device.dir.segment_path(*segment)).chain(rounds).collect()
     }
 
     /// Removes the segments below `end`, which are not needed any more, but keeps one for reuse. The oldest go first, so that a
@@ -202,6 +215,7 @@ impl LogDevice {
     /// Closes segments that are not used any more.
     fn forget(&self, is_gone: impl Fn(SegmentId) -> bool) {
         let device = &*self.device;
+        device.segments.borrow_mut().retain(|segment| !is_gone(*segment));
         device.maps.borrow_mut().retain(|segment, _| !is_gone(*segment));
         match &device.method {
             Method::Direct(direct) => direct.forget(is_gone),

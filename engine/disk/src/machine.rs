@@ -210,8 +210,18 @@ pub fn memlock_limit() -> io::Result<u64> {
 }
 
 /// Bytes that an ordinary user may still take on the filesystem of `path`.
-#[allow(unsafe_code, clippy::useless_conversion, reason = "the fields have other widths on other architectures")]
+#[allow(clippy::useless_conversion, reason = "the fields have other widths on other architectures")]
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
+    statvfs(path).map(|stat| u64::from(stat.f_bavail) * u64::from(stat.f_frsize))
+}
+
+/// Whether a filesystem can make no more files. One that counts none makes them as needed.
+pub fn lacks_inodes(path: &Path) -> io::Result<bool> {
+    statvfs(path).map(|stat| stat.f_files > 0 && stat.f_favail == 0)
+}
+
+#[allow(unsafe_code)]
+fn statvfs(path: &Path) -> io::Result<libc::statvfs> {
     let path = std::ffi::CString::new(path.as_os_str().as_bytes()).map_err(io::Error::other)?;
     // SAFETY: all zeros is a valid value of this plain struct.
     let mut stat: libc::statvfs = unsafe { std::mem::zeroed() };
@@ -219,7 +229,7 @@ pub fn free_bytes(path: &Path) -> io::Result<u64> {
     if unsafe { libc::statvfs(path.as_ptr(), &mut stat) } != 0 {
         return Err(io::Error::last_os_error());
     }
-    Ok(u64::from(stat.f_bavail) * u64::from(stat.f_frsize))
+    Ok(stat)
 }
 
 /// Whether new files in this directory are exempt from copy on write (`chattr +C`).

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use proto::ids::CoreId;
 
-use crate::dir::{CORE, DataDir, DirError, SET_ASIDE, core_dir_in, make_part, sync_dir, system};
+use crate::dir::{CORE, DataDir, DirError, INVENTORY, SET_ASIDE, core_dir_in, make_part, sync_dir, system};
 
 impl DataDir {
     /// Moves everything that the node wrote into a new folder in the data directory, durably, and creates the parts of
@@ -26,6 +26,11 @@ impl DataDir {
                 sync_both(&drive, &folder)?;
                 tracing::warn!(folder = %folder.display(), "set aside the images on a drive");
             }
+        }
+        // It has no images, and the new directory must not miss those of the old one.
+        let inventory = view.path().join(INVENTORY);
+        if inventory.exists() {
+            fs::remove_dir_all(&inventory).map_err(system(&inventory, "remove it"))?;
         }
         let parts: Vec<PathBuf> = (0..view.cores())
             .map(|core| view.core_dir(CoreId(core)))

@@ -37,7 +37,7 @@ use proto::client::NodeStatus;
 use proto::condition::Condition;
 use proto::discards::Discard;
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, Incarnation, LogIndex, NodeId};
+use proto::ids::{Address, ClusterId, CoreId, Incarnation, LogIndex, NodeId};
 use proto::limits::SECTOR_BYTES;
 use proto::peer::{self, LeaderAnswer, PeerMessage};
 use proto::ring::Member;
@@ -58,12 +58,12 @@ use crate::group::snapshot::Preloaded;
 use crate::group::state::State;
 use crate::seam::bookmark::Progress;
 use crate::seam::context::Context;
-use crate::seam::io::{CoreNote, Effect, Input, Now, Ticket};
+use crate::seam::io::{CoreNote, Effect, Input, MachineFaults, Now, Ticket};
 use crate::seam::limits::{EXPIRY_AGAIN_US, EXPIRY_US, FAREWELL_US, GREETING_US};
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::Answer;
-use crate::seam::start::{Beginning, GroupStart, ShardConfig, StartError};
+use crate::seam::start::{Beginning, GroupStart, InitialMember, ShardConfig, StartError};
 use crate::seam::view::View;
 
 /// For a node whose data directory does not belong to the existing cluster.
@@ -82,6 +82,7 @@ pub(crate) struct Group {
     view: Arc<View>,                    // as last told to the cores
     reports: Reports,
     heard: Heard,
+    pub faults: MachineFaults,
     greeting_us: u64,    // when the next greeting, or request to return, is due
     expiry_us: u64,      // when the next look for ended sessions is due
     end_us: Option<u64>, // this node is to end, at this time at the latest
@@ -140,6 +141,7 @@ impl Group {
             view: Arc::default(),
             reports,
             heard: Heard::new(now),
+            faults: MachineFaults::default(),
             greeting_us: 0,
             expiry_us: now.mono_us + EXPIRY_US,
             end_us: None,
@@ -159,6 +161,12 @@ impl Group {
     /// The replicated state, once there is any.
     pub fn state(&self) -> Option<&State> {
         self.running().map(|running| &running.state).filter(|state| !state.ring().members().is_empty())
+    }
+
+    /// This node's cluster and incarnation, and the members that its log names. `None` until it is a member.
+    pub fn belonging(&self) -> Option<(ClusterId, Incarnation, Vec<InitialMember>)> {
+        let running = self.running()?;
+        Some((running.membership.cluster, running.membership.incarnation, running.recorded_members()))
     }
 
     /// See `View::shut_out`.
@@ -391,7 +399,10 @@ impl Group {
                 let (node, now) = (self.config.address.node, cx.now);
                 let status = || match &phase {
                     Phase::Running(running) => {
-                        (with_own_addresses(running.status(now), &self.config), running.condition())
+                        let mut condition = running.condition();
+                        condition.shortages.clone_from(&self.faults.shortages);
+                        condition.missing_files.clone_from(&self.faults.missing_files);
+                        (with_own_addresses(running.status(now), &self.config), condition)
                     }
                     _ => (
                         NodeStatus { node, version: self.config.version, ..NodeStatus::default() },

@@ -8,7 +8,7 @@ use proto::client::{ClientReply, ClientRequest, CoreStatus};
 use proto::counts::Counts;
 use proto::discards::{Discard, Discards};
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, Incarnation, LogIndex, NodeId, ObjectId};
+use proto::ids::{Address, ClusterId, CoreId, Incarnation, LogIndex, NodeId, ObjectId};
 use proto::peer::{LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::ring::Member;
 
@@ -32,7 +32,7 @@ use crate::seam::limits::REPORT_US;
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose, Requests};
-use crate::seam::start::{ChunkFileStart, DriveStart, GroupStart, ShardConfig, ShardStart, StartError};
+use crate::seam::start::{ChunkFileStart, DriveStart, GroupStart, InitialMember, ShardConfig, ShardStart, StartError};
 
 /// One core's logic.
 pub struct Shard {
@@ -192,6 +192,11 @@ impl Shard {
         self.stages.group.as_ref()?.state().map(|state| (state.applied(), state.digest()))
     }
 
+    /// See `Group::belonging`. Only on core 0.
+    pub fn belonging(&self) -> Option<(ClusterId, Incarnation, Vec<InitialMember>)> {
+        self.stages.group.as_ref()?.belonging()
+    }
+
     /// What was found at start, and what the node will do about it. Only on core 0, before the first step.
     pub fn forecast(&self) -> Option<Forecast> {
         self.stages.group.as_ref().map(Forecast::of)
@@ -315,6 +320,7 @@ impl Stages {
             }
             Input::FullThere { .. } => {}
             Input::Discarded(discards) => self.shell_discards = discards,
+            Input::MachineFaults(faults) => self.group.as_mut().expect("only core 0 is told").faults = faults,
             Input::End => self.group.as_mut().expect("only core 0 is asked").on_end(cx),
             Input::Tick => self.on_tick(cx),
             Input::Turn => {
@@ -395,7 +401,9 @@ impl Stages {
             ClientRequest::InboxCredit { credit } => self.delivery.on_credit(cx, &mut self.holder, conn, credit),
             ClientRequest::Ack { inbox, upto } => self.delivery.on_ack(cx, &mut self.holder, conn, inbox, upto),
             ClientRequest::InboxEnd { request } => self.delivery.on_end_ask(cx, conn, request),
-            ClientRequest::Drop { request, drop } => self.clients.ask(cx, conn, request, LeaderRequest::Drop(drop)),
+            ClientRequest::Drop { request, drop, witness } => {
+                self.clients.ask(cx, conn, request, LeaderRequest::Drop(drop, witness));
+            }
             ClientRequest::ChangeInbox { request, change, worker } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::ChangeInbox(change, worker));
             }
@@ -557,6 +565,9 @@ impl Stages {
                 self.delivery.on_unreachable(cx, node);
             }
         }
+        if cx.view.restored != older.restored {
+            self.clients.dismiss_all(cx);
+        }
         self.delivery.on_view(cx);
         self.relays.look(cx);
     }
@@ -575,6 +586,8 @@ impl Stages {
                 }
                 self.ask_finished(cx, images);
             }
+            CoreNote::Lost { image, index } => self.holder.on_lost(cx, image, index),
+            CoreNote::Wanted { objects } => self.holder.on_wanted(cx, &objects),
             CoreNote::Finished { images } => self.holder.on_finished(cx, &images),
             CoreNote::Holders { image, index, holders } => {
                 self.holder.on_holders(cx, image, index, holders.as_deref().unwrap_or_default());

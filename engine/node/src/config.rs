@@ -215,21 +215,30 @@ pub struct NodeConfig {
     /// Let other machines use plain HTTP, and connect although this node has no key. Without one, whoever reaches it can read and delete all images.
     #[arg(long)]
     pub insecure: bool,
-    /// Rejoin the cluster with a new data directory, because the old one is lost for good. Remains of the old one are
-    /// moved into a folder before-rejoin-N inside it. They must never be used again.
+    /// Rejoin the cluster with a new data directory, because the old one is lost or came from a snapshot. What it has
+    /// is moved into a folder before-rejoin-N inside it, and must never be used again.
     #[arg(long)]
     #[serde(skip)]
     pub rejoin: bool,
+    /// With --rejoin: go on although the directory may have the last copies of images.
+    #[arg(long, requires = "rejoin")]
+    #[serde(skip)]
+    pub lose: bool,
     /// Start a new node in an empty data directory. Without this flag, an empty directory counts as a volume that is
     /// not mounted. A directory that does not exist yet is created and needs no flag.
     #[arg(long, conflicts_with = "rejoin")]
     #[serde(skip)]
     pub new: bool,
-    /// Give up a drive that is lost or no longer named. Its images are fetched from other nodes; those that only it had
-    /// are lost. A start without the drive tells its id.
+    /// Start without a drive that is lost or no longer named. Its images are fetched from other nodes; those that only
+    /// it had wait for `helio cluster give-up`. A start without the drive tells its id.
     #[arg(long, value_name = "ID")]
     #[serde(skip)]
     pub forget_drive: Vec<String>,
+    /// Start although this drive and the data directory come from different times. A start without the flag tells the
+    /// id.
+    #[arg(long, value_name = "ID")]
+    #[serde(skip)]
+    pub accept_outdated: Vec<String>,
     /// The cluster that `join` leads to, once it is known.
     #[arg(skip)]
     #[serde(skip)]
@@ -292,6 +301,8 @@ impl Default for NodeConfig {
             data: PathBuf::new(),
             drives: Vec::new(),
             forget_drive: Vec::new(),
+            accept_outdated: Vec::new(),
+            lose: false,
             client: CLIENT_ADDRESS_DEFAULT.to_owned(),
             peer: PEER_ADDRESS_DEFAULT.to_owned(),
             advertise_client: String::new(),
@@ -503,7 +514,7 @@ impl NodeConfig {
 
     /// The further drives that a start asks for.
     pub(crate) fn wanted_drives(&self) -> Wanted<'_> {
-        Wanted { paths: &self.drives, forget: &self.forget_drive, rejoins: self.rejoin }
+        Wanted { paths: &self.drives, forget: &self.forget_drive, accept: &self.accept_outdated, rejoins: self.rejoin }
     }
 
     /// The CPU of each event loop; none if they are not pinned.

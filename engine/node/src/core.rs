@@ -23,7 +23,9 @@ pub(crate) mod waiting;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::future::Future;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -85,6 +87,8 @@ pub(crate) struct GroupFiles {
     pub(crate) small_writes: Queue<SmallWrite>,
     pub(crate) snapshots: SnapshotFiles,
     pub(crate) snapshot_changes: Queue<SnapshotChange>,
+    /// The finished files of the snapshots.
+    pub(crate) snapshot_paths: RefCell<BTreeSet<PathBuf>>,
 }
 
 /// A write to one of the small files.

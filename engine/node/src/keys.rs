@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
+use client::health::AUTHORITY_DAYS;
 use client::{Credentials, KeyError, read_key_file};
 use link::{Accepted, KeyPair, Keys};
 use ring::digest::{SHA256, digest};
@@ -130,5 +131,11 @@ fn parse(node: NodeId, text: &str) -> Result<(KeyPair, Option<u64>), String> {
     else {
         return Err(format!("this key is not of node {0}: make one with `helio keys node {0}`", node.0));
     };
+    let authority_ms = credentials.authorities().iter().filter_map(|authority| valid_until_ms(authority)).min();
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let warn_from = now + Duration::from_secs(AUTHORITY_DAYS.unsigned_abs() * 86_400);
+    if authority_ms.is_some_and(|until_ms| Duration::from_millis(until_ms) < warn_from) {
+        tracing::warn!("the certificate authority expires soon, or has expired: see `helio status`");
+    }
     credentials.fault_of_certificate().map_or(Ok((pair, valid_until_ms(certificate))), Err)
 }

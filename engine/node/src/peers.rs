@@ -68,6 +68,11 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
             );
             return PeerWelcome::Refused { refusal: Refusal::NotPermitted, text };
         }
+        // `clones` asks in this way. Another cluster or incarnation is not the original of whoever asks.
+        let is_other = ours != hello.cluster || core.belonging.get().incarnation != hello.incarnation;
+        if hello.source == hello.target && hello.target == core.me && is_other {
+            return PeerWelcome::Refused { refusal: Refusal::NotMember, text: "this is another node".to_owned() };
+        }
         judge(hello, core.me, (ours, core.view().enabled), core.is_member(hello.source.node))
     };
     let link = match IncomingLink::welcome(accepted, judged).await {
@@ -163,6 +168,11 @@ fn is_of_log(message: &PeerMessage) -> bool {
     )
 }
 
+/// What every version answers to a hello from its own node id. A clone knows itself by it.
+pub(crate) fn text_of_twin(node: NodeId) -> String {
+    format!("this is {node} already; give each node an id of its own")
+}
+
 fn text_of_keyless(node: NodeId) -> String {
     format!(
         "the nodes of this cluster have keys: start {node} with --key and the file that `helio keys node {}` makes",
@@ -184,8 +194,7 @@ fn judge(hello: &PeerHello, me: Address, (ours, enabled): (ClusterId, Version), 
         return refused(Refusal::NotMember, text);
     }
     if hello.source.node == me.node {
-        let text = format!("this is {} already; give each node an id of its own", me.node);
-        return refused(Refusal::NotMember, text);
+        return refused(Refusal::NotMember, text_of_twin(me.node));
     }
     // One that names this cluster is about to join it, or has joined and this node does not know yet.
     let is_expected = ours != ClusterId::UNKNOWN && hello.cluster == ours;
@@ -232,7 +241,7 @@ mod tests {
     fn hello() -> PeerHello {
         PeerHello {
             version_min: 1,
-            version_max: 9,
+            version_max: PROTOCOL_VERSION_MAX,
             cluster: OURS,
             source: Address { node: NodeId(2), core: CoreId(3) },
             incarnation: Incarnation(1),

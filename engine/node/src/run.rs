@@ -1,6 +1,8 @@
 //! Starts a node, keeps it running, and ends all of it.
 
 mod effects;
+mod generations;
+mod machine_watch;
 mod mesh;
 mod missing;
 mod peer_limit;
@@ -10,6 +12,7 @@ mod store;
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,7 +20,7 @@ use std::time::{Duration, Instant};
 use disk::descriptors::{self, Connections};
 use disk::log_device::FlushMethod;
 use disk::machine::Severity;
-use disk::{DataDir, drives};
+use disk::{DataDir, drives, last_start};
 use executor::{JoinHandle, OwnCpu};
 use link::{Bound, Keys, ListenError};
 
@@ -25,6 +28,7 @@ use logic::seam::start::{Beginning, InitialMember, ShardConfig};
 use proto::ids::{Address, CoreId, NodeId};
 use proto::versions::Version;
 
+use self::generations::Generations;
 use self::start::{CoreListeners, CoreStart, run_core};
 use crate::clients::guests::Guests;
 use crate::config::{FlushChoice, NodeConfig, Sizes, resolve};
@@ -139,7 +143,10 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     drives::check(&config.data, config.node_id(), config.wanted_drives()).map_err(NodeError::of_drive)?;
     check_machine(&config, cores, is_new)?;
     let dir = Arc::new(match config.rejoin {
-        true => rejoin::open(&config, cores)?,
+        true => match rejoin::open(&config, cores, &stop)? {
+            Some(dir) => dir,
+            None => return Ok(()),
+        },
         false => open(&config, cores)?,
     });
     tracing::info!(node = config.node, data = %config.data.display(), cores, "starting");
@@ -152,8 +159,13 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     }
     let ending = Ending::new(stop);
     let keys = key.as_ref().map(KeyFile::keys);
-    let handles = start_cores(&config, cores, &dir, listeners, keys, &ending)?;
+    let clock = Clock::start();
+    let writes = Writes::new(clock, dir.view().drives().map(|(drive, _)| drive));
+    let handles = start_cores(&config, &dir, listeners, keys, (clock, &writes), &ending)?;
+    last_start::note(dir.view(), config.rejoin);
+    let generations = Generations::start(&dir, &writes).map_err(|error| ending.fail(error));
     let ended = watch(handles, key.as_mut(), &ending);
+    drop(generations);
     tracing::info!(node = config.node, "stopped");
     ending.take_failure().map_or(ended, Err)
 }
@@ -211,14 +223,15 @@ struct CoreThread {
 /// Starts all cores or none.
 fn start_cores(
     config: &NodeConfig,
-    cores: u16,
     dir: &Arc<DataDir>,
     listeners: Listeners,
     keys: Option<Keys>,
+    (clock, writes): (Clock, &Writes),
     ending: &Ending,
 ) -> Result<Vec<CoreThread>, NodeError> {
-    let (clock, start) = (Clock::start(), draw()?[0]);
-    let writes = Writes::new(clock, dir.view().drives().map(|(drive, _)| drive));
+    let cores = dir.view().cores();
+    let start = draw()?[0];
+    let directory = last_start::fingerprint(dir.view());
     let new_files = NewFiles::new(dir.view().drives().map(|(drive, _)| drive));
     let connections = connections(config, dir)?;
     let of_clients = ConnectionCounts::new(connections_a_client(config, connections.clients));
@@ -240,7 +253,7 @@ fn start_cores(
         let own_cpu = own_cpus.get(usize::from(core)).map(|&cpu| OwnCpu { cpu, polls: config.poll });
         let core_start = CoreStart {
             cpus: own_cpu.zip(other_cpus.clone()),
-            config: shard_config(config, core, cores)?,
+            config: shard_config(config, core, cores, directory)?,
             cluster: config.cluster,
             dir: dir.clone(),
             flush: flush_method(config.flush),
@@ -252,6 +265,7 @@ fn start_cores(
             start,
             listeners: listeners.take(),
             keys: keys.clone(),
+            key_file: config.key_file().map(Path::to_owned),
             connections: of_clients.clone(),
             client_percent: config.client_percent,
             ready: ready_sender.clone(),
@@ -327,7 +341,7 @@ fn connections_a_client(config: &NodeConfig, clients_max: u64) -> usize {
     usize::try_from(clients_max * u64::from(config.client_percent) / 100).unwrap_or(usize::MAX)
 }
 
-fn shard_config(config: &NodeConfig, core: u16, cores: u16) -> Result<ShardConfig, NodeError> {
+fn shard_config(config: &NodeConfig, core: u16, cores: u16, directory: u64) -> Result<ShardConfig, NodeError> {
     let members = config.members_or_self().into_iter().map(|member| InitialMember {
         node: NodeId(member.node),
         client_address: member.client,
@@ -337,6 +351,7 @@ fn shard_config(config: &NodeConfig, core: u16, cores: u16) -> Result<ShardConfi
         address: Address { node: config.node_id(), core: CoreId(core) },
         cores,
         entropy: draw()?,
+        directory,
         members: members.collect(),
         copies: config.copies,
         image_bytes_max: config.image_bytes_max,

@@ -1,6 +1,7 @@
 //! What a start checks and decides before any core runs.
 
 pub(crate) mod beginning;
+pub(crate) mod clones;
 pub(crate) mod join;
 pub(crate) mod obstacles;
 pub(crate) mod rejoin;

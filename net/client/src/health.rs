@@ -15,6 +15,7 @@ use proto::condition::Condition;
 pub use self::findings::Findings;
 pub use self::margin::{Obstacle, Survives};
 pub use self::trouble::{State, Trouble};
+pub use self::verdict::AUTHORITY_DAYS;
 
 /// The verdict on a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

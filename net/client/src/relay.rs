@@ -301,6 +301,7 @@ impl RelaySession {
             input: None,
             passes: false,
             output: 0,
+            witness: 0,
         };
         actions.push(Action::Send { link: up.link, request: ClientRequest::Begin(begin) });
     }

@@ -60,7 +60,7 @@ fn play(script: &str) -> String {
             ["accepted", place, ref names @ ..] => {
                 let full = names.iter().map(|&name| name.to_owned()).collect();
                 let (image, records, holders) = (image(place), vec![LogIndex(1)], Vec::new());
-                there(ClientReply::Accepted { image, records, holders, full })
+                there(ClientReply::Accepted { image, records, holders, full, timeline: 0 })
             }
             ["refused", place, reason] => {
                 there(ClientReply::Refused { image: image(place), refusal: refusal(reason), text: "no".to_owned() })
@@ -105,6 +105,7 @@ fn welcome_of_home() -> ClientReply {
         image_bytes_max: 1,
         credit: 1,
         enabled: Version::OWN,
+        restored: 0,
     }
 }
 

@@ -28,6 +28,7 @@ use proto::routes::{RouteChange, RoutePage};
 use proto::rules::Rules;
 use proto::search::{Found, Search};
 use proto::terms::{Secret, SignInStep, Terms};
+use proto::timelines::Timelines;
 use proto::workers::WorkerFacts;
 
 use crate::limits::{REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US, REQUESTS_MAX};
@@ -102,6 +103,12 @@ pub enum Question {
     Routes(String, bool),
     /// Changes a route.
     ChangeRoute(RouteChange),
+    /// As `Drop`, with the `Witness::digest` of its last image.
+    DropSeen(InboxDrop, u64),
+    /// All timelines of the cluster. Only for a node of `Version::TIMELINES`.
+    Timelines,
+    /// Only the newest one that the node knows.
+    Timeline,
 }
 
 /// The answer to a question.
@@ -153,6 +160,8 @@ pub enum Answer {
     Routes(RoutePage),
     /// To `Work` that asks for a batch.
     Leased(Leases),
+    /// To `Timelines` and `Timeline`.
+    Timelines(Timelines),
 }
 
 /// An input of a request session.
@@ -304,6 +313,7 @@ impl RequestSession {
             (Question::Register(name, _), _) => check_receiver(name).err().map(invalid),
             (
                 Question::Drop(InboxDrop { name, .. })
+                | Question::DropSeen(InboxDrop { name, .. }, _)
                 | Question::ChangeInbox(InboxChange { name, .. })
                 | Question::Work(InboxChange { name, .. }, _)
                 | Question::Waiting(name, ..)
@@ -379,6 +389,9 @@ impl RequestSession {
                 let answer = if wants_terms { Answer::Keys(page, terms) } else { Answer::Grants(page) };
                 self.on_answer(request, answer, actions);
             }
+            ClientReply::Timelines { request, timelines, applied } => {
+                self.on_answer(request, Answer::Timelines(Timelines::new(timelines, applied)), actions);
+            }
             ClientReply::Seals { request, seals } => self.on_answer(request, Answer::Seals(seals), actions),
             ClientReply::Slip { request, slip } => self.on_answer(request, Answer::Slip(slip), actions),
             ClientReply::Findings { request, findings } => self.on_answer(request, Answer::Findings(findings), actions),
@@ -425,7 +438,8 @@ impl RequestSession {
                     | (Question::Keys(_), Answer::Keys(..))
                     | (Question::Restrict(_) | Question::SignIn(..), Answer::Probed(_))
                     | (Question::Inboxes(..), Answer::Inboxes(_))
-                    | (Question::Drop(_), Answer::Dropped(_))
+                    | (Question::Drop(_) | Question::DropSeen(..), Answer::Dropped(_))
+                    | (Question::Timelines | Question::Timeline, Answer::Timelines(_))
                     | (Question::Waiting(..) | Question::Watch(..), Answer::Waiting(_))
                     | (Question::Peek(..) | Question::PeekHistory(..), Answer::Peeked)
                     | (Question::Query(_), Answer::Findings(_))
@@ -553,7 +567,12 @@ impl RequestSession {
                 }
                 Question::Postpone(change) => ClientRequest::Postpone { request, postponement: change.clone() },
                 Question::Postponed(first) => ClientRequest::Postponed { request, first: *first },
-                Question::Drop(drop) => ClientRequest::Drop { request, drop: drop.clone() },
+                Question::Drop(drop) => ClientRequest::Drop { request, drop: drop.clone(), witness: 0 },
+                Question::DropSeen(drop, witness) => {
+                    ClientRequest::Drop { request, drop: drop.clone(), witness: *witness }
+                }
+                Question::Timelines => ClientRequest::Timelines { request, is_whole: true },
+                Question::Timeline => ClientRequest::Timelines { request, is_whole: false },
                 Question::Received(records, wait_ms) => {
                     ClientRequest::Received { request, records: records.clone(), wait_ms: *wait_ms }
                 }

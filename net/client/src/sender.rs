@@ -35,11 +35,12 @@ pub struct ImageJob {
 }
 
 /// The image of a pool of which a result or output is made.
-#[derive(Clone, Debug)]
-pub(crate) struct Input {
-    pub place: Box<PoolPlace>,
-    pub is_passed: bool, // the result shares its bytes
-    pub output: u32,     // see `Begin::output`
+#[derive(Clone, Debug, PartialEq)]
+pub struct Input {
+    pub(crate) place: Box<PoolPlace>,
+    pub(crate) is_passed: bool, // the result shares its bytes
+    pub(crate) output: u32,     // see `Begin::output`
+    pub(crate) witness: u64,    // see `Begin::witness`
 }
 
 /// The place of an image in the session of an idempotency key.
@@ -79,6 +80,8 @@ pub enum SenderInput {
     SubmitPass(ImageJob, Details, Box<PoolPlace>),
     /// Send a further output: see `Begin::output`. Only for a cluster that has enabled `Version::ROUTES`.
     SubmitOutput(ImageJob, Details, Box<PoolPlace>, u32),
+    /// Any of the last three, with the witness of its input.
+    SubmitOf(ImageJob, Details, Input),
     /// A node has said that the cluster has enabled this version.
     Enabled(Version),
     /// Forget this image: its bytes cannot be read any more. No later event names it.
@@ -148,6 +151,8 @@ pub enum SenderEvent {
         records: Vec<LogIndex>,
         /// Who has the bytes.
         holders: Vec<Holder>,
+        /// The timeline of its records; 0 if they have none.
+        timeline: u64,
     },
     /// The image was refused permanently. Finished. (With `NoSpace` and several receivers, those whose home had room
     /// may still get it, once. `NoSpace` ends only a first attempt: a later one cannot tell whether an earlier one will

@@ -83,9 +83,17 @@ impl Welcome {
     /// The facts, if `reply` is a welcome; else the reply as it was.
     pub fn from_reply(reply: ClientReply) -> Result<Welcome, Box<ClientReply>> {
         match reply {
-            ClientReply::Welcome { version, cluster, node, core, guide, image_bytes_max, credit, enabled } => {
-                Ok(Welcome { version, cluster, node, core, guide, image_bytes_max, credit, enabled })
-            }
+            ClientReply::Welcome {
+                version,
+                cluster,
+                node,
+                core,
+                guide,
+                image_bytes_max,
+                credit,
+                enabled,
+                restored: _,
+            } => Ok(Welcome { version, cluster, node, core, guide, image_bytes_max, credit, enabled }),
             other => Err(Box::new(other)),
         }
     }

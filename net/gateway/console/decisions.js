@@ -26,7 +26,7 @@ const TAKEN = "Nothing was changed: somebody else has decided this image, or is 
 export async function done(selection, image) {
   if (!await mayOverrule(image)) return undefined;
   return holding(selection, image, async () => {
-    const { images } = await change(selection, `images/${image.place}/done`);
+    const { images } = await change(selection, `images/${image.place}/done`, { proof: image.proof });
     if (images) rememberDone(selection, image);
     return images ? `${titleOf(image)} is done.` : TAKEN;
   });
@@ -114,7 +114,7 @@ export async function receivedUpTo(selection, image) {
   const hidden = older && selection.filter.size ? " That includes those which the filter hides." : "";
   const fate = selection.retains ? `moves to the history of “${name}”` : `is removed from “${name}” for good`;
   if (!await agrees(`Mark ${which} as received?`, `What is received ${fate}.${hidden}`, "Mark as received")) return undefined;
-  const query = new URLSearchParams({ inbox: state.inbox });
+  const query = new URLSearchParams({ inbox: state.inbox, proof: image.proof });
   await json(`v1/inboxes/${encodeURIComponent(name)}/ack?${query}`, { method: "POST", body: JSON.stringify({ upto: image.place }) });
   return `Received: ${which}.`;
 }

@@ -14,7 +14,7 @@ const COUNTS_MAX = 16;
 /**
  * @typedef {{ path?: string | null, modified?: string | number | null, content_type?: string | null, labels?: Record<string, string> }} Details
  * @typedef {Details & { place: number, from: string, name: string, bytes: number, accepted_ms: number, is_damaged: boolean, href: string,
- *   checksum: string, origin?: string | null, is_erased?: boolean, state?: string, since_ms?: number | null,
+ *   checksum: string, proof: string, origin?: string | null, is_erased?: boolean, state?: string, since_ms?: number | null,
  *   work?: { stage: string, attempts: number, reason: string } }} Image
  * @typedef {{ inbox: string, waiting: number, bytes: number, last_place: number, is_sealed: boolean,
  *   pool: { fresh: number, leased: number, waiting: number, failed: number } | null, images: Image[], next_past: number | null }} Findings

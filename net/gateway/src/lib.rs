@@ -36,6 +36,7 @@ pub use crate::console::signing_in::ConsoleToken;
 pub use crate::console::thumbnails::Decoder;
 pub use crate::s3::{S3Secret, S3SecretError};
 pub use crate::server::Plain;
+use crate::server::can_stop;
 use crate::server::guard::{self, Guard};
 pub use crate::server::https::{CertificateError, Certificates};
 use crate::server::probes::{self, Readiness};
@@ -183,6 +184,7 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
     let callers = Callers::new(options.clone(), connections_max, sizes);
     let guard = Arc::new(Guard::new(&names, certificates.clone(), has_keys));
     let readiness = Readiness::new(options.clone(), report.clone(), node.is_some());
+    let can_stop = can_stop::routes(report.clone(), node);
     let door = Arc::new(Door { callers, spool, options, node, waiting: waiting.clone(), report, metrics });
     let domains = Domains::new(&s3_domains, &names);
     let s3_guard = Arc::new(Guard::new(&names, certificates.clone(), has_keys).with_domains(domains.clone()));
@@ -191,7 +193,8 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
     let s3 = guarded(s3.unwrap_or_default(), s3_guard, readiness.clone(), has_keys);
     let apis = http::routes()
         .merge(tus::routes().with_state(Tus::new(door.clone(), address.port())))
-        .merge(console::routes(decoder, &sizes));
+        .merge(console::routes(decoder, &sizes))
+        .merge(can_stop);
     let doors = Doors {
         http: routes(apis, door, guard, readiness),
         s3,

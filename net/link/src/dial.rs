@@ -83,6 +83,11 @@ pub async fn connect(address: &str, patience: Duration, expected: Option<&Expect
     }))
 }
 
+/// Why a node refuses `hello`, or cannot be asked. `None` if it welcomes it; the connection is closed then.
+pub async fn refusal_of(address: &str, hello: &PeerHello, expected: Option<&Expected>) -> Option<DialError> {
+    open(address, hello, expected).await.err()
+}
+
 /// Connects, sends `hello` and reads the welcome.
 pub(crate) async fn open(address: &str, hello: &PeerHello, expected: Option<&Expected>) -> Result<Opened, DialError> {
     let connection = connect(address, CONNECT_TIMEOUT, expected).await?;

@@ -30,7 +30,7 @@ mod whereabouts;
 
 pub use connection::{Connection, ConnectionEnd};
 pub use credit::{CreditGuard, CreditMeter};
-pub use dial::{DialError, connect};
+pub use dial::{DialError, connect, refusal_of};
 pub use incoming::{IncomingLink, LinkError, LinkMessage};
 pub use limits::OutboxLimits;
 pub use listen::{Accepted, Bound, ListenError, Listener};

@@ -58,7 +58,7 @@ impl Expected {
     }
 
     /// This node of the same cluster.
-    pub(crate) fn node(keys: &Keys, node: NodeId) -> Expected {
+    pub fn node(keys: &Keys, node: NodeId) -> Expected {
         let name = ServerName::try_from(name_of_node(node)).expect("a word and a number make a name");
         Expected { config: keys.pair().client, name }
     }

@@ -12,7 +12,7 @@ from urllib.parse import quote, urlencode
 
 from ._details import Details, label_pairs, ns_of, text_of, type_of
 from ._door import Door
-from ._image import AnyImage, BaseImage, ImageOf
+from ._image import AnyImage, BaseImage, ImageOf, proof_of
 from ._reads import Reads, inbox_path
 from ._runtime import Body, Runtime
 from ._source import picture_of
@@ -85,7 +85,7 @@ async def waiting(
     door: Door, image_of: ImageOf[AnyImage], name: str, after: BaseImage | None, labels: Mapping[str, str] | None = None
 ) -> list[AnyImage]:
     wanted = urlencode(label_pairs(labels))
-    start = f"?inbox={after.inbox}&after={after.place}" if after else ""
+    start = f"?inbox={after.inbox}&after={after.place}{proof_of(after)}" if after else ""
 
     async def ask() -> dict[str, Any] | None:
         query = f"{start}{'&' if start else '?'}{wanted}" if wanted else start
@@ -108,7 +108,7 @@ async def acknowledge(door: Door, image: BaseImage) -> None:
         raise ValueError("this would also delete the images that the filter left out: list without `labels`, by `waiting`")
     await image._reads.check(door, image.place)
     text = json.dumps({"upto": image.place}).encode()
-    path = f"{inbox_path(image.receiver)}/ack?inbox={image.inbox}"
+    path = f"{inbox_path(image.receiver)}/ack?inbox={image.inbox}{proof_of(image)}"
     await door.json("POST", path, expects="received_upto", body=Body(len(text), lambda: [text]))
 
 

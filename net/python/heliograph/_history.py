@@ -12,7 +12,7 @@ from ._calls import Receipt, names_of
 from ._details import label_pairs, moment_of, ns_of
 from ._door import Door, Retries
 from ._errors import HeliographError
-from ._image import AnyImage, BaseImage, ImageOf
+from ._image import AnyImage, BaseImage, ImageOf, proof_of
 from ._reads import Reads, inbox_path
 from ._runtime import Body
 
@@ -159,15 +159,18 @@ async def erase(door: Door, image: Receipt | Trace | BaseImage) -> int:
 
 
 async def delete(door: Door, image: BaseImage) -> None:
-    await _count(door, "DELETE", f"{inbox_path(image.receiver)}/history/{image.place}?inbox={image.inbox}")
+    path = f"{inbox_path(image.receiver)}/history/{image.place}?inbox={image.inbox}"
+    await _count(door, "DELETE", path + proof_of(image))
 
 
 async def delete_waiting(door: Door, upto: BaseImage) -> int:
-    return await _count(door, "POST", f"{inbox_path(upto.receiver)}/drop?inbox={upto.inbox}&upto={upto.place}")
+    path = f"{inbox_path(upto.receiver)}/drop?inbox={upto.inbox}&upto={upto.place}"
+    return await _count(door, "POST", path + proof_of(upto))
 
 
 async def delete_retained(door: Door, upto: BaseImage) -> int:
-    return await _count(door, "DELETE", f"{inbox_path(upto.receiver)}/history?inbox={upto.inbox}&upto={upto.place}")
+    path = f"{inbox_path(upto.receiver)}/history?inbox={upto.inbox}&upto={upto.place}"
+    return await _count(door, "DELETE", path + proof_of(upto))
 
 
 def filter_pairs(wanted: Mapping[str, Any]) -> list[tuple[str, str]]:

@@ -31,6 +31,8 @@ class BaseImage:
 
     #: Its checked bytes, while a worker has them at hand.
     _prefetched: builtins.bytes | None = None
+    #: For a copy that an earlier release has pickled.
+    _proof = ""
 
     def __init__(self, helio: Client, page: Mapping[str, Any], facts: Mapping[str, Any], reads: Reads | None = None) -> None:
         self._door = helio._door
@@ -38,6 +40,7 @@ class BaseImage:
         self.receiver: str = page["name"]
         #: The id of the inbox. A name that is registered anew gets another one, whose places begin at 1 again.
         self.inbox: str = page["inbox"]
+        self._proof = facts.get("proof", "")
         self._reads = reads or Reads(page)
         self._is_read = self._is_saved = False
         self._is_light: bool = facts["bytes"] <= LIGHT_BYTES_MAX
@@ -139,3 +142,9 @@ class BaseImage:
     def _trouble(self) -> HeliographError | None:
         """What holds up its latest download, or did so until that was given up."""
         return self._progress.trouble()
+
+
+def proof_of(*images: BaseImage) -> str:
+    """The end of a query that names the places of these images. A restored cluster has other images there."""
+    proofs = ",".join(image._proof for image in images if image._proof)
+    return f"&proof={proofs}" if proofs else ""

@@ -11,6 +11,7 @@ from typing import Any
 from ._bundle import Bundles, Item
 from ._door import Door, is_key_refused
 from ._errors import ForeignError, HeliographError, StoppedError
+from ._image import proof_of
 from ._job import Job
 from ._log import Reminder
 from ._outage import Outages
@@ -49,7 +50,8 @@ class Results:
     async def deliver(self, door: Door, job: Job, parts: Sequence[Part], on_wait: Callable[[], None]) -> bool:
         """Finishes the image. False if it was already gone. Statuses 413 and 422 are the fault of this image alone."""
         if not parts:
-            await door.json("POST", job.lease.pool.path(f"images/{job.image.place}/done"), expects="images")
+            path = job.lease.pool.path(f"images/{job.image.place}/done") + proof_of(job.image)
+            await door.json("POST", path, expects="images")
         for part in parts:
             try:
                 if not await self._send(door, job, part, on_wait):
@@ -75,12 +77,14 @@ class Results:
         without_result = [job for job in jobs if job.parts == []]
         if len(without_result) > 1:
             path = pool.path("batch/done", places=",".join(str(job.image.place) for job in without_result))
+            path += proof_of(*(job.image for job in without_result))
             with contextlib.suppress(HeliographError), await door.once("POST", path) as answer:
                 await answer.document("images")
                 finished.update(without_result)
         items = {job: Item({"place": job.image.place, "query": job.parts[0].query}, job.parts[0].data) for job in jobs if job.parts}
         if len(items) > 1:
             path = pool.path("batch/results", **{"from": self._sender, "to": self.receivers})
+            path += proof_of(*(job.image for job in items))
             reply = await self._bundles.post(door, path, list(items.values()))
             for job, receipt in zip(items, reply.answers):
                 if receipt["status"] == 0:
@@ -104,7 +108,7 @@ class Results:
         to = self.receivers if part.to is None else part.to
         while True:
             route = {"from": self._sender, "to": to}
-            path = job.lease.pool.path(f"images/{job.image.place}/{part.endpoint}", **route)
+            path = job.lease.pool.path(f"images/{job.image.place}/{part.endpoint}", **route) + proof_of(job.image)
             try:
                 receipt = await offer_result(door, picture, f"{path}&{part.query}".rstrip("&"))
                 retries.on_progress()

@@ -3,6 +3,7 @@
 import { type Labels, labelQuery } from "./details.js";
 import type { Asking, Door } from "./door.js";
 import { HeliographError, ours } from "./errors.js";
+import { proofQuery, proofs } from "./proof.js";
 
 /** How a gateway without these routes refuses them. It takes a word after an inbox's name for a place. */
 const NO_ROUTE = /^(there is nothing here|this resource does not know|Invalid URL: Cannot parse)/;
@@ -175,16 +176,19 @@ export async function erase(door: Door, image: Accepted | Placed): Promise<numbe
   return count(door, "DELETE", `/v1/images/${encodeURIComponent(found.image)}?record=${found.record}&checksum=${found.checksum}`);
 }
 
-export function deleteOne(door: Door, { to, inbox, place }: Placed): Promise<number> {
-  return count(door, "DELETE", `${inboxPath(to)}/history/${place}?inbox=${inbox}`);
+export function deleteOne(door: Door, image: Placed): Promise<number> {
+  const { to, inbox, place } = image;
+  return count(door, "DELETE", `${inboxPath(to)}/history/${place}?inbox=${inbox}` + proofQuery(proofs.get(image)));
 }
 
-export function deleteWaiting(door: Door, { to, inbox, place }: Placed): Promise<number> {
-  return count(door, "POST", `${inboxPath(to)}/drop?inbox=${inbox}&upto=${place}`);
+export function deleteWaiting(door: Door, image: Placed): Promise<number> {
+  const { to, inbox, place } = image;
+  return count(door, "POST", `${inboxPath(to)}/drop?inbox=${inbox}&upto=${place}` + proofQuery(proofs.get(image)));
 }
 
-export function deleteRetained(door: Door, { to, inbox, place }: Placed): Promise<number> {
-  return count(door, "DELETE", `${inboxPath(to)}/history?inbox=${inbox}&upto=${place}`);
+export function deleteRetained(door: Door, image: Placed): Promise<number> {
+  const { to, inbox, place } = image;
+  return count(door, "DELETE", `${inboxPath(to)}/history?inbox=${inbox}&upto=${place}` + proofQuery(proofs.get(image)));
 }
 
 /** The answer of the first gateway that knows history. It does not wait for a cluster to be upgraded. */

@@ -4,6 +4,7 @@ import type { Door } from "./door.js";
 import { type Wanted, download, downloadBlocks } from "./download.js";
 import type { State } from "./history.js";
 import { safeName, safePath } from "./names.js";
+import { proofs } from "./proof.js";
 import { Reads } from "./reads.js";
 import { nextTurn } from "./time.js";
 
@@ -22,6 +23,7 @@ export const filtered = new WeakSet<Image>();
 /** An image as the gateway describes it. */
 export interface Facts {
   place: number;
+  proof?: string;
   from: string;
   name: string;
   path?: string | null;
@@ -93,6 +95,7 @@ export class Image {
   constructor(door: Door, page: Pick<Page, "name" | "inbox" | "filter">, facts: Facts, reads = newReads(door, page), signal?: AbortSignal) {
     this.#signal = signal;
     readsOf.set(this, reads);
+    proofs.set(this, facts.proof);
     this.to = page.name;
     this.inbox = page.inbox;
     this.#door = door;

@@ -17,6 +17,7 @@ import { warn } from "./log.js";
 import { Outages } from "./outages.js";
 import { isOutcome } from "./outcome.js";
 import { type Rules, poolPath, queryOf } from "./pools.js";
+import { proofQuery, proofs } from "./proof.js";
 import { type Replay, type Replaying, replay } from "./replay.js";
 import { SendQueue, type SendStream } from "./sending.js";
 import type { Source } from "./source.js";
@@ -286,10 +287,11 @@ export class Heliograph {
 /** The request that acknowledges an image. */
 function acknowledgement(image: Image): Parameters<Door["once"]> {
   const body = new TextEncoder().encode(JSON.stringify({ upto: image.place }));
-  return ["POST", `${inbox(image.to)}/ack?inbox=${image.inbox}`, { body, expects: "received_upto" }];
+  const path = `${inbox(image.to)}/ack?inbox=${image.inbox}${proofQuery(proofs.get(image))}`;
+  return ["POST", path, { body, expects: "received_upto" }];
 }
 
 /** The query for what follows an image in its inbox. */
 function following(image?: Image): string {
-  return image ? `?inbox=${image.inbox}&after=${image.place}` : "";
+  return image ? `?inbox=${image.inbox}&after=${image.place}${proofQuery(proofs.get(image))}` : "";
 }

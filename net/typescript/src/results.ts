@@ -7,6 +7,7 @@ import type { Input } from "./leasing.js";
 import { Reminder, warn } from "./log.js";
 import type { Part } from "./outcome.js";
 import { poolPath } from "./pools.js";
+import { proofQuery } from "./proof.js";
 import { pictureOf } from "./source.js";
 import { pause } from "./time.js";
 import { uploadResult } from "./upload.js";
@@ -51,7 +52,8 @@ export class Results {
   async deliver(input: Input, parts: readonly Part[], stop?: AbortSignal): Promise<boolean> {
     if (!parts.length) {
       this.#warnOfNoResult();
-      await input.door.json("POST", poolPath(this.#pool, `/images/${input.facts.place}/done`, { inbox: input.inbox }), { expects: "images" });
+      const path = poolPath(this.#pool, `/images/${input.facts.place}/done`, { inbox: input.inbox });
+      await input.door.json("POST", path + proofQuery(input.facts.proof), { expects: "images" });
     }
     for (const part of parts) {
       try {
@@ -82,7 +84,8 @@ export class Results {
     this.#warnOfNoResult();
     const { door, inbox } = inputs[0];
     const path = poolPath(this.#pool, "/batch/done", { inbox, places: inputs.map(({ facts }) => facts.place).join() });
-    return door.once("POST", path).then((answer) => answer.document("images")).then(() => inputs, () => []);
+    const proof = proofQuery(...inputs.map(({ facts }) => facts.proof));
+    return door.once("POST", path + proof).then((answer) => answer.document("images")).then(() => inputs, () => []);
   }
 
   /** Returns those that are finished. */
@@ -92,7 +95,8 @@ export class Results {
     const path = poolPath(this.#pool, "/batch/results", { inbox, from: await this.#sender(door), to: this.#to });
     const checksums = results.map(({ part }) => part.data && pictureOf(part.data).checksum);
     const items = results.map(({ input, part }, index): Item => ({ ...part, fields: { place: input.facts.place, checksum: checksums[index] } }));
-    const answers = (await this.#bundles.send(door, path, items)) ?? [];
+    const proof = proofQuery(...results.map(({ input }) => input.facts.proof));
+    const answers = (await this.#bundles.send(door, path + proof, items)) ?? [];
     return answers.flatMap(({ status, checksum }, index) =>
       status === 201 && checksum === (checksums[index] ?? checksum) ? results[index]!.input : [],
     );
@@ -109,7 +113,7 @@ export class Results {
     for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(pauseMs * 2, PAUSE_MS_MAX)) {
       const from = await this.#sender(door);
       const path = poolPath(this.#pool, `/images/${facts.place}/${part.endpoint}`, { inbox, from, to: part.to ?? this.#to }) + part.query;
-      const failure = await uploadResult(door, picture, path).then(() => undefined, ours);
+      const failure = await uploadResult(door, picture, path + proofQuery(facts.proof)).then(() => undefined, ours);
       if (!failure) break;
       if (failure.status === 404 ? failure instanceof ForeignError : ![403, 507].includes(failure.status)) throw failure;
       shift.end();

@@ -18,8 +18,9 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use client::{Description, PendingImage, Receipt, SendError, Sender, Track};
 use proto::error::Refusal;
-use proto::ids::LogIndex;
+use proto::ids::{ClusterId, LogIndex};
 use proto::routes::is_unrouted;
+use proto::timelines::Past;
 
 use crate::claims::Claims;
 use crate::connector::Connector;
@@ -68,6 +69,8 @@ pub struct Courier<'a> {
     is_cut_off: bool,      // the connection is to be made anew
     has_idle_tracks: bool, // perhaps
     has_unrouted: bool,    // perhaps: files that wait for a route to change
+    connections: u64,      // of the sender, at the last lookup
+    present: Option<Past>, // the same for the cluster
     forgot_at: Instant,
     moved_at: Instant,
 }
@@ -122,6 +125,8 @@ impl<'a> Courier<'a> {
             is_cut_off: false,
             has_idle_tracks: true,
             has_unrouted: false,
+            connections: 0,
+            present: None,
             forgot_at: Instant::now(),
             moved_at: Instant::now(),
         }
@@ -169,6 +174,7 @@ impl<'a> Courier<'a> {
 
     fn connect(&mut self) -> Result<(Sender, Lookup<'a>), Error> {
         let sender = self.connector.sender()?;
+        self.connections = sender.connections();
         let mut lookup = Lookup::new(self.connector.options(), &self.settings.to, sender.cluster())?;
         self.look_up(&mut lookup)?;
         Ok((sender, lookup))
@@ -177,10 +183,10 @@ impl<'a> Courier<'a> {
     /// Learns the destination. A cluster that does not answer is reported long before the query times out.
     fn look_up(&mut self, lookup: &mut Lookup<'_>) -> Result<(), Error> {
         let (alive, ended) = channel::<()>();
-        let mut destination = thread::scope(|scope| {
+        let (mut destination, timelines, present) = thread::scope(|scope| {
             let asking = scope.spawn(move || {
                 let _alive = alive;
-                lookup.ask()
+                Ok::<_, Error>((lookup.ask()?, lookup.new_timelines()?, lookup.present))
             });
             if ended.recv_timeout(QUIET) == Err(RecvTimeoutError::Timeout) && self.flying.is_empty() {
                 self.look_at_cluster();
@@ -189,18 +195,29 @@ impl<'a> Courier<'a> {
         })?;
         destination.inboxes = self.journal.share(&destination.inboxes);
         self.shared.lock().direct_to(destination);
+        self.present = present;
+        let lost = timelines.map_or(0, |(cluster, timelines)| self.shared.lock().roll_back(cluster, &timelines));
+        if lost > 0 {
+            self.shared.events.note(&format!(
+                "the cluster was restored from an older copy, and has lost {lost} accepted files: those that are still \
+                 here are sent again"
+            ));
+        }
         Ok(())
     }
 
     /// Whether files can be taken now. They are judged only by a destination that the cluster has just confirmed.
-    fn may_take_files(&mut self, lookup: &mut Lookup<'_>) -> bool {
+    fn may_take_files(&mut self, sender: &Sender, lookup: &mut Lookup<'_>) -> bool {
         self.shared.lock().backlog.advance(Instant::now());
         let counts = self.shared.lock().backlog.counts();
         self.has_unrouted &= counts.passed_over > 0;
-        if self.room() == 0 || counts.ready == 0 && !self.has_unrouted {
+        // It may have reached a cluster that was restored.
+        let has_reconnected = sender.connections() != self.connections;
+        if self.room() == 0 || counts.ready == 0 && !self.has_unrouted && !has_reconnected {
             return false;
         }
-        if !lookup.is_fresh()
+        self.connections = sender.connections();
+        if (has_reconnected || !lookup.is_fresh())
             && let Err(failure) = self.look_up(lookup)
         {
             self.hold_up(&failure);
@@ -213,13 +230,13 @@ impl<'a> Courier<'a> {
         let (waker, mut has_moved) = (Waker::from(Arc::new(Unpark(thread::current()))), sender.watch_line());
         (self.is_cut_off, self.moved_at) = (false, Instant::now());
         loop {
-            let had_outcomes = self.take_outcomes(&waker);
+            let had_outcomes = self.take_outcomes(sender.cluster(), &waker);
             self.is_cut_off |= sender.has_ended();
             let is_ending = self.is_cut_off || stop.load(Ordering::Relaxed);
             if !is_ending && self.shared.lock().backlog.counts().files == 0 {
                 self.go_on();
             }
-            let may_take = !is_ending && self.may_take_files(&mut lookup);
+            let may_take = !is_ending && self.may_take_files(sender, &mut lookup);
             let (parcels, has_taken) = if may_take { self.take_files(sender) } else { (Vec::new(), false) };
             self.record_renamed();
             let begun = self.begin(sender, parcels);
@@ -248,14 +265,18 @@ impl<'a> Courier<'a> {
     }
 
     /// They come in the order in which the images were sent.
-    fn take_outcomes(&mut self, waker: &Waker) -> bool {
+    fn take_outcomes(&mut self, cluster: ClusterId, waker: &Waker) -> bool {
         let count = self.flying.len();
         while let Some(flight) = self.flying.front_mut()
             && let Poll::Ready(outcome) = Pin::new(&mut flight.pending).poll(&mut Context::from_waker(waker))
         {
-            let Flight { parcel, track, inboxes, revisions, .. } = self.flying.pop_front().expect("it was just polled");
+            let Flight { mut parcel, track, inboxes, revisions, pending } =
+                self.flying.pop_front().expect("it was just polled");
             match outcome {
-                Ok(receipt) => self.on_accepted(parcel, track, &inboxes, Some(receipt)),
+                Ok(receipt) => {
+                    parcel.file.entry.past = pending.past().map(|past| Box::new((cluster, past)));
+                    self.on_accepted(parcel, track, &inboxes, Some(receipt));
+                }
                 Err(SendError::Refused { refusal, text }) if is_unrouted(refusal, &text) => {
                     self.on_unrouted(&parcel.file.name, &revisions, &text);
                 }
@@ -351,6 +372,7 @@ impl<'a> Courier<'a> {
                 Way::Accepted(track) => {
                     let path = &self.shared.path(&parcel.file.name);
                     self.shared.events.emit(Event::AcceptedEarlier { path, image: track.image });
+                    parcel.file.entry.past = self.present.map(|past| Box::new((sender.cluster(), past)));
                     self.on_accepted(parcel, track, &earlier.expect("it was asked about").inboxes, None);
                     continue;
                 }

@@ -8,6 +8,7 @@ use client::{Client, ClientError, Options, RouteStatus};
 use proto::error::Refusal;
 use proto::ids::{ClusterId, LogIndex};
 use proto::inboxes::InboxStatus;
+use proto::timelines::{Past, Timelines};
 
 use crate::error::Error;
 use crate::inboxes::{Inbox, Inboxes};
@@ -36,6 +37,9 @@ pub struct Lookup<'a> {
     receivers: &'a [String],
     hidden: BTreeSet<&'a str>, // from this key
     answered_at: Option<Instant>,
+    judged: Option<u64>, // the newest timeline when the journal was last judged; 0 for none
+    /// The cluster's newest entry at the last answer.
+    pub present: Option<Past>,
 }
 
 impl Destination {
@@ -53,7 +57,7 @@ impl<'a> Lookup<'a> {
             return Err(Error::Founding);
         }
         let client = Client::new(Options { cluster, ..options })?;
-        Ok(Lookup { client, receivers, hidden: BTreeSet::new(), answered_at: None })
+        Ok(Lookup { client, receivers, hidden: BTreeSet::new(), answered_at: None, judged: None, present: None })
     }
 
     /// Whether the last answer still counts.
@@ -82,6 +86,19 @@ impl<'a> Lookup<'a> {
             has_hidden_route: routes.iter().any(|status| status.is_hidden),
             revisions: routes.iter().map(|status| status.revision).collect(),
         })
+    }
+
+    /// After `ask`: the cluster and its timelines, unless no new one has begun since the last call. A restore begins
+    /// one.
+    pub fn new_timelines(&mut self) -> Result<Option<(ClusterId, Timelines)>, Error> {
+        self.present = self.client.present()?;
+        let newest = |present: Option<Past>| Some(present.map_or(0, |past| past.timeline));
+        if self.judged == newest(self.present) {
+            return Ok(None);
+        }
+        let timelines = self.client.timelines()?;
+        self.judged = newest(timelines.as_ref().and_then(Timelines::present));
+        Ok(timelines.map(|timelines| (self.client.cluster(), timelines)))
     }
 
     fn routes(&mut self) -> Result<Vec<RouteStatus>, ClientError> {

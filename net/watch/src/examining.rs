@@ -312,10 +312,11 @@ impl<'a> Examiner<'a> {
         let files = self.shared.lock();
         let known = known.filter(|known| known.version.is(&version));
         let sidecar = known.as_ref().and_then(|known| known.sidecar.clone());
+        let past = known.as_ref().and_then(|known| known.past.clone());
         let (sent, doubt) = known.map_or((None, None), |known| (known.sent, known.doubt));
         // An id means nothing in another cluster.
         let doubt = doubt.filter(|doubt| doubt.inboxes.proof_for(&files.destination.inboxes) != Proof::Unsent);
-        Entry { version, sent, doubt, sidecar, seen: Some((opened.metadata.dev(), files.scan)) }
+        Entry { version, sent, doubt, sidecar, past, seen: Some((opened.metadata.dev(), files.scan)) }
     }
 
     fn cache_time(&self, opened: &Opened) -> Duration {

@@ -10,6 +10,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use client::sidecar;
+use proto::ids::ClusterId;
+use proto::timelines::Timelines;
 
 use crate::backlog::Backlog;
 use crate::destination::Destination;
@@ -212,6 +214,26 @@ impl Files {
         }
         self.destination = destination;
         self.receiving.clear();
+        self.reconsider();
+    }
+
+    /// Takes back what the cluster had accepted in a past that it no longer has. Returns how many files that is.
+    pub fn roll_back(&mut self, cluster: ClusterId, timelines: &Timelines) -> usize {
+        let mut count = 0;
+        for entry in self.entries.values_mut().chain(self.leaving.values_mut()) {
+            if entry.past.take_if(|past| past.0 == cluster && timelines.has_lost(past.1)).is_some() {
+                entry.sent = entry.sent.take().and_then(|sent| sent.outside(cluster));
+                entry.sidecar.take_if(|_| entry.sent.is_none() && entry.doubt.is_none());
+                count += 1;
+            }
+        }
+        if count > 0 {
+            self.reconsider();
+        }
+        count
+    }
+
+    fn reconsider(&mut self) {
         self.backlog.reconsider();
         let now = Instant::now();
         for (name, entry) in &self.entries {

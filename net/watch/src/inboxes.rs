@@ -51,6 +51,12 @@ impl Inboxes {
         Inboxes(Arc::new(&*self.0 & &*other.0))
     }
 
+    /// Those of other clusters, if there are any.
+    pub fn outside(&self, cluster: ClusterId) -> Option<Inboxes> {
+        let others: BTreeSet<Inbox> = self.0.iter().filter(|inbox| inbox.cluster != cluster).cloned().collect();
+        (!others.is_empty()).then(|| Inboxes(Arc::new(others)))
+    }
+
     fn has(&self, wanted: &Inbox) -> bool {
         let mut named = self.0.iter().filter(|own| own.cluster == wanted.cluster && own.receiver == wanted.receiver);
         named.any(|own| own.id.zip(wanted.id).is_none_or(|(own, wanted)| own == wanted))

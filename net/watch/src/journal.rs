@@ -8,11 +8,13 @@
 //! record   1 begun      file, version, track      2 sent     file, version     3 forgotten   file
 //!          4 open       track                     5 closed   track             6 success     seconds since 1970 (8)
 //!          7 inboxes    count (8), inbox...       8 output   file              9 sidecar     file, version
+//!         10 past       cluster (16), timeline, index (8 each)
 //! inbox    cluster (16), id or 0 (8), length (2), receiver
 //! file     length (2), path     version   bytes, time in ns, mark, CRC-64 (8 each)     track   name (16), session, sequence (8 each)
 //! ```
 //! `inboxes` holds for every `begun` and `sent` up to the next one. Before the first, nobody knows who got a file. `output` names a
-//! folder to which files were moved. `sidecar` follows the `sent` and `begun` of a file that has one, in the same frame.
+//! folder to which files were moved. `sidecar` follows the `sent` and `begun` of a file that has one, in the same
+//! frame. So does `past`, which names the record that accepted it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsStr;
@@ -26,7 +28,8 @@ use std::sync::Arc;
 use client::Track;
 use client::file_name::printable_path;
 use proto::checksum::crc32;
-use proto::ids::{ClusterId, ImageId, InboxId, Sequence, SessionId};
+use proto::ids::{ClusterId, ImageId, InboxId, LogIndex, Sequence, SessionId};
+use proto::timelines::Past;
 
 use crate::inboxes::{Inbox, Inboxes};
 use crate::stamp::{Name, Stamp, Version};
@@ -68,6 +71,8 @@ pub struct Entry {
     pub doubt: Option<Box<Doubt>>,
     /// The sidecar that went with it, to all in `sent` and in the attempt in `doubt`.
     pub sidecar: Option<Box<Version>>,
+    /// The record that accepted it last, if its cluster has timelines.
+    pub past: Option<Box<(ClusterId, Past)>>,
     /// Only in memory: the device on which this process saw it last, and the number of the scan at that time.
     pub seen: Option<(u64, u32)>,
 }
@@ -103,6 +108,7 @@ pub enum Record<'a> {
     Inboxes(Inboxes),
     Output(&'a OsStr),
     Sidecar(&'a OsStr, Version),
+    Past(ClusterId, Past),
 }
 
 /// The open journal. Only one process has it at a time.
@@ -201,6 +207,9 @@ impl Journal {
         if let Some(sidecar) = &entry.sidecar {
             self.add(Record::Sidecar(name, **sidecar));
         }
+        if let Some(&(cluster, past)) = entry.past.as_deref().filter(|_| entry.sent.is_some()) {
+            self.add(Record::Past(cluster, past));
+        }
     }
 
     /// It is durable after `commit`.
@@ -259,8 +268,12 @@ impl Journal {
     fn replay(&mut self, bytes: &[u8], entries: &mut Entries) -> Option<()> {
         while let Some(mut records) = frame_at(&bytes[self.end as usize..]) {
             let length = HEAD_BYTES + records.len();
+            let mut last = None;
             while !records.is_empty() {
                 let record = Record::decode(&mut records)?;
+                if let Record::Begun(name, ..) | Record::Sent(name, _) = record {
+                    last = Some(name);
+                }
                 self.note(&record);
                 let inboxes = self.inboxes.clone();
                 match record {
@@ -270,15 +283,17 @@ impl Journal {
                             .filter(|former| former.version.is(&version))
                             .and_then(|former| former.sent);
                         let doubt = Some(Box::new(Doubt { track, inboxes }));
-                        entries.insert(name.into(), Entry { version, sent, doubt, sidecar: None, seen: None });
+                        entries
+                            .insert(name.into(), Entry { version, sent, doubt, sidecar: None, past: None, seen: None });
                     }
                     Record::Sent(name, version) => {
                         entries.insert(
                             name.into(),
-                            Entry { version, sent: Some(inboxes), doubt: None, sidecar: None, seen: None },
+                            Entry { version, sent: Some(inboxes), doubt: None, sidecar: None, past: None, seen: None },
                         );
                     }
                     Record::Sidecar(name, version) => entries.get_mut(name)?.sidecar = Some(Box::new(version)),
+                    Record::Past(cluster, past) => entries.get_mut(last?)?.past = Some(Box::new((cluster, past))),
                     Record::Forgotten(name) => _ = entries.remove(name),
                     Record::Open(_)
                     | Record::Closed(_)
@@ -295,15 +310,15 @@ impl Journal {
     }
 
     fn note(&mut self, record: &Record<'_>) {
-        // A sidecar counts with its file, or a journal that was just written anew could look bloated.
-        self.records += usize::from(!matches!(record, Record::Sidecar(..)));
+        // These count with their file, or a journal that was just written anew could look bloated.
+        self.records += usize::from(!matches!(record, Record::Sidecar(..) | Record::Past(..)));
         match *record {
             Record::Begun(.., track) | Record::Open(track) => _ = self.tracks.insert(track.name, track),
             Record::Closed(track) => _ = self.tracks.remove(&track.name),
             Record::Success(seconds) => self.success_s = seconds,
             Record::Inboxes(ref inboxes) => self.inboxes = self.share(inboxes),
             Record::Output(folder) => _ = self.outputs.insert(folder.into()),
-            Record::Sent(..) | Record::Sidecar(..) | Record::Forgotten(_) => {}
+            Record::Sent(..) | Record::Sidecar(..) | Record::Past(..) | Record::Forgotten(_) => {}
         }
     }
 }
@@ -333,6 +348,11 @@ impl<'a> Record<'a> {
                     put_name(inbox.receiver.as_ref(), out);
                 }
                 return;
+            }
+            Record::Past(cluster, Past { timeline, index }) => {
+                out.push(10);
+                out.extend(cluster.0.to_le_bytes());
+                return out.extend([timeline, index.0].map(u64::to_le_bytes).as_flattened());
             }
             Record::Output(folder) => (8, Some(folder), None, None),
             Record::Sidecar(name, version) => (9, Some(name), Some(version), None),
@@ -385,6 +405,10 @@ impl<'a> Record<'a> {
             }
             [8] => Record::Output(name(bytes)?),
             [9] => Record::Sidecar(name(bytes)?, version(bytes)?),
+            [10] => {
+                let cluster = ClusterId(u128::from_le_bytes(take(bytes)?));
+                Record::Past(cluster, Past { timeline: number(bytes)?, index: LogIndex(number(bytes)?) })
+            }
             _ => return None,
         })
     }
@@ -459,6 +483,7 @@ mod tests {
                 sent: track.is_none().then(Inboxes::default),
                 doubt,
                 sidecar: None,
+                past: None,
                 seen: None,
             }])
         };
@@ -486,6 +511,7 @@ mod tests {
             sent: Some(inboxes(1, Some(InboxId(3)))),
             doubt,
             sidecar: Some(Box::new(VERSION)),
+            past: Some(Box::new((ClusterId(1), Past { timeline: 12, index: LogIndex(13) }))),
             seen: None,
         };
         journal.add_entry("c".as_ref(), &entry);

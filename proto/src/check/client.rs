@@ -70,7 +70,8 @@ impl ClientRequest {
                 chunk_offset(*offset)
             }
             ClientRequest::ChangeInbox { request: _, change, worker } => change.check_with(worker.as_deref()),
-            ClientRequest::Drop { request: _, drop } => inner_name("name", &drop.name),
+            ClientRequest::Drop { request: _, drop, witness: _ } => inner_name("name", &drop.name),
+            ClientRequest::Timelines { request: _, is_whole: _ } => Ok(()),
             ClientRequest::ChangeCluster { request: _, change } => cluster_change(change),
             ClientRequest::ChangeLink { request: _, change } => link_change(change),
             ClientRequest::Received { request: _, records, wait_ms: _ } => {
@@ -146,7 +147,7 @@ impl ClientReply {
                 image(*id)?;
                 image_end("durable_end", *durable_end)
             }
-            ClientReply::Accepted { image: id, records, holders: all, full } => {
+            ClientReply::Accepted { image: id, records, holders: all, full, timeline: _ } => {
                 image(*id)?;
                 length("full", full.len(), 0, RECEIVERS_MAX)?;
                 length("records", records.len(), 1, RECEIVERS_MAX)?;
@@ -181,6 +182,9 @@ impl ClientReply {
             }
             ClientReply::Slip { request: _, slip } => slip.iter().try_for_each(crate::slips::Slip::check),
             ClientReply::Findings { request: _, findings } => findings.check(),
+            ClientReply::Timelines { timelines, .. } => {
+                length("timelines", timelines.len(), 0, crate::timelines::TIMELINES_MAX)
+            }
             ClientReply::Routes { request: _, page } => page.routes.iter().try_for_each(|status| status.check()),
             ClientReply::Histories { .. } | ClientReply::Forwarded { .. } | ClientReply::Previewed { .. } => Ok(()),
             ClientReply::Postponed { request: _, page } => length("changes", page.changes.len(), 0, POSTPONED_PAGE),
@@ -263,6 +267,9 @@ impl crate::condition::Condition {
     fn check(&self) -> Result<(), CheckError> {
         length("unreached", self.unreached.len(), 0, NODES_MAX)?;
         length("contradicting", self.contradicting.len(), 0, NODES_MAX)?;
+        length("last_copies", self.last_copies.len(), 0, NODES_MAX)?;
+        length("shortages", self.shortages.len(), 0, crate::condition::FAULTS_MAX)?;
+        length("missing_files", self.missing_files.len(), 0, crate::condition::FAULTS_MAX)?;
         length("sole_copies", self.sole_copies.len(), 0, NODES_MAX)
     }
 }

@@ -205,7 +205,7 @@ impl LeaderRequest {
                 copies.check()
             }
             LeaderRequest::ChangeCluster(change) => cluster_change(change),
-            LeaderRequest::Drop(drop) => inner_name("name", &drop.name),
+            LeaderRequest::Drop(drop, _) => inner_name("name", &drop.name),
             LeaderRequest::ChangeLink(change) => link_change(change),
         }
     }
@@ -220,7 +220,7 @@ impl LeaderAnswer {
                 at_least_one("session", session.0)?;
                 at_least_one("next", next.0)
             }
-            LeaderAnswer::Ready { index: _, holders: all, full } => {
+            LeaderAnswer::Ready { index: _, holders: all, full, timeline: _ } => {
                 length("full", full.len(), 0, RECEIVERS_MAX)?;
                 holders(all, 0, HOLDERS_MAX)
             }

@@ -13,6 +13,7 @@ impl InboxChange {
     /// Whether it and its worker keep the rules.
     pub fn check_with(&self, worker: Option<&WorkerFacts>) -> Result<(), CheckError> {
         range("batch", worker.map_or(0, |worker| worker.batch.into()), 0, BATCH_MAX.into())?;
+        length("witnesses", worker.map_or(0, |worker| worker.witnesses.len()), 0, PLACES_MAX)?;
         self.check().and(worker.map_or(Ok(()), |worker| worker_name(&worker.name)))
     }
 

@@ -56,10 +56,12 @@ impl RecordBody {
             }
             RecordBody::ExpireSessions { .. } => Ok(()),
             RecordBody::Probe { payload } => length("payload", payload.len(), 0, PROBE_BYTES_MAX),
-            RecordBody::Lost(copies)
+            RecordBody::Found(copies)
+            | RecordBody::Lost(copies)
             | RecordBody::Copying(copies)
             | RecordBody::Copied(copies)
             | RecordBody::Released(copies) => copies.check(),
+            RecordBody::Timeline { id, directory: _ } => range("id", *id, 1, u64::MAX),
             RecordBody::Replacing(copies, yielding) | RecordBody::Replaced(copies, yielding) => {
                 shard("yielding", yielding.address)?;
                 copies.check()

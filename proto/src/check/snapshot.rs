@@ -65,6 +65,7 @@ impl Head {
         length("reports", self.reports.len(), 0, NODES_MAX)?;
         distinct("reports", self.reports.iter().map(|&(id, _)| id))?;
         length("checkpoints", self.checkpoints.len(), 0, crate::chain::CHECKPOINTS_MAX)?;
+        length("timelines", self.timelines.len(), 0, crate::timelines::TIMELINES_MAX)?;
         length("capacities", self.capacities.len(), 0, NODES_MAX)?;
         length("links", self.links.len(), 0, LINKS_MAX)?;
         self.links.iter().try_for_each(link)?;

@@ -619,6 +619,7 @@ impl<'a> Begin<'a> {
   pub const VT_INPUT: ::flatbuffers::VOffsetT = 30;
   pub const VT_PASSES: ::flatbuffers::VOffsetT = 32;
   pub const VT_OUTPUT: ::flatbuffers::VOffsetT = 34;
+  pub const VT_WITNESS: ::flatbuffers::VOffsetT = 36;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -630,6 +631,7 @@ impl<'a> Begin<'a> {
     args: &'args BeginArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Begin<'bldr>> {
     let mut builder = BeginBuilder::new(_fbb);
+    builder.add_witness(args.witness);
     builder.add_seals(args.seals);
     builder.add_low_water(args.low_water);
     builder.add_output(args.output);
@@ -762,6 +764,13 @@ impl<'a> Begin<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u32>(Begin::VT_OUTPUT, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn witness(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Begin::VT_WITNESS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Begin<'_> {
@@ -786,6 +795,7 @@ impl ::flatbuffers::Verifiable for Begin<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>("input", Self::VT_INPUT, false)?
      .visit_field::<bool>("passes", Self::VT_PASSES, false)?
      .visit_field::<u32>("output", Self::VT_OUTPUT, false)?
+     .visit_field::<u64>("witness", Self::VT_WITNESS, false)?
      .finish();
     Ok(())
   }
@@ -807,6 +817,7 @@ pub struct BeginArgs<'a> {
     pub input: Option<::flatbuffers::WIPOffset<super::ids::PoolPlace<'a>>>,
     pub passes: bool,
     pub output: u32,
+    pub witness: u64,
 }
 impl<'a> Default for BeginArgs<'a> {
   #[inline]
@@ -828,6 +839,7 @@ impl<'a> Default for BeginArgs<'a> {
       input: None,
       passes: false,
       output: 0,
+      witness: 0,
     }
   }
 }
@@ -902,6 +914,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BeginBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u32>(Begin::VT_OUTPUT, output, 0);
   }
   #[inline]
+  pub fn add_witness(&mut self, witness: u64) {
+    self.fbb_.push_slot::<u64>(Begin::VT_WITNESS, witness, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BeginBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     BeginBuilder {
@@ -942,6 +958,7 @@ impl ::core::fmt::Debug for Begin<'_> {
       ds.field("input", &self.input());
       ds.field("passes", &self.passes());
       ds.field("output", &self.output());
+      ds.field("witness", &self.witness());
       ds.finish()
   }
 }
@@ -1937,6 +1954,7 @@ impl<'a> Drop<'a> {
   pub const VT_INBOX: ::flatbuffers::VOffsetT = 8;
   pub const VT_UPTO: ::flatbuffers::VOffsetT = 10;
   pub const VT_UNREGISTER: ::flatbuffers::VOffsetT = 12;
+  pub const VT_WITNESS: ::flatbuffers::VOffsetT = 14;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1948,6 +1966,7 @@ impl<'a> Drop<'a> {
     args: &'args DropArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Drop<'bldr>> {
     let mut builder = DropBuilder::new(_fbb);
+    builder.add_witness(args.witness);
     builder.add_upto(args.upto);
     builder.add_inbox(args.inbox);
     builder.add_request(args.request);
@@ -1992,6 +2011,13 @@ impl<'a> Drop<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Drop::VT_UNREGISTER, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn witness(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Drop::VT_WITNESS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Drop<'_> {
@@ -2005,6 +2031,7 @@ impl ::flatbuffers::Verifiable for Drop<'_> {
      .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
      .visit_field::<u64>("upto", Self::VT_UPTO, false)?
      .visit_field::<bool>("unregister", Self::VT_UNREGISTER, false)?
+     .visit_field::<u64>("witness", Self::VT_WITNESS, false)?
      .finish();
     Ok(())
   }
@@ -2015,6 +2042,7 @@ pub struct DropArgs<'a> {
     pub inbox: u64,
     pub upto: u64,
     pub unregister: bool,
+    pub witness: u64,
 }
 impl<'a> Default for DropArgs<'a> {
   #[inline]
@@ -2025,6 +2053,7 @@ impl<'a> Default for DropArgs<'a> {
       inbox: 0,
       upto: 0,
       unregister: false,
+      witness: 0,
     }
   }
 }
@@ -2055,6 +2084,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DropBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<bool>(Drop::VT_UNREGISTER, unregister, false);
   }
   #[inline]
+  pub fn add_witness(&mut self, witness: u64) {
+    self.fbb_.push_slot::<u64>(Drop::VT_WITNESS, witness, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DropBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     DropBuilder {
@@ -2078,6 +2111,7 @@ impl ::core::fmt::Debug for Drop<'_> {
       ds.field("inbox", &self.inbox());
       ds.field("upto", &self.upto());
       ds.field("unregister", &self.unregister());
+      ds.field("witness", &self.witness());
       ds.finish()
   }
 }
@@ -5039,6 +5073,119 @@ impl ::core::fmt::Debug for Forward<'_> {
       ds.finish()
   }
 }
+pub enum TimelinesOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Timelines<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Timelines<'a> {
+  type Inner = Timelines<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Timelines<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_WHOLE: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Timelines { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args TimelinesArgs
+  ) -> ::flatbuffers::WIPOffset<Timelines<'bldr>> {
+    let mut builder = TimelinesBuilder::new(_fbb);
+    builder.add_request(args.request);
+    builder.add_whole(args.whole);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Timelines::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn whole(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Timelines::VT_WHOLE, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Timelines<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<bool>("whole", Self::VT_WHOLE, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct TimelinesArgs {
+    pub request: u64,
+    pub whole: bool,
+}
+impl<'a> Default for TimelinesArgs {
+  #[inline]
+  fn default() -> Self {
+    TimelinesArgs {
+      request: 0,
+      whole: false,
+    }
+  }
+}
+
+pub struct TimelinesBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TimelinesBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Timelines::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_whole(&mut self, whole: bool) {
+    self.fbb_.push_slot::<bool>(Timelines::VT_WHOLE, whole, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> TimelinesBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    TimelinesBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Timelines<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Timelines<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Timelines");
+      ds.field("request", &self.request());
+      ds.field("whole", &self.whole());
+      ds.finish()
+  }
+}
 }  // pub mod request
 
 #[allow(unused_imports, dead_code)]
@@ -5772,6 +5919,7 @@ impl<'a> Welcome<'a> {
   pub const VT_IMAGE_BYTES_MAX: ::flatbuffers::VOffsetT = 12;
   pub const VT_CREDIT: ::flatbuffers::VOffsetT = 14;
   pub const VT_ENABLED: ::flatbuffers::VOffsetT = 16;
+  pub const VT_RESTORED: ::flatbuffers::VOffsetT = 18;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -5783,6 +5931,7 @@ impl<'a> Welcome<'a> {
     args: &'args WelcomeArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Welcome<'bldr>> {
     let mut builder = WelcomeBuilder::new(_fbb);
+    builder.add_restored(args.restored);
     builder.add_credit(args.credit);
     builder.add_image_bytes_max(args.image_bytes_max);
     if let Some(x) = args.guide { builder.add_guide(x); }
@@ -5843,6 +5992,13 @@ impl<'a> Welcome<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u16>(Welcome::VT_ENABLED, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn restored(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Welcome::VT_RESTORED, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Welcome<'_> {
@@ -5858,6 +6014,7 @@ impl ::flatbuffers::Verifiable for Welcome<'_> {
      .visit_field::<u64>("image_bytes_max", Self::VT_IMAGE_BYTES_MAX, false)?
      .visit_field::<u64>("credit", Self::VT_CREDIT, false)?
      .visit_field::<u16>("enabled", Self::VT_ENABLED, false)?
+     .visit_field::<u64>("restored", Self::VT_RESTORED, false)?
      .finish();
     Ok(())
   }
@@ -5870,6 +6027,7 @@ pub struct WelcomeArgs<'a> {
     pub image_bytes_max: u64,
     pub credit: u64,
     pub enabled: u16,
+    pub restored: u64,
 }
 impl<'a> Default for WelcomeArgs<'a> {
   #[inline]
@@ -5882,6 +6040,7 @@ impl<'a> Default for WelcomeArgs<'a> {
       image_bytes_max: 0,
       credit: 0,
       enabled: 0,
+      restored: 0,
     }
   }
 }
@@ -5920,6 +6079,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WelcomeBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u16>(Welcome::VT_ENABLED, enabled, 0);
   }
   #[inline]
+  pub fn add_restored(&mut self, restored: u64) {
+    self.fbb_.push_slot::<u64>(Welcome::VT_RESTORED, restored, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WelcomeBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     WelcomeBuilder {
@@ -5947,6 +6110,7 @@ impl ::core::fmt::Debug for Welcome<'_> {
       ds.field("image_bytes_max", &self.image_bytes_max());
       ds.field("credit", &self.credit());
       ds.field("enabled", &self.enabled());
+      ds.field("restored", &self.restored());
       ds.finish()
   }
 }
@@ -6458,6 +6622,7 @@ impl<'a> Accepted<'a> {
   pub const VT_RECORDS: ::flatbuffers::VOffsetT = 6;
   pub const VT_HOLDERS: ::flatbuffers::VOffsetT = 8;
   pub const VT_FULL: ::flatbuffers::VOffsetT = 10;
+  pub const VT_TIMELINE: ::flatbuffers::VOffsetT = 12;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -6469,6 +6634,7 @@ impl<'a> Accepted<'a> {
     args: &'args AcceptedArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Accepted<'bldr>> {
     let mut builder = AcceptedBuilder::new(_fbb);
+    builder.add_timeline(args.timeline);
     if let Some(x) = args.full { builder.add_full(x); }
     if let Some(x) = args.holders { builder.add_holders(x); }
     if let Some(x) = args.records { builder.add_records(x); }
@@ -6505,6 +6671,13 @@ impl<'a> Accepted<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Accepted::VT_FULL, None)}
   }
+  #[inline]
+  pub fn timeline(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Accepted::VT_TIMELINE, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Accepted<'_> {
@@ -6517,6 +6690,7 @@ impl ::flatbuffers::Verifiable for Accepted<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("records", Self::VT_RECORDS, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Holder>>>("holders", Self::VT_HOLDERS, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("full", Self::VT_FULL, false)?
+     .visit_field::<u64>("timeline", Self::VT_TIMELINE, false)?
      .finish();
     Ok(())
   }
@@ -6526,6 +6700,7 @@ pub struct AcceptedArgs<'a> {
     pub records: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
     pub holders: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>,
     pub full: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+    pub timeline: u64,
 }
 impl<'a> Default for AcceptedArgs<'a> {
   #[inline]
@@ -6535,6 +6710,7 @@ impl<'a> Default for AcceptedArgs<'a> {
       records: None, // required field
       holders: None, // required field
       full: None,
+      timeline: 0,
     }
   }
 }
@@ -6561,6 +6737,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AcceptedBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Accepted::VT_FULL, full);
   }
   #[inline]
+  pub fn add_timeline(&mut self, timeline: u64) {
+    self.fbb_.push_slot::<u64>(Accepted::VT_TIMELINE, timeline, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> AcceptedBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     AcceptedBuilder {
@@ -6585,6 +6765,7 @@ impl ::core::fmt::Debug for Accepted<'_> {
       ds.field("records", &self.records());
       ds.field("holders", &self.holders());
       ds.field("full", &self.full());
+      ds.field("timeline", &self.timeline());
       ds.finish()
   }
 }
@@ -8980,6 +9161,7 @@ impl<'a> FailedDrive<'a> {
   pub const VT_PATH: ::flatbuffers::VOffsetT = 4;
   pub const VT_ID: ::flatbuffers::VOffsetT = 6;
   pub const VT_RETIRED: ::flatbuffers::VOffsetT = 8;
+  pub const VT_INCOMPLETE: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -8993,6 +9175,7 @@ impl<'a> FailedDrive<'a> {
     let mut builder = FailedDriveBuilder::new(_fbb);
     if let Some(x) = args.id { builder.add_id(x); }
     if let Some(x) = args.path { builder.add_path(x); }
+    builder.add_incomplete(args.incomplete);
     builder.add_retired(args.retired);
     builder.finish()
   }
@@ -9019,6 +9202,13 @@ impl<'a> FailedDrive<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(FailedDrive::VT_RETIRED, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn incomplete(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(FailedDrive::VT_INCOMPLETE, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for FailedDrive<'_> {
@@ -9030,6 +9220,7 @@ impl ::flatbuffers::Verifiable for FailedDrive<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("path", Self::VT_PATH, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("id", Self::VT_ID, true)?
      .visit_field::<bool>("retired", Self::VT_RETIRED, false)?
+     .visit_field::<bool>("incomplete", Self::VT_INCOMPLETE, false)?
      .finish();
     Ok(())
   }
@@ -9038,6 +9229,7 @@ pub struct FailedDriveArgs<'a> {
     pub path: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub id: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub retired: bool,
+    pub incomplete: bool,
 }
 impl<'a> Default for FailedDriveArgs<'a> {
   #[inline]
@@ -9046,6 +9238,7 @@ impl<'a> Default for FailedDriveArgs<'a> {
       path: None, // required field
       id: None, // required field
       retired: false,
+      incomplete: false,
     }
   }
 }
@@ -9066,6 +9259,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FailedDriveBuilder<'a, 'b, A>
   #[inline]
   pub fn add_retired(&mut self, retired: bool) {
     self.fbb_.push_slot::<bool>(FailedDrive::VT_RETIRED, retired, false);
+  }
+  #[inline]
+  pub fn add_incomplete(&mut self, incomplete: bool) {
+    self.fbb_.push_slot::<bool>(FailedDrive::VT_INCOMPLETE, incomplete, false);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FailedDriveBuilder<'a, 'b, A> {
@@ -9090,6 +9287,7 @@ impl ::core::fmt::Debug for FailedDrive<'_> {
       ds.field("path", &self.path());
       ds.field("id", &self.id());
       ds.field("retired", &self.retired());
+      ds.field("incomplete", &self.incomplete());
       ds.finish()
   }
 }
@@ -9124,6 +9322,10 @@ impl<'a> Condition<'a> {
   pub const VT_STALLED_DELIVERIES: ::flatbuffers::VOffsetT = 28;
   pub const VT_STALLED_RELAYS: ::flatbuffers::VOffsetT = 30;
   pub const VT_DISCARDED: ::flatbuffers::VOffsetT = 32;
+  pub const VT_LAST_COPIES: ::flatbuffers::VOffsetT = 34;
+  pub const VT_LOG_FULL: ::flatbuffers::VOffsetT = 36;
+  pub const VT_SHORTAGES: ::flatbuffers::VOffsetT = 38;
+  pub const VT_MISSING_FILES: ::flatbuffers::VOffsetT = 40;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -9142,12 +9344,16 @@ impl<'a> Condition<'a> {
     builder.add_in_one_zone(args.in_one_zone);
     builder.add_stranded(args.stranded);
     builder.add_unreadable(args.unreadable);
+    if let Some(x) = args.missing_files { builder.add_missing_files(x); }
+    if let Some(x) = args.shortages { builder.add_shortages(x); }
+    if let Some(x) = args.last_copies { builder.add_last_copies(x); }
     if let Some(x) = args.discarded { builder.add_discarded(x); }
     if let Some(x) = args.memory { builder.add_memory(x); }
     if let Some(x) = args.sole_copies { builder.add_sole_copies(x); }
     if let Some(x) = args.contradicting { builder.add_contradicting(x); }
     if let Some(x) = args.unreached { builder.add_unreached(x); }
     if let Some(x) = args.failed_drives { builder.add_failed_drives(x); }
+    builder.add_log_full(args.log_full);
     builder.add_copies_min(args.copies_min);
     builder.add_log_unreadable(args.log_unreadable);
     builder.finish()
@@ -9259,6 +9465,34 @@ impl<'a> Condition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Condition::VT_DISCARDED, None)}
   }
+  #[inline]
+  pub fn last_copies(&self) -> Option<::flatbuffers::Vector<'a, Stored>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, Stored>>>(Condition::VT_LAST_COPIES, None)}
+  }
+  #[inline]
+  pub fn log_full(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Condition::VT_LOG_FULL, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn shortages(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Condition::VT_SHORTAGES, None)}
+  }
+  #[inline]
+  pub fn missing_files(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Condition::VT_MISSING_FILES, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Condition<'_> {
@@ -9282,6 +9516,10 @@ impl ::flatbuffers::Verifiable for Condition<'_> {
      .visit_field::<u64>("stalled_deliveries", Self::VT_STALLED_DELIVERIES, false)?
      .visit_field::<u64>("stalled_relays", Self::VT_STALLED_RELAYS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("discarded", Self::VT_DISCARDED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Stored>>>("last_copies", Self::VT_LAST_COPIES, false)?
+     .visit_field::<bool>("log_full", Self::VT_LOG_FULL, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("shortages", Self::VT_SHORTAGES, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("missing_files", Self::VT_MISSING_FILES, false)?
      .finish();
     Ok(())
   }
@@ -9302,6 +9540,10 @@ pub struct ConditionArgs<'a> {
     pub stalled_deliveries: u64,
     pub stalled_relays: u64,
     pub discarded: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub last_copies: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Stored>>>,
+    pub log_full: bool,
+    pub shortages: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+    pub missing_files: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
 }
 impl<'a> Default for ConditionArgs<'a> {
   #[inline]
@@ -9322,6 +9564,10 @@ impl<'a> Default for ConditionArgs<'a> {
       stalled_deliveries: 0,
       stalled_relays: 0,
       discarded: None,
+      last_copies: None,
+      log_full: false,
+      shortages: None,
+      missing_files: None,
     }
   }
 }
@@ -9392,6 +9638,22 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_DISCARDED, discarded);
   }
   #[inline]
+  pub fn add_last_copies(&mut self, last_copies: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , Stored>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_LAST_COPIES, last_copies);
+  }
+  #[inline]
+  pub fn add_log_full(&mut self, log_full: bool) {
+    self.fbb_.push_slot::<bool>(Condition::VT_LOG_FULL, log_full, false);
+  }
+  #[inline]
+  pub fn add_shortages(&mut self, shortages: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<&'b  str>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_SHORTAGES, shortages);
+  }
+  #[inline]
+  pub fn add_missing_files(&mut self, missing_files: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<&'b  str>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_MISSING_FILES, missing_files);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ConditionBuilder {
@@ -9428,6 +9690,10 @@ impl ::core::fmt::Debug for Condition<'_> {
       ds.field("stalled_deliveries", &self.stalled_deliveries());
       ds.field("stalled_relays", &self.stalled_relays());
       ds.field("discarded", &self.discarded());
+      ds.field("last_copies", &self.last_copies());
+      ds.field("log_full", &self.log_full());
+      ds.field("shortages", &self.shortages());
+      ds.field("missing_files", &self.missing_files());
       ds.finish()
   }
 }
@@ -12199,6 +12465,137 @@ impl ::core::fmt::Debug for Leased<'_> {
     let mut ds = f.debug_struct("Leased");
       ds.field("request", &self.request());
       ds.field("leases", &self.leases());
+      ds.finish()
+  }
+}
+pub enum TimelinesOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Timelines<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Timelines<'a> {
+  type Inner = Timelines<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Timelines<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_TIMELINES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_APPLIED: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Timelines { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args TimelinesArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Timelines<'bldr>> {
+    let mut builder = TimelinesBuilder::new(_fbb);
+    builder.add_applied(args.applied);
+    builder.add_request(args.request);
+    if let Some(x) = args.timelines { builder.add_timelines(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Timelines::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn timelines(&self) -> ::flatbuffers::Vector<'a, super::ids::Timeline> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Timeline>>>(Timelines::VT_TIMELINES, None).unwrap()}
+  }
+  #[inline]
+  pub fn applied(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Timelines::VT_APPLIED, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Timelines<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Timeline>>>("timelines", Self::VT_TIMELINES, true)?
+     .visit_field::<u64>("applied", Self::VT_APPLIED, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct TimelinesArgs<'a> {
+    pub request: u64,
+    pub timelines: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Timeline>>>,
+    pub applied: u64,
+}
+impl<'a> Default for TimelinesArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    TimelinesArgs {
+      request: 0,
+      timelines: None, // required field
+      applied: 0,
+    }
+  }
+}
+
+pub struct TimelinesBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TimelinesBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Timelines::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_timelines(&mut self, timelines: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Timeline>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Timelines::VT_TIMELINES, timelines);
+  }
+  #[inline]
+  pub fn add_applied(&mut self, applied: u64) {
+    self.fbb_.push_slot::<u64>(Timelines::VT_APPLIED, applied, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> TimelinesBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    TimelinesBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Timelines<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Timelines::VT_TIMELINES,"timelines");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Timelines<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Timelines");
+      ds.field("request", &self.request());
+      ds.field("timelines", &self.timelines());
+      ds.field("applied", &self.applied());
       ds.finish()
   }
 }

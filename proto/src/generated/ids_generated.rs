@@ -895,7 +895,6 @@ impl<'a> Holder {
 
 }
 
-/// A place in an inbox, or everything up to it.
 // struct Checkpoint, aligned to 8
 #[repr(transparent)]
 #[derive(Clone, Copy, PartialEq)]
@@ -1023,6 +1022,293 @@ impl<'a> Checkpoint {
 
 }
 
+// struct Timeline, aligned to 8
+#[repr(transparent)]
+#[derive(Clone, Copy, PartialEq)]
+pub struct Timeline(pub [u8; 24]);
+impl Default for Timeline { 
+  fn default() -> Self { 
+    Self([0; 24])
+  }
+}
+impl ::core::fmt::Debug for Timeline {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
+    f.debug_struct("Timeline")
+      .field("id", &self.id())
+      .field("start", &self.start())
+      .field("end", &self.end())
+      .finish()
+  }
+}
+
+impl ::flatbuffers::SimpleToVerifyInSlice for Timeline {}
+impl<'a> ::flatbuffers::Follow<'a> for Timeline {
+  type Inner = &'a Timeline;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { <&'a Timeline>::follow(buf, loc) }
+  }
+}
+impl<'a> ::flatbuffers::Follow<'a> for &'a Timeline {
+  type Inner = &'a Timeline;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { ::flatbuffers::follow_cast_ref::<Timeline>(buf, loc) }
+  }
+}
+impl<'b> ::flatbuffers::Push for Timeline {
+    type Output = Timeline;
+    #[inline]
+    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
+        let src = unsafe { ::core::slice::from_raw_parts(self as *const Timeline as *const u8, <Self as ::flatbuffers::Push>::size()) };
+        dst.copy_from_slice(src);
+    }
+    #[inline]
+    fn alignment() -> ::flatbuffers::PushAlignment {
+        ::flatbuffers::PushAlignment::new(8)
+    }
+}
+
+impl<'a> ::flatbuffers::Verifiable for Timeline {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.in_buffer::<Self>(pos)
+  }
+}
+
+impl<'a> Timeline {
+  #[allow(clippy::too_many_arguments)]
+  pub fn new(
+    id: u64,
+    start: u64,
+    end: u64,
+  ) -> Self {
+    let mut s = Self([0; 24]);
+    s.set_id(id);
+    s.set_start(start);
+    s.set_end(end);
+    s
+  }
+
+  pub fn id(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[0..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_id(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[0..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn start(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[8..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_start(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[8..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn end(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[16..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_end(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[16..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+}
+
+// struct Witness, aligned to 8
+#[repr(transparent)]
+#[derive(Clone, Copy, PartialEq)]
+pub struct Witness(pub [u8; 16]);
+impl Default for Witness { 
+  fn default() -> Self { 
+    Self([0; 16])
+  }
+}
+impl ::core::fmt::Debug for Witness {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
+    f.debug_struct("Witness")
+      .field("place", &self.place())
+      .field("digest", &self.digest())
+      .finish()
+  }
+}
+
+impl ::flatbuffers::SimpleToVerifyInSlice for Witness {}
+impl<'a> ::flatbuffers::Follow<'a> for Witness {
+  type Inner = &'a Witness;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { <&'a Witness>::follow(buf, loc) }
+  }
+}
+impl<'a> ::flatbuffers::Follow<'a> for &'a Witness {
+  type Inner = &'a Witness;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { ::flatbuffers::follow_cast_ref::<Witness>(buf, loc) }
+  }
+}
+impl<'b> ::flatbuffers::Push for Witness {
+    type Output = Witness;
+    #[inline]
+    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
+        let src = unsafe { ::core::slice::from_raw_parts(self as *const Witness as *const u8, <Self as ::flatbuffers::Push>::size()) };
+        dst.copy_from_slice(src);
+    }
+    #[inline]
+    fn alignment() -> ::flatbuffers::PushAlignment {
+        ::flatbuffers::PushAlignment::new(8)
+    }
+}
+
+impl<'a> ::flatbuffers::Verifiable for Witness {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.in_buffer::<Self>(pos)
+  }
+}
+
+impl<'a> Witness {
+  #[allow(clippy::too_many_arguments)]
+  pub fn new(
+    place: u64,
+    digest: u64,
+  ) -> Self {
+    let mut s = Self([0; 16]);
+    s.set_place(place);
+    s.set_digest(digest);
+    s
+  }
+
+  pub fn place(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[0..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_place(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[0..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn digest(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[8..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_digest(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[8..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+}
+
+/// A place in an inbox, or everything up to it.
 // struct InboxPlace, aligned to 8
 #[repr(transparent)]
 #[derive(Clone, Copy, PartialEq)]
@@ -5992,6 +6278,7 @@ impl<'a> WorkerFacts<'a> {
   pub const VT_RETRIES: ::flatbuffers::VOffsetT = 10;
   pub const VT_AVOIDS_SUSPECTS: ::flatbuffers::VOffsetT = 12;
   pub const VT_BATCH: ::flatbuffers::VOffsetT = 14;
+  pub const VT_WITNESSES: ::flatbuffers::VOffsetT = 16;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -6003,6 +6290,7 @@ impl<'a> WorkerFacts<'a> {
     args: &'args WorkerFactsArgs<'args>
   ) -> ::flatbuffers::WIPOffset<WorkerFacts<'bldr>> {
     let mut builder = WorkerFactsBuilder::new(_fbb);
+    if let Some(x) = args.witnesses { builder.add_witnesses(x); }
     builder.add_batch(args.batch);
     builder.add_failures(args.failures);
     if let Some(x) = args.name { builder.add_name(x); }
@@ -6055,6 +6343,13 @@ impl<'a> WorkerFacts<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u32>(WorkerFacts::VT_BATCH, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn witnesses(&self) -> Option<::flatbuffers::Vector<'a, Witness>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, Witness>>>(WorkerFacts::VT_WITNESSES, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for WorkerFacts<'_> {
@@ -6069,6 +6364,7 @@ impl ::flatbuffers::Verifiable for WorkerFacts<'_> {
      .visit_field::<u8>("retries", Self::VT_RETRIES, false)?
      .visit_field::<bool>("avoids_suspects", Self::VT_AVOIDS_SUSPECTS, false)?
      .visit_field::<u32>("batch", Self::VT_BATCH, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Witness>>>("witnesses", Self::VT_WITNESSES, false)?
      .finish();
     Ok(())
   }
@@ -6080,6 +6376,7 @@ pub struct WorkerFactsArgs<'a> {
     pub retries: u8,
     pub avoids_suspects: bool,
     pub batch: u32,
+    pub witnesses: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Witness>>>,
 }
 impl<'a> Default for WorkerFactsArgs<'a> {
   #[inline]
@@ -6091,6 +6388,7 @@ impl<'a> Default for WorkerFactsArgs<'a> {
       retries: 0,
       avoids_suspects: false,
       batch: 0,
+      witnesses: None,
     }
   }
 }
@@ -6125,6 +6423,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WorkerFactsBuilder<'a, 'b, A>
     self.fbb_.push_slot::<u32>(WorkerFacts::VT_BATCH, batch, 0);
   }
   #[inline]
+  pub fn add_witnesses(&mut self, witnesses: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , Witness>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(WorkerFacts::VT_WITNESSES, witnesses);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WorkerFactsBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     WorkerFactsBuilder {
@@ -6148,6 +6450,7 @@ impl ::core::fmt::Debug for WorkerFacts<'_> {
       ds.field("retries", &self.retries());
       ds.field("avoids_suspects", &self.avoids_suspects());
       ds.field("batch", &self.batch());
+      ds.field("witnesses", &self.witnesses());
       ds.finish()
   }
 }

@@ -1279,6 +1279,7 @@ impl<'a> Intent<'a> {
   pub const VT_INPUT: ::flatbuffers::VOffsetT = 26;
   pub const VT_PASSES: ::flatbuffers::VOffsetT = 28;
   pub const VT_OUTPUT: ::flatbuffers::VOffsetT = 30;
+  pub const VT_WITNESS: ::flatbuffers::VOffsetT = 32;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1290,6 +1291,7 @@ impl<'a> Intent<'a> {
     args: &'args IntentArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Intent<'bldr>> {
     let mut builder = IntentBuilder::new(_fbb);
+    builder.add_witness(args.witness);
     builder.add_seals(args.seals);
     builder.add_low_water(args.low_water);
     builder.add_output(args.output);
@@ -1406,6 +1408,13 @@ impl<'a> Intent<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u32>(Intent::VT_OUTPUT, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn witness(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Intent::VT_WITNESS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Intent<'_> {
@@ -1428,6 +1437,7 @@ impl ::flatbuffers::Verifiable for Intent<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::PoolPlace>>("input", Self::VT_INPUT, false)?
      .visit_field::<bool>("passes", Self::VT_PASSES, false)?
      .visit_field::<u32>("output", Self::VT_OUTPUT, false)?
+     .visit_field::<u64>("witness", Self::VT_WITNESS, false)?
      .finish();
     Ok(())
   }
@@ -1447,6 +1457,7 @@ pub struct IntentArgs<'a> {
     pub input: Option<::flatbuffers::WIPOffset<super::ids::PoolPlace<'a>>>,
     pub passes: bool,
     pub output: u32,
+    pub witness: u64,
 }
 impl<'a> Default for IntentArgs<'a> {
   #[inline]
@@ -1466,6 +1477,7 @@ impl<'a> Default for IntentArgs<'a> {
       input: None,
       passes: false,
       output: 0,
+      witness: 0,
     }
   }
 }
@@ -1532,6 +1544,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> IntentBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u32>(Intent::VT_OUTPUT, output, 0);
   }
   #[inline]
+  pub fn add_witness(&mut self, witness: u64) {
+    self.fbb_.push_slot::<u64>(Intent::VT_WITNESS, witness, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> IntentBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     IntentBuilder {
@@ -1568,6 +1584,7 @@ impl ::core::fmt::Debug for Intent<'_> {
       ds.field("input", &self.input());
       ds.field("passes", &self.passes());
       ds.field("output", &self.output());
+      ds.field("witness", &self.witness());
       ds.finish()
   }
 }
@@ -2284,6 +2301,7 @@ impl<'a> Drop<'a> {
   pub const VT_INBOX: ::flatbuffers::VOffsetT = 6;
   pub const VT_UPTO: ::flatbuffers::VOffsetT = 8;
   pub const VT_UNREGISTER: ::flatbuffers::VOffsetT = 10;
+  pub const VT_WITNESS: ::flatbuffers::VOffsetT = 12;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2295,6 +2313,7 @@ impl<'a> Drop<'a> {
     args: &'args DropArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Drop<'bldr>> {
     let mut builder = DropBuilder::new(_fbb);
+    builder.add_witness(args.witness);
     builder.add_upto(args.upto);
     builder.add_inbox(args.inbox);
     if let Some(x) = args.name { builder.add_name(x); }
@@ -2331,6 +2350,13 @@ impl<'a> Drop<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Drop::VT_UNREGISTER, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn witness(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Drop::VT_WITNESS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Drop<'_> {
@@ -2343,6 +2369,7 @@ impl ::flatbuffers::Verifiable for Drop<'_> {
      .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
      .visit_field::<u64>("upto", Self::VT_UPTO, false)?
      .visit_field::<bool>("unregister", Self::VT_UNREGISTER, false)?
+     .visit_field::<u64>("witness", Self::VT_WITNESS, false)?
      .finish();
     Ok(())
   }
@@ -2352,6 +2379,7 @@ pub struct DropArgs<'a> {
     pub inbox: u64,
     pub upto: u64,
     pub unregister: bool,
+    pub witness: u64,
 }
 impl<'a> Default for DropArgs<'a> {
   #[inline]
@@ -2361,6 +2389,7 @@ impl<'a> Default for DropArgs<'a> {
       inbox: 0,
       upto: 0,
       unregister: false,
+      witness: 0,
     }
   }
 }
@@ -2387,6 +2416,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DropBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<bool>(Drop::VT_UNREGISTER, unregister, false);
   }
   #[inline]
+  pub fn add_witness(&mut self, witness: u64) {
+    self.fbb_.push_slot::<u64>(Drop::VT_WITNESS, witness, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> DropBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     DropBuilder {
@@ -2409,6 +2442,7 @@ impl ::core::fmt::Debug for Drop<'_> {
       ds.field("inbox", &self.inbox());
       ds.field("upto", &self.upto());
       ds.field("unregister", &self.unregister());
+      ds.field("witness", &self.witness());
       ds.finish()
   }
 }
@@ -3910,6 +3944,7 @@ impl<'a> Ready<'a> {
   pub const VT_INDEX: ::flatbuffers::VOffsetT = 4;
   pub const VT_HOLDERS: ::flatbuffers::VOffsetT = 6;
   pub const VT_FULL: ::flatbuffers::VOffsetT = 8;
+  pub const VT_TIMELINE: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3921,6 +3956,7 @@ impl<'a> Ready<'a> {
     args: &'args ReadyArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Ready<'bldr>> {
     let mut builder = ReadyBuilder::new(_fbb);
+    builder.add_timeline(args.timeline);
     builder.add_index(args.index);
     if let Some(x) = args.full { builder.add_full(x); }
     if let Some(x) = args.holders { builder.add_holders(x); }
@@ -3949,6 +3985,13 @@ impl<'a> Ready<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Ready::VT_FULL, None)}
   }
+  #[inline]
+  pub fn timeline(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Ready::VT_TIMELINE, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Ready<'_> {
@@ -3960,6 +4003,7 @@ impl ::flatbuffers::Verifiable for Ready<'_> {
      .visit_field::<u64>("index", Self::VT_INDEX, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Holder>>>("holders", Self::VT_HOLDERS, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("full", Self::VT_FULL, false)?
+     .visit_field::<u64>("timeline", Self::VT_TIMELINE, false)?
      .finish();
     Ok(())
   }
@@ -3968,6 +4012,7 @@ pub struct ReadyArgs<'a> {
     pub index: u64,
     pub holders: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>,
     pub full: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+    pub timeline: u64,
 }
 impl<'a> Default for ReadyArgs<'a> {
   #[inline]
@@ -3976,6 +4021,7 @@ impl<'a> Default for ReadyArgs<'a> {
       index: 0,
       holders: None, // required field
       full: None,
+      timeline: 0,
     }
   }
 }
@@ -3996,6 +4042,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReadyBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_full(&mut self, full: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<&'b  str>>>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Ready::VT_FULL, full);
+  }
+  #[inline]
+  pub fn add_timeline(&mut self, timeline: u64) {
+    self.fbb_.push_slot::<u64>(Ready::VT_TIMELINE, timeline, 0);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ReadyBuilder<'a, 'b, A> {
@@ -4019,6 +4069,7 @@ impl ::core::fmt::Debug for Ready<'_> {
       ds.field("index", &self.index());
       ds.field("holders", &self.holders());
       ds.field("full", &self.full());
+      ds.field("timeline", &self.timeline());
       ds.finish()
   }
 }

@@ -12,10 +12,10 @@ pub mod record {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_RECORD_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_RECORD_BODY: u8 = 36;
+pub const ENUM_MAX_RECORD_BODY: u8 = 38;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 37] = [
+pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 39] = [
   RecordBody::NONE,
   RecordBody::Genesis,
   RecordBody::Register,
@@ -53,6 +53,8 @@ pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 37] = [
   RecordBody::ChangeRoute,
   RecordBody::Replacing,
   RecordBody::Replaced,
+  RecordBody::Timeline,
+  RecordBody::Found,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -97,9 +99,11 @@ impl RecordBody {
   pub const ChangeRoute: Self = Self(34);
   pub const Replacing: Self = Self(35);
   pub const Replaced: Self = Self(36);
+  pub const Timeline: Self = Self(37);
+  pub const Found: Self = Self(38);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 36;
+  pub const ENUM_MAX: u8 = 38;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Genesis,
@@ -138,6 +142,8 @@ impl RecordBody {
     Self::ChangeRoute,
     Self::Replacing,
     Self::Replaced,
+    Self::Timeline,
+    Self::Found,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -179,6 +185,8 @@ impl RecordBody {
       Self::ChangeRoute => Some("ChangeRoute"),
       Self::Replacing => Some("Replacing"),
       Self::Replaced => Some("Replaced"),
+      Self::Timeline => Some("Timeline"),
+      Self::Found => Some("Found"),
       _ => None,
     }
   }
@@ -4785,6 +4793,234 @@ impl ::core::fmt::Debug for Replaced<'_> {
       ds.finish()
   }
 }
+pub enum TimelineOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Timeline<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Timeline<'a> {
+  type Inner = Timeline<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Timeline<'a> {
+  pub const VT_ID: ::flatbuffers::VOffsetT = 4;
+  pub const VT_DIRECTORY: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Timeline { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args TimelineArgs
+  ) -> ::flatbuffers::WIPOffset<Timeline<'bldr>> {
+    let mut builder = TimelineBuilder::new(_fbb);
+    builder.add_directory(args.directory);
+    builder.add_id(args.id);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn id(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Timeline::VT_ID, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn directory(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Timeline::VT_DIRECTORY, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Timeline<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("id", Self::VT_ID, false)?
+     .visit_field::<u64>("directory", Self::VT_DIRECTORY, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct TimelineArgs {
+    pub id: u64,
+    pub directory: u64,
+}
+impl<'a> Default for TimelineArgs {
+  #[inline]
+  fn default() -> Self {
+    TimelineArgs {
+      id: 0,
+      directory: 0,
+    }
+  }
+}
+
+pub struct TimelineBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TimelineBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_id(&mut self, id: u64) {
+    self.fbb_.push_slot::<u64>(Timeline::VT_ID, id, 0);
+  }
+  #[inline]
+  pub fn add_directory(&mut self, directory: u64) {
+    self.fbb_.push_slot::<u64>(Timeline::VT_DIRECTORY, directory, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> TimelineBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    TimelineBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Timeline<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Timeline<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Timeline");
+      ds.field("id", &self.id());
+      ds.field("directory", &self.directory());
+      ds.finish()
+  }
+}
+pub enum FoundOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Found<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Found<'a> {
+  type Inner = Found<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Found<'a> {
+  pub const VT_HOLDER: ::flatbuffers::VOffsetT = 4;
+  pub const VT_RECORDS: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Found { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args FoundArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Found<'bldr>> {
+    let mut builder = FoundBuilder::new(_fbb);
+    if let Some(x) = args.records { builder.add_records(x); }
+    if let Some(x) = args.holder { builder.add_holder(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn holder(&self) -> &'a super::ids::Holder {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::Holder>(Found::VT_HOLDER, None).unwrap()}
+  }
+  #[inline]
+  pub fn records(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Found::VT_RECORDS, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Found<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<super::ids::Holder>("holder", Self::VT_HOLDER, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("records", Self::VT_RECORDS, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct FoundArgs<'a> {
+    pub holder: Option<&'a super::ids::Holder>,
+    pub records: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+}
+impl<'a> Default for FoundArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    FoundArgs {
+      holder: None, // required field
+      records: None, // required field
+    }
+  }
+}
+
+pub struct FoundBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FoundBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_holder(&mut self, holder: &super::ids::Holder) {
+    self.fbb_.push_slot_always::<&super::ids::Holder>(Found::VT_HOLDER, holder);
+  }
+  #[inline]
+  pub fn add_records(&mut self, records: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Found::VT_RECORDS, records);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FoundBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    FoundBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Found<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Found::VT_HOLDER,"holder");
+    self.fbb_.required(o, Found::VT_RECORDS,"records");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Found<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Found");
+      ds.field("holder", &self.holder());
+      ds.field("records", &self.records());
+      ds.finish()
+  }
+}
 pub enum RecordOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -5356,6 +5592,34 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_timeline(&self) -> Option<Timeline<'a>> {
+    if self.body_type() == RecordBody::Timeline {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Timeline::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_found(&self) -> Option<Found<'a>> {
+    if self.body_type() == RecordBody::Found {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Found::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -5403,6 +5667,8 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           RecordBody::ChangeRoute => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<ChangeRoute>>("RecordBody::ChangeRoute", pos),
           RecordBody::Replacing => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Replacing>>("RecordBody::Replacing", pos),
           RecordBody::Replaced => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Replaced>>("RecordBody::Replaced", pos),
+          RecordBody::Timeline => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Timeline>>("RecordBody::Timeline", pos),
+          RecordBody::Found => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Found>>("RecordBody::Found", pos),
           _ => Ok(()),
         }
      })?
@@ -5719,6 +5985,20 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         RecordBody::Replaced => {
           if let Some(x) = self.body_as_replaced() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::Timeline => {
+          if let Some(x) = self.body_as_timeline() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::Found => {
+          if let Some(x) = self.body_as_found() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

@@ -642,6 +642,9 @@ impl<'a> Head<'a> {
   pub const VT_RETAIN_MS: ::flatbuffers::VOffsetT = 50;
   pub const VT_WALL_MS: ::flatbuffers::VOffsetT = 52;
   pub const VT_ROUTES_REVISION: ::flatbuffers::VOffsetT = 54;
+  pub const VT_TIMELINES: ::flatbuffers::VOffsetT = 56;
+  pub const VT_DIRECTORY: ::flatbuffers::VOffsetT = 58;
+  pub const VT_RESTORED: ::flatbuffers::VOffsetT = 60;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -653,6 +656,8 @@ impl<'a> Head<'a> {
     args: &'args HeadArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Head<'bldr>> {
     let mut builder = HeadBuilder::new(_fbb);
+    builder.add_restored(args.restored);
+    builder.add_directory(args.directory);
     builder.add_routes_revision(args.routes_revision);
     builder.add_wall_ms(args.wall_ms);
     builder.add_retain_ms(args.retain_ms);
@@ -661,6 +666,7 @@ impl<'a> Head<'a> {
     builder.add_inbox_images_max(args.inbox_images_max);
     builder.add_log_time_ms(args.log_time_ms);
     builder.add_image_bytes_max(args.image_bytes_max);
+    if let Some(x) = args.timelines { builder.add_timelines(x); }
     if let Some(x) = args.capacities { builder.add_capacities(x); }
     if let Some(x) = args.checkpoints { builder.add_checkpoints(x); }
     if let Some(x) = args.postponed { builder.add_postponed(x); }
@@ -865,6 +871,27 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Head::VT_ROUTES_REVISION, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn timelines(&self) -> Option<::flatbuffers::Vector<'a, super::ids::Timeline>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Timeline>>>(Head::VT_TIMELINES, None)}
+  }
+  #[inline]
+  pub fn directory(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Head::VT_DIRECTORY, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn restored(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Head::VT_RESTORED, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -899,6 +926,9 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<u64>("retain_ms", Self::VT_RETAIN_MS, false)?
      .visit_field::<u64>("wall_ms", Self::VT_WALL_MS, false)?
      .visit_field::<u64>("routes_revision", Self::VT_ROUTES_REVISION, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Timeline>>>("timelines", Self::VT_TIMELINES, false)?
+     .visit_field::<u64>("directory", Self::VT_DIRECTORY, false)?
+     .visit_field::<u64>("restored", Self::VT_RESTORED, false)?
      .finish();
     Ok(())
   }
@@ -930,6 +960,9 @@ pub struct HeadArgs<'a> {
     pub retain_ms: u64,
     pub wall_ms: u64,
     pub routes_revision: u64,
+    pub timelines: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Timeline>>>,
+    pub directory: u64,
+    pub restored: u64,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -961,6 +994,9 @@ impl<'a> Default for HeadArgs<'a> {
       retain_ms: 0,
       wall_ms: 0,
       routes_revision: 0,
+      timelines: None,
+      directory: 0,
+      restored: 0,
     }
   }
 }
@@ -1075,6 +1111,18 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Head::VT_ROUTES_REVISION, routes_revision, 0);
   }
   #[inline]
+  pub fn add_timelines(&mut self, timelines: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Timeline>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Head::VT_TIMELINES, timelines);
+  }
+  #[inline]
+  pub fn add_directory(&mut self, directory: u64) {
+    self.fbb_.push_slot::<u64>(Head::VT_DIRECTORY, directory, 0);
+  }
+  #[inline]
+  pub fn add_restored(&mut self, restored: u64) {
+    self.fbb_.push_slot::<u64>(Head::VT_RESTORED, restored, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -1120,6 +1168,9 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("retain_ms", &self.retain_ms());
       ds.field("wall_ms", &self.wall_ms());
       ds.field("routes_revision", &self.routes_revision());
+      ds.field("timelines", &self.timelines());
+      ds.field("directory", &self.directory());
+      ds.field("restored", &self.restored());
       ds.finish()
   }
 }

@@ -10,7 +10,12 @@ pub(super) const CHECKPOINT: Checkpoint = Checkpoint { index: LogIndex(12), chec
 
 pub(super) fn condition() -> Condition {
     Condition {
-        failed_drives: vec![FailedDrive { path: "/mnt/b".into(), id: "5c1e0a77".into(), is_retired: true }],
+        failed_drives: vec![FailedDrive {
+            path: "/mnt/b".into(),
+            id: "5c1e0a77".into(),
+            is_retired: true,
+            is_incomplete: false,
+        }],
         unreadable: 7,
         stranded: 2,
         is_log_unreadable: true,

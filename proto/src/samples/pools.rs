@@ -94,6 +94,7 @@ pub(super) fn worker() -> Box<WorkerFacts> {
         retries: Retries::None,
         avoids_suspects: true,
         batch: 0,
+        witnesses: Vec::new(),
     })
 }
 

@@ -22,6 +22,7 @@ use crate::peer::Lane;
 use crate::pools::{Back, Stage};
 use crate::snapshot::{Down, Reported};
 use crate::terms::{Secret, SignInStep};
+use crate::timelines::{Timeline, Witness};
 use crate::versions::{Span, Version};
 use crate::workers::Retries;
 
@@ -92,6 +93,8 @@ structs! {
     ids::ImageId(session, sequence) = ImageId: (ImageId { session, sequence });
     ids::Fingerprint(length, checksum) = Fingerprint: (Fingerprint { length, checksum });
     ids::Checkpoint(index, checksum) = Checkpoint: (Checkpoint { index, checksum });
+    ids::Timeline(id, start, end) = Timeline: (Timeline { id, start, end });
+    ids::Witness(place, digest) = Witness: (Witness { place, digest });
     ids::Address(node, core) = Address: (Address { node, core });
     ids::Holder(node, incarnation, core) = Holder: (Holder { address: Address { node, core }, incarnation });
     ids::InboxPlace(inbox, seq) = (InboxId, InboxSeq): (inbox, seq);

@@ -243,18 +243,14 @@ fn export_has_no_secret_and_is_whole_or_refused() {
 }
 
 #[test]
-fn receiver_behind_a_link_that_nothing_names_is_reported_and_then_remembered() {
+fn receiver_behind_a_link_that_nothing_names_is_exported() {
     let west = Site::small();
     let east = Site::small();
     east.helio("register vault --seal").ok();
     east.link_from(&west, "east", "west.pem");
     west.helio("register vault@east").ok();
-    let lacking = west.helio("definitions export").ok();
-    assert!(lacking.stderr.contains("lacks 1 receiver") && lacking.stdout.contains("INCOMPLETE"), "{lacking:?}");
-    for words in ["definitions export --out all.toml --receiver vault@east", "definitions export --out all.toml"] {
-        assert!(!west.helio(words).ok().stderr.contains("lacks"));
-        assert!(west.read("all.toml").contains("[inbox.\"vault@east\"]\nseal = \"age1"));
-    }
+    assert!(!west.helio("definitions export --out all.toml").ok().stderr.contains("lacks"));
+    assert!(west.read("all.toml").contains("[inbox.\"vault@east\"]\nseal = \"age1"));
 }
 
 #[test]

@@ -62,5 +62,9 @@ fn contradicted_node_keeps_its_pictures_for_salvage_and_rejoins() {
     receive_and_check(&new, &first, "gallery");
 
     cluster.start_node_with(2, &["--rejoin"]).unwrap();
+    cluster.process(2).wait(PATIENCE).unwrap();
+    assert_eq!(cluster.take_ended(2).unwrap().expect("it has rejoined").code(), Some(5));
+    assert!(cluster.log_tail(2, 3).contains("the last copies of 10 images"), "{}", cluster.log_tail(2, 20));
+    cluster.start_node_with(2, &["--rejoin", "--lose"]).unwrap();
     wait_verdict(&mut cluster, "\"healthy\"");
 }

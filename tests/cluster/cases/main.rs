@@ -33,6 +33,7 @@ mod rejoin;
 mod remedies;
 mod repair;
 mod repeats;
+mod restores;
 mod retries;
 mod salvage;
 mod servers;

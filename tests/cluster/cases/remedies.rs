@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::salvage::site::{Site, files, flip, shell, text};
 use crate::setup::{PATIENCE, helio};
 
-fn wait_status(site: &mut Site, is_so: impl Fn(&Value) -> bool) {
+pub fn wait_status(site: &mut Site, is_so: impl Fn(&Value) -> bool) {
     let nodes = site.nodes();
     let look = |_: &mut Cluster| {
         let status = serde_json::from_str(&helio(&nodes, &["status", "--json"]).stdout).unwrap_or_default();
@@ -82,8 +82,12 @@ fn only_copies_are_salvaged_from_what_a_rejoin_has_set_aside() {
     let data = site.cluster.data_path(holder);
     let held = site.salvage(std::slice::from_ref(&data), &[]).all;
     fs::remove_file(data.join("vote")).unwrap();
-    site.cluster.start_node_with(holder, &["--rejoin"]).unwrap();
     site.start(&Vec::from_iter((1..=3).filter(|number| *number != holder)));
+    let config = site.cluster.config_path(holder);
+    let last = format!("the last copies of {} images, and nothing was changed", held.len());
+    helio("", &["node", "--config", text(&config), "--rejoin"]).fails(5, &last);
+    site.cluster.start_node_with(holder, &["--rejoin", "--lose"]).unwrap();
+    site.cluster.wait_ready(PATIENCE).unwrap();
     assert_eq!(site.salvage(&[data.join("before-rejoin-1")], &[]).all, held);
     fs::remove_dir_all(data.join("before-rejoin-1")).unwrap();
     site.send("later", &["album"], &[5000]);
@@ -158,6 +162,8 @@ fn pictures_that_were_delivered_as_damaged_are_salvaged_when_their_files_turn_up
         "cd node1; for core in core-*; do mkdir -p ../found/$core; mv $core/*.chk ../found/$core; done",
     );
     site.start(&[1]);
+    wait_status(&mut site, |status| status["health"]["troubles"][0]["kind"] == "stranded");
+    site.helio(&["cluster", "give-up", "1", "--yes"]).ok();
     assert_eq!(site.helio(&["inbox", "gallery", "--out", "gallery"]).code, 16);
     site.stop();
     assert_eq!(site.salvage(&[site.path("node1"), site.path("found")], &[]).all, site.waiting);

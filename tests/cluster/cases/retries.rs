@@ -76,6 +76,7 @@ fn attempt(cluster: &Cluster, number: u64, image: ImageId, receivers: &[&str], b
 fn attempt_on(connection: &mut Connection, id: ClusterId, image: ImageId, receivers: &[&str], bytes: &[u8]) -> Verdict {
     let fingerprint = Fingerprint { length: bytes.len() as u64, checksum: crc64(bytes) };
     let begin = Begin {
+        witness: 0,
         key: KEY,
         cluster: id,
         image,
@@ -199,6 +200,7 @@ fn upload_to_a_name_that_is_unregistered_is_refused_at_once_and_stays_refused() 
     let image = ImageId { session: open_session(&mut connection), sequence: Sequence(1) };
     let bytes = vec![7; 3 << 20];
     let begin = Begin {
+        witness: 0,
         key: KEY,
         cluster: id,
         image,

@@ -95,7 +95,7 @@ fn images_are_spread_over_added_drives_and_a_lost_drive_is_filled_from_other_nod
     fs::rename(drive(&cluster, "c"), drive(&cluster, "moved")).unwrap();
     start(&mut cluster, 1, &["b", "moved"], &["--forget-drive", id]);
     cluster.wait_ready(PATIENCE).unwrap();
-    wait_stored(&mut cluster, |images| images.iter().sum::<u64>() == 13 && images[2] >= 4);
+    wait_stored(&mut cluster, |images| images.iter().sum::<u64>() == 13 && images[1] >= 4);
     receive_and_check(&cluster, &ledger, "gallery");
     wait_stored(&mut cluster, |images| images == [0, 0, 0]);
 }

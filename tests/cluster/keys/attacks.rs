@@ -174,6 +174,7 @@ fn kind(reply: &ClientReply) -> &'static str {
 
 fn begin(session: u64, key: u128, sequence: u64, receiver: String, cluster: ClusterId) -> ClientRequest {
     ClientRequest::Begin(Begin {
+        witness: 0,
         key,
         cluster,
         image: ImageId { session: SessionId(session), sequence: Sequence(sequence) },

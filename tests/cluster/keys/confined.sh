@@ -33,6 +33,8 @@ helio route test line cat.png
 helio link list
 helio cluster list
 helio list
+helio definitions export >definitions.toml
+helio definitions apply definitions.toml
 
 mkdir card copies
 cp "$TOOLS/images/chelsea.png" cat.png

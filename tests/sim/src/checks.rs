@@ -130,7 +130,7 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         | LeaderRequest::Postpone(_)
         | LeaderRequest::ChangeHistory(_)
         | LeaderRequest::ChangeRoute(_) => |answer| matches!(answer, LeaderAnswer::InboxChanged(_)),
-        LeaderRequest::Drop(_) => |answer| matches!(answer, LeaderAnswer::Dropped(_)),
+        LeaderRequest::Drop(..) => |answer| matches!(answer, LeaderAnswer::Dropped(_)),
     }
 }
 
@@ -306,7 +306,13 @@ impl Checks {
             self.state.apply_empty(LogIndex(index));
             return self.state.extend_chain(enabled, payload);
         };
-        if let RecordBody::Copied(copies) | RecordBody::Replaced(copies, _) = &record.body {
+        let timelines = self.state.timelines();
+        if let RecordBody::Timeline { id, .. } = record.body {
+            assert!(timelines.all().all(|other| other.id != id), "record {index} repeats the id of a timeline");
+        } else {
+            assert!(timelines.is_open() || timelines.all().next().is_none(), "record {index} has no timeline");
+        }
+        if let RecordBody::Copied(copies) | RecordBody::Replaced(copies, _) | RecordBody::Found(copies) = &record.body {
             self.check_copied(index, copies, disks);
         }
         let is_whole = |index, holder: &Holder| {
@@ -409,7 +415,10 @@ impl Checks {
     /// Whoever counts as a holder from now on has the bytes on disk.
     fn check_copied(&mut self, index: u64, copies: &Copies, disks: &Disks<'_>) {
         let Copies { holder, records } = copies;
-        for &record in records.iter().filter(|&&record| self.state.images().is_coming(record, holder)) {
+        let images = self.state.images();
+        let is_lost =
+            |record| images.image_at(record).is_some_and(|(image, _)| images.lost_record_of(image) == Some(record));
+        for &record in records.iter().filter(|&&record| images.is_coming(record, holder) || is_lost(record)) {
             let (image, fingerprint) = self.state.images().image_at(record).expect("somebody gets its bytes");
             let is_there = disks.is_spoiled(holder) || disks.has(holder.address, image, fingerprint);
             let address = holder.address;

@@ -94,7 +94,7 @@ pub(crate) struct Node {
     heals: bool,                  // its log lost entries, and it does not vote until it has them
     pub owed: BTreeMap<u64, u64>, // terms of entries that its log had and lost, by index
     has_new_rot: bool,            // in the log, since its process started
-    has_rot: bool,                // in chunks or their index
+    pub(crate) has_rot: bool,     // in chunks or their index
     pub(crate) lives: Lives,
     pub(crate) is_mapped: bool, // flushes its log through a memory map
     free_bytes: u64,

@@ -1,9 +1,12 @@
 //! Stored bytes that rot: they are fetched from other holders, or a record declares them lost if there is none.
 
+use std::collections::BTreeMap;
+
 use proto::client::{ClientReply, ClientRequest, RoleKind};
 use proto::ids::{NodeId, RequestId};
 use proto::members::ClusterChange;
 
+use crate::disk::CoreDisk;
 use crate::faults::Fault;
 use crate::scenario::Run;
 use crate::user::ask_once;
@@ -96,6 +99,81 @@ impl Run {
         }
         self.fetch();
         self.world.damaged
+    }
+
+    /// Replaces a disk, and a second one as soon as the first node is back, before its copies are. Every inbox must go
+    /// on.
+    /// Returns how many images were delivered without bytes.
+    pub fn lose_second_during_repair(&mut self) -> u64 {
+        self.store(60);
+        let away = std::mem::take(&mut self.inboxes);
+        let mut nodes = self.world.nodes();
+        let first = self.world.plan.seed as usize % nodes.len();
+        nodes.rotate_left(first);
+        for node in nodes.into_iter().take(2) {
+            self.world.empty(node, true);
+            assert!(self.world.rejoin(node));
+            let deadline_us = self.world.now_us + REPAIRED_SECONDS * 1_000_000;
+            // Its vote is needed for the next one, but not its copies.
+            while self.world.nodes[&node].lives.is_new || self.world.standing(node).is_none_or(|now| now.healing) {
+                assert!(self.world.now_us < deadline_us, "{node} does not rejoin\n{}", self.world.describe());
+                self.pass(1_000);
+            }
+        }
+        self.inboxes = away;
+        self.submit(10);
+        self.fetch();
+        self.world.damaged
+    }
+
+    /// Starts all nodes with empty drives until every image is called damaged, and then with the real ones. Returns how
+    /// many images were damaged meanwhile, and how many were delivered without bytes.
+    pub fn bring_lost_bytes_back(&mut self) -> (u64, u64) {
+        self.store(20);
+        let away = std::mem::take(&mut self.inboxes);
+        let mut drives: BTreeMap<NodeId, Vec<CoreDisk>> = BTreeMap::new();
+        let mut damaged_max = 0;
+        let past = self.timelines();
+        for are_lost in [true, false] {
+            for id in self.world.nodes() {
+                self.world.crash(id, Fault::Kill);
+                let node = self.world.nodes.get_mut(&id).expect("a known node");
+                let empty = || node.cores.iter().map(|_| CoreDisk::default()).collect();
+                let other = drives.remove(&id).unwrap_or_else(empty);
+                drives.insert(id, std::mem::replace(&mut node.cores, other));
+                node.has_rot = true;
+                node.lives.lacks_copies = true;
+            }
+            self.world.nodes().into_iter().for_each(|id| assert!(self.world.start(id)));
+            let deadline_us = self.world.now_us + REPAIRED_SECONDS * 1_000_000;
+            loop {
+                self.pass(1_000_000);
+                let asked = ask_once(&mut self.world, ClientRequest::Status { request: RequestId(1) });
+                if let Ok(ClientReply::Status { status, .. }) = asked
+                    && status.role == RoleKind::Leader
+                    && status.damaged == if are_lost { status.undelivered } else { 0 }
+                {
+                    damaged_max = damaged_max.max(status.damaged);
+                    break;
+                }
+                assert!(self.world.now_us < deadline_us, "lost: {are_lost}\n{}", self.world.describe());
+            }
+        }
+        let present = self.timelines();
+        assert!(present.starts_with(&past), "the restarts have changed the timelines {past:?} to {present:?}");
+        self.inboxes = away;
+        self.fetch();
+        (damaged_max, self.world.damaged)
+    }
+
+    /// The ids of the cluster's timelines, as a client learns them. None while it runs an older version.
+    fn timelines(&mut self) -> Vec<u64> {
+        let request = ClientRequest::Timelines { request: RequestId(1), is_whole: true };
+        let answer = (0..20).find_map(|_| match ask_once(&mut self.world, request.clone()) {
+            Ok(ClientReply::Timelines { timelines, .. }) => Some(timelines),
+            _ => None,
+        });
+        answer.expect("a node tells the timelines").iter().map(|timeline| timeline.id).collect()
     }
 
     /// Gives up a node, and tells whether the leader has given all its images new copies.

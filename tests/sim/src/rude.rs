@@ -180,6 +180,7 @@ impl Rude {
             input: None,
             passes: false,
             output: 0,
+            witness: 0,
         })
     }
 

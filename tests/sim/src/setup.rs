@@ -37,5 +37,6 @@ pub fn shard_config(plan: &Plan, address: Address, members: &[InitialMember], en
         memory_bytes: (32 << 20) + (entropy[0] % 3) * (8 << 20),
         beginning: Beginning::Forms,
         version: Version::OWN,
+        directory: 0,
     }
 }

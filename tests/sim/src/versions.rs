@@ -30,7 +30,7 @@ pub(crate) struct Programs {
 
 impl Programs {
     pub fn new(plan: &Plan) -> Programs {
-        let older = if plan.seed.is_multiple_of(2) { Version::GATE } else { Version::FIRST };
+        let older = [Version::GATE, Version::FIRST, Version::HISTORY, Version::FIRST][plan.seed as usize % 4];
         Programs { older, random: plan.is_mixed.then(|| Random::new(plan.seed ^ 0x0001_de57)), next: None }
     }
 

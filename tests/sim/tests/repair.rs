@@ -116,3 +116,18 @@ fn full_holder_keeps_its_bytes_until_it_is_replaced() {
 fn scrub_continues_across_restarts() {
     check(&SEEDS[..4], Run::node_restarts_more_often_than_it_scrubs);
 }
+
+#[test]
+fn every_inbox_goes_on_when_a_second_disk_is_lost_during_the_repair_of_the_first() {
+    let damaged: u64 = (1..=12).map(|seed| world(seed).lose_second_during_repair()).sum();
+    assert!(damaged > 0, "the second disk was always lost too late");
+}
+
+#[test]
+fn bytes_that_come_back_are_delivered_although_their_images_were_called_damaged() {
+    for seed in 1..=4 {
+        let (damaged_meanwhile, damaged) = world(seed).bring_lost_bytes_back();
+        assert!(damaged_meanwhile > 0, "seed {seed}");
+        assert_eq!(damaged, 0, "seed {seed}");
+    }
+}

@@ -72,6 +72,7 @@ fn every_kind_of_record_and_request_occurs() {
         Run::new(plan(4, Limits::FULL)).one_node_is_slow(Fault::Pauses, false);
         Run::new(plan(46, Limits { versions: false, ..Limits::FULL })).full_node_loses_a_drive();
         healthy(1, 3).track_outlasts_sessions(1);
+        healthy(1, 3).bring_lost_bytes_back();
     });
     let declared = census::declared();
     for seed in 1..=100 {

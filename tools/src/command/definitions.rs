@@ -56,9 +56,6 @@ pub struct ExportArguments {
     /// Write this file, whole or not at all, instead of printing.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Receivers in linked clusters that the command does not find by itself. It says if there are any.
-    #[arg(long, value_name = "NAME@LINK", value_delimiter = ',')]
-    receiver: Vec<String>,
     #[command(flatten)]
     nodes: Nodes,
 }
@@ -108,7 +105,7 @@ pub fn run(command: &DefinitionsCommand) -> Result<(), Failure> {
 fn export(arguments: &ExportArguments) -> Result<(), Failure> {
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
     let former = arguments.out.as_deref().map(former_export).transpose()?.unwrap_or_default();
-    let present = Present::read(&mut client, &[former.remote_receivers(), arguments.receiver.clone()].concat())?;
+    let present = Present::read(&mut client)?;
     let text = text::of(&present);
     match &arguments.out {
         Some(path) => {
@@ -123,7 +120,7 @@ fn export(arguments: &ExportArguments) -> Result<(), Failure> {
     }
     if present.unlisted > 0 {
         let receivers = counted(present.unlisted, "receiver");
-        note!("The export lacks {receivers} in linked clusters: name each with --receiver NAME@LINK.");
+        note!("The export lacks {receivers} in linked clusters: older nodes do not list them. Upgrade the cluster.");
     }
     if present.has_postponed_limits {
         note!("Some limits are postponed. The file has the values that they will have.");
@@ -161,7 +158,7 @@ fn apply(arguments: &ApplyArguments) -> Result<(), Failure> {
     }
     let options = connect::options(&arguments.nodes)?;
     let (watch, mut client) = connect::watched(&arguments.nodes)?;
-    let present = Present::read(&mut client, &wanted.remote_receivers())?;
+    let present = Present::read(&mut client)?;
     let far_sides = FarSides::ask(&wanted, &present)?;
     let plan = Plan::new(&wanted, &present, &far_sides, arguments.prune)?;
     consent::check_own_key(&plan, &options)?;

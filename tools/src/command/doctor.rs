@@ -221,7 +221,8 @@ fn check_key_reader(config: &NodeConfig, path: &Path) -> Option<Finding> {
 fn check_drives(config: &NodeConfig) -> Option<Finding> {
     let node = DataDirView::open(&config.data).ok()?.node();
     let error =
-        drives::check(&config.data, node, Wanted { paths: &config.drives, forget: &[], rejoins: false }).err()?;
+        drives::check(&config.data, node, Wanted { paths: &config.drives, forget: &[], rejoins: false, accept: &[] })
+            .err()?;
     Some(Finding { severity: Severity::Refusal, text: error.to_string() })
 }
 

@@ -116,6 +116,10 @@ fn renew(mut folder: Folder, authority: Option<AuthorityStep>, days: u32) -> Res
     if !next.is_empty() {
         say!("{next}");
     }
+    if let Some(left) = folder.days_left().filter(|left| authority.is_none() && *left < i64::from(days)) {
+        let when = if left < 0 { "has expired".to_owned() } else { format!("expires in {left} days") };
+        note!("The certificate authority {when}, and these keys with it: replace it, beginning with --authority add.");
+    }
     Ok(())
 }
 

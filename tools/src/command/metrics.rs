@@ -19,6 +19,7 @@ use prometheus_client::registry::Registry;
 use proto::client::{CoreStatus, DriveStatus, NodeStatus, RoleKind};
 use proto::condition::Condition;
 use proto::counts::{Counts, Histogram};
+use proto::error::Refusal;
 use proto::links::link_of;
 
 use self::gauges::{gauge, signed};
@@ -102,7 +103,9 @@ fn counts(page: &mut DescriptorEncoder<'_>, counts: &Counts) -> fmt::Result {
     counter(page, "image_bytes_delivered", "Bytes of images sent to their receivers.", counts.delivered_bytes)?;
     let help = "Images that were refused, by reason.";
     let mut refused = page.encode_descriptor("images_refused", help, None, MetricType::Counter)?;
-    for (refusal, times) in &counts.refused {
+    // Prometheus sees no increase in a series that begins above 0.
+    for refusal in Refusal::ALL {
+        let times = &counts.refused.iter().find(|(other, _)| *other == refusal).map_or(0, |(_, times)| *times);
         let labels = [("reason", snake(&format!("{refusal:?}")))];
         refused.encode_family(&labels)?.encode_counter::<NoLabelSet, u64, u64>(times, None)?;
     }

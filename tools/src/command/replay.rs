@@ -17,6 +17,7 @@ use proto::ids::{InboxSeq, LogIndex};
 use proto::inboxes::InboxStatus;
 use proto::name::{check_name, check_receiver};
 use proto::pools::PLACES_MAX;
+use proto::timelines::Past;
 use serde_json::json;
 
 use self::journal::{Journal, Places, Plan};
@@ -116,14 +117,19 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
                     "Another replay to these receivers is unfinished, with other filters or another key. Images that fit both arrive twice."
                 );
             }
-            let plan = replayer.plan(query)?;
+            let mut plan = replayer.plan(query)?;
+            plan.past = replayer.client.check_past(&[])?.map(|past| (past.timeline, past.index.0));
             journal.begin(&plan)?;
             plan
         }
     };
+    replayer.check_past(&journal)?;
     let images = plan.places.iter().count() as u64;
     let mut replay = replayer.rest_of(&plan, &journal)?;
     if let Err(failure) = replayer.send(&mut replay, &mut journal, images) {
+        if replayer.is_restored {
+            return Err(failure);
+        }
         let left = counted(replay.left().len() as u64, "image");
         return Err(Failure::new(failure.cause, format!("{failure}; {left} left: the same command continues")));
     }
@@ -132,6 +138,7 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
 }
 
 struct Replayer<'a> {
+    is_restored: bool, // the cluster has lost what the journal says
     arguments: &'a ReplayArguments,
     client: Client,
     watch: Watch,
@@ -156,7 +163,7 @@ impl Replayer<'_> {
         let (watch, mut client) = connect::watched(&arguments.nodes)?;
         let source = routes::need_inbox(&mut client, &arguments.name)?;
         let inboxes = check_receivers(&mut client, &source.name, &receivers)?;
-        Ok(Replayer { arguments, client, watch, source, sender, receivers, inboxes })
+        Ok(Replayer { is_restored: false, arguments, client, watch, source, sender, receivers, inboxes })
     }
 
     /// Equal for all replays between the same inboxes.
@@ -211,7 +218,15 @@ impl Replayer<'_> {
         let (places, _) = self.select(query)?;
         let passed = places.iter().take_while(|place| *place <= earlier.upto.0).count() as u64;
         let skipped = passed.saturating_sub(earlier.images);
-        Ok(Plan { cluster: self.client.cluster().to_string(), key, session, began_ms: now_ms(), places, skipped })
+        Ok(Plan {
+            cluster: self.client.cluster().to_string(),
+            key,
+            session,
+            began_ms: now_ms(),
+            places,
+            skipped,
+            past: None,
+        })
     }
 
     /// The places and the bytes of the images that fit. Warns of those that a receiver may get twice.
@@ -250,6 +265,18 @@ impl Replayer<'_> {
         Ok((places, bytes))
     }
 
+    /// Fails if the journal speaks of a past that the cluster no longer has. Otherwise returns the present.
+    fn check_past(&mut self, journal: &Journal) -> Result<Option<Past>, Failure> {
+        let timelines = self.client.timelines()?.unwrap_or_default();
+        self.is_restored = journal.past().is_some_and(|past| timelines.has_lost(past));
+        if self.is_restored {
+            let text = "the cluster was restored from a copy that is older than this replay's progress, so its places \
+                        may have other images: --restart begins anew, and may repeat images";
+            return Err(Failure::new(Cause::Refused, text));
+        }
+        Ok(timelines.present())
+    }
+
     /// What neither the journal nor the cluster knows to be over.
     fn rest_of(&mut self, plan: &Plan, journal: &Journal) -> Result<Replay, Failure> {
         let forward = self.forward(&plan.key);
@@ -280,7 +307,8 @@ impl Replayer<'_> {
             let missing = replay.missing().len();
             let stall = match self.client.continue_replay(replay) {
                 Ok(()) if replay.left().len() < left => {
-                    journal.note(replay.left(), &replay.missing()[missing..])?;
+                    let past = self.check_past(journal)?;
+                    journal.note(replay.left(), &replay.missing()[missing..], past)?;
                     self.watch.on_news();
                     moved_at = Instant::now();
                     continue;

@@ -55,6 +55,7 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         }
     }
     let mut cluster = ClusterId::UNKNOWN;
+    let mut pasts = Vec::new();
     if !images.is_empty() {
         tally.bar.set_length(images.iter().map(Image::bytes).sum());
         let bar = tally.bar.clone();
@@ -74,10 +75,11 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         let keys = arguments.idempotency_key.as_ref().map(|key| Keys::new(&sender, key, &images));
         let (sender, tally, under) = (&sender, &mut tally, VecDeque::new());
         Sending { arguments, given, sender, keys, under, watch, writers, tally, keeps_details }.send(images.into());
+        pasts = sender.pasts();
     }
     let receipts = std::mem::take(&mut tally.receipts);
     let accepted = tally.finish();
-    let received = receipts::wait(arguments, cluster, &receipts);
+    let received = receipts::wait(arguments, cluster, &pasts, &receipts);
     accepted.and(received)
 }
 

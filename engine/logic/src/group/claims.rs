@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use proto::ids::{CoreId, Holder, Incarnation, LogIndex, NodeId};
+use proto::ids::{CoreId, Holder, ImageId, Incarnation, LogIndex, NodeId};
 use proto::record::RecordBody;
 
 use crate::group::state::{Images, Outcome, State};
@@ -62,7 +62,8 @@ impl Claims {
             for (holder, claim) in
                 claims.into_iter().filter(|(holder, claim)| !state.images().is_holder(claim.index, holder))
             {
-                cx.tell(holder.address.core, CoreNote::Free { image: claim.image, index: claim.index });
+                let is_lost = state.images().lost_record_of(claim.image).is_some();
+                cx.tell(holder.address.core, end_of_claim(claim.image, claim.index, is_lost));
             }
             self.replaced.extend(next.map(|next| (replaced, next)));
         }
@@ -74,12 +75,13 @@ impl Claims {
         if let (RecordBody::Ready(ready), Outcome::Ready(_) | Outcome::Result(..)) = applied {
             let claim = Claim { image: ready.image, fingerprint: ready.fingerprint, index, is_coming: false };
             self.cores(&ready.holders).for_each(|core| cx.tell(core, CoreNote::Claims(vec![claim])));
-        } else if let (RecordBody::Copying(copies) | RecordBody::Replacing(copies, _), Outcome::Copying(begun, _)) =
-            applied
+        } else if let (record, Outcome::Copying(begun, _)) = applied
+            && let RecordBody::Copying(copies) | RecordBody::Replacing(copies, _) | RecordBody::Found(copies) = record
         {
+            let is_coming = !matches!(record, RecordBody::Found(_));
             let claim = |&index: &LogIndex| {
                 let (image, fingerprint) = state.images().image_at(index).expect("it was given a holder just now");
-                Claim { image, fingerprint, index, is_coming: true }
+                Claim { image, fingerprint, index, is_coming }
             };
             for core in self.cores(&[copies.holder]) {
                 cx.tell(core, CoreNote::Claims(begun.iter().map(claim).collect()));
@@ -91,7 +93,7 @@ impl Claims {
     pub fn tell_freed(&self, cx: &mut Context<'_>, outcome: &Outcome) {
         for freed in outcome.freed() {
             for core in self.cores(&freed.holders) {
-                cx.tell(core, CoreNote::Free { image: freed.image, index: freed.index });
+                cx.tell(core, end_of_claim(freed.image, freed.index, matches!(outcome, Outcome::Lost(..))));
             }
         }
     }
@@ -116,6 +118,10 @@ impl Claims {
             move |holder: &&Holder| (holder.address.node, holder.incarnation) == (self.node, self.incarnation);
         holders.iter().filter(is_here).map(|holder| holder.address.core)
     }
+}
+
+fn end_of_claim(image: ImageId, index: LogIndex, is_lost: bool) -> CoreNote {
+    if is_lost { CoreNote::Lost { image, index } } else { CoreNote::Free { image, index } }
 }
 
 #[cfg(all(test, feature = "mutants"))]

@@ -2,6 +2,7 @@
 //! itself, so the start reports the same in the same words.
 
 use proto::ids::{Address, CoreId, Incarnation, LogIndex, NodeId};
+use proto::timelines::Past;
 use proto::versions::Version;
 
 use crate::group::Group;
@@ -39,19 +40,21 @@ pub fn forecast(node: NodeId, cores: u16, start: &GroupStart<'_>) -> Forecast {
     }
 }
 
-/// What `--rejoin` will do with the files. A directory that lost its log or its votes is set aside, and the node asks
-/// to rejoin with a new one.
+/// What `--rejoin` will do with the files. The directory is set aside, and the node asks to rejoin with a new one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rejoin {
     /// The node asks to rejoin: its directory is empty, or it asked earlier and got no answer.
     Asks,
-    /// The directory is unusable, for this reason. It is set aside first.
+    /// The directory is set aside first, for this reason.
     SetsAside(String),
-    /// The node rejoined earlier, with this incarnation, and its directory is usable: it starts normally.
+    /// The node rejoined earlier, with this incarnation, and its directory is usable. The flag may be left over.
     Admitted(Incarnation),
     /// The node refuses to start, and changes nothing.
     Refuses(String),
 }
+
+/// Why a directory without a fault is set aside.
+pub const TEXT_OF_USABLE: &str = "it may come from a backup or a snapshot";
 
 /// Judges the files as a start with `--rejoin` does. Only reads.
 pub fn rejoin(start: &GroupStart<'_>) -> Rejoin {
@@ -76,14 +79,20 @@ pub fn rejoin(start: &GroupStart<'_>) -> Rejoin {
     let config = config(identity.node, identity.cores);
     match Group::new(config, start, None, Now::default(), Ticket(1), &mut Vec::new()) {
         Ok(_) if membership.incarnation > Incarnation(1) => Rejoin::Admitted(membership.incarnation),
-        Ok(_) => {
-            let text =
-                "the data directory can be used as it is, and nothing was changed: start the node without --rejoin";
-            Rejoin::Refuses(text.to_owned())
-        }
+        Ok(_) => Rejoin::SetsAside(TEXT_OF_USABLE.to_owned()),
         Err(error) if error.is_amnesia => Rejoin::SetsAside(error.text),
         Err(error) => Rejoin::Refuses(error.text),
     }
+}
+
+/// The record of each image that these files make their node a holder of. None if they are not usable, or have no
+/// timelines.
+pub fn held_images(start: GroupStart<'_>) -> Vec<Past> {
+    let Some(Ok(identity)) = start.identity.as_deref().map(Identity::decode) else { return Vec::new() };
+    let (node, config) = (identity.node, config(identity.node, identity.cores));
+    let start = GroupStart { identity: Some(Identity { is_contradicted: false, ..identity }.encode()), ..start };
+    let group = Group::new(config, &start, None, Now::default(), Ticket(1), &mut Vec::new());
+    group.ok().and_then(|group| Some(group.running()?.held_images(node))).unwrap_or_default()
 }
 
 /// The smallest configuration that is enough to judge files.
@@ -92,6 +101,7 @@ pub(crate) fn config(node: NodeId, cores: u16) -> ShardConfig {
         address: Address { node, core: CoreId(0) },
         cores,
         entropy: [1; 4],
+        directory: 0,
         members: Vec::new(),
         copies: 0,
         image_bytes_max: 1 << 20,

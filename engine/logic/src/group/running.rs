@@ -6,21 +6,25 @@
 //! committed entries -> state -> claims and inbox entries to the cores; answers to whoever asked (leader)
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto::client::{NodeStatus, RoleKind};
+use proto::codec::decode_record;
 use proto::condition::Condition;
 use proto::discards::Discard;
 use proto::ids::{CoreId, Holder, Incarnation, LogIndex, NodeId};
 use proto::peer::{self, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::record::RecordBody;
+use proto::timelines::Past;
 use proto::versions::{Span, Version};
 
 use super::histories::{Histories, Source};
 use crate::group::claims::Claims;
 use crate::group::consensus::is_from_follower;
-use crate::group::consensus::{Audience, Committed, HealAnswer, ManagerConfig, RaftManager, Request, group_address};
+use crate::group::consensus::{
+    Audience, Committed, HealAnswer, LogRoom, ManagerConfig, RaftManager, Request, group_address,
+};
 use crate::group::leader::Duties;
 use crate::group::leader::admission::LeaderDesk;
 use crate::group::membership::gate::{Gate, text_of_outdated};
@@ -47,6 +51,8 @@ use crate::seam::view::{View, revoked};
 /// Ticks without a leader before a node campaigns: the least, and the most (exclusive).
 const ELECTION_TICKS: (usize, usize) = (10, 20);
 const HEARTBEAT_TICKS: usize = 2;
+/// See `Running::settle`.
+const SETTLE_US: u64 = 5_000_000;
 
 /// See the top of this file.
 pub(super) struct Running {
@@ -66,6 +72,8 @@ pub(super) struct Running {
     pub claims: Claims,
     revoking: Revoking,
     is_removed: bool, // this node: its process ends
+    settle_us: Option<u64>,
+    is_settled: bool,
 }
 
 impl Running {
@@ -106,6 +114,8 @@ impl Running {
             led_us: None,
             accepted_us: None,
             is_removed: false,
+            settle_us: None,
+            is_settled: false,
         };
         if let Some(text) = running.replaced(identity.node) {
             let is_removed = text == TEXT_OF_REMOVED; // Then --rejoin is no remedy.
@@ -300,6 +310,9 @@ impl Running {
         let mut changed = false;
         let mut audience = Audience::default();
         loop {
+            if self.manager.is_serving() {
+                self.duties.begin_timeline(&self.state, self.manager.state().term, cx.now, config);
+            }
             self.propose(cx);
             let (admission, state, mut answers) = (&mut self.duties.admission, &self.state, Vec::new());
             let mut desk = LeaderDesk { admission, state, now: cx.now, out: &mut answers };
@@ -320,10 +333,64 @@ impl Running {
         changed |= self.try_install(cx);
         let after = self.manager.state();
         self.duties.note_leading(&self.state, after.serving, cx.now);
+        changed |= self.settle(after.serving, cx.now, config);
         changed |= self.revoking.on_applied(self.state.applied(), after.last);
         self.queries.turn(cx, &self.state);
         self.describe(cx);
         changed || before.leader != after.leader || before.role != after.role
+    }
+
+    /// A cluster's only node takes no client until the log says whether its directory is a copy, or for a while.
+    /// Returns whether that ends now.
+    fn settle(&mut self, is_serving: bool, now: Now, config: &ShardConfig) -> bool {
+        if self.is_settled {
+            return false;
+        }
+        let until_us = *self.settle_us.get_or_insert(now.mono_us + SETTLE_US);
+        self.is_settled = self.manager.voters().len() > 1
+            || self.state.timelines().directory() == config.directory
+            || is_serving && (self.state.enabled() < Version::TIMELINES || self.state.timelines().is_open())
+            || now.mono_us >= until_us;
+        self.is_settled
+    }
+
+    /// The members with their addresses, as far as the log knows them, applied or not.
+    pub fn recorded_members(&self) -> Vec<InitialMember> {
+        let mut members = BTreeMap::new();
+        let mut note = |node, client: &str, peer: &str| {
+            if !peer.is_empty() {
+                let (client_address, peer_address) = (client.to_owned(), peer.to_owned());
+                members.insert(node, InitialMember { node, client_address, peer_address });
+            }
+        };
+        self.state.ring().members().iter().for_each(|one| note(one.node, &one.client_address, &one.peer_address));
+        for record in self.manager.ahead().iter().filter_map(|(_, data)| decode_record(data).ok()) {
+            if let RecordBody::Genesis { members, .. } = &record.body {
+                members.iter().for_each(|one| note(one.node, &one.client_address, &one.peer_address));
+            } else if let RecordBody::RingChange { node, client_address, peer_address, .. } = &record.body {
+                note(*node, client_address, peer_address);
+            }
+        }
+        members.into_values().collect()
+    }
+
+    /// The records that give `node` an image and have a timeline, applied or not.
+    pub fn held_images(&self, node: NodeId) -> Vec<Past> {
+        let (images, timelines) = (self.state.images(), self.state.timelines());
+        let is_held = |holders: &[Holder]| holders.iter().any(|holder| holder.address.node == node);
+        let applied = images.owners().filter(|(index, _)| images.holders_of(*index).is_some_and(is_held));
+        let mut held: Vec<Past> = applied.map(|(index, _)| Past { timeline: timelines.id_at(index), index }).collect();
+        let mut timeline = timelines.id_at(self.state.applied());
+        for (index, data) in self.manager.ahead() {
+            let Ok(record) = decode_record(&data) else { continue };
+            if let RecordBody::Timeline { id, .. } = record.body {
+                timeline = id;
+            } else if matches!(&record.body, RecordBody::Ready(ready) if is_held(&ready.holders)) {
+                held.push(Past { timeline, index });
+            }
+        }
+        held.retain(|past| past.timeline != 0);
+        held
     }
 
     fn propose(&mut self, cx: &mut Context<'_>) {
@@ -401,6 +468,12 @@ impl Running {
         self.claims.tell_freed(cx, outcome);
         if outcome.accepted().is_some() {
             self.accepted_us = Some(cx.now.mono_us);
+        }
+        if matches!(record, RecordBody::Timeline { id, .. } if *id == self.state.timelines().restored()) {
+            tracing::warn!(
+                record = index.0,
+                "the data directory was restored or moved: HTTP receivers get new inbox ids"
+            );
         }
         if let (RecordBody::RingChange { node, .. }, Outcome::RingChanged) = (record, outcome) {
             self.manager.add_member(*node);
@@ -534,6 +607,8 @@ impl Running {
             && (known.copies, known.image_bytes_max)
                 == (self.state.cluster().copies(), self.state.cluster().image_bytes_max())
             && known.enabled == self.state.enabled()
+            && known.is_unsettled != self.is_settled
+            && known.restored == self.state.timelines().restored()
             && (&known.unreached, known.is_cut_off) == (unreached, is_cut_off)
             && Arc::ptr_eq(&known.links, self.state.links().all())
             && Arc::ptr_eq(&known.grants, self.state.keys().grants())
@@ -548,6 +623,8 @@ impl Running {
             copies: self.state.cluster().copies(),
             image_bytes_max: self.state.cluster().image_bytes_max(),
             enabled: self.state.enabled(),
+            is_unsettled: !self.is_settled,
+            restored: self.state.timelines().restored(),
             leader,
             contact,
             unreached: Arc::clone(unreached),
@@ -570,6 +647,7 @@ impl Running {
         condition.unreached = self.reach.unreached().iter().copied().collect();
         condition.contradicting = self.histories.contradicting();
         condition.is_log_unreadable = self.manager.log().is_unreadable();
+        condition.is_log_full = self.manager.log_room() != LogRoom::Enough;
         self.snapshots.report(&self.state, &mut condition);
         condition.memory = self.state.memory();
         self.state.count_copies(&mut condition);

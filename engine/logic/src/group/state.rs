@@ -45,7 +45,7 @@ use proto::ring::Ring;
 use proto::snapshot::ImageItem;
 use proto::versions::Version;
 
-pub use self::cluster::{Chain, Cluster, Likeness, Members};
+pub use self::cluster::{Chain, Cluster, Likeness, Members, Timelines};
 pub use self::history::History;
 pub use self::images::Images;
 pub(crate) use self::images::{Descriptions, TextPage, Texts};
@@ -87,6 +87,7 @@ pub struct State {
     wall_ms: u64,     // of the record that is being applied, or was last; 0 after a snapshot without pages
     applied: LogIndex,
     chain: Chain,
+    timelines: Timelines,
     frozen: Option<Box<Frozen>>, // while a snapshot is made
 }
 
@@ -118,6 +119,10 @@ impl State {
                 if self.cluster.enable(*version, *is_new) {
                     self.history.set_default_ms(if *is_new { DEFAULT_RETAIN_MS } else { 0 });
                 }
+                Outcome::Changed
+            }
+            RecordBody::Timeline { id, directory } => {
+                self.timelines.begin(index, *id, *directory);
                 Outcome::Changed
             }
             // Keys.
@@ -158,12 +163,14 @@ impl State {
             RecordBody::Replacing(copies, yielding) => self.begin_copies(copies, Some(yielding)),
             RecordBody::Replaced(copies, yielding) => self.finish_copies(copies, Some(yielding)),
             RecordBody::Released(copies) => self.release(copies),
+            RecordBody::Found(copies) => self.find_again(copies),
         }
     }
 
     /// An entry without a record (the first of a term) was applied.
     pub fn apply_empty(&mut self, index: LogIndex) {
         self.advance(index);
+        self.timelines.end(index);
         if Mutant::ForgetAtLeaderChange.is_planted() {
             self.forget_images();
         }
@@ -190,6 +197,11 @@ impl State {
     /// The checksum over the applied entries.
     pub fn chain(&self) -> &Chain {
         &self.chain
+    }
+
+    /// Which leader wrote which entries.
+    pub fn timelines(&self) -> &Timelines {
+        &self.timelines
     }
 
     /// The version whose records the cluster uses.

@@ -114,8 +114,16 @@ impl Clients {
             image_bytes_max: cx.view.image_bytes_max,
             credit: UPLOAD_CREDIT_BYTES,
             enabled: cx.view.enabled,
+            restored: cx.view.restored,
         };
         cx.reply(conn, welcome);
+    }
+
+    /// The cluster has noticed a restore, so what the welcomes said is outdated.
+    pub fn dismiss_all(&self, cx: &mut Context<'_>) {
+        for &conn in self.conns.keys() {
+            cx.dismiss(conn, Refusal::NotReady, "the cluster was restored or moved; connect again");
+        }
     }
 
     fn ask_for_grants(&mut self, cx: &mut Context<'_>) {

@@ -298,6 +298,7 @@ fn begin(home: &mut Home, sequence: u64) -> (ImageId, Fingerprint) {
         input: None,
         passes: false,
         output: 0,
+        witness: 0,
     };
     home.client(ClientRequest::Begin(begin));
     (image, fingerprint)

@@ -411,6 +411,9 @@ impl Holder {
     /// Time passes: repairs, reads again, drops what nobody continues.
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
         self.repair(cx);
+        let is_up = cx.view.contact && cx.view.ring.member(cx.me.node).is_some_and(|member| member.up);
+        let lacks_nothing = is_up && self.claims_complete && self.sweep.is_none() && self.repairs() == 0;
+        self.chunks.space.forget_absent_files(lacks_nothing, cx.now.mono_us);
         self.chunks.space.rescan(cx);
         if !self.repairs.is_crowded() {
             self.chunks.probe(cx);

@@ -302,7 +302,7 @@ impl Ingest {
                 let text = format!("the cluster does not know the session of image {image}; open a new one");
                 self.end(cx, image, Refusal::SessionUnknown, text);
             }
-            Answer::Other(LeaderAnswer::Ready { index, holders, full }) => {
+            Answer::Other(LeaderAnswer::Ready { index, holders, full, timeline }) => {
                 let passing = self.uploads.remove(&image).expect("looked at above");
                 passing.note_time(cx, &mut self.rivals);
                 shares.on_good(passing.payer);
@@ -310,7 +310,7 @@ impl Ingest {
                     passing.payer,
                     if passing.begin.passes { 0 } else { passing.begin.fingerprint.length },
                 );
-                passing.finish(cx, ClientReply::Accepted { image, records: vec![index], holders, full });
+                passing.finish(cx, ClientReply::Accepted { image, records: vec![index], holders, full, timeline });
             }
             Answer::Other(LeaderAnswer::Refused { refusal, text }) => {
                 let payer = self.uploads[&image].payer;
@@ -748,6 +748,7 @@ fn ask_leader(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
         input: begin.input.clone(),
         passes: begin.passes,
         output: begin.output,
+        witness: begin.witness,
     });
     cx.requests.ask(cx.me, cx.now, Purpose::Image(ObjectId { image, fingerprint }), intent, cx.out)
 }

@@ -83,12 +83,12 @@ fn key_allows_what_its_grant_names() {
     check(&open("gallery"), [false, true, false]);
     check(&open("other"), [false, false, false]);
     check(&open("@east/3"), [false, false, false]);
-    check(&ClientRequest::Drop { request, drop: drop("gallery") }, [false, true, false]);
-    check(&ClientRequest::Drop { request, drop: drop("other") }, [false, false, false]);
+    check(&ClientRequest::Drop { request, drop: drop("gallery"), witness: 0 }, [false, true, false]);
+    check(&ClientRequest::Drop { request, drop: drop("other"), witness: 0 }, [false, false, false]);
     let look = InboxDrop { inbox: InboxId(0), ..drop("gallery") };
-    check(&ClientRequest::Drop { request, drop: look }, [true; 3]);
+    check(&ClientRequest::Drop { request, drop: look, witness: 0 }, [true; 3]);
     let look = InboxDrop { inbox: InboxId(0), ..drop("other") };
-    check(&ClientRequest::Drop { request, drop: look }, [false, false, true]);
+    check(&ClientRequest::Drop { request, drop: look, witness: 0 }, [false, false, true]);
     check(&list(""), [true; 3]);
     check(&ClientRequest::Probe { request, payload: vec![] }, [true; 3]);
     // Nobody reads an outbox over a connection, whatever its key says.

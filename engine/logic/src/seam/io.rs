@@ -29,6 +29,7 @@ use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
+    ObjectId,
 };
 use proto::limits::SLOT_BYTES;
 use proto::links::Relay;
@@ -172,6 +173,15 @@ pub struct ChunkFileStart {
     pub table: Vec<u8>,
 }
 
+/// What only the machine can tell about a node. See `Condition`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MachineFaults {
+    /// What has run out, and where.
+    pub shortages: Vec<String>,
+    /// Files that the next start would miss.
+    pub missing_files: Vec<String>,
+}
+
 /// Which of a core's chunk files on a drive have been read since the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scanned {
@@ -186,6 +196,11 @@ pub enum Scanned {
     Loading {
         /// The last of those.
         last: FileId,
+    },
+    /// Every one that is there. Others that the core had are absent.
+    Incomplete {
+        /// The last of those on this drive, if there is one.
+        last: Option<FileId>,
     },
     /// They cannot even be listed.
     Nothing,
@@ -389,6 +404,8 @@ pub enum Input {
     },
     /// The messages that the shell of this core has discarded since the start.
     Discarded(Discards),
+    /// On core 0: what is wrong with the machine has changed.
+    MachineFaults(MachineFaults),
     /// To core 0: the operator wants this node to end. A leader hands leadership over first. Answered by `Effect::End`.
     End,
     /// Time passes: every `limits::TICK_US`.
@@ -698,6 +715,19 @@ pub enum CoreNote {
     Finished {
         /// Which.
         images: Vec<ImageId>,
+    },
+    /// As `Free`, because this core's bytes were called lost. If they are there after all, they stay while they may
+    /// help.
+    Lost {
+        /// The image.
+        image: ImageId,
+        /// Its record.
+        index: LogIndex,
+    },
+    /// To `Unclaimed`: these are decided and damaged. A core that has one of them whole tells the leader.
+    Wanted {
+        /// Their bytes.
+        objects: Vec<ObjectId>,
     },
     /// To core 0: deliver this inbox to me from now on. At most once per connection.
     InboxSubscribe {

@@ -176,6 +176,8 @@ pub const REREAD_US: u64 = 1_000_000;
 pub const REREADS_MAX: u32 = 10;
 /// Longest time between two attempts at the chunk files that a start could not read.
 pub const RESCAN_US_MAX: u64 = 30_000_000;
+/// An absent chunk file is forgotten when its core has lacked no chunk for this long, while it was in step.
+pub const ABSENT_FORGET_US: u64 = 3_000_000;
 /// Chunks that are read in a tick, to learn how much of a drive fails.
 pub const PROBE_READS: usize = 16;
 /// Images whose bytes are fetched again at the same time.

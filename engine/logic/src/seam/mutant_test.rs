@@ -88,6 +88,7 @@ fn intent(key: u128) -> Intent {
         input: None,
         passes: false,
         output: 0,
+        witness: 0,
     }
 }
 

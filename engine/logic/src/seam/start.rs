@@ -30,6 +30,8 @@ pub struct ShardConfig {
     /// Seeds for election timeouts, nonces and first numbers, new at each start. From the system's entropy, or from the
     /// seed of the simulator.
     pub entropy: [u64; 4],
+    /// Differs between the data directory and a copy of its files; 0 if that cannot be told.
+    pub directory: u64,
     /// The initial members, this node among them, the same on every node.
     pub members: Vec<InitialMember>,
     /// Copies that each image needs to be accepted; 0 for f + 1. Only read at bootstrap.

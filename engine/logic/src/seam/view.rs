@@ -35,6 +35,10 @@ pub struct View {
     pub image_bytes_max: u64,
     /// The version whose records the cluster uses.
     pub enabled: Version,
+    /// See `ClientReply::Welcome`.
+    pub restored: u64,
+    /// Whether `restored` may be about to change.
+    pub is_unsettled: bool,
     /// The current leader; node 0 if none is known.
     pub leader: NodeId,
     /// Whether this node heard from a leader within `DOWN_US`. If not, it serves no receivers and takes no uploads as
@@ -92,6 +96,7 @@ impl View {
     pub fn not_ready(&self) -> Option<&str> {
         match &self.shut_out {
             Some(why) => Some(why),
+            None if self.is_unsettled => Some("this node is starting; try again"),
             None if !self.ring.members().is_empty() => None,
             // A member that has lost its state.
             None if self.incarnation > Incarnation(0) => {

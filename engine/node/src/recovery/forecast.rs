@@ -68,7 +68,7 @@ impl Forecast {
         self.unusable_snapshots = unusable_snapshots;
         self.repairs = found.repairs().to_vec();
         (self.log, self.snapshots) = (Some(found.log), Some(found.snapshots));
-        let wanted = Wanted { paths: &dir.drive_paths(), forget: &[], rejoins: false };
+        let wanted = Wanted { paths: &dir.drive_paths(), forget: &[], rejoins: false, accept: &[] };
         drives::check(dir.path(), dir.node(), wanted).map_err(NodeError::of_drive)?;
         for ChunkFileLook { path, repairs, damaged_slots } in chunk_files?.into_iter().flatten() {
             self.repairs.extend(repairs);

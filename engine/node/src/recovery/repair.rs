@@ -102,7 +102,7 @@ async fn write(device: &LogDevice, small: &SmallFiles, change: Effect) -> io::Re
 }
 
 fn listed(paths: &[PathBuf]) -> Wanted<'_> {
-    Wanted { paths, forget: &[], rejoins: false }
+    Wanted { paths, forget: &[], rejoins: false, accept: &[] }
 }
 
 fn cores(dir: &DataDirView) -> impl Iterator<Item = CoreId> {

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::panic::resume_unwind;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
@@ -53,7 +54,8 @@ use crate::peers::{self, route};
 use crate::recovery::found::GroupFound;
 use crate::run::effects::carry_out;
 use crate::run::store::StoreFound;
-use crate::run::{mesh, missing, peer_limit, shard_loop};
+use crate::run::{machine_watch, mesh, missing, peer_limit, shard_loop};
+use crate::setup::clones::Starting;
 use crate::storage::{self, snapshots};
 
 /// The parameters of a core's thread.
@@ -75,6 +77,7 @@ pub(crate) struct CoreStart {
     /// Only for core 0.
     pub(crate) listeners: Option<CoreListeners>,
     pub(crate) keys: Option<Keys>,
+    pub(crate) key_file: Option<PathBuf>,
     pub(crate) connections: ConnectionCounts,
     /// Part of the memory for uploads that one client may use.
     pub(crate) client_percent: u8,
@@ -112,6 +115,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         start,
         listeners,
         keys,
+        key_file,
         connections,
         client_percent,
         ready,
@@ -125,6 +129,12 @@ pub(crate) async fn run_core(start: CoreStart) {
         Ok(recovered) => recovered,
         Err(error) => return drop(ready.send(Err(error))),
     };
+    if let Some(((cluster, incarnation, members), listeners)) = shard.belonging().zip(listeners.as_ref()) {
+        let (keys, bound) = (keys.as_ref(), listeners.peer.address());
+        if let Err(error) = (Starting { config: &config, keys, cluster, incarnation, members, bound }).check().await {
+            return drop(ready.send(Err(error)));
+        }
+    }
     // Blocking is fine here: nothing else runs on this executor yet.
     let told = ready.send(Ok(()));
     // When all of these senders are dropped, the starting thread notices a core that panicked before it reported.
@@ -184,6 +194,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         core.attend("giving way", cpus::give_way());
     }
     if me.core == CoreId(0) {
+        core.attend("machine", machine_watch::watch(core.clone(), key_file));
         core.attend(
             "missing",
             missing::tell(core.clone(), config.members, reached, config.beginning != Beginning::Forms),
@@ -265,6 +276,7 @@ async fn recover(
             small_writes: Queue::default(),
             snapshots: SnapshotFiles::new(dir),
             snapshot_changes: Queue::default(),
+            snapshot_paths: RefCell::new(snapshots::paths_in(dir.view())),
         });
         recovered.small = Some(SmallFiles::new(dir));
     }

@@ -72,6 +72,7 @@ impl StoreFound {
             self.scan(drive_of(found.file)).mend(&found).map_err(refusal)?;
         }
         self.files.drain(..).for_each(|file| chunks.add(file));
+        self.scans.values_mut().for_each(|scan| scan.take_stock(false));
         self.scan(DriveId(0)).write_error.take().map_or(Ok(()), |error| Err(refusal(error)))
     }
 
@@ -84,6 +85,12 @@ impl StoreFound {
                     "{error}; using other copies, and trying again. Check the disk (`dmesg`). If the error stays, `helio cluster give-up {}` \
                      keeps only what can be read",
                     core.me.node.0
+                );
+            }
+            if let Some(path) = scan.first_absent() {
+                tracing::error!(
+                    "{}: this chunk file is absent: put it back. Meanwhile its images come from other nodes, or wait",
+                    path.display()
                 );
             }
             if let Some(error) = &scan.write_error {

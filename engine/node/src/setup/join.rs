@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use client::KeySource;
 use glommio::timer::sleep;
-use link::{Expected, MeshSeat, connect, within};
+use link::{Expected, Keys, MeshSeat, connect, within};
 use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
 use proto::frame::FrameLimits;
 use proto::ids::{ClusterId, CoreId, NodeId, RequestId};
@@ -97,7 +97,10 @@ pub(crate) async fn seek(core: Rc<Core>, address: String) {
         if view.contact || cluster == ClusterId::UNKNOWN {
             continue;
         }
-        let Some(status) = within(SEEK_PATIENCE, status_at(&core, &address, cluster)).await.flatten() else { continue };
+        let Some(status) = within(SEEK_PATIENCE, status_at(core.keys.as_ref(), &address, cluster)).await.flatten()
+        else {
+            continue;
+        };
         // Without a leader, that node is sure only of its own address.
         let sure =
             status.ring.members().iter().filter(|member| member.node == status.node || status.leader != NodeId(0));
@@ -109,8 +112,8 @@ pub(crate) async fn seek(core: Rc<Core>, address: String) {
     }
 }
 
-async fn status_at(core: &Core, address: &str, cluster: ClusterId) -> Option<Box<NodeStatus>> {
-    let expected = core.keys.as_ref().map(|keys| Expected::any_node(keys.pair().client));
+pub(super) async fn status_at(keys: Option<&Keys>, address: &str, cluster: ClusterId) -> Option<Box<NodeStatus>> {
+    let expected = keys.map(|keys| Expected::any_node(keys.pair().client));
     let connection = connect(address, SEEK_PATIENCE, expected.as_ref()).await.ok()?;
     let mut reader = connection.reader(FrameLimits::CLIENT_REPLY);
     let (version_min, version_max) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MAX);

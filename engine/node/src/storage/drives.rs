@@ -24,7 +24,7 @@ pub(crate) fn fail(core: &Core, drive: DriveId, why: &str) {
         tracing::error!(
             drive = %core.dir.drive_path(drive).display(),
             "a drive has failed: {why}. It stores nothing more, and its images get new copies. Check the disk (`dmesg`). Restart the \
-             node when it works again, or replace it and start once with --forget-drive {id}"
+             node when it works again. To replace it, keep it in place until `helio status` advises --forget-drive {id}"
         );
     }
     tell_retired(core, drive);
@@ -127,7 +127,9 @@ fn read_files(
 ) -> Result<(), ChunkOpenError> {
     let mut result = Ok(());
     let mut batch = Vec::new();
-    for file in scan.unread()? {
+    let files = scan.unread()?;
+    scan.take_stock(skips_errors);
+    for file in files {
         let found = scan.read(file, skips_errors).unwrap_or_else(|error| {
             result = Err(error);
             None

@@ -1,7 +1,11 @@
 //! Snapshot files, as logic requests them, on core 0. Writes are carried out in order; reads run independently.
 
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
 use std::rc::Rc;
 
+use disk::DataDirView;
 use logic::seam::io::{Input, SnapshotFile, Ticket};
 
 use crate::core::{Core, SnapshotChange};
@@ -19,6 +23,7 @@ pub(crate) fn read(core: &Rc<Core>, ticket: Ticket, (file, offset, length): (Sna
 /// Carries out the changes, for as long as the core lives.
 pub(crate) async fn carry_out(core: Rc<Core>) {
     let files = &group(&core).snapshots;
+    let paths = &group(&core).snapshot_paths;
     loop {
         let done = match group(&core).snapshot_changes.next().await {
             SnapshotChange::Write { ticket, file, offset, bytes } => {
@@ -27,9 +32,15 @@ pub(crate) async fn carry_out(core: Rc<Core>) {
             }
             SnapshotChange::Finish { ticket, file } => {
                 let result = files.finish(file).await;
+                if matches!(result, Ok(Ok(()))) {
+                    paths.borrow_mut().insert(core.dir.snapshot_file_path(file));
+                }
                 result.map(|result| Some(Input::SnapshotFinished { ticket, result }))
             }
-            SnapshotChange::Remove { file } => files.remove(file).await.map(|()| None),
+            SnapshotChange::Remove { file } => {
+                paths.borrow_mut().remove(&core.dir.snapshot_file_path(file));
+                files.remove(file).await.map(|()| None)
+            }
         };
         match done {
             Ok(Some(input)) => core.inputs.push(input),
@@ -37,6 +48,12 @@ pub(crate) async fn carry_out(core: Rc<Core>) {
             Err(error) => return fatal(&core, "write a snapshot", &error),
         }
     }
+}
+
+/// The finished files that a start finds. Blocking.
+pub(crate) fn paths_in(dir: &DataDirView) -> BTreeSet<PathBuf> {
+    let paths = fs::read_dir(dir.snapshots_dir()).into_iter().flatten().flatten().map(|entry| entry.path());
+    paths.filter(|path| path.extension().is_some_and(|kind| kind == "snap" || kind == "pages")).collect()
 }
 
 /// Closes open files. No change may follow.

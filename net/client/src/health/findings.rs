@@ -26,6 +26,8 @@ pub struct Findings<'a> {
     pub is_partial: bool,
     /// Whole days until the key of each node expires.
     pub key_days: BTreeMap<NodeId, u64>,
+    /// The same for the authority of the asker's key; negative once it has expired.
+    pub authority_days: Option<i64>,
     answers: BTreeMap<NodeId, (&'a NodeStatus, Option<&'a Condition>)>,
     newest: Option<&'a NodeStatus>,
     stored: BTreeMap<NodeId, u64>,
@@ -146,6 +148,10 @@ impl<'a> Findings<'a> {
 
     pub(super) fn is_full(&self, node: NodeId) -> bool {
         self.status(node).is_some_and(|status| status.cores.iter().all(|core| core.room_bytes < ROOM_BYTES_MIN))
+    }
+
+    pub(super) fn is_log_full(&self, node: NodeId) -> bool {
+        self.condition(node).is_some_and(|condition| condition.is_log_full)
     }
 
     /// Such a node may not know yet which images it lacks. After an absence, the change of the ring that marks it as up comes

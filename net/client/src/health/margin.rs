@@ -142,7 +142,9 @@ impl<'a> Rest<'a> {
 
 fn has_log(found: &Findings<'_>, node: NodeId) -> bool {
     found.status(node).is_some_and(|status| !status.healing && !status.log_rotten)
-        && found.condition(node).is_none_or(|condition| !condition.is_log_unreadable)
+        && found
+            .condition(node)
+            .is_none_or(|condition| !condition.is_log_unreadable && condition.missing_files.is_empty())
 }
 
 /// The images of a retired drive count as repairs. Of one whose reads fail, only those that were tried do.

@@ -82,10 +82,42 @@ pub enum Trouble {
         node: NodeId,
         /// The drive.
         drive: FailedDrive,
+        /// Images that the node still has to move or fetch.
+        images: u64,
     },
     /// A node cannot read its log or a snapshot.
     #[non_exhaustive]
     LogUnreadable {
+        /// The node.
+        node: NodeId,
+    },
+    /// Files of a running node were deleted, and its next start would miss them.
+    #[non_exhaustive]
+    FilesDeleted {
+        /// The node.
+        node: NodeId,
+        /// Some of them.
+        paths: Vec<String>,
+    },
+    /// A node misses chunk files or a drive that it had, and lacks images.
+    #[non_exhaustive]
+    FilesAbsent {
+        /// The node.
+        node: NodeId,
+        /// Where it has looked.
+        path: String,
+    },
+    /// A node has run out of something other than bytes.
+    #[non_exhaustive]
+    Shortage {
+        /// The node.
+        node: NodeId,
+        /// Of what, and where.
+        what: String,
+    },
+    /// A node's log has no room for the records of new images.
+    #[non_exhaustive]
+    LogFull {
         /// The node.
         node: NodeId,
     },
@@ -259,6 +291,12 @@ pub enum Trouble {
         /// Whole days until then.
         days: u64,
     },
+    /// The certificate authority that signs all keys expires soon.
+    #[non_exhaustive]
+    AuthorityExpires {
+        /// Whole days until then; none if it has expired.
+        days: Option<u64>,
+    },
 }
 
 impl Trouble {
@@ -290,6 +328,11 @@ impl Trouble {
             Self::Stranded { .. } => "stranded",
             Self::FailedDrive { .. } => "failed_drive",
             Self::LogUnreadable { .. } => "log_unreadable",
+            Self::FilesDeleted { .. } => "files_deleted",
+            Self::FilesAbsent { .. } => "files_absent",
+            Self::Shortage { .. } => "shortage",
+            Self::LogFull { .. } => "log_full",
+            Self::AuthorityExpires { .. } => "authority_expires",
             Self::Gone { .. } => "gone",
             Self::Down { .. } => "down",
             Self::Silent { .. } => "silent",
@@ -324,6 +367,10 @@ impl Trouble {
             | Self::Stranded { node, .. }
             | Self::FailedDrive { node, .. }
             | Self::LogUnreadable { node }
+            | Self::FilesDeleted { node, .. }
+            | Self::FilesAbsent { node, .. }
+            | Self::Shortage { node, .. }
+            | Self::LogFull { node }
             | Self::Gone { node }
             | Self::Down { node, .. }
             | Self::Silent { node, .. }
@@ -363,8 +410,18 @@ impl Trouble {
             Self::Stranded { node, images } => {
                 format!("{node} cannot read {} that no other node can supply", some(images))
             }
-            Self::FailedDrive { node, drive } => format!("{node} has a failed drive, {}", drive.path),
+            Self::FailedDrive { node, drive, .. } => format!("{node} has a failed drive, {}", drive.path),
             Self::LogUnreadable { node } => format!("{node} cannot read its log or a snapshot"),
+            Self::FilesDeleted { node, paths } => {
+                format!("{node} needs files that were deleted while it ran: {}", paths.join(", "))
+            }
+            Self::FilesAbsent { node, path } => format!("{node} misses chunk files or a drive that it had, at {path}"),
+            Self::Shortage { node, what } => format!("{node} has run out of {what}"),
+            Self::LogFull { node } => format!("the disk with the log of {node} is full"),
+            Self::AuthorityExpires { days: None } => "the certificate authority has expired".into(),
+            Self::AuthorityExpires { days: Some(days) } => {
+                format!("the certificate authority expires in {}", counted(*days, "day"))
+            }
             Self::Gone { node } => format!("{node} has been down for long"),
             Self::Down { node, images } => format!("{node} is down{}", held(images)),
             Self::Silent { node, images } => format!("{node} does not answer{}", held(images)),
@@ -419,15 +476,45 @@ impl Trouble {
                 "once it has ended, run `helio salvage` on its data directory, then start it with --rejoin"
             }
             Self::Stranded { node, .. } => &format!(
-                "bring its drive back. If that is lost for good, `helio cluster give-up {}` gives them up",
+                "bring its drive back, or save the images from it with `helio salvage`. If it is lost for good, \
+                 `helio cluster give-up {}` gives them up",
                 node.0
             ),
+            Self::FailedDrive { drive, images: images @ 1.., .. } if drive.is_retired && !drive.id.is_empty() => {
+                &format!(
+                    "bring it back and restart the node. To replace it, leave it in place: the node still has to copy \
+                     {}. If that number stays, add a drive or a node",
+                    counted(*images, "image")
+                )
+            }
             Self::FailedDrive { drive, .. } if !drive.id.is_empty() => {
                 let restart = if drive.is_retired { " and restart the node" } else { "" };
                 &format!("bring it back{restart}, or replace it and start the node with --forget-drive {}", drive.id)
             }
             Self::FailedDrive { .. } | Self::LogUnreadable { .. } => {
-                "bring the disk back. If it is lost for good, replace it and start the node with --rejoin"
+                "bring the disk back. If it is lost for good, replace it once `helio cluster can-stop` agrees, and \
+                 start the node with --rejoin"
+            }
+            Self::FilesDeleted { node, .. } => &format!(
+                "put back a key file or marker. Otherwise restart the node once `helio cluster can-stop {}` agrees, \
+                 with --rejoin if it asks for that. Do not stop a single node before its images are received or saved \
+                 with `helio find --out`",
+                node.0
+            ),
+            Self::FilesAbsent { node, .. } => &format!(
+                "put them back; the node's log names them. It fetches what other nodes have, and `helio cluster \
+                 give-up {}` gives up the rest",
+                node.0
+            ),
+            Self::Shortage { what, .. } if what.starts_with("inodes") => {
+                "delete other programs' files there; see `df -i`"
+            }
+            Self::Shortage { .. } => "raise the node's limit of open files, or lower its `connections_max`",
+            Self::LogFull { .. } => {
+                "delete other programs' files on the filesystem of its data directory, or enlarge that"
+            }
+            Self::AuthorityExpires { .. } => {
+                "replace it, beginning with `helio keys renew --authority add`; renewing the keys alone does not help"
             }
             Self::Gone { node } => &format!("start it again, or remove it with `helio cluster remove {}`", node.0),
             Self::Down { node, .. } => &format!(

@@ -12,6 +12,8 @@ use crate::relay::RESET_COMMAND;
 
 /// A key that expires within so many days is a trouble.
 const KEY_DAYS: u64 = 30;
+/// The same for the authority. Replacing it means new keys on all machines.
+pub const AUTHORITY_DAYS: i64 = 180;
 /// From here on, a share of the memory is a trouble.
 const MEMORY_PERCENT: u64 = 80;
 
@@ -49,6 +51,8 @@ pub(super) fn troubles(found: &Findings<'_>) -> Vec<Trouble> {
     troubles.extend(failing_links(found));
     let key = found.key_days.iter().filter(|(_, days)| **days < KEY_DAYS).min_by_key(|(_, days)| **days);
     troubles.extend(key.map(|(&node, &days)| Trouble::KeyExpires { node, days }));
+    let authority = found.authority_days.filter(|days| *days < AUTHORITY_DAYS);
+    troubles.extend(authority.map(|days| Trouble::AuthorityExpires { days: u64::try_from(days).ok() }));
     troubles
 }
 
@@ -70,6 +74,10 @@ pub(super) fn stop(found: &Findings<'_>) -> Option<Trouble> {
         Some(Trouble::NoLeader)
     } else if let Some(memory) = found.memory().filter(|memory| memory.image_percent() >= 100) {
         Some(Trouble::ImageMemory { memory })
+    } else if found.statuses().any(|status| status.leader == status.node && found.is_log_full(status.node))
+        && found.voters().all(|voter| !found.runs(voter) || found.is_log_full(voter.node))
+    {
+        Some(Trouble::CannotStore { able: 0, copies })
     } else {
         (able < copies).then_some(Trouble::CannotStore { able, copies })
     }
@@ -82,8 +90,15 @@ fn of_data(found: &Findings<'_>, member: &Member) -> Vec<Trouble> {
     troubles.extend(found.contradicted_by(node).map(|by| Trouble::Contradicted { node, by: by.to_vec() }));
     if let Some(condition) = found.condition(node) {
         troubles.extend((condition.stranded > 0).then_some(Trouble::Stranded { node, images: condition.stranded }));
-        troubles
-            .extend(condition.failed_drives.iter().map(|drive| Trouble::FailedDrive { node, drive: drive.clone() }));
+        troubles.extend(condition.failed_drives.iter().map(|drive| match drive.is_incomplete && !drive.is_retired {
+            true => Trouble::FilesAbsent { node, path: drive.path.clone() },
+            false => Trouble::FailedDrive { node, drive: drive.clone(), images: found.repairs(node) },
+        }));
+        let paths = condition.missing_files.clone();
+        troubles.extend((!paths.is_empty()).then_some(Trouble::FilesDeleted { node, paths }));
+        troubles.extend(condition.shortages.iter().map(|what| Trouble::Shortage { node, what: what.clone() }));
+        // A shortage keeps the log from growing, too, and says better why.
+        troubles.extend((condition.is_log_full && condition.shortages.is_empty()).then_some(Trouble::LogFull { node }));
         troubles.extend(condition.is_log_unreadable.then_some(Trouble::LogUnreadable { node }));
     }
     troubles

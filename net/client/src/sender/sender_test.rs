@@ -133,6 +133,7 @@ impl Script {
                 records: vec![LogIndex(99)],
                 holders: Vec::<Holder>::new(),
                 full: Vec::new(),
+                timeline: 0,
             },
             ["refused", sequence, reason] => {
                 ClientReply::Refused { image: image(sequence), refusal: refusal(reason), text: "no".to_owned() }

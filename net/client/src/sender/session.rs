@@ -154,18 +154,27 @@ impl SenderSession {
             SenderInput::Tick => self.tick_at = now_us,
             SenderInput::Submit(job) => self.on_submit(now_us, (job, Details::default(), None), None, actions),
             SenderInput::SubmitWith(job, details) => self.on_submit(now_us, (job, details, None), None, actions),
-            SenderInput::SubmitOutput(job, details, place, output) => {
-                self.on_submit(now_us, (job, details, None), Some(Input { place, is_passed: false, output }), actions)
-            }
-            SenderInput::SubmitPass(job, details, place) => {
-                self.on_submit(now_us, (job, details, None), Some(Input { place, is_passed: true, output: 0 }), actions)
-            }
+            SenderInput::SubmitOutput(job, details, place, output) => self.on_submit(
+                now_us,
+                (job, details, None),
+                Some(Input { place, is_passed: false, output, witness: 0 }),
+                actions,
+            ),
+            SenderInput::SubmitPass(job, details, place) => self.on_submit(
+                now_us,
+                (job, details, None),
+                Some(Input { place, is_passed: true, output: 0, witness: 0 }),
+                actions,
+            ),
             SenderInput::SubmitResult(job, details, place) => self.on_submit(
                 now_us,
                 (job, details, None),
-                Some(Input { place, is_passed: false, output: 0 }),
+                Some(Input { place, is_passed: false, output: 0, witness: 0 }),
                 actions,
             ),
+            SenderInput::SubmitOf(job, details, input) => {
+                self.on_submit(now_us, (job, details, None), Some(input), actions)
+            }
             SenderInput::SubmitKeyed(job, details, keyed) => {
                 self.on_submit(now_us, (job, details, Some(keyed)), None, actions)
             }
@@ -381,14 +390,14 @@ impl SenderSession {
             ClientReply::Progress { image, durable_end } => {
                 self.on_moved(now_us, image, actions, |flight| flight.on_progress(now_us, durable_end));
             }
-            ClientReply::Accepted { image, records, holders, full: _ } => {
+            ClientReply::Accepted { image, records, holders, full: _, timeline } => {
                 let Some(&turn) = self.turns.get(&image) else { return };
                 let flight = self.finish(turn);
                 self.line.on_success();
                 self.accepted_here += 1;
                 (self.accepted_at, self.progressed_at) = (now_us, now_us);
                 let key = flight.job.key;
-                actions.push(Action::Event(SenderEvent::Accepted { key, image, records, holders }));
+                actions.push(Action::Event(SenderEvent::Accepted { key, image, records, holders, timeline }));
             }
             ClientReply::Refused { image, refusal, text } => self.on_refused(now_us, image, refusal, text, actions),
             ClientReply::Failure { request, refusal, text } => {
@@ -735,6 +744,7 @@ impl SenderSession {
             input: input.as_ref().map(|input| input.place.clone()),
             passes: flight.passes(),
             output: input.as_ref().map_or(0, |input| input.output),
+            witness: input.as_ref().map_or(0, |input| input.witness),
         };
         actions.push(Action::Send { link: up.link, request: ClientRequest::Begin(begin) });
     }

@@ -17,6 +17,7 @@ mod shipment;
 mod standing;
 mod stock;
 mod unsealing;
+mod witnesses;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -341,6 +342,7 @@ impl AsyncWorker {
             }
             let Taken { lease_ms, is_over, .. } = changed;
             let jobs = jobs_of(self.place(), changed);
+            self.stock.lock().witnesses.note(&jobs);
             if let Some(job) = jobs.first() {
                 self.stock.lock().lease_ms = lease_ms;
                 self.hold(job, span_of(&jobs));
@@ -378,7 +380,12 @@ impl AsyncWorker {
             let mut worker = self.standing.facts();
             worker.avoids_suspects = Shift::any_has_suspect();
             worker.batch = batch;
+            let witnesses = self.stock.lock().witnesses.take(action);
+            worker.witnesses.clone_from(&witnesses);
             let changed = self.client.work(&self.pool.name, self.pool.inbox, action.clone(), worker).await;
+            if changed.is_err() {
+                self.stock.lock().witnesses.put_back(witnesses);
+            }
             self.client.set_deadline(self.options.deadline);
             let error = match changed {
                 Err(error) if self.retrying.bears(&error) => error,

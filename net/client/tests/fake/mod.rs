@@ -383,7 +383,7 @@ impl Connection {
                 self.say(&ClientReply::Guide(guide))
             }
             ClientRequest::EndSession { .. } => Ok(()),
-            ClientRequest::Drop { request, drop } => {
+            ClientRequest::Drop { request, drop, witness: _ } => {
                 let dropped = drop_images(&mut self.world.lock(), &drop);
                 match dropped {
                     Ok(Some(dropped)) => self.say(&ClientReply::Dropped { request, dropped }),
@@ -415,6 +415,7 @@ impl Connection {
             | ClientRequest::ChangeHistory { .. }
             | ClientRequest::Forward { .. }
             | ClientRequest::Routes { .. }
+            | ClientRequest::Timelines { .. }
             | ClientRequest::ChangeRoute { .. }
             | ClientRequest::Restrict { .. }
             | ClientRequest::SignIn { .. }
@@ -453,6 +454,7 @@ impl Connection {
                     image_bytes_max: 64 << 20,
                     credit: self.credit,
                     enabled: Version::OWN,
+                    restored: 0,
                 });
             }
         };
@@ -484,9 +486,13 @@ impl Connection {
                 });
                 assert_eq!(upload.begin.fingerprint, begin.fingerprint, "a retry has the same fingerprint");
                 match upload.accepted {
-                    Some(index) => {
-                        ClientReply::Accepted { image, records: vec![index], holders: holders(), full: Vec::new() }
-                    }
+                    Some(index) => ClientReply::Accepted {
+                        image,
+                        records: vec![index],
+                        holders: holders(),
+                        full: Vec::new(),
+                        timeline: 0,
+                    },
                     None if !begin.resumes => return Ok(()),
                     None => ClientReply::BeginAnswer { image, resume_from: upload.bytes.len() as u64 },
                 }
@@ -722,7 +728,7 @@ fn accept(state: &mut State, image: ImageId) -> Option<ClientReply> {
         state.faults.silent_accepts -= 1;
         return None;
     }
-    Some(ClientReply::Accepted { image, records: vec![index], holders: holders(), full: Vec::new() })
+    Some(ClientReply::Accepted { image, records: vec![index], holders: holders(), full: Vec::new(), timeline: 0 })
 }
 
 fn push(

@@ -5,11 +5,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::shared::cluster_name::ClusterName;
+use crate::shared::proof::{Seen, check_reached, restored};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
+use client::ClientError;
 use headers::{HeaderMapExt, IfMatch, IfNoneMatch};
+use proto::error::Refusal;
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
 use serde::{Deserialize, Serialize};
@@ -266,14 +270,14 @@ struct Waiting {
 /// List images that wait; they stay
 #[utoipa::path(
     get, path = "/v1/inboxes/{name}", tag = "images",
-    params(("name" = Name, Path, description = "The receiver."), Listing, Filter, Meant),
+    params(("name" = Name, Path, description = "The receiver."), Listing, Filter, Meant, Seen),
     responses((status = 200, description = "Images in the order in which they arrive.", body = Waiting)),
 )]
 async fn list(
     State(door): Shared,
     Path(name): Path<String>,
     Query(query): Query<Listing>,
-    Query(meant): Query<Meant>,
+    (Query(meant), Query(seen)): (Query<Meant>, Query<Seen>),
     uri: Uri,
     notes: Notes,
     headers: HeaderMap,
@@ -284,8 +288,16 @@ async fn list(
         return Err(Problem::bad(format!("limit is 1 to {LIST_MAX}")));
     }
     let wanted = filter_of(&uri)?;
+    let names_inbox = meant.inbox.is_some();
     let mut viewer = Viewer { caller, name, meant };
     let List { inbox, images, next_after } = viewer.list(InboxSeq(query.after), &wanted, limit).await?;
+    if names_inbox {
+        check_reached(&inbox, query.after)?;
+    }
+    // Otherwise nothing that waits was passed over.
+    if seen.at(query.after)?.is_some() && query.after > inbox.acked.0 {
+        viewer.check_seen(&inbox, query.after, &seen).await?;
+    }
     if !wanted.is_empty() && !inbox.seal.is_empty() {
         notes.add("sealed images are not listed: only their receiver can read their labels");
     }
@@ -331,14 +343,14 @@ struct Left {
 /// Say that the images up to a place were received; they are retained for as long as the inbox says
 #[utoipa::path(
     post, path = "/v1/inboxes/{name}/ack", tag = "images",
-    params(("name" = Name, Path, description = "The receiver."), Meant),
+    params(("name" = Name, Path, description = "The receiver."), Meant, Seen),
     request_body = Upto,
     responses((status = 200, description = "What is left.", body = Left)),
 )]
 async fn acknowledge(
     State(door): Shared,
     Path(name): Path<String>,
-    Query(meant): Query<Meant>,
+    (Query(meant), Query(seen)): (Query<Meant>, Query<Seen>),
     notes: Notes,
     headers: HeaderMap,
     body: Body,
@@ -356,14 +368,25 @@ async fn acknowledge(
     check_conditions(&caller, &name, &headers).await?;
     let mut client = caller.client()?;
     let mut inbox = client.inbox(&name).await?;
-    meant.check(client.cluster(), &name, inbox.inbox)?;
+    meant.check(ClusterName::of(&client), &name, inbox.inbox)?;
     if inbox.pool.is_some() {
         let text = format!("'{name}' is a pool: lease and finish its images under /v1/pools/{name}");
         return Err(Problem::new(StatusCode::CONFLICT, text));
     }
+    let witness = seen.at(upto)?;
+    if (witness.is_some() || meant.inbox.is_some()) && check_reached(&inbox, upto).is_err() {
+        // A leader that was deposed may only lack the image.
+        inbox = client.waiting(&name, InboxSeq(u64::MAX), true).await?.inbox;
+        check_reached(&inbox, upto)?;
+    }
     // Images that come later are not meant.
     let upto = InboxSeq(upto.min(inbox.acked.0 + inbox.images));
-    if upto > inbox.acked {
+    if let Some(witness) = witness.filter(|_| upto > inbox.acked) {
+        inbox = client.acknowledge(&inbox, witness).await.map_err(|error| match error {
+            ClientError::Refused { refusal: Refusal::NotWaiting, .. } => restored(&name),
+            error => error.into(),
+        })?;
+    } else if upto > inbox.acked {
         inbox = client.drop_images(&inbox, upto, |_| {}).await?.left;
     } else if inbox.acked.0 + inbox.images == 0 {
         // A route has an empty status, too. So has an inbox that the key of a link may not read.

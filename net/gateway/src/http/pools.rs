@@ -5,6 +5,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use crate::shared::cluster_name::ClusterName;
+use crate::shared::proof::Seen;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
@@ -59,15 +61,24 @@ impl Pool {
         let named =
             meant.inbox.as_ref().and_then(|id| id.rsplit_once('-')?.1.parse().ok()).filter(|id| *id > 0).map(InboxId);
         let mut client = caller.client()?;
-        let inbox = match named.filter(|_| client.cluster() != ClusterId::UNKNOWN) {
+        let inbox = match named.filter(|inbox| {
+            client.cluster() != ClusterId::UNKNOWN && meant.check(ClusterName::of(&client), &name, *inbox).is_ok()
+        }) {
             Some(inbox) => inbox,
             None => client.inbox(&name).await?.inbox,
         };
-        Ok(Pool { id: meant.check(client.cluster(), &name, inbox)?, caller, name, inbox, worker: None })
+        Ok(Pool { id: meant.check(ClusterName::of(&client), &name, inbox)?, caller, name, inbox, worker: None })
     }
 
     async fn of((door, headers): (&Door, &HeaderMap), name: String, inbox: String) -> Result<Pool, Problem> {
         Pool::find(door.callers.of(callers::token(headers)?)?, name, &Meant { inbox: Some(inbox) }).await
+    }
+
+    /// Its change spares a place that has another image than the client saw.
+    fn with_proof(self, seen: &Seen) -> Result<Pool, Problem> {
+        let mut worker = WorkerFacts::default();
+        worker.witnesses = seen.witnesses()?;
+        Ok(if worker.witnesses.is_empty() { self } else { self.for_worker(worker) })
     }
 
     fn for_worker(self, worker: WorkerFacts) -> Pool {
@@ -373,19 +384,19 @@ async fn give_back(
 
 /// Finish an image that was leased, without a result
 #[utoipa::path(
-    post, path = "/v1/pools/{name}/images/{place}/done", tag = "pools", params(OfImage, Known),
+    post, path = "/v1/pools/{name}/images/{place}/done", tag = "pools", params(OfImage, Known, Seen),
     responses((status = 200, description = "It is gone, unless it was never leased.", body = Changed)),
 )]
 async fn done(
     State(door): Shared,
     Path(path): Path<OfImage>,
-    Query(known): Query<Known>,
+    (Query(known), Query(seen)): (Query<Known>, Query<Seen>),
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<Changed>, Problem> {
     let action = InboxAction::Done { places: vec![InboxSeq(path.place)] };
-    Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
+    Pool::of((&door, &headers), path.name, known.inbox).await?.with_proof(&seen)?.count(action, &notes).await
 }
 
 /// Give a failed image all its attempts again
@@ -425,20 +436,20 @@ impl Places {
 /// Finish several images that were leased, without results
 #[utoipa::path(
     post, path = "/v1/pools/{name}/batch/done", tag = "pools",
-    params(("name" = Name, Path, description = "The pool."), Places, Known),
+    params(("name" = Name, Path, description = "The pool."), Places, Known, Seen),
     responses((status = 200, description = "They are gone, unless they were never leased.", body = Changed)),
 )]
 async fn done_several(
     State(door): Shared,
     Path(name): Path<String>,
     Query(places): Query<Places>,
-    Query(known): Query<Known>,
+    (Query(known), Query(seen)): (Query<Known>, Query<Seen>),
     notes: Notes,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<Changed>, Problem> {
     let action = InboxAction::Done { places: places.parse()? };
-    Pool::of((&door, &headers), name, known.inbox).await?.count(action, &notes).await
+    Pool::of((&door, &headers), name, known.inbox).await?.with_proof(&seen)?.count(action, &notes).await
 }
 
 /// Read several images of up to 1 MiB
@@ -493,13 +504,13 @@ struct Under {
 
 /// Delete an image of a pool, without retaining it
 #[utoipa::path(
-    delete, path = "/v1/pools/{name}/images/{place}", tag = "pools", params(OfImage, Known, Under),
+    delete, path = "/v1/pools/{name}/images/{place}", tag = "pools", params(OfImage, Known, Seen, Under),
     responses((status = 200, description = "It is gone, unless `lease` does not fit.", body = Changed)),
 )]
 async fn discard(
     State(door): Shared,
     Path(path): Path<OfImage>,
-    Query(known): Query<Known>,
+    (Query(known), Query(seen)): (Query<Known>, Query<Seen>),
     Query(under): Query<Under>,
     notes: Notes,
     headers: HeaderMap,
@@ -507,5 +518,5 @@ async fn discard(
 ) -> Result<Json<Changed>, Problem> {
     let lease = under.lease.as_deref().map_or(Ok(0), number_of)?;
     let action = InboxAction::Discard { places: vec![InboxSeq(path.place)], is_received: false, lease };
-    Pool::of((&door, &headers), path.name, known.inbox).await?.count(action, &notes).await
+    Pool::of((&door, &headers), path.name, known.inbox).await?.with_proof(&seen)?.count(action, &notes).await
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::shared::proof::Seen;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
@@ -62,6 +63,7 @@ struct Inputs {
     params(
         ("name" = Name, Path, description = "The pool."),
         ("inbox" = String, Query, description = "The `inbox` of the lease."),
+        Seen,
         ("from" = Name, Query, description = "Who sends."),
         ("to" = Receivers, Query, description = "Who receives."),
     ),
@@ -141,6 +143,9 @@ impl Inputs {
     ) -> Result<(PendingImage, String), Problem> {
         let alone = |why| Problem::new(StatusCode::CONFLICT, format!("{why}: send this result by itself"));
         let image = self.images.get(&item.place).ok_or_else(|| alone("this node does not know the image"))?;
+        if self.address.seen.contradicts(image)? {
+            return Err(alone("the place has another image"));
+        }
         let changes = changes_of(&uri_of(&item.query, &["file_name", "content_type", "label"])?)?;
         let lineage = Lineage::new(image.image, &image.sender, &image.name, &image.details);
         let is_sealed = !self.pool.seal.is_empty() || image.name == seal::OUTER_NAME;
@@ -153,7 +158,7 @@ impl Inputs {
             Described { description: description.map_err(invalid)?, is_demanded: !changes.labels.is_empty() };
         let name = described.description.name().to_owned();
         let sending = Sending { from: self.address.from.clone(), to: self.address.to.clone(), described };
-        let mut way = Way::open(self.viewer.caller.clone(), sending, None).await?;
+        let mut way = Way::open(self.viewer.caller.clone(), sending, None).await?.for_input(image);
         let input = PoolPlace { name: self.viewer.name.clone(), inbox: self.pool.inbox, place: image.seq };
         let pending = match result {
             Some(result) => {

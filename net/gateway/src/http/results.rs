@@ -7,6 +7,7 @@ pub mod changes;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
+use crate::shared::proof::Seen;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
@@ -52,6 +53,8 @@ pub struct Address {
     pub from: String,
     pub to: String,
     pub inbox: String,
+    #[serde(flatten)]
+    pub seen: Seen,
 }
 
 /// The answer to an output that is not needed.
@@ -78,6 +81,7 @@ struct Input {
         ("name" = Name, Path, description = "The pool."),
         ("place" = u64, Path, description = "The place of the image."),
         ("inbox" = String, Query, description = "The `inbox` of the lease."),
+        Seen,
         ("from" = Name, Query, description = "Who sends."),
         ("to" = Receivers, Query, description = "Who receives."),
         Naming,
@@ -113,6 +117,7 @@ async fn send_result(
         ("name" = Name, Path, description = "The pool."),
         ("place" = u64, Path, description = "The place of the image."),
         ("inbox" = String, Query, description = "The `inbox` of the lease."),
+        Seen,
         ("from" = Name, Query, description = "Who sends."),
         ("to" = Receivers, Query, description = "Who receives."),
         Naming,
@@ -155,6 +160,7 @@ const _: () = assert!(OUTPUTS_MAX == 10_000);
         ("place" = u64, Path, description = "The place of the image."),
         ("number" = u32, Path, minimum = 1, maximum = 10000, description = "The number of the output."),
         ("inbox" = String, Query, description = "The `inbox` of the lease."),
+        Seen,
         ("from" = Name, Query, description = "Who sends."),
         ("to" = Receivers, Query, description = "Who receives."),
         Naming,
@@ -226,6 +232,9 @@ impl Input {
         let inbox = Pool::find(caller.clone(), name.clone(), &meant).await?.inbox;
         let mut viewer = Viewer { caller, name: name.clone(), meant };
         let image = viewer.find(place).await?.ok_or_else(|| gone(InboxSeq(place)))?;
+        if address.seen.contradicts(&image)? {
+            return Err(gone(InboxSeq(place)));
+        }
         Ok(Input { viewer, place: PoolPlace { name, inbox, place: InboxSeq(place) }, image })
     }
 
@@ -267,7 +276,9 @@ impl Input {
 
     async fn way(&self, address: Address, description: &Description, changes: &Changes) -> Result<Way, Problem> {
         let described = Described { description: description.clone(), is_demanded: !changes.labels.is_empty() };
-        Way::open(self.viewer.caller.clone(), Sending { from: address.from, to: address.to, described }, None).await
+        Way::open(self.viewer.caller.clone(), Sending { from: address.from, to: address.to, described }, None)
+            .await
+            .map(|way| way.for_input(&self.image))
     }
 
     /// What the worker has made of it.

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use crate::shared::cluster_name::ClusterName;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri};
@@ -111,7 +112,7 @@ async fn search(
     loop {
         let mut client = viewer.caller.client()?;
         let found = client.search(&search).await?;
-        let inbox = viewer.meant.check(client.cluster(), &viewer.name, found.inbox.inbox)?;
+        let inbox = viewer.meant.check(ClusterName::of(&client), &viewer.name, found.inbox.inbox)?;
         viewer.meant.inbox = Some(inbox.clone());
         images.extend(found.images.iter().map(|image| viewer.describe(image)));
         bytes += found.images.iter().map(text_bytes).sum::<usize>();

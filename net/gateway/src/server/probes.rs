@@ -44,7 +44,8 @@ pub fn routes() -> OpenApiRouter<Arc<Readiness>> {
 
 /// Whether the request is answered whoever makes it.
 pub fn is_probe(request: &Request) -> bool {
-    matches!(*request.method(), Method::GET | Method::HEAD) && matches!(request.uri().path(), "/livez" | "/readyz")
+    matches!(*request.method(), Method::GET | Method::HEAD)
+        && matches!(request.uri().path(), "/livez" | "/readyz" | "/v1/can-stop")
 }
 
 /// Balancers probe with `OPTIONS`, by default without a path. That becomes the `GET` that they mean.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use crate::shared::cluster_name::ClusterName;
 use axum::http::{HeaderMap, StatusCode, header};
 use client::credentials::TOKEN_BYTES;
 use client::{AsyncClient, AsyncSender, KeyError, KeySource, Options, Routing, read_key_file};
@@ -235,7 +236,7 @@ impl Caller {
         let ask = || async {
             let mut client = self.waiting_client()?;
             let page = client.watch(name, after, WATCH_WAIT).await?;
-            Ok((Arc::new(page), client.cluster()))
+            Ok((Arc::new(page), ClusterName::of(&client)))
         };
         self.watches.join(name, after, ask).await
     }

@@ -6,6 +6,7 @@
 
 use std::ops::Bound;
 
+use crate::shared::cluster_name::ClusterName;
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode};
 use futures_lite::{Stream, stream};
@@ -103,7 +104,7 @@ async fn peek(
         Scope::History => client.peek_history(&viewer.name, seq, offset).await?,
     };
     let Some(PlacedImage { inbox, image }) = placed else { return Ok((chunk, None)) };
-    viewer.meant.inbox = Some(viewer.meant.check(client.cluster(), &viewer.name, inbox)?);
+    viewer.meant.inbox = Some(viewer.meant.check(ClusterName::of(&client), &viewer.name, inbox)?);
     Ok((chunk, Some(image)))
 }
 

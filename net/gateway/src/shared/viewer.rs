@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use crate::shared::cluster_name::{ClusterName, inbox_id};
 use axum::http::{HeaderMap, StatusCode};
 use client::{Details, Fate, Findings, FoundImage, Query};
 use proto::history::ERASED_TYPE;
-use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
+use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxStatus, WaitingImage, WaitingPage};
 use proto::name::check_inner_name;
 use proto::pools::{self, Stage};
@@ -17,6 +18,7 @@ use crate::shared::description::Shown;
 use crate::shared::door::Door;
 use crate::shared::limits::{LIST_PAGES_MAX, LIST_TEXT_BYTES_MAX};
 use crate::shared::problem::{Problem, quoted};
+use crate::shared::proof::{Seen, check_reached, proof_of, restored};
 
 /// The inbox that a request means, if it says so. A name that is registered anew, or in another cluster, has other images at the
 /// same places (promise P7).
@@ -30,13 +32,14 @@ pub struct Meant {
 
 impl Meant {
     /// The id of the inbox that was found, unless another one is meant.
-    pub fn check(&self, cluster: ClusterId, name: &str, found: InboxId) -> Result<String, Problem> {
+    pub fn check(&self, cluster: ClusterName, name: &str, found: InboxId) -> Result<String, Problem> {
         let id = inbox_id(cluster, found);
         if self.inbox.as_ref().is_none_or(|meant| *meant == id) {
             return Ok(id);
         }
         let text = format!(
-            "'{name}' has another inbox than before: it was registered anew, or this is another cluster. Begin again with its first image"
+            "'{name}' has another inbox than before: it was registered anew, or this is another cluster, or a restored \
+             one. Begin again with its first image"
         );
         Err(Problem::new(StatusCode::CONFLICT, text))
     }
@@ -46,6 +49,8 @@ impl Meant {
 #[derive(Serialize, ToSchema)]
 pub struct Image {
     place: u64,
+    /// Stands for this image at this place. Give it back wherever you name the place.
+    proof: String,
     #[serde(flatten)]
     facts: Facts,
     /// Only in a pool, once the image is not fresh any more.
@@ -133,7 +138,7 @@ impl Viewer {
     pub async fn page(&mut self, after: InboxSeq, is_fresh: bool) -> Result<WaitingPage, Problem> {
         let mut client = self.caller.client()?;
         let page = client.waiting(&self.name, after, is_fresh).await?;
-        self.meant.inbox = Some(self.meant.check(client.cluster(), &self.name, page.inbox.inbox)?);
+        self.meant.inbox = Some(self.meant.check(ClusterName::of(&client), &self.name, page.inbox.inbox)?);
         Ok(page)
     }
 
@@ -173,12 +178,24 @@ impl Viewer {
         }
     }
 
+    /// Fails if the client saw another image at a place of this inbox, which was just listed.
+    pub async fn check_seen(&mut self, inbox: &InboxStatus, place: u64, seen: &Seen) -> Result<(), Problem> {
+        if seen.at(place)?.is_none() {
+            return Ok(());
+        }
+        check_reached(inbox, place)?;
+        match self.find_in_history(place).await? {
+            Some(image) if !is_erased(&image) && seen.contradicts(&image)? => Err(restored(&self.name)),
+            _ => Ok(()),
+        }
+    }
+
     /// One answer to a query about this inbox, which also sees retained images.
     pub async fn query(&mut self, query: &Query) -> Result<Findings, Problem> {
         let mut client = self.caller.client()?;
         let page = client.find(query).await.map_err(Problem::of_history)?;
         let inbox = page.history.as_ref().map(|history| history.inbox).unwrap_or_default();
-        self.meant.inbox = Some(self.meant.check(client.cluster(), &self.name, inbox)?);
+        self.meant.inbox = Some(self.meant.check(ClusterName::of(&client), &self.name, inbox)?);
         Ok(page)
     }
 
@@ -218,6 +235,7 @@ impl Viewer {
         let inbox = self.meant.inbox.as_ref().expect("the image is from a page");
         Image {
             place: image.seq.0,
+            proof: proof_of(image),
             facts: Facts::of(image),
             work: image.work.clone().map(|work| Work {
                 is_suspect: work.is_suspect(),
@@ -228,11 +246,6 @@ impl Viewer {
             href: format!("/v1/inboxes/{}/{}?inbox={inbox}", self.name, image.seq),
         }
     }
-}
-
-/// The id of an inbox among all clusters.
-pub fn inbox_id(cluster: ClusterId, inbox: InboxId) -> String {
-    format!("{cluster}-{}", inbox.0)
 }
 
 /// Where the bytes of an image are, whether it waits or is retained.

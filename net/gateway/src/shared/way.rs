@@ -7,9 +7,11 @@ use axum::http::StatusCode;
 use client::{AsyncSender, Image, PendingImage, Receipt, SendError};
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, ImageId};
+use proto::inboxes::WaitingImage;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_name, check_receiver};
 use proto::pools::PoolPlace;
+use proto::timelines::Witness;
 use tokio::time::timeout;
 
 use crate::shared::budgets::{BUFFERS, UPLOADS};
@@ -40,6 +42,7 @@ pub struct Way {
     key: Option<String>,
     after: Option<ImageId>,     // the last image under that key
     input: Option<PoolPlace>,   // whose result it is
+    witness: Option<Witness>,   // of that image
     output: Option<NonZeroU32>, // or which further output
     bytes_max: u64,
 }
@@ -62,6 +65,7 @@ impl Way {
             key,
             after: None,
             input: None,
+            witness: None,
             output: None,
         })
     }
@@ -76,6 +80,11 @@ impl Way {
     /// The way of an image that follows another one under its key.
     pub fn after(self, after: Option<ImageId>) -> Way {
         Way { after, ..self }
+    }
+
+    /// What goes this way is made of this image, and of no other that a restored cluster has at its place.
+    pub fn for_input(self, image: &WaitingImage) -> Way {
+        Way { witness: Some(Witness::of(image)), ..self }
     }
 
     /// The way of a result. It has no idempotency key: its input is one.
@@ -187,7 +196,8 @@ impl Way {
 
     /// What `pass_on` sends.
     pub fn passed(&self, input: PoolPlace, fingerprint: Fingerprint) -> Image {
-        Image::passed_on(input, fingerprint).to(&self.receivers).description(self.described.description.clone())
+        let image = self.witness.into_iter().fold(Image::passed_on(input, fingerprint), Image::input_seen);
+        image.to(&self.receivers).description(self.described.description.clone())
     }
 
     /// The inner result is the cluster's answer.
@@ -263,7 +273,7 @@ impl Way {
                 None => image.result_of(input),
             };
         }
-        sender.start(image).await
+        sender.start(self.witness.into_iter().fold(image, Image::input_seen)).await
     }
 }
 

@@ -26,7 +26,8 @@ impl Model {
             assert!(is_erased && head.is_damaged, "{head:?} counts as erased");
         } else {
             assert_eq!((&*head.name, &head.details), (image.description.name(), image.description.details()));
-            assert!(!head.is_damaged || self.lost.contains(&image.owner), "damaged, but no copy was lost: {head:?}");
+            let was_lost = self.lost.contains(&image.owner) || self.found.contains(&image.owner);
+            assert!(!head.is_damaged || was_lost, "damaged, but no copy was lost: {head:?}");
         }
         Some(self.images[&image.owner].description.name())
     }

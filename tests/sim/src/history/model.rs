@@ -60,6 +60,8 @@ pub(crate) struct Model {
     pub erased: BTreeMap<LogIndex, LogIndex>,
     /// Owners whose bytes no node has any more.
     pub lost: BTreeSet<LogIndex>,
+    /// Owners whose bytes were lost, and have come back.
+    pub found: BTreeSet<LogIndex>,
     /// The owners whose bytes are needed, and by how many places.
     pub needed: BTreeMap<LogIndex, u64>,
     released: Vec<LogIndex>, // those that the present record has taken out of `needed`
@@ -92,6 +94,10 @@ impl Model {
             self.check_finished(change, state);
         }
         self.check_bytes(outcome, state);
+        if let RecordBody::Found(copies) = &record.body {
+            let is_held = |owner: &&LogIndex| state.images().holders_of(**owner).is_some_and(|held| !held.is_empty());
+            self.found.extend(copies.records.iter().filter(is_held).filter(|owner| self.lost.remove(owner)));
+        }
     }
 
     /// The image that is, or was, at a place.

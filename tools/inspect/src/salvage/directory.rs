@@ -125,7 +125,7 @@ impl Directory {
         let Some(view) = self.view.as_ref().filter(|_| drives::is_drive(path)) else { return false };
         let mut forget = Vec::new();
         for _ in 0..DRIVES_MAX {
-            let wanted = Wanted { paths: &[path.to_owned()], forget: &forget, rejoins: false };
+            let wanted = Wanted { paths: &[path.to_owned()], forget: &forget, rejoins: false, accept: &[] };
             match drives::check(&self.path, view.node(), wanted) {
                 Err(DriveError::NotNamed { id, .. } | DriveError::Missing { id, .. }) => forget.push(id),
                 checked => return matches!(checked, Ok(()) | Err(DriveError::PartMissing { .. })),

@@ -283,7 +283,9 @@ impl Life {
             RecordBody::ChangeHistory(change) => self.on_history(&at, change, outcome),
             RecordBody::Forward(forward) => self.on_forward(&at, forward),
             RecordBody::Lost(lost) => self.on_lost(&at, lost, outcome),
-            RecordBody::Copied(copied) | RecordBody::Replaced(copied, _) => self.on_copied(&at, copied, outcome),
+            RecordBody::Copied(copied) | RecordBody::Replaced(copied, _) | RecordBody::Found(copied) => {
+                self.on_copied(&at, copied, outcome)
+            }
             RecordBody::ExpireSessions { .. } if was_open == Some(true) && self.is_session_open() == Some(false) => {
                 self.tell(&at, What::SessionEnded { by_sender: false });
             }

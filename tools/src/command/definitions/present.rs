@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Client, Retention, RouteStatus, Rules};
 use proto::grants::{Grant, KeyId};
-use proto::links::{Link, link_of};
+use proto::links::{ALL_REMOTE, Link, link_of};
 use proto::members::Settings;
 use proto::name::check_name;
 
@@ -42,8 +42,8 @@ pub struct Key {
 }
 
 impl Present {
-    /// Fails without a leader, or without an administrator's key. `hints` may be receivers behind links.
-    pub fn read(client: &mut Client, hints: &[String]) -> Result<Present, Failure> {
+    /// Fails without a leader, or without an administrator's key.
+    pub fn read(client: &mut Client) -> Result<Present, Failure> {
         // Only administrators may ask this. The other lists would silently leave out what a key may not see.
         client.links()?;
         let mut page = list::first_page(client, "")?;
@@ -81,7 +81,7 @@ impl Present {
             unlisted: 0,
         };
         present.unlisted = status.clients.saturating_sub(present.inboxes.len() as u64);
-        present.find_remote_receivers(client, hints)?;
+        present.find_remote_receivers(client)?;
         Ok(present)
     }
 
@@ -90,15 +90,15 @@ impl Present {
         link_of(name).is_none_or(|link| self.links.get(link).is_some_and(|link| link.is_open))
     }
 
-    /// Nodes count `gallery@east`, but list it only for the prefix `gallery@`. So this tries every name that it knows.
-    fn find_remote_receivers(&mut self, client: &mut Client, hints: &[String]) -> Result<(), Failure> {
+    /// Older nodes list `gallery@east` only for the prefix `gallery@`. For them this tries every name that it knows.
+    fn find_remote_receivers(&mut self, client: &mut Client) -> Result<(), Failure> {
         let targets = self.routes.values().flat_map(|status| status.route.targets());
         let patterns = self.keys.values().flat_map(|key| &key.grant.send_to);
-        let others = hints.iter().chain(patterns).chain(self.inboxes.keys()).map(String::as_str);
+        let others = patterns.chain(self.inboxes.keys()).map(String::as_str);
         let names = targets.chain(others).filter_map(|name| name.split('@').next());
         let prefixes: BTreeSet<String> =
             names.filter(|name| check_name(name).is_ok()).map(|name| format!("{name}@")).collect();
-        for prefix in prefixes {
+        for prefix in [ALL_REMOTE.to_owned()].into_iter().chain(prefixes) {
             let mut after = Some(String::new());
             while let Some(last) = after.filter(|_| self.unlisted > 0) {
                 let page = client.inboxes(&prefix, &last)?;

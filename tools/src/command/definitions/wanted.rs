@@ -84,13 +84,6 @@ impl Wanted {
         }
     }
 
-    /// The receivers behind links that it names.
-    pub fn remote_receivers(&self) -> Vec<String> {
-        let rules = self.routes.values().flat_map(|route| &route.rules).flat_map(|rule| &rule.to);
-        let defaults = self.routes.values().flat_map(|route| route.default.iter().flatten());
-        self.inboxes.keys().chain(rules).chain(defaults).filter(|name| is_remote(name)).cloned().collect()
-    }
-
     /// Names the file and the line.
     pub fn failure(&self, cause: Cause, offset: usize, text: &str) -> Failure {
         let line = self.text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1;

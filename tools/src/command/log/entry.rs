@@ -74,6 +74,10 @@ pub enum Kind {
     Leave,
     /// A node that leaves need not store images any more.
     Released,
+    /// A node has the bytes of damaged images after all.
+    Found,
+    /// A leader begins its timeline.
+    Timeline,
     /// A node was removed.
     Removed,
     /// A node reported its version.
@@ -155,6 +159,8 @@ impl<'a> Entry<'a> {
                 RecordBody::Voters { .. } => Kind::Voters,
                 RecordBody::Leave { .. } => Kind::Leave,
                 RecordBody::Released(_) => Kind::Released,
+                RecordBody::Found(_) => Kind::Found,
+                RecordBody::Timeline { .. } => Kind::Timeline,
                 RecordBody::Removed { .. } => Kind::Removed,
             }),
         }
@@ -305,6 +311,10 @@ impl<'a> Entry<'a> {
             RecordBody::SignIn(SignIn { step, key, by, .. }) => format!("sign-in with {key:?}: {step:?}, by {by:?}"),
             RecordBody::Revoke { key } => format!("{key:?} is revoked"),
             RecordBody::Removed { node, incarnation } => format!("{node} {incarnation} is removed"),
+            RecordBody::Found(copies) => {
+                format!("{} has found the bytes of {}", copies.holder.address, records(copies))
+            }
+            RecordBody::Timeline { id, .. } => format!("{id:016x} begins"),
             RecordBody::Released(copies) => {
                 format!("{} need not store the bytes of {}", copies.holder.address, records(copies))
             }
@@ -397,7 +407,9 @@ impl<'a> Entry<'a> {
             RecordBody::Slow { node, incarnation, slow } => {
                 json!({ "node": node.0, "incarnation": incarnation.0, "slow": slow })
             }
+            RecordBody::Timeline { id, .. } => json!({ "timeline": format!("{id:016x}") }),
             RecordBody::Lost(Copies { holder, records })
+            | RecordBody::Found(Copies { holder, records })
             | RecordBody::Copying(Copies { holder, records })
             | RecordBody::Released(Copies { holder, records })
             | RecordBody::Copied(Copies { holder, records }) => json!({

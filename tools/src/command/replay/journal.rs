@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! {"cluster":"..","key":"..","session":9,"began_ms":1,"places":[[1,500],[502,900]],"skipped":0}   the plan
-//! {"upto":256,"missing":[300]}                                                                    one line after each step
+//! {"upto":256,"missing":[300],"past":[7,90]}                                                      one line after each step
 //! ```
 //! Each line is durable before the next request. So a torn last line can be cut off: the cluster answers that step again. The cluster
 //! alone prevents duplicates, by the key. Only the journal knows which images were meant, and which were missing.
@@ -14,6 +14,8 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use proto::ids::InboxSeq;
+use proto::ids::LogIndex;
+use proto::timelines::Past;
 use serde::{Deserialize, Serialize};
 
 use crate::exit::{Cause, Failure};
@@ -47,12 +49,17 @@ pub struct Plan {
     pub places: Places,
     /// So many of them did not fit when an earlier run under this key passed their places.
     pub skipped: u64,
+    /// The timeline and the log index up to which its places were given.
+    #[serde(default)]
+    pub past: Option<(u64, u64)>,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 struct Progress {
     upto: u64, // No place up to here is left.
     missing: BTreeSet<u64>,
+    #[serde(default)]
+    past: Option<(u64, u64)>, // as in the plan, after the step
 }
 
 /// One process has it at a time.
@@ -100,10 +107,12 @@ impl Journal {
             Failure::new(Cause::File, text)
         };
         let mut lines = bytes.split_inclusive(|byte| *byte == b'\n');
-        let plan = lines.next().map(serde_json::from_slice).transpose().map_err(damaged)?;
+        let plan: Option<Plan> = lines.next().map(serde_json::from_slice).transpose().map_err(damaged)?;
+        self.progress.past = plan.as_ref().and_then(|plan| plan.past);
         for line in lines {
             let step: Progress = serde_json::from_slice(line).map_err(damaged)?;
             self.progress.upto = step.upto;
+            self.progress.past = step.past;
             self.progress.missing.extend(step.missing);
         }
         // The process that wrote it may have been killed before it synced.
@@ -115,19 +124,27 @@ impl Journal {
     /// Replaces whatever it held.
     pub fn begin(&mut self, plan: &Plan) -> Result<(), Failure> {
         self.file.set_len(0).and_then(|()| sync_name(&self.path)).map_err(unusable(&self.path))?;
+        self.progress.past = plan.past;
         self.append(plan)
     }
 
     /// After a step: the places that are left, and those that it found missing.
-    pub fn note(&mut self, left: &[InboxSeq], missing: &[InboxSeq]) -> Result<(), Failure> {
+    pub fn note(&mut self, left: &[InboxSeq], missing: &[InboxSeq], past: Option<Past>) -> Result<(), Failure> {
         let step = Progress {
             upto: left.first().map_or(u64::MAX, |next| next.0 - 1),
             missing: missing.iter().map(|place| place.0).collect(),
+            past: past.map(|past| (past.timeline, past.index.0)),
         };
         self.append(&step)?;
+        self.progress.past = step.past;
         self.progress.upto = step.upto;
         self.progress.missing.extend(step.missing);
         Ok(())
+    }
+
+    /// What the plan and the progress rest on.
+    pub fn past(&self) -> Option<Past> {
+        self.progress.past.map(|(timeline, index)| Past { timeline, index: LogIndex(index) })
     }
 
     pub fn is_left(&self, place: u64) -> bool {
@@ -178,7 +195,7 @@ mod tests {
         let lock = || Journal::lock(folder.path(), "journal").unwrap();
         let mut journal = lock();
         journal.begin(&Plan { places: Places(vec![(1, 4)]), ..Plan::default() }).unwrap();
-        journal.note(&[InboxSeq(2), InboxSeq(4)], &[InboxSeq(3)]).unwrap();
+        journal.note(&[InboxSeq(2), InboxSeq(4)], &[InboxSeq(3)], None).unwrap();
         let whole = fs::read_to_string(&path).unwrap();
         for length in 0..=whole.len() {
             // Each has its own file: the child of another test may hold a lock for a moment.

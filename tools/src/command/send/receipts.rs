@@ -3,9 +3,12 @@
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
+use client::ClientError;
 use client::{Client, Options, Receipt, Settled};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use proto::error::Refusal;
 use proto::ids::ClusterId;
+use proto::timelines::Past;
 use serde_json::json;
 
 use super::arguments::SendArguments;
@@ -15,7 +18,12 @@ use crate::exit::{Cause, Failure};
 use crate::table::counted;
 
 /// Reports each image when all its receivers have it. Fails if that takes longer than `--timeout`; the images stay accepted.
-pub fn wait(arguments: &SendArguments, cluster: ClusterId, receipts: &[(Subject, Receipt)]) -> Result<(), Failure> {
+pub fn wait(
+    arguments: &SendArguments,
+    cluster: ClusterId,
+    pasts: &[Past],
+    receipts: &[(Subject, Receipt)],
+) -> Result<(), Failure> {
     if receipts.is_empty() {
         return Ok(());
     }
@@ -24,12 +32,24 @@ pub fn wait(arguments: &SendArguments, cluster: ClusterId, receipts: &[(Subject,
     let until = Instant::now() + Duration::from_secs(arguments.nodes.timeout);
     let bar = bar(arguments, receipts.len() as u64);
     let (mut late, mut lost) = (0, 0);
+    let mut checked = 0; // the connection on which the cluster last proved to have these receipts
     for (subject, receipt) in receipts {
         let left = until.saturating_duration_since(Instant::now());
         let Settled { missing, deleted } = client.wait_settled(&receipt.records, left).map_err(|error| {
             let text = format!("{subject}: accepted, but it is not known whether it was received: {error}");
             Failure::new(Cause::Unreceived, text)
         })?;
+        if checked != client.connections() {
+            client.check_past(pasts).map_err(|error| match error {
+                ClientError::Refused { refusal: Refusal::WrongCluster, .. } => {
+                    let text =
+                        "the cluster was restored from an older copy, which lacks accepted images: send them again";
+                    Failure::new(Cause::Unreceived, text)
+                }
+                error => Failure::new(Cause::Unreceived, format!("it is not known what was received: {error}")),
+            })?;
+            checked = client.connections();
+        }
         bar.inc(u64::from(missing == 0));
         if arguments.json {
             let image = receipt.image.to_string();

@@ -14,9 +14,10 @@ use proto::links::{self, LinkAction, LinkChange, OUTBOXES, link_of};
 use proto::members::ClusterChange;
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::pools::{InboxAction, InboxChange, InboxChanged};
-use proto::record::{Ready, RecordBody};
+use proto::record::{Copies, Ready, RecordBody};
 use proto::ring::Member;
 use proto::terms::SignInStep;
+use proto::timelines::Witness;
 use proto::tracks::is_track;
 use proto::versions::Version;
 
@@ -66,6 +67,7 @@ struct Waiter {
 enum Change {
     Life,
     Version,
+    Timeline, // a term has only one
 }
 
 /// The `Desk` for one request.
@@ -96,7 +98,7 @@ impl Desk for LeaderDesk<'_> {
                 | LeaderRequest::Return { .. }
                 | LeaderRequest::Lost(_)
                 | LeaderRequest::Copied(_)
-                | LeaderRequest::Drop(_)
+                | LeaderRequest::Drop(..)
                 | LeaderRequest::ChangeHistory(_)
         );
         let room = if frees { PENDING_MAX } else { PENDING_MAX - PENDING_RESERVED };
@@ -169,6 +171,7 @@ impl Desk for LeaderDesk<'_> {
                     input: None,
                     passes: false,
                     output: 0,
+                    witness: 0,
                 };
                 if key.is_none() && (self.admission.undecided.is_wanted(image) || self.is_of_link(image)) {
                     return answer(self.out, asker, LeaderAnswer::Noted);
@@ -190,7 +193,14 @@ impl Desk for LeaderDesk<'_> {
                 }
             }
             LeaderRequest::Probe { payload } => self.admission.propose(Some(asker), RecordBody::Probe { payload }),
-            LeaderRequest::Drop(drop) => self.on_inbox_request(asker, &drop),
+            LeaderRequest::Drop(InboxDrop { inbox, upto, .. }, digest @ 1..)
+                if self.state.contradicts(inbox, Witness { place: upto, digest }) =>
+            {
+                // This leader may be deposed, and only lack the image.
+                let is_sure = self.state.inboxes().is_waiting(inbox, upto);
+                refuse(self.out, asker, if is_sure { Refusal::NotWaiting } else { Refusal::Busy }, TEXT_OF_RESTORED);
+            }
+            LeaderRequest::Drop(drop, _) => self.on_inbox_request(asker, &drop),
             LeaderRequest::ChangeInbox(change, worker) => self.change_inbox(asker, change, worker),
             LeaderRequest::ChangeHistory(HistoryChange { body: HistoryAction::Trim { bytes }, .. }) => {
                 self.admission.trimming.on_repair(self.state, bytes);
@@ -232,9 +242,7 @@ impl Desk for LeaderDesk<'_> {
             LeaderRequest::Lost(mut lost) => {
                 answer(self.out, asker, LeaderAnswer::Noted);
                 lost.records.retain(|&index| self.state.images().is_holder(index, &lost.holder));
-                if !lost.records.is_empty() {
-                    self.admission.propose(None, RecordBody::Lost(lost));
-                }
+                self.admission.propose_lost(self.state, lost);
             }
             LeaderRequest::Copied(mut copied) => {
                 copied.records.retain(|&index| self.state.images().is_coming(index, &copied.holder));
@@ -254,6 +262,8 @@ impl Desk for LeaderDesk<'_> {
     }
 }
 
+pub(super) const TEXT_OF_RESTORED: &str =
+    "that place does not have the image that was read there: the cluster was restored from an older copy";
 const TEXT_OF_OTHERS: &str = "the image is in the session of another sender";
 
 impl LeaderDesk<'_> {
@@ -442,9 +452,28 @@ impl Admission {
         let change = match body {
             RecordBody::RingChange { rejoin: Some(_), .. } => Some(Change::Life),
             RecordBody::Enable { .. } => Some(Change::Version),
+            RecordBody::Timeline { .. } => Some(Change::Timeline),
             _ => None,
         };
         self.due.push((Waiter { term: Term(0), origin: asker, key, change, forwards: None }, body));
+    }
+
+    /// Proposes a timeline before all other records of this turn, unless one is under way.
+    pub fn begin_timeline(&mut self, id: u64, directory: u64) {
+        if self.waiters().all(|waiter| waiter.change != Some(Change::Timeline)) {
+            self.propose(None, RecordBody::Timeline { id, directory });
+            self.due.rotate_right(1);
+        }
+    }
+
+    /// A record damages at most one image, so each last copy gets a record of its own.
+    pub fn propose_lost(&mut self, state: &State, Copies { holder, records }: Copies) {
+        let is_last = |index: &LogIndex| state.images().holders_of(*index) == Some(&[holder]);
+        let (last, others): (Vec<LogIndex>, Vec<LogIndex>) = records.into_iter().partition(is_last);
+        let batches = [others].into_iter().chain(last.into_iter().map(|index| vec![index]));
+        for records in batches.filter(|records| !records.is_empty()) {
+            self.propose(None, RecordBody::Lost(Copies { holder, records }));
+        }
     }
 
     /// Opens a session, or finds it again, and then tells how far it has forwarded.
@@ -616,6 +645,13 @@ impl Admission {
         now: Now,
     ) -> bool {
         if state.is_decided(image) {
+            let lost = state.images().lost_record_of(image);
+            let found = lost.filter(|&index| state.images().image_at(index) == Some((image, fingerprint)));
+            let has_room = self.pending.len() + self.due.len() < PENDING_MAX - PENDING_RESERVED;
+            // Otherwise the core tells again.
+            if let Some(index) = found.filter(|_| has_room && state.enabled() >= Version::TIMELINES) {
+                self.propose(None, RecordBody::Found(Copies { holder, records: vec![index] }));
+            }
             return true;
         }
         let is_noted = self.undecided.on_stored(image, fingerprint, holder, now.mono_us);
@@ -695,6 +731,8 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::Dropped { .. }
         | RecordBody::Ready(Ready { input: Some(_), .. })
         | RecordBody::Lost(_)
+        | RecordBody::Found(_)
+        | RecordBody::Timeline { .. }
         | RecordBody::Copied(_)
         | RecordBody::Replaced(..)
         | RecordBody::Gone { .. }
@@ -743,7 +781,12 @@ fn image_of(record: &RecordBody) -> Option<ImageId> {
 /// `Mutant::AcceptBeforeCommit`: answers for the images of a proposal, by their positions in it.
 fn accept_before_commit(undecided: &mut Undecided, out: &mut Vec<Effect>, first: LogIndex, images: &[(u64, ImageId)]) {
     for &(position, image) in images {
-        let ready = LeaderAnswer::Ready { index: LogIndex(first.0 + position), holders: Vec::new(), full: Vec::new() };
+        let ready = LeaderAnswer::Ready {
+            index: LogIndex(first.0 + position),
+            holders: Vec::new(),
+            full: Vec::new(),
+            timeline: 0,
+        };
         undecided.take_askers(image).into_iter().for_each(|asker| answer(out, asker, ready.clone()));
     }
 }

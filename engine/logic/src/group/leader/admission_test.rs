@@ -46,6 +46,7 @@ fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
         input: None,
         passes: false,
         output: 0,
+        witness: 0,
     };
     let withdraw = |if_abandoned: bool| LeaderRequest::Withdraw {
         image,
@@ -118,6 +119,7 @@ fn image_in_the_session_of_somebody_else_is_refused() {
         input: None,
         passes: false,
         output: 0,
+        witness: 0,
     };
     let is_refused = |key: u128| admit(LeaderRequest::Intent(intent(key))) == (Vec::new(), 1);
     assert!(!is_refused(1) && is_refused(2));

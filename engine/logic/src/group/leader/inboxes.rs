@@ -5,15 +5,17 @@ use std::collections::BTreeMap;
 use proto::error::Refusal;
 use proto::history::HistoryAction;
 use proto::ids::InboxId;
+use proto::ids::InboxSeq;
 use proto::limits::BLOCK_BYTES;
 use proto::peer::{Intent, LeaderAnswer};
 use proto::pools::{InboxAction, InboxChange, InboxChanged};
 use proto::record::RecordBody;
 use proto::rules::LEASE_MS_MIN;
+use proto::timelines::Witness;
 use proto::versions::Version;
 use proto::workers::WorkerFacts;
 
-use super::admission::{Admission, LeaderDesk, answer, refuse};
+use super::admission::{Admission, LeaderDesk, TEXT_OF_RESTORED, answer, refuse};
 use crate::group::leader::undecided::Asker;
 use crate::group::leader::workers::Idle;
 use crate::group::state::{Outcome, State};
@@ -22,9 +24,15 @@ use crate::seam::limits::{DONE_WAIT_US, IDLE_LAPSE_US};
 
 impl LeaderDesk<'_> {
     /// Proposes a change unless it would change nothing. A worker waits until there is an image.
-    pub(super) fn change_inbox(&mut self, asker: Asker, change: InboxChange, worker: Option<Box<WorkerFacts>>) {
+    pub(super) fn change_inbox(&mut self, asker: Asker, mut change: InboxChange, worker: Option<Box<WorkerFacts>>) {
         let (state, inbox, log_ms) = (self.state, change.inbox, self.admission.log_ms);
         let mut worker = worker.filter(|_| state.enabled() >= Version::WORKERS);
+        let mut witnesses = worker.as_mut().map(|worker| std::mem::take(&mut worker.witnesses)).unwrap_or_default();
+        witnesses.retain(|witness| state.contradicts(inbox, *witness));
+        if !witnesses.is_empty() && !spare(&mut change.body, &witnesses) {
+            // This leader may be deposed, and not know the images yet. So the answer waits for a record.
+            change.body = InboxAction::Done { places: vec![InboxSeq(0)] };
+        }
         // An inbox's id is the index of its record. A deposed leader may lack that, so only the log can refuse it.
         if inbox.0 > state.applied().0 && !matches!(change.body, InboxAction::Tidy { .. }) {
             return self.admission.propose_change(asker, change, worker);
@@ -125,6 +133,11 @@ impl LeaderDesk<'_> {
                 format!("{:?} is not the pool that had the input any more", input.name),
             ));
         }
+        let seen = intent.input.as_ref().filter(|_| intent.witness != 0);
+        if seen.is_some_and(|seen| state.contradicts(seen.inbox, Witness { place: seen.place, digest: intent.witness }))
+        {
+            return Some((Refusal::NotWaiting, TEXT_OF_RESTORED.to_owned()));
+        }
         // The oldest image of an ordered inbox is not dropped while it is being delivered.
         let is_kept = |inbox: &&InboxId| {
             self.admission.tidying.is_receiving(**inbox) && !state.sessions().is_of_link(intent.image.session)
@@ -217,6 +230,22 @@ impl Admission {
             self.workers.promise(change.inbox);
         }
         self.propose(Some(asker), RecordBody::ChangeInbox(change, worker));
+    }
+}
+
+/// Takes these places out of those that an action finishes. Returns whether it still does anything.
+fn spare(action: &mut InboxAction, contradicted: &[Witness]) -> bool {
+    let is_other = |place: &InboxSeq| contradicted.iter().any(|witness| witness.place == *place);
+    match action {
+        InboxAction::Done { places } | InboxAction::Discard { places, .. } => {
+            places.retain(|place| !is_other(place));
+            !places.is_empty()
+        }
+        InboxAction::Lease { done, .. } if is_other(done) => {
+            *done = InboxSeq(0);
+            true
+        }
+        _ => true,
     }
 }
 

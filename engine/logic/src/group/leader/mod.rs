@@ -28,8 +28,9 @@ mod voting;
 mod workers;
 mod yielders;
 
+use proto::checksum::crc64;
 use proto::codec::encode_record;
-use proto::ids::{Address, Incarnation, LogIndex, NodeId};
+use proto::ids::{Address, Incarnation, LogIndex, NodeId, Term};
 use proto::limits::NODES_MAX;
 use proto::members::Leaving;
 use proto::peer::{self, PeerMessage};
@@ -93,6 +94,17 @@ impl Duties {
         }
     }
 
+    /// Begins this term's timeline before its other records, and again if a full log has refused it. This node must
+    /// serve.
+    pub fn begin_timeline(&mut self, state: &State, term: Term, now: Now, config: &ShardConfig) {
+        self.note_leading(state, true, now);
+        if state.enabled() >= Version::TIMELINES && !state.timelines().is_open() {
+            let id = crc64([config.entropy[1], term.0, now.wall_ms].map(u64::to_le_bytes).as_flattened()).max(1);
+            let directory = if state.ring().members().len() == 1 { config.directory } else { 0 };
+            self.admission.begin_timeline(id, directory);
+        }
+    }
+
     /// Passes the records of this turn to raft. Returns them only for `Mutant::DeliverBeforeReady`.
     pub fn propose(&mut self, cx: &mut Context<'_>, state: &State, manager: &mut RaftManager) -> Vec<Record> {
         let (time_ms, wall_ms) = (self.log_time_ms(state, cx.now), cx.now.wall_ms);
@@ -132,6 +144,10 @@ impl Duties {
         }
         if *outcome == Outcome::RingChanged {
             leading.former_from = Some(LogIndex(0));
+        } else if matches!(record, RecordBody::Lost(lost) if state.members().is_living(&lost.holder)) {
+            // A new copy that has failed may have been all that kept a former holder.
+            leading.found_former = true;
+            leading.former_from.get_or_insert(LogIndex(0));
         }
     }
 
@@ -294,9 +310,13 @@ impl Leading {
         let Some(from) = self.former_from else { return };
         let (record, next) = state.superfluous(from, FORMER_LOOKS_MAX);
         self.found_former |= record.is_some();
-        // A `Lost` record makes at most one image damaged, so the search is repeated until it finds nothing.
+        // A record names one holder, so the search is repeated until it finds nothing.
         self.former_from = next.or_else(|| std::mem::take(&mut self.found_former).then_some(LogIndex(0)));
-        record.into_iter().for_each(|record| admission.propose(None, record));
+        match record {
+            Some(RecordBody::Lost(lost)) => admission.propose_lost(state, lost),
+            Some(record) => admission.propose(None, record),
+            None => {}
+        }
     }
 
     /// Takes the next step towards the right voters, and removes members from which nothing is needed any more.

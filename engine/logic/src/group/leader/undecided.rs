@@ -313,12 +313,12 @@ pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) ->
         Standing::Open => None,
         Standing::Ready { index, holders } => {
             let full = state.full_for(image.session, receivers);
-            Some(LeaderAnswer::Ready { index, holders, full })
+            Some(LeaderAnswer::Ready { index, holders, full, timeline: state.timelines().id_at(index) })
         }
         Standing::Refused(Refusal::AlreadyFinished)
             if Mutant::FinishedIsAccepted.is_planted() && state.sessions().is_of_link(image.session) =>
         {
-            Some(LeaderAnswer::Ready { index: state.applied(), holders: Vec::new(), full: Vec::new() })
+            Some(LeaderAnswer::Ready { index: state.applied(), holders: Vec::new(), full: Vec::new(), timeline: 0 })
         }
         Standing::Refused(refusal) => {
             let text = reason.map_or_else(|| text_of(refusal, image), ToOwned::to_owned);
@@ -342,6 +342,7 @@ fn identity_of(intent: &Intent) -> impl PartialEq {
         input,
         passes,
         output,
+        witness: _,
     } = intent;
     (fingerprint, description, receivers, origin, seals, input, passes, output)
 }

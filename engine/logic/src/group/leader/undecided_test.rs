@@ -61,6 +61,7 @@ fn intent(session: SessionId, sequence: u64, low_water: u64, receivers: &[&str])
         input: None,
         passes: false,
         output: 0,
+        witness: 0,
     }
 }
 

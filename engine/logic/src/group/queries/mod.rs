@@ -24,7 +24,7 @@ use std::sync::Arc;
 use proto::class::Freshness;
 use proto::client::{ClientReply, ClientRequest};
 use proto::error::Refusal;
-use proto::ids::{CoreId, Holder, InboxId, InboxSeq};
+use proto::ids::{CoreId, Holder, InboxId, InboxSeq, ObjectId};
 use proto::inboxes::{InboxPage, InboxStatus, WaitingPage};
 use proto::limits::RECEIVED_WAIT_MS_MAX;
 use proto::peer::LeaderRequest;
@@ -59,6 +59,15 @@ impl Queries {
         match note {
             CoreNote::Unclaimed { mut images } => {
                 images.retain(|&image| state.is_decided(image));
+                let mut objects = Vec::new();
+                images.retain(|&image| {
+                    let lost = state.images().lost_record_of(image).and_then(|index| state.images().image_at(index));
+                    objects.extend(lost.map(|(image, fingerprint)| ObjectId { image, fingerprint }));
+                    lost.is_none()
+                });
+                if !objects.is_empty() {
+                    cx.tell(core, CoreNote::Wanted { objects });
+                }
                 if !images.is_empty() {
                     cx.tell(core, CoreNote::Finished { images });
                 }
@@ -248,6 +257,11 @@ impl Queries {
                 Ok(slip) => asker.tell(cx, ClientReply::Slip { request, slip }),
                 Err(refusal) => asker.refuse(cx, request, refusal, &text_of_unregistered(state, &name)),
             },
+            ClientRequest::Timelines { request, is_whole } => {
+                let all = state.timelines().all();
+                let timelines = if is_whole { all.collect() } else { all.rev().take(1).collect() };
+                asker.tell(cx, ClientReply::Timelines { request, timelines, applied: state.applied() });
+            }
             ClientRequest::Seals { request, names } => {
                 let seals = names.iter().map(|name| state.inboxes().seal_of(name).to_owned()).collect();
                 asker.tell(cx, ClientReply::Seals { request, seals });

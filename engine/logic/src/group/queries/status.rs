@@ -188,7 +188,10 @@ fn add_faults(condition: &mut Condition, report: &CoreReport) {
     condition.stranded += store.stranded;
     for drive in &store.failed_drives {
         match condition.failed_drives.iter_mut().find(|known| known.id == drive.id) {
-            Some(known) => known.is_retired |= drive.is_retired,
+            Some(known) => {
+                known.is_retired |= drive.is_retired;
+                known.is_incomplete |= drive.is_incomplete;
+            }
             None => condition.failed_drives.push(drive.clone()),
         }
     }

@@ -1,6 +1,12 @@
 //! What wrong bytes, failed reads and failed drives mean for the objects.
 //!
 //! Only wrong bytes free a slot. A claimed object is repaired; of an undecided one, the sender sends the chunks again.
+//!
+//! Bytes may be here although a record has called them lost, as after a start with an outdated copy of a drive:
+//!
+//! ```text
+//! Lost -> unclaimed -> core 0: damaged, so wanted -> each chunk is read -> Stored -> Found, a record: claimed again
+//! ```
 
 use std::collections::BTreeSet;
 
@@ -127,5 +133,45 @@ impl Holder {
         if !Mutant::ForgetBadCopies.is_planted() {
             self.bad_before.clone_from(&bookmark.bad);
         }
+    }
+
+    /// The record does not name this core any more, because it lacked the bytes: perhaps in an earlier process.
+    pub fn on_lost(&mut self, cx: &mut Context<'_>, image: ImageId, index: LogIndex) {
+        self.unpack(image, cx.now);
+        let Some((object, _)) = self.of_image(image).find(|(_, known)| known.claim == index) else { return };
+        if !self.has_every_chunk(object) {
+            return self.drop_object(cx, object);
+        }
+        self.repairs.end(object);
+        self.undecided.insert(object);
+        let known = self.objects.get_mut(&object).expect("found above");
+        known.claim = LogIndex(0);
+        known.is_coming = false;
+        known.is_whole = false;
+        known.touched_us = cx.now.mono_us;
+        for chunk in &mut known.chunks {
+            *chunk = Chunk::Found(chunk.slot().expect("it has every chunk"));
+        }
+    }
+
+    /// No node is known to have these bytes. Core 0 repeats that as long as something of them is unclaimed here.
+    pub fn on_wanted(&mut self, cx: &mut Context<'_>, wanted: &[ObjectId]) {
+        for wanted in wanted {
+            let unclaimed = self.of_image(wanted.image).filter(|(_, known)| known.claim == LogIndex(0));
+            for object in unclaimed.map(|(object, _)| object).collect::<Vec<_>>() {
+                if object == *wanted && self.has_every_chunk(object) {
+                    self.objects.get_mut(&object).expect("listed above").touched_us = cx.now.mono_us;
+                    self.verify(cx, object);
+                    self.tell_leader(cx, object);
+                } else if !self.chunks.space.may_hide_chunks() {
+                    self.drop_object(cx, object);
+                }
+            }
+        }
+    }
+
+    fn has_every_chunk(&self, object: ObjectId) -> bool {
+        let is_there = |chunk: &Chunk| chunk.slot().is_some_and(|slot| !self.chunks.space.is_unreadable(&slot));
+        self.objects[&object].chunks.iter().all(is_there)
     }
 }

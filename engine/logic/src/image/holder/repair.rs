@@ -12,6 +12,7 @@ use proto::discards::Discard;
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Holder as Named, ImageId, LogIndex, ObjectId, RequestId};
 use proto::limits::LOST_MAX;
+use proto::members::Leaving;
 use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::record::Copies;
 
@@ -155,7 +156,13 @@ impl Holder {
         else {
             return;
         };
-        let others = holders.iter().map(|&holder| cx.address_of(holder)).filter(|address| *address != cx.me);
+        // A node that was given up never answers, and the image would wait for it for ever.
+        let is_given_up = |holder: &&Named| {
+            let member = cx.view.ring.member(holder.address.node);
+            member.is_some_and(|member| member.leaving == Leaving::Anyway && !member.up)
+        };
+        let others = holders.iter().filter(|holder| !is_given_up(holder)).map(|&holder| cx.address_of(holder));
+        let others = others.filter(|address| *address != cx.me);
         let mut others: Vec<Address> = others.collect();
         others.sort_by_key(|other| {
             cx.view.ring.member(other.node).map_or((true, true), |it| (!it.up || cx.is_suspect(it.node), it.slow))

@@ -52,7 +52,9 @@ pub(super) struct Rescan {
     pub due_us: Option<u64>, // `None` during a scan
     pub wait_us: u64,
     pub order: Order,
-    pub is_loading: bool, // none has failed: the start left them for later
+    pub is_loading: bool,      // none has failed: the start left them for later
+    pub is_incomplete: bool,   // none has failed: some are absent
+    pub whole_us: Option<u64>, // since when the core has lacked nothing all the same
 }
 
 /// How far an operator's order to give up these files is carried out.

@@ -4,6 +4,7 @@
 //! a read fails            the chunk is unreadable until a read succeeds, or it is freed. The drive's other chunks are probed
 //! a write fails           the drive is retired: it takes no writes until the next start, and is still read
 //! a start misses a file   the drive is scanned again and again. Until then, any missing chunk may be in that file
+//! a file is absent        the same, until it is back, an operator gives up, or the core is sure to lack nothing
 //! ```
 
 use proto::condition::FailedDrive;
@@ -14,7 +15,7 @@ use crate::image::store::layout::drive_of;
 use crate::image::store::slot::Slot;
 use crate::seam::context::Context;
 use crate::seam::io::{DriveId, Effect, Extent, FileId, Scanned};
-use crate::seam::limits::{PROBE_READS, REREAD_US, RESCAN_US_MAX};
+use crate::seam::limits::{ABSENT_FORGET_US, PROBE_READS, REREAD_US, RESCAN_US_MAX};
 use crate::seam::mutant::Mutant;
 
 impl Drives {
@@ -71,6 +72,7 @@ impl Drives {
                 failed.path.clone_from(path);
                 failed.id.clone_from(marker_id);
                 failed.is_retired = faults.is_retired;
+                failed.is_incomplete = faults.rescan.as_ref().is_some_and(|rescan| rescan.is_incomplete);
                 failed
             })
         };
@@ -127,6 +129,17 @@ impl Drives {
         }
     }
 
+    /// Stops waiting for absent files once the core has lacked nothing for a while: the log names no chunk of them.
+    pub fn forget_absent_files(&mut self, lacks_nothing: bool, now_us: u64) {
+        let rescans = self.drives.iter_mut().filter_map(|drive| drive.faults.rescan.as_mut());
+        for rescan in rescans.filter(|rescan| rescan.is_incomplete && rescan.order == Order::default()) {
+            rescan.whole_us = rescan.whole_us.or(Some(now_us)).filter(|_| lacks_nothing);
+            if rescan.whole_us.is_some_and(|since_us| now_us >= since_us + ABSENT_FORGET_US) {
+                rescan.order = Order::Given;
+            }
+        }
+    }
+
     /// The chunks to probe now. Report each to `on_probed`.
     pub fn take_probes(&mut self) -> Vec<Slot> {
         let mut slots = Vec::new();
@@ -170,9 +183,11 @@ impl Drives {
         let Drive { space, faults, .. } = &mut self.drives[at];
         let mut rescan = faults.rescan.take().unwrap_or_default();
         rescan.is_loading = matches!(scanned, Scanned::Loading { .. });
-        if let Scanned::Partly { last } | Scanned::Loading { last } = scanned {
+        rescan.is_incomplete = matches!(scanned, Scanned::Incomplete { .. });
+        rescan.is_listed |= scanned != Scanned::Nothing;
+        if let Scanned::Partly { last } | Scanned::Loading { last } | Scanned::Incomplete { last: Some(last) } = scanned
+        {
             space.number_files_from(FileId(last.0 + 1));
-            rescan.is_listed = true;
         }
         if rescan.order == Order::Scanning {
             rescan.order = Order::Done;

@@ -77,6 +77,8 @@ pub struct AsyncClient {
     cluster: ClusterId,
     pub(in crate::shell) enabled: Version, // as far as it knows
     node: Version,                         // of the last one that it reached
+    pub(super) restored: u64,              // as that one said
+    pub(super) connections: u64,           // that were made so far
 }
 
 #[derive(Debug)]
@@ -110,6 +112,8 @@ impl SharedConnection {
             deadline: self.deadline,
             cluster: known.cluster,
             enabled: known.enabled,
+            restored: known.restored,
+            connections: 0,
             node: known.node.unwrap_or(Version::OWN),
         }
     }
@@ -153,7 +157,16 @@ impl AsyncClient {
     pub(in crate::shell) fn on(runtime: Runtime, options: Options) -> Result<AsyncClient, ClientError> {
         let Options { deadline, cluster, .. } = options;
         let route = Route::Own(Box::new(Requests::new(runtime, options)?));
-        Ok(AsyncClient { route, runtime, deadline, cluster, enabled: Version::FIRST, node: Version::OWN })
+        Ok(AsyncClient {
+            route,
+            runtime,
+            deadline,
+            cluster,
+            enabled: Version::FIRST,
+            node: Version::OWN,
+            restored: 0,
+            connections: 0,
+        })
     }
 
     /// The cluster; unknown until it has answered.
@@ -449,6 +462,8 @@ impl AsyncClient {
         self.cluster = reply.cluster;
         self.enabled = self.enabled.max(reply.enabled);
         self.node = reply.node;
+        self.restored = reply.restored;
+        self.connections = reply.connections;
         Ok(reply)
     }
 }

@@ -1,4 +1,5 @@
 //! The calls of a `Client` about history: what is retained, finding and reading images, and deleting them for good.
+//! Also whether the cluster still has a past that the client remembers: see `proto::timelines`.
 //!
 //! Until all nodes are upgraded to protocol 9, they are refused with `Refusal::VersionUnsupported`, unless they say otherwise.
 
@@ -9,7 +10,8 @@ use proto::error::Refusal;
 use proto::finding::{Findings, FoundImage, Query};
 use proto::history::{Histories, HistoryAction, HistoryChange, Retention};
 use proto::ids::{InboxId, InboxSeq};
-use proto::inboxes::{InboxStatus, PlacedImage};
+use proto::inboxes::{InboxDrop, InboxStatus, PlacedImage};
+use proto::timelines::{Past, Timelines, Witness};
 use proto::versions::Version;
 
 use crate::error::ClientError;
@@ -149,6 +151,58 @@ impl AsyncClient {
                 return Ok(images);
             }
         }
+    }
+
+    /// Changes when the cluster notices that it was restored or moved. 0 if it never did, and until it has answered.
+    pub fn restored(&self) -> u64 {
+        self.restored
+    }
+
+    /// How often it has connected. As long as that stays the same, the cluster has not gone back.
+    pub fn connections(&self) -> u64 {
+        self.connections
+    }
+
+    /// The cluster's timelines; `None` if the node is too old to have any. It costs a log record.
+    pub async fn timelines(&mut self) -> Result<Option<Timelines>, ClientError> {
+        self.ask_for_timelines(Question::Timelines).await
+    }
+
+    /// The newest entry that the node has applied, if that has a timeline.
+    pub async fn present(&mut self) -> Result<Option<Past>, ClientError> {
+        Ok(self.ask_for_timelines(Question::Timeline).await?.and_then(|timelines| timelines.present()))
+    }
+
+    /// Acknowledges the images of an ordered inbox up to one that was listed, and returns what is left. Fails with
+    /// `Refusal::NotWaiting` if the place has another image, because the cluster was restored since.
+    pub async fn acknowledge(&mut self, inbox: &InboxStatus, upto: Witness) -> Result<InboxStatus, ClientError> {
+        let drop = InboxDrop { name: inbox.name.clone(), inbox: inbox.inbox, upto: upto.place, unregister: false };
+        loop {
+            let question = Question::DropSeen(drop.clone(), upto.digest);
+            let Answer::Dropped(dropped) = self.ask("acknowledging", question).await? else { unmatched() };
+            if dropped.left.images == 0 || dropped.left.acked >= upto.place {
+                return Ok(dropped.left);
+            }
+        }
+    }
+
+    /// Fails with `Refusal::WrongCluster` if the cluster has lost one of these entries. Otherwise returns its newest.
+    pub async fn check_past(&mut self, known: &[Past]) -> Result<Option<Past>, ClientError> {
+        let Some(timelines) = self.timelines().await? else { return Ok(None) };
+        if known.iter().any(|past| timelines.has_lost(*past)) {
+            let text = "the cluster was restored from an older copy, and has lost what it had confirmed".to_owned();
+            return Err(ClientError::Refused { refusal: Refusal::WrongCluster, text });
+        }
+        Ok(timelines.present())
+    }
+
+    async fn ask_for_timelines(&mut self, question: Question) -> Result<Option<Timelines>, ClientError> {
+        // An older node would close the connection without a word. None runs once the version is enabled.
+        if self.enabled < Version::TIMELINES && self.status().await?.version < Version::TIMELINES {
+            return Ok(None);
+        }
+        let Answer::Timelines(timelines) = self.ask("asking for the timelines", question).await? else { unmatched() };
+        Ok(Some(timelines))
     }
 }
 

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `client` | the type; registering, lists and status |
 //! | `pools`, `postponing` | an inbox's rules, single images of a pool, and limits that begin later |
-//! | `history`, `replay`, `reading` | finding, erasing and sending again; reading an image that stays |
+//! | `history`, `replay`, `reading` | finding, erasing and sending again; timelines; reading an image that stays |
 //! | `keys`, `links`, `routes` | keys, other clusters, and routes |
 //! | `one_node`, `enabling` | questions to one certain node; the version that is enabled |
 //! | `probe` | the load of commit measurements |

@@ -7,6 +7,7 @@ use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
 use proto::condition::Condition;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, NodeId, RequestId};
+use proto::timelines::Timelines;
 use proto::versions::Version;
 
 use crate::credentials::KeySource;
@@ -48,6 +49,20 @@ impl NodeReport {
     ) -> Result<NodeReport, ClientError> {
         Call::open(Runtime::Tokio, address, key, cluster, timeout).await?.report().await
     }
+}
+
+/// Asks the node at `address`, which must run `Version::TIMELINES`, for the cluster's timelines.
+pub fn timelines_of(
+    address: &str,
+    key: Option<&KeySource>,
+    cluster: ClusterId,
+    timeout: Duration,
+) -> Result<Timelines, ClientError> {
+    let mut call = block_on(Call::open(Runtime::Threads, address, key, cluster, timeout))?;
+    block_on(call.ask(&ClientRequest::Timelines { request: RequestId(1), is_whole: true }, |reply| match reply {
+        ClientReply::Timelines { timelines, applied, .. } => Some(Timelines::new(timelines, applied)),
+        _ => None,
+    }))
 }
 
 /// Makes `node`, at `address`, give up the copies that it cannot read now. Images that have no other copy are lost for good.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use proto::description::Description;
 use proto::ids::{Fingerprint, ImageId};
 use proto::pools::PoolPlace;
+use proto::timelines::Witness;
 
 use crate::error::SendError;
 use crate::file_name::file_hint;
@@ -91,7 +92,7 @@ impl Image {
     /// An image of a pool as its own result, with a new `description`. No bytes are sent or stored, so its receivers must have the pool's
     /// public key, if any. A `Worker` does that for a program.
     pub fn passed_on(input: PoolPlace, fingerprint: Fingerprint) -> Image {
-        let input = Input { place: input.into(), is_passed: true, output: 0 };
+        let input = Input { place: input.into(), is_passed: true, output: 0, witness: 0 };
         Image::from_bytes(Vec::new(), "").fingerprint(fingerprint).known_by(Identity::Result(input))
     }
 
@@ -139,7 +140,7 @@ impl Image {
 
     /// It is the result of an image of a pool, which the same commit finishes. A `Worker` does that for a program.
     pub fn result_of(self, input: PoolPlace) -> Image {
-        self.known_by(Identity::Result(Input { place: input.into(), is_passed: false, output: 0 }))
+        self.known_by(Identity::Result(Input { place: input.into(), is_passed: false, output: 0, witness: 0 }))
     }
 
     pub(in crate::shell) fn seal_rule(self, seal_rule: SealRule) -> Image {
@@ -149,7 +150,23 @@ impl Image {
     /// It is a further output of an image of a pool that was leased. Send them in the order of their numbers. One whose number was accepted
     /// before, from any sender, gets `Refusal::Repeated`.
     pub fn output_of(self, input: PoolPlace, number: NonZeroU32) -> Image {
-        self.known_by(Identity::Result(Input { place: input.into(), is_passed: false, output: number.get() }))
+        self.known_by(Identity::Result(Input {
+            place: input.into(),
+            is_passed: false,
+            output: number.get(),
+            witness: 0,
+        }))
+    }
+
+    /// After `result_of`, `output_of` or `passed_on`: which image the input was. If its place has another one, because
+    /// the cluster was restored since, this is refused with `Refusal::NotWaiting`.
+    pub fn input_seen(mut self, witness: Witness) -> Image {
+        for identity in &mut self.identities {
+            if let Identity::Result(input) = identity {
+                input.witness = witness.digest;
+            }
+        }
+        self
     }
 
     /// Whether a second try after a refusal would have other bytes and another id.

@@ -20,6 +20,7 @@ use proto::checksum::session_key;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, ImageId, Sequence, SessionId};
 use proto::limits::SEQUENCE_MAX;
+use proto::timelines::Past;
 use proto::tracks::track_secret;
 use proto::versions::Version;
 
@@ -121,6 +122,16 @@ impl AsyncSender {
     /// The cluster that all its receipts are from. Put it into `Options::cluster` before you ask about them.
     pub fn cluster(&self) -> ClusterId {
         self.shared.lock().cluster
+    }
+
+    /// What all its receipts rest on. A cluster that was restored may have lost some: see `Client::check_past`.
+    pub fn pasts(&self) -> Vec<Past> {
+        self.shared.lock().pasts.clone()
+    }
+
+    /// How often it has connected.
+    pub fn connections(&self) -> u64 {
+        self.shared.lock().connections
     }
 
     /// Whether it can send nothing more, as when another cluster has taken the addresses of its own.

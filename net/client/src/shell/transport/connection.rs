@@ -29,6 +29,7 @@ use crate::shell::transport::socket::Socket;
 
 /// A connection after its handshake. After an error it cannot be used any more.
 pub struct Connection {
+    pub(super) restored: u64, // as its welcome said
     socket: Socket,
     encoder: Encoder,
     out: Vec<u8>,         // at most WRITE_BUFFER_BYTES and one small frame; a backlog at most the credit
@@ -112,6 +113,9 @@ impl Connection {
         let Some(reply) = reply else {
             return Err(ConnectFailure::Unreachable { text: "connected, but no answer to the handshake".to_owned() });
         };
+        if let ClientReply::Welcome { restored, .. } = reply {
+            connection.restored = restored;
+        }
         match Welcome::from_reply(reply).map_err(|other| *other) {
             Ok(welcome) => Ok((connection, welcome)),
             Err(ClientReply::Failure { refusal, text, .. }) => Err(ConnectFailure::Refused { refusal, text }),
@@ -125,6 +129,7 @@ impl Connection {
             encoder: Encoder::new(),
             out: Vec::new(),
             out_sent: 0,
+            restored: 0,
             has_backlog: false,
             omit: None,
             cut: None,

@@ -23,6 +23,8 @@ pub(in crate::shell) struct Reply {
     pub cluster: ClusterId,
     pub node: Version,    // of the last node that it reached
     pub enabled: Version, // as that node said when it was reached
+    pub restored: u64,    // the same
+    pub connections: u64, // that were made so far
 }
 
 impl Reply {
@@ -54,6 +56,7 @@ pub(in crate::shell) struct Requests<C> {
     actions: Vec<Action<RequestEvent>>,
     node: Version,
     enabled: Version,
+    connections: u64,
 }
 
 impl<C: Send + 'static> Requests<C> {
@@ -67,6 +70,7 @@ impl<C: Send + 'static> Requests<C> {
             actions: Vec::new(),
             node: Version::OWN,
             enabled: Version::FIRST,
+            connections: 0,
         })
     }
 
@@ -118,6 +122,7 @@ impl<C: Send + 'static> Requests<C> {
             Some(Told::Link(input)) => {
                 if let LinkInput::Connected { welcome, .. } = &input {
                     self.node = Version(welcome.version);
+                    self.connections += 1;
                     self.enabled = self.enabled.max(welcome.enabled);
                 }
                 self.step(RequestInput::Link(input));
@@ -144,6 +149,7 @@ impl<C: Send + 'static> Requests<C> {
                 self.failure = Some(failure.clone());
             }
         }
+        let restored = self.wire.restored;
         for event in self.actions.drain(..).filter_map(|action| self.wire.carry_out(action)) {
             let (RequestEvent::Answered { key, .. }
             | RequestEvent::Refused { key, .. }
@@ -155,7 +161,16 @@ impl<C: Send + 'static> Requests<C> {
             let cluster = self.session.cluster();
             self.replies.push((
                 key,
-                Reply { event, body: Vec::new(), placed: None, cluster, node: self.node, enabled: self.enabled },
+                Reply {
+                    event,
+                    body: Vec::new(),
+                    placed: None,
+                    cluster,
+                    node: self.node,
+                    enabled: self.enabled,
+                    restored,
+                    connections: self.connections,
+                },
             ));
         }
     }

@@ -45,6 +45,7 @@ enum Mail<C> {
 /// The connection of one session.
 #[derive(Debug)]
 pub(crate) struct Wire<C> {
+    pub restored: u64, // as the last welcome said
     started: Instant,
     key: Option<KeySource>,
     mail: Receiver<Mail<C>>,
@@ -65,6 +66,7 @@ impl<C: Send + 'static> Wire<C> {
         let (mailer, mail) = channel();
         let started = Instant::now();
         Wire {
+            restored: 0,
             started,
             key,
             mail,
@@ -260,6 +262,7 @@ impl<C: Send + 'static> Wire<C> {
                 let cut = self.cut.take().filter(|_| welcome.version >= PROTOCOL_VERSION_KEPT);
                 cut.into_iter().for_each(|cut| connection.offer(cut));
                 self.rate.into_iter().for_each(|rate| connection.limit_rate(rate));
+                self.restored = connection.restored;
                 self.open = Some((link, connection));
                 LinkInput::Connected { link, welcome: Box::new(welcome) }
             }

@@ -119,7 +119,12 @@ impl Feeder {
         worker.is_waiting = true;
         worker.batch = batch;
         let mut client = self.take_client()?;
+        let witnesses = self.stock.lock().witnesses.take(&action);
+        worker.witnesses.clone_from(&witnesses);
         let taken = client.work(&self.pool.name, self.pool.inbox, action, worker).await;
+        if taken.is_err() {
+            self.stock.lock().witnesses.put_back(witnesses);
+        }
         self.client = taken.is_ok().then_some(client);
         taken.inspect_err(|error| tracing::debug!(%error, "work ahead has failed")).ok()
     }

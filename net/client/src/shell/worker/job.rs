@@ -5,6 +5,7 @@ use proto::client::ImageHead;
 use proto::ids::{ClusterId, InboxId, LogIndex};
 use proto::inboxes::WaitingImage;
 use proto::pools::Work;
+use proto::timelines::Witness;
 
 use crate::shell::administration::pools::Taken;
 use crate::shell::transport::options::random_u64;
@@ -20,6 +21,7 @@ pub struct Job {
     /// It may have crashed its last worker: see `Shift`.
     pub is_suspect: bool,
     pub(super) lease: u64,
+    pub(super) witness: Witness,
     pub(super) is_shared: bool, // see `Taken::is_shared`
     pub(super) pool: (ClusterId, InboxId),
     pub(super) outer: Option<Box<ImageHead>>, // what the nodes know, once a sealed image is opened
@@ -61,6 +63,7 @@ pub(super) fn jobs_of(pool: (ClusterId, InboxId), taken: Taken) -> Vec<Job> {
 }
 
 fn job_of((cluster, inbox): (ClusterId, InboxId), LeasedImage { lease, image }: LeasedImage, is_shared: bool) -> Job {
+    let witness = Witness::of(&image);
     let WaitingImage { seq, image, fingerprint, sender, name, details, is_damaged, work, .. } = image;
     let (receivers, index) = (Vec::new(), LogIndex(0));
     let head = ImageHead { inbox, seq, image, fingerprint, receivers, sender, name, details, index, is_damaged };
@@ -69,6 +72,7 @@ fn job_of((cluster, inbox): (ClusterId, InboxId), LeasedImage { lease, image }: 
         is_suspect: work.as_ref().is_some_and(Work::is_suspect),
         attempt: work.map_or(1, |work| work.attempts),
         lease,
+        witness,
         is_shared,
         pool: (cluster, inbox),
         unread: None,

@@ -50,7 +50,7 @@ impl Shipment {
             let image = views
                 .describe(image, |input| input.output(&terms.pool, number, &output.changes, &first))
                 .map_err(|error| Fault::Failed(format!("its {what} cannot be sent: {error}")))?;
-            outputs.insert(number, image);
+            outputs.insert(number, image.input_seen(job.witness));
         }
         let changes = &outcome.changes;
         let result = match &outcome.body {
@@ -70,7 +70,7 @@ impl Shipment {
             }
         };
         match result {
-            Ok(image) => Ok(Shipment { outputs, result: Some(image.to(&terms.receivers)) }),
+            Ok(image) => Ok(Shipment { outputs, result: Some(image.input_seen(job.witness).to(&terms.receivers)) }),
             // The image's own labels leave no room, so another attempt cannot help.
             Err(error) if *changes == Changes::default() => {
                 Err(Fault::Rejected(format!("its result has no room for the label `input`: {error}")))

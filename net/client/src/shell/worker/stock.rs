@@ -15,6 +15,7 @@ use proto::ids::InboxSeq;
 
 use super::job::Job;
 use super::standing::Standing;
+use super::witnesses::Witnesses;
 use crate::limits::HOARD_MAX;
 
 /// A worker shares it with its background tasks.
@@ -32,6 +33,7 @@ pub(super) struct Holdings {
     pub taken: Vec<u64>,     // leases of jobs that the function has or had
     pub returning: Vec<u64>, // being given back in the background, which a process does not wait for
     pub done: Vec<(InboxSeq, Instant)>,
+    pub witnesses: Witnesses,
     pub lease_ms: u64,
     pub wanted: u32,                 // how many should be ahead
     pub is_dry: bool,                // the pool had fewer than were asked for
@@ -57,6 +59,7 @@ impl Stock {
 impl Holdings {
     /// The answer to a request for `asked` images.
     pub fn add(&mut self, jobs: Vec<Job>, asked: u32) {
+        self.witnesses.note(&jobs);
         let bytes: u64 = jobs.iter().map(|job| job.head.fingerprint.length).sum();
         self.is_dry = jobs.len() < asked as usize && bytes <= BATCH_BYTES_MAX / 2;
         self.ahead.extend(jobs.into_iter().map(|job| Ahead { job, is_ready: false, bytes: None }));

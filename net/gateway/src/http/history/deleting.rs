@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use crate::shared::proof::Seen;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
@@ -73,7 +74,7 @@ struct Erased {
 /// Delete the images that wait in an ordered inbox up to a place, without retaining them
 #[utoipa::path(
     post, path = "/v1/inboxes/{name}/drop", tag = "history",
-    params(("name" = Name, Path, description = "The receiver."), Known, End),
+    params(("name" = Name, Path, description = "The receiver."), Known, Seen, End),
     responses((status = 200, description = "They are gone.", body = Deleted)),
 )]
 async fn delete_waiting(
@@ -81,11 +82,13 @@ async fn delete_waiting(
     Strict(notes): Strict,
     Path(name): Path<String>,
     (Query(known), Query(end)): (Query<Known>, Query<End>),
+    Query(seen): Query<Seen>,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<Deleted>, Problem> {
     let mut viewer = Viewer::of(&door, &headers, name, known.into())?;
     let inbox = viewer.status().await?;
+    viewer.check_seen(&inbox, end.upto, &seen).await?;
     if inbox.pool.is_some() {
         let text = format!("'{0}' is a pool: delete each image with DELETE /v1/pools/{0}/images/PLACE", inbox.name);
         return Err(Problem::new(StatusCode::CONFLICT, text));
@@ -98,7 +101,7 @@ async fn delete_waiting(
 /// Delete the images that an inbox retains up to a place
 #[utoipa::path(
     delete, path = "/v1/inboxes/{name}/history", tag = "history",
-    params(("name" = Name, Path, description = "The receiver."), Known, End),
+    params(("name" = Name, Path, description = "The receiver."), Known, Seen, End),
     responses((status = 200, description = "They are gone.", body = Deleted)),
 )]
 async fn delete_retained(
@@ -106,11 +109,13 @@ async fn delete_retained(
     Strict(notes): Strict,
     Path(name): Path<String>,
     (Query(known), Query(end)): (Query<Known>, Query<End>),
+    Query(seen): Query<Seen>,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<Deleted>, Problem> {
     let mut viewer = Viewer::of(&door, &headers, name, known.into())?;
     let inbox = viewer.status().await?;
+    viewer.check_seen(&inbox, end.upto, &seen).await?;
     let images =
         viewer.caller.client()?.delete_retained(&inbox, InboxSeq(end.upto)).await.map_err(Problem::of_history)?;
     Ok(Json(Deleted::of(images, &notes)))
@@ -124,7 +129,7 @@ async fn delete_retained(
     params(
         ("name" = Name, Path, description = "The receiver."),
         ("place" = u64, Path, description = "The image's place in the inbox."),
-        Known,
+        Known, Seen,
     ),
     responses((status = 200, description = "The inbox has no image at that place.", body = Deleted)),
 )]
@@ -133,11 +138,13 @@ async fn erase_in_inbox(
     Strict(notes): Strict,
     Path((name, place)): Path<(String, u64)>,
     Query(known): Query<Known>,
+    Query(seen): Query<Seen>,
     headers: HeaderMap,
     _: UnusedBody,
 ) -> Result<Json<Deleted>, Problem> {
     let mut viewer = Viewer::of(&door, &headers, name, known.into())?;
     let inbox = viewer.status().await?;
+    viewer.check_seen(&inbox, place, &seen).await?;
     let was_there = match viewer.query_at(place, LogIndex(0)).await?.images.first() {
         Some(image) => viewer.caller.client()?.erase_in(&inbox, image).await?,
         None => false,

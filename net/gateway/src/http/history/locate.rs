@@ -5,11 +5,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::shared::cluster_name::{ClusterName, inbox_id};
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use client::{AsyncClient, FoundImage, Whereabouts};
-use proto::ids::{ClusterId, LogIndex};
+use proto::ids::LogIndex;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -21,7 +22,7 @@ use crate::shared::callers;
 use crate::shared::door::{Door, Shared};
 use crate::shared::limits::SEARCH_STEPS_MAX;
 use crate::shared::problem::{Notes, Problem, Query};
-use crate::shared::viewer::{Facts, Meant, Viewer, history_href, inbox_id, listed};
+use crate::shared::viewer::{Facts, Meant, Viewer, history_href, listed};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
@@ -135,7 +136,7 @@ async fn locate(
                 found.input.iter().chain(&found.results).chain(&found.forwards).copied().collect();
             steps += records.len();
             let related = at_records(&mut client, records, page.applied).await?;
-            images.push(LocatedWithRelated { image: Located::of(found, client.cluster()), related });
+            images.push(LocatedWithRelated { image: Located::of(found, ClusterName::of(&client)), related });
         }
         match query.after(&page).filter(|_| steps < SEARCH_STEPS_MAX) {
             Some(rest) => query = rest,
@@ -157,7 +158,7 @@ async fn at_records(
         let mut query = client::Query::everywhere().at(record.0);
         query.seen = seen;
         let found = client.find_first(&query, 1).await?;
-        images.extend(found.iter().map(|found| Located::of(found, client.cluster())));
+        images.extend(found.iter().map(|found| Located::of(found, ClusterName::of(client))));
     }
     Ok(images)
 }
@@ -191,14 +192,14 @@ impl Sought {
 }
 
 impl Located {
-    fn of(found: &FoundImage, cluster: ClusterId) -> Located {
+    fn of(found: &FoundImage, cluster: ClusterName) -> Located {
         let receivers = found.receivers.iter().map(|at| Delivery::of(at, cluster)).collect();
         Located { lineage: Lineage::of(found), facts: Facts::of(&listed(found)), receivers }
     }
 }
 
 impl Delivery {
-    fn of(at: &Whereabouts, cluster: ClusterId) -> Delivery {
+    fn of(at: &Whereabouts, cluster: ClusterName) -> Delivery {
         let inbox = inbox_id(cluster, at.inbox);
         let place = Some(at.place.0).filter(|place| *place > 0);
         Delivery {

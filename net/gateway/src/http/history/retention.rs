@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::shared::cluster_name::{ClusterName, inbox_id};
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -19,7 +20,7 @@ use crate::shared::callers;
 use crate::shared::door::{Door, Shared};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Notes, Path, Problem, Query, Strict};
-use crate::shared::viewer::{Meant, Viewer, inbox_id};
+use crate::shared::viewer::{Meant, Viewer};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
@@ -214,7 +215,7 @@ async fn of_inbox(mut viewer: Viewer, notes: &Notes) -> Result<Json<InboxRetenti
 async fn of_cluster(mut client: AsyncClient, notes: &Notes) -> Result<Json<ClusterRetention>, Problem> {
     let histories = client.histories().await?;
     let retained = |history: InboxHistory| {
-        let inbox = inbox_id(client.cluster(), history.inbox);
+        let inbox = inbox_id(ClusterName::of(&client), history.inbox);
         Retained::of(history, inbox)
     };
     Ok(Json(ClusterRetention {

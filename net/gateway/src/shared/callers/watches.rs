@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use proto::ids::{ClusterId, InboxSeq};
+use crate::shared::cluster_name::ClusterName;
+use proto::ids::InboxSeq;
 use proto::inboxes::WaitingPage;
 use tokio::sync::OnceCell;
 
 use crate::shared::problem::Problem;
 
 /// A page, and the cluster that it is from.
-pub type Seen = Result<(Arc<WaitingPage>, ClusterId), Problem>;
+pub type Seen = Result<(Arc<WaitingPage>, ClusterName), Problem>;
 type Open = BTreeMap<(String, InboxSeq), Weak<OnceCell<Seen>>>;
 
 /// See the top of this file.

@@ -8,11 +8,13 @@
 //! | `budget` | how much memory the state counts as using |
 //! | `placement` | whether an image's holders are enough, and which one makes way |
 //! | `divergence` | the checksum by which nodes notice that their logs differ |
+//! | `timelines` | which leader wrote which entries, in this past and no other |
 
 mod budget;
 mod divergence;
 mod members;
 mod placement;
+mod timelines;
 mod versions;
 
 use std::sync::Arc;
@@ -31,6 +33,7 @@ pub use self::divergence::{Chain, Likeness};
 pub use self::members::Members;
 use self::members::Return;
 pub(crate) use self::placement::{Lack, Placement};
+pub use self::timelines::Timelines;
 pub(crate) use self::versions::Versions;
 use super::shared::{Amount, Outcome};
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};

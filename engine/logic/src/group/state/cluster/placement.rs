@@ -65,12 +65,16 @@ impl<'a> Placement<'a> {
     pub fn count<'h>(&self, lists: impl Iterator<Item = (&'h Holders, u64)>, condition: &mut Condition) {
         let is_zoned = name_several_zones(self.members.all());
         let mut sole: BTreeMap<NodeId, u64> = BTreeMap::new();
+        let mut last: BTreeMap<NodeId, u64> = BTreeMap::new();
         condition.copies_min = u8::MAX;
         condition.in_one_zone = 0;
         for (holders, count) in lists.filter(|(holders, _)| !holders.whole.is_empty()) {
             let mut living = self.members.living(holders.whole.iter());
             if is_zoned && self.only_zone(&living).is_some() {
                 condition.in_one_zone += count;
+            }
+            if let [only] = living[..] {
+                *last.entry(only.address.node).or_default() += count;
             }
             living.retain(|holder| self.members.is_up(holder));
             condition.copies_min = condition.copies_min.min(living.len() as u8);
@@ -79,6 +83,7 @@ impl<'a> Placement<'a> {
             }
         }
         condition.sole_copies = sole.into_iter().collect();
+        condition.last_copies = last.into_iter().collect();
     }
 
     /// Whether too few nodes store an image. Nobody can copy a damaged one.

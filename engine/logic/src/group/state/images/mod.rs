@@ -15,12 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto::description::Description;
-use proto::ids::{Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId};
+use proto::ids::{Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, Sequence, SessionId};
 use proto::limits::{IMAGE_BYTES_MAX, READY_INBOXES_MAX};
 
 pub(crate) use self::descriptions::{Descriptions, TextPage};
 use self::row::{
     COLUMNS, DESCRIBED, ERASED, HOLDERS, INBOX, INPUT, ImageRow, KEPT, LEFT, LENGTH, OWNER, PARTIES, Parties, RECORD,
+    SEQUENCE, SESSION,
 };
 pub(crate) use self::row::{Image, Receivers};
 pub(crate) use self::texts::Texts;
@@ -42,7 +43,8 @@ pub struct Images {
     borrowed: Table<2, 2>, // a description, and a row that may outlive its image
     forwards: Table<2, 2>,
     results: Table<2, 2>,
-    erasing: BTreeSet<LogIndex>, // erased owners that still have forwards
+    erasing: BTreeSet<LogIndex>,         // erased owners that still have forwards
+    lost: BTreeSet<(ImageId, LogIndex)>, // owners without a holder, unless they only tell a sender of that
     counts: Counts,
 }
 
@@ -69,6 +71,11 @@ impl Images {
     /// Undelivered images whose bytes no node has any more.
     pub fn damaged(&self) -> u64 {
         self.counts[2]
+    }
+
+    /// The record of an image that is needed, and whose bytes no node has.
+    pub fn lost_record_of(&self, image: ImageId) -> Option<LogIndex> {
+        self.lost.range((image, LogIndex(0))..=(image, LogIndex(u64::MAX))).next().map(|(_, index)| *index)
     }
 
     /// Whether the image of this record was erased, and still has a row.
@@ -396,6 +403,11 @@ impl Images {
 
     fn count(&mut self, row: &ImageRow, is_added: bool) {
         let is_lost = self.is_lost(&self.owner_row(*row));
+        if is_lost && row[OWNER] == 0 && row[DESCRIBED] == 0 {
+            let image = ImageId { session: SessionId(row[SESSION]), sequence: Sequence(row[SEQUENCE]) };
+            let pair = (image, LogIndex(row[RECORD]));
+            _ = if is_added { self.lost.insert(pair) } else { self.lost.remove(&pair) };
+        }
         let waits = row[LEFT] > 0;
         let bytes = if row[OWNER] == 0 { row[LENGTH] } else { 0 };
         let counts = [bytes, waits.into(), (is_lost && waits).into(), (is_lost && !waits && row[KEPT] > 0).into()];

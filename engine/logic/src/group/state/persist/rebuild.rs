@@ -13,7 +13,7 @@ use proto::terms::Terms;
 use super::frozen::PageId;
 use super::rebuild_pages::PagedRebuild;
 use crate::group::state::State;
-use crate::group::state::cluster::{Chain, Cluster, Config, Members, Versions};
+use crate::group::state::cluster::{Chain, Cluster, Config, Members, Timelines, Versions};
 use crate::group::state::images::{Descriptions, Image, Receivers};
 use crate::group::state::routing::Links;
 use crate::group::state::shared::{Amount, Holders};
@@ -141,6 +141,9 @@ impl Rebuild {
             postponed,
             chain,
             checkpoints,
+            timelines,
+            directory,
+            restored,
             is_paged,
             is_new,
             retain_ms,
@@ -171,6 +174,7 @@ impl Rebuild {
         state.cluster = Cluster::restore(cluster, config, members, Versions::restore(enabled, reports), capacities);
         state.links = Links::restore(links);
         state.chain = Chain::resume(self.upto, chain, checkpoints);
+        state.timelines = Timelines::resume(timelines, directory, restored);
         state.log_time_ms = log_time_ms;
         state.wall_ms = wall_ms;
         state.history.set_default_ms(retain_ms);

@@ -81,7 +81,9 @@ impl State {
             if looked == count {
                 return (found, Some(index));
             }
-            let lack = placement.lack_later(&ready.holders).filter(|_| !ready.holders.whole.is_empty());
+            // A new copy of nothing would keep the image from being called damaged.
+            let has_source = ready.holders.whole.iter().any(|holder| !self.members().is_over(holder));
+            let lack = placement.lack_later(&ready.holders).filter(|_| has_source);
             let crowded = match lack {
                 None => continue,
                 Some(Lack::Copy | Lack::Room) => None,
@@ -247,6 +249,19 @@ impl State {
         }
         let told = damaged.filter(|ready| ready.left > 0).and_then(|ready| self.tell_sender(index, ready));
         Outcome::Lost(changed, told)
+    }
+
+    /// Applies `RecordBody::Found`.
+    pub(crate) fn find_again(&mut self, record: &Copies) -> Outcome {
+        let mut found = Vec::new();
+        for &index in &record.records {
+            let lost = self.images.image_at(index).and_then(|(image, _)| self.images.lost_record_of(image));
+            if lost == Some(index) && self.members().is_living(&record.holder) {
+                self.images.set_holders(index, &Holders { whole: vec![record.holder], coming: Vec::new() });
+                found.push(index);
+            }
+        }
+        Outcome::Copying(found, Vec::new())
     }
 
     /// Puts a damaged image into the inbox of its sender, if the sender is registered and not a receiver itself.

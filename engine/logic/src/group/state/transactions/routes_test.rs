@@ -84,6 +84,7 @@ impl Site {
             input: None,
             passes: false,
             output: 0,
+            witness: 0,
         }
     }
 

@@ -13,6 +13,7 @@ use proto::limits::INBOXES_MAX;
 use proto::links::OUTBOXES;
 use proto::routes::RoutePage;
 use proto::slips::Slip;
+use proto::timelines::{Witness, digest_of};
 use proto::versions::Version;
 
 use super::fates::is_hidden;
@@ -62,6 +63,10 @@ impl State {
     /// At most `INBOXES_MAX` inboxes whose names begin with `prefix` and come after `after`, by name; and whether
     /// others follow. Names with '@' belong to links; they are only there if `prefix` has one, too.
     pub fn inboxes_after(&self, prefix: &str, after: &str) -> (Vec<InboxStatus>, bool) {
+        if prefix == proto::links::ALL_REMOTE {
+            let is_remote = |name: &str| name.find('@').is_some_and(|at| at > 0);
+            return self.page_of(self.inboxes.names_after("", after).filter(|(name, _)| is_remote(name)));
+        }
         let is_asked = |name: &str| prefix.contains('@') || !name.contains('@');
         self.page_of(self.inboxes.names_after(prefix, after).filter(|(name, _)| is_asked(name)))
     }
@@ -152,6 +157,15 @@ impl State {
 
 /// Single images.
 impl State {
+    /// Whether the client saw another past: the place has another image, or has had none yet.
+    pub fn contradicts(&self, inbox: InboxId, witness: Witness) -> bool {
+        let Some(record) = self.inboxes.record_at((inbox, witness.place)) else {
+            return self.inboxes.last_of(inbox).is_some_and(|last| last < witness.place);
+        };
+        let image = self.images.at(record);
+        digest_of(image.fingerprint.checksum, u64::from(image.accepted_s) * 1000) != witness.digest
+    }
+
     /// For tools and tests: descriptions that are only on disk are empty in its answers.
     pub fn reader(&self) -> Reader<'_> {
         static NOTHING: Fetched = Fetched::new();

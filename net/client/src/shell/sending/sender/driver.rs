@@ -12,6 +12,7 @@ use proto::client::{ChunkHead, ClientRequest};
 use proto::error::Refusal;
 use proto::ids::{ImageId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
+use proto::timelines::Past;
 use proto::versions::Version;
 
 use super::pending::{Receipt, Slot};
@@ -145,18 +146,17 @@ impl Driver {
             Told::Frame { link, reply, facts, .. } => {
                 self.step(SenderInput::Link(LinkInput::Reply { link, reply, body: facts })).await;
             }
-            Told::Link(input) => self.step(SenderInput::Link(input)).await,
+            Told::Link(input) => {
+                self.shared.lock().connections += u64::from(matches!(input, LinkInput::Connected { .. }));
+                self.step(SenderInput::Link(input)).await;
+            }
             Told::Command(Command::Submit(job, mut image)) => {
                 let (details, keyed, input) =
                     (image.image.description.details().clone(), image.keyed, image.input.take());
                 self.running.insert(job.key, image);
                 self.step(match (keyed, input) {
                     (Some(keyed), _) => SenderInput::SubmitKeyed(job, details, keyed),
-                    (None, Some(Input { place, output: output @ 1.., .. })) => {
-                        SenderInput::SubmitOutput(job, details, place, output)
-                    }
-                    (None, Some(input)) if input.is_passed => SenderInput::SubmitPass(job, details, input.place),
-                    (None, Some(input)) => SenderInput::SubmitResult(job, details, input.place),
+                    (None, Some(input)) => SenderInput::SubmitOf(job, details, input),
                     (None, None) => SenderInput::SubmitWith(job, details),
                 })
                 .await;
@@ -260,11 +260,13 @@ impl Driver {
                     image.slot.changed.notify_all();
                 }
             }
-            SenderEvent::Accepted { key, image, records, holders } => {
+            SenderEvent::Accepted { key, image, records, holders, timeline } => {
                 let Some(running) = self.running.get(&key) else { return };
                 let (fingerprint, elapsed) = (running.image.fingerprint, running.begun.elapsed());
-                running.slot.lock().durable_end = fingerprint.length;
                 let index = records.last().copied().unwrap_or_default();
+                let past = (timeline != 0).then_some(Past { timeline, index });
+                running.slot.lock().note_accepted(fingerprint.length, past);
+                past.into_iter().for_each(|past| self.shared.lock().note_past(past));
                 self.finish(key, Ok(Receipt { image, fingerprint, index, records, holders, elapsed })).await;
             }
             SenderEvent::Refused { key, refusal, text } => {

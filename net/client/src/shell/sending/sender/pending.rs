@@ -6,6 +6,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex};
+use proto::timelines::Past;
 
 use crate::error::SendError;
 
@@ -78,6 +79,11 @@ impl PendingImage {
     pub fn durable_end(&self) -> u64 {
         self.slot.lock().durable_end
     }
+
+    /// Once it is accepted: its record among all pasts of the cluster, if that has timelines. For `Client::check_past`.
+    pub fn past(&self) -> Option<Past> {
+        self.slot.lock().past
+    }
 }
 
 impl Future for PendingImage {
@@ -105,10 +111,18 @@ pub(super) struct Slot {
 #[derive(Debug, Default)]
 pub(super) struct SlotState {
     pub(super) durable_end: u64,
+    past: Option<Past>,
     done: bool,
     outcome: Option<Result<Receipt, SendError>>,
     waker: Option<Waker>, // of the task that waits
     has_thread: bool,     // a thread waits for `changed`; a notification costs a system call even if none does
+}
+
+impl SlotState {
+    pub(super) fn note_accepted(&mut self, length: u64, past: Option<Past>) {
+        self.durable_end = length;
+        self.past = past;
+    }
 }
 
 impl Slot {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use event_listener::Event;
 use proto::ids::{ClusterId, SessionId};
+use proto::timelines::{Past, TIMELINES_MAX};
 use proto::versions::Version;
 
 use crate::error::ClientError;
@@ -31,6 +32,8 @@ pub(super) struct SharedState {
     pub enabled: Version,
     pub failure: Option<SessionFailure>,
     pub ended: bool,
+    pub pasts: Vec<Past>, // the last accepted record of each timeline, <= TIMELINES_MAX
+    pub connections: u64,
     pub was_wrong_seal: bool, // an image was refused for that
 }
 
@@ -91,6 +94,16 @@ impl Shared {
 }
 
 impl SharedState {
+    pub fn note_past(&mut self, past: Past) {
+        match self.pasts.iter_mut().rfind(|known| known.timeline == past.timeline) {
+            Some(known) => *known = past.max(*known),
+            None => {
+                self.pasts.drain(..self.pasts.len().saturating_sub(TIMELINES_MAX - 1));
+                self.pasts.push(past);
+            }
+        }
+    }
+
     fn check(&self) -> Result<(), ClientError> {
         match &self.failure {
             Some(failure) => Err(ClientError::Session(failure.clone())),

@@ -1,0 +1,78 @@
+//! Notices that a further drive and its data directory come from different times.
+//!
+//! ```text
+//! GENERATION               on the drive: a number that rises while the drive is written
+//! inventory/drive-<id>     in the data directory: the lowest and the highest number that the drive may have
+//! ```
+//! Each file has two numbers of 20 digits and the CRC-32 of both. It is overwritten in place, which needs no space. All
+//! of this blocks.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use logic::seam::io::DriveId;
+
+use crate::dir::{DataDirView, INVENTORY, make_part, sync_dir};
+use crate::reading;
+
+/// The name of the file on a drive.
+pub(crate) const GENERATION: &str = "GENERATION";
+
+/// Which of the two is older than the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outdated {
+    Drive,
+    DataDirectory,
+}
+
+/// `None` if they fit each other, or if that cannot be told.
+pub(crate) fn compare(dir: &DataDirView, id: &str, drive: &Path) -> Option<Outdated> {
+    let (lowest, highest) = read(&expectation(dir, id)).ok()?;
+    match read(&drive.join(GENERATION)) {
+        Ok((found, _)) if found < lowest => Some(Outdated::Drive),
+        Ok((found, _)) if found > highest => Some(Outdated::DataDirectory),
+        Err(error) if error.kind() == io::ErrorKind::NotFound && lowest > 0 => Some(Outdated::Drive),
+        Ok(_) | Err(_) => None,
+    }
+}
+
+/// Makes all earlier copies of the drive, and of the data directory, outdated. After a crash at any point the two fit.
+pub fn advance(dir: &DataDirView, drive: DriveId) -> io::Result<()> {
+    let Some(id) = dir.drive_id(drive) else { return Ok(()) };
+    let (own, expected) = (dir.drive_path(drive).join(GENERATION), expectation(dir, id));
+    let found = read(&own).map_or(0, |(found, _)| found);
+    let next = found.max(read(&expected).map_or(0, |(_, highest)| highest)) + 1;
+    make_part(&dir.path().join(INVENTORY)).map_err(io::Error::other)?;
+    write(&expected, found, next)?;
+    write(&own, next, next)?;
+    write(&expected, next, next)
+}
+
+fn expectation(dir: &DataDirView, id: &str) -> PathBuf {
+    dir.path().join(INVENTORY).join(format!("drive-{id}"))
+}
+
+fn encode(lowest: u64, highest: u64) -> String {
+    let numbers = format!("{lowest:020} {highest:020}");
+    format!("{numbers} {:08x}\n", crc32fast::hash(numbers.as_bytes()))
+}
+
+fn read(path: &Path) -> io::Result<(u64, u64)> {
+    let mut text = String::new();
+    reading::open(path)?.take(100).read_to_string(&mut text)?;
+    let mut numbers = text.split(' ').map(|number| number.parse().ok());
+    let found = numbers.next().flatten().zip(numbers.next().flatten());
+    found.filter(|&(lowest, highest)| encode(lowest, highest) == text).ok_or(io::ErrorKind::InvalidData.into())
+}
+
+fn write(path: &Path, lowest: u64, highest: u64) -> io::Result<()> {
+    let is_new = !path.exists();
+    let file = File::options().write(true).create(true).truncate(false).open(path)?;
+    let text = encode(lowest, highest);
+    file.write_all_at(text.as_bytes(), 0)?;
+    file.set_len(text.len() as u64)?;
+    file.sync_data()?;
+    path.parent().filter(|_| is_new).map_or(Ok(()), sync_dir)
+}

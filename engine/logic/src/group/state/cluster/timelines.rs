@@ -1,0 +1,92 @@
+//! Which leader wrote which entries, by ids that no other past of the cluster has. See `proto::timelines`.
+
+use std::collections::VecDeque;
+
+use proto::ids::LogIndex;
+use proto::timelines::{TIMELINES_MAX, Timeline};
+
+/// A timeline begins with its record, and ends with the first entry of the next term.
+#[derive(Clone, Debug, Default)]
+pub struct Timelines {
+    list: VecDeque<Timeline>, // ascending; only the last may last
+    directory: u64,
+    restored: u64,
+}
+
+impl Timelines {
+    /// From a snapshot.
+    pub(crate) fn resume(list: Vec<Timeline>, directory: u64, restored: u64) -> Timelines {
+        Timelines { list: list.into(), directory, restored }
+    }
+
+    /// The latest ones, ascending.
+    pub fn all(&self) -> impl DoubleEndedIterator<Item = Timeline> {
+        self.list.iter().copied()
+    }
+
+    /// Whether the present term has one.
+    pub fn is_open(&self) -> bool {
+        self.list.back().is_some_and(|last| last.end.0 == 0)
+    }
+
+    /// The id of the timeline of an applied entry; 0 if it has none, or that is forgotten.
+    pub fn id_at(&self, index: LogIndex) -> u64 {
+        let found = self.list.iter().rfind(|timeline| timeline.start <= index);
+        found.filter(|timeline| timeline.end.0 == 0 || index < timeline.end).map_or(0, |timeline| timeline.id)
+    }
+
+    /// See `RecordBody::Timeline`.
+    pub fn directory(&self) -> u64 {
+        self.directory
+    }
+
+    /// The last one that the only node began in a copy of its directory; 0 if none.
+    pub fn restored(&self) -> u64 {
+        self.restored
+    }
+
+    /// Applies `RecordBody::Timeline`.
+    pub(crate) fn begin(&mut self, start: LogIndex, id: u64, directory: u64) {
+        self.end(start);
+        if self.list.len() == TIMELINES_MAX {
+            self.list.pop_front();
+        }
+        self.list.push_back(Timeline { id, start, end: LogIndex(0) });
+        if self.directory != 0 && directory != 0 && directory != self.directory {
+            self.restored = id;
+        }
+        self.directory = directory;
+    }
+
+    /// A term begins with this entry.
+    pub(crate) fn end(&mut self, end: LogIndex) {
+        if let Some(last) = self.list.back_mut().filter(|last| last.end.0 == 0) {
+            last.end = end;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_belong_to_a_timeline_from_its_record_to_the_next_term() {
+        let mut timelines = Timelines::default();
+        timelines.begin(LogIndex(3), 71, 0);
+        timelines.end(LogIndex(5));
+        assert!(!timelines.is_open());
+        timelines.end(LogIndex(6));
+        timelines.begin(LogIndex(7), 72, 0);
+        assert_eq!([2, 3, 4, 5, 6, 7, 8].map(|index| timelines.id_at(LogIndex(index))), [0, 71, 71, 0, 0, 72, 72]);
+    }
+
+    #[test]
+    fn only_another_directory_of_the_only_node_counts_as_a_restore() {
+        let mut timelines = Timelines::default();
+        for (id, directory, restored) in [(1, 9, 0), (2, 9, 0), (3, 8, 3), (4, 8, 3), (5, 0, 3), (6, 7, 3)] {
+            timelines.begin(LogIndex(id), id, directory);
+            assert_eq!(timelines.restored(), restored, "timeline {id}");
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Advances the generation of each further drive while that is written, so that a copy of it is soon outdated.
+
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use disk::{DataDir, generations};
+use logic::seam::io::DriveId;
+
+use crate::core::hanging::Writes;
+use crate::error::NodeError;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// A drive that hangs holds the end of the node up for this long.
+const END_PATIENCE: Duration = Duration::from_secs(2);
+
+/// A thread for each drive, since one may hang. Dropping this advances them a last time.
+pub(super) struct Generations {
+    running: Vec<Sender<()>>,
+    ended: Receiver<()>,
+}
+
+impl Generations {
+    pub(super) fn start(dir: &Arc<DataDir>, writes: &Writes) -> Result<Generations, NodeError> {
+        let (alive, ended) = mpsc::channel();
+        let mut generations = Generations { running: Vec::new(), ended };
+        let spawned = dir.view().drives().skip(1).try_for_each(|(drive, _)| {
+            let (running, stop) = mpsc::channel();
+            generations.running.push(running);
+            let (dir, writes, alive) = (dir.clone(), writes.clone(), alive.clone());
+            let run = move || {
+                keep_advancing(dir, drive, &writes, &stop);
+                drop(alive);
+            };
+            thread::Builder::new().name("generations".to_owned()).spawn(run).map(drop)
+        });
+        drop(alive);
+        let text = |error| format!("cannot start a thread: {error}; raise the limit of processes");
+        spawned.map(|()| generations).map_err(|error| NodeError::Machine { text: text(error) })
+    }
+}
+
+impl Drop for Generations {
+    fn drop(&mut self) {
+        self.running.clear();
+        _ = self.ended.recv_timeout(END_PATIENCE);
+    }
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "the directory is unlocked before the thread reports its end")]
+fn keep_advancing(dir: Arc<DataDir>, drive: DriveId, writes: &Writes, stop: &Receiver<()>) {
+    // The first time makes up for what a process that was killed wrote last.
+    let mut advanced: Option<Instant> = None;
+    let mut is_last = false;
+    loop {
+        let silent = Duration::from_micros(writes.silent_us(drive));
+        if advanced.is_none_or(|at| silent < at.elapsed()) && !writes.is_retired(drive) {
+            advanced = Some(Instant::now());
+            // The cores find out what is wrong with a drive.
+            _ = generations::advance(dir.view(), drive);
+        }
+        if is_last {
+            return;
+        }
+        is_last = stop.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Timeout);
+    }
+}

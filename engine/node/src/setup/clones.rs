@@ -1,0 +1,108 @@
+//! Keeps a copy of a node from displacing the original. A copy looks like a node that has moved, except that the
+//! original still answers. See `docs/design/restores.md#clones`.
+
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use futures_lite::future::zip;
+use link::{DialError, Expected, Keys, within};
+use logic::seam::start::{InitialMember, ShardConfig};
+use proto::ids::{Address, ClusterId, CoreId, Incarnation};
+use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+use proto::peer::{Lane, PeerHello};
+
+use crate::config::resolve;
+use crate::error::NodeError;
+use crate::peers::text_of_twin;
+use crate::setup::join::status_at;
+
+/// A start waits this long for a machine that is silent.
+const PATIENCE: Duration = Duration::from_millis(700);
+
+/// A node that has read its log, and has not spoken to any other yet.
+pub(crate) struct Starting<'a> {
+    pub(crate) config: &'a ShardConfig,
+    pub(crate) keys: Option<&'a Keys>,
+    pub(crate) cluster: ClusterId,
+    pub(crate) incarnation: Incarnation,
+    /// As its log names them.
+    pub(crate) members: Vec<InitialMember>,
+    /// Where it listens for peers.
+    pub(crate) bound: SocketAddr,
+}
+
+impl Starting<'_> {
+    /// Fails if another process is this node: where the log or the configuration says, or where another member knows
+    /// it.
+    pub(crate) async fn check(&self) -> Result<(), NodeError> {
+        let node = self.config.address.node;
+        let own = self.members.iter().chain(&self.config.members).filter(|member| member.node == node);
+        let own: BTreeSet<&str> = own.map(|member| member.peer_address.as_str()).collect();
+        let remembered = async {
+            for address in &own {
+                self.probe(address).await?;
+            }
+            Ok(())
+        };
+        // The others may have moved since the copy was made.
+        let told = zip(self.probe_as_told(&self.members, &own), self.probe_as_told(&self.config.members, &own));
+        let (remembered, (recorded, configured)) = zip(remembered, told).await;
+        remembered.and(recorded).and(configured)
+    }
+
+    async fn probe_as_told(&self, members: &[InitialMember], tried: &BTreeSet<&str>) -> Result<(), NodeError> {
+        let mut others = members.iter().filter(|member| member.node != self.config.address.node);
+        let (first, second) = (others.next(), others.next());
+        let (first, second) = zip(self.probe_as_told_by(first, tried), self.probe_as_told_by(second, tried)).await;
+        first.and(second)
+    }
+
+    async fn probe_as_told_by(&self, other: Option<&InitialMember>, tried: &BTreeSet<&str>) -> Result<(), NodeError> {
+        let Some(other) = other else { return Ok(()) };
+        let status = within(PATIENCE, status_at(self.keys, &other.client_address, self.cluster)).await.flatten();
+        match status.as_ref().and_then(|status| status.ring.member(self.config.address.node)) {
+            Some(known) if !tried.contains(known.peer_address.as_str()) => self.probe(&known.peer_address).await,
+            _ => Ok(()),
+        }
+    }
+
+    async fn probe(&self, address: &str) -> Result<(), NodeError> {
+        let me = Address { node: self.config.address.node, core: CoreId(0) };
+        let hello = PeerHello {
+            version_min: PROTOCOL_VERSION_MIN,
+            version_max: PROTOCOL_VERSION_MAX,
+            cluster: self.cluster,
+            source: me,
+            target: me,
+            incarnation: self.incarnation,
+            lane: Lane::Control,
+            start: 0,
+            address: String::new(),
+        };
+        let expected = self.keys.map(|keys| Expected::node(keys, me.node));
+        let answer = async {
+            let (name, bound) = (address.to_owned(), self.bound);
+            if executor::blocking(move || leads_here(&name, bound)).await {
+                return None;
+            }
+            link::refusal_of(address, &hello, expected.as_ref()).await
+        };
+        match within(PATIENCE, answer).await.flatten() {
+            Some(DialError::Refused { text, .. }) if text == text_of_twin(me.node) => Err(NodeError::Data {
+                text: format!(
+                    "node {} of this cluster already runs at {address}, so this is a clone, which would displace it. \
+                     To move the node, stop that process first. To test with a copy, see docs/backups.md",
+                    me.node.0
+                ),
+            }),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Whether this is the port of this very process, which accepts nothing yet. Blocking.
+fn leads_here(address: &str, bound: SocketAddr) -> bool {
+    let is_own = |ip| ip == bound.ip() || bound.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok();
+    resolve(address).is_ok_and(|found| found.iter().any(|found| found.port() == bound.port() && is_own(found.ip())))
+}

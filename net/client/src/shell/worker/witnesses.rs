@@ -1,0 +1,51 @@
+//! Which images a worker has leased. Finishing names them, so that it spares others that a restored cluster has there.
+
+use std::collections::BTreeMap;
+
+use proto::ids::InboxSeq;
+use proto::pools::InboxAction;
+use proto::timelines::Witness;
+
+use super::job::Job;
+
+/// More than a worker has in hand, ahead and behind.
+const WITNESSES_MAX: usize = 2048;
+
+/// The digest at each place.
+#[derive(Debug, Default)]
+pub(super) struct Witnesses(BTreeMap<InboxSeq, u64>);
+
+impl Witnesses {
+    /// If a place was leased before with another image, its job may still be running. So the next attempt to finish
+    /// that place fits neither, and the image is leased once more.
+    pub fn note(&mut self, jobs: &[Job]) {
+        for &Job { witness: Witness { place, digest }, .. } in jobs {
+            let known = self.0.entry(place).or_insert(digest);
+            if *known != digest {
+                *known = !digest;
+            }
+        }
+        // The places furthest from the new ones go: a restored cluster counts from a lower one.
+        let newest = jobs.last().map_or(0, |job| job.witness.place.0);
+        while self.0.len() > WITNESSES_MAX {
+            let ends = [self.0.first_key_value(), self.0.last_key_value()].into_iter().flatten();
+            let furthest = ends.map(|(place, _)| *place).max_by_key(|place| place.0.abs_diff(newest));
+            self.0.remove(&furthest.expect("it is not empty"));
+        }
+    }
+
+    /// Those for the places that the action finishes.
+    pub fn take(&mut self, action: &InboxAction) -> Vec<Witness> {
+        let places = match action {
+            InboxAction::Done { places } => &places[..],
+            InboxAction::Lease { done, .. } => std::slice::from_ref(done),
+            _ => &[],
+        };
+        places.iter().filter_map(|&place| Some(Witness { place, digest: self.0.remove(&place)? })).collect()
+    }
+
+    /// The action has failed, and may be repeated.
+    pub fn put_back(&mut self, witnesses: Vec<Witness>) {
+        self.0.extend(witnesses.into_iter().map(|witness| (witness.place, witness.digest)));
+    }
+}

@@ -1,0 +1,23 @@
+//! How answers name a cluster and its inboxes.
+
+use client::AsyncClient;
+use proto::ids::{ClusterId, InboxId};
+
+/// Tells a cluster from all others, and from itself before a restore that it has noticed.
+#[derive(Clone, Copy, Debug)]
+pub struct ClusterName {
+    id: ClusterId,
+    restored: u64,
+}
+
+impl ClusterName {
+    /// Of the cluster that has answered this client.
+    pub fn of(client: &AsyncClient) -> ClusterName {
+        ClusterName { id: client.cluster(), restored: client.restored() }
+    }
+}
+
+/// The id of an inbox among all clusters.
+pub fn inbox_id(ClusterName { id, restored }: ClusterName, inbox: InboxId) -> String {
+    if restored == 0 { format!("{id}-{}", inbox.0) } else { format!("{id}.{restored:016x}-{}", inbox.0) }
+}

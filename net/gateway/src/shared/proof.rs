@@ -1,0 +1,71 @@
+//! The parameter `proof`, by which a client says which images it saw at the places that it names. A cluster that was
+//! restored from a backup has other images there.
+
+use axum::http::StatusCode;
+use proto::ids::InboxSeq;
+use proto::inboxes::{InboxStatus, WaitingImage};
+use proto::pools::PLACES_MAX;
+use proto::timelines::Witness;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::shared::problem::Problem;
+
+/// A place further past an inbox's last one was never handed out. It is a client's way to say "all".
+const LOST_PLACES_MAX: u64 = 100_000_000;
+
+/// See the top of this file.
+#[derive(Clone, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct Seen {
+    /// The `proof` of each image whose place the request names, separated by commas. If the cluster was restored and
+    /// has another image there, nothing happens to that one.
+    #[param(nullable = false, pattern = "^[0-9]{1,19}\\.[0-9a-f]{16}(,[0-9]{1,19}\\.[0-9a-f]{16}){0,255}$")]
+    proof: Option<String>,
+}
+
+// An annotation can only have the number itself.
+const _: () = assert!(PLACES_MAX == 256);
+
+impl Seen {
+    pub fn witnesses(&self) -> Result<Vec<Witness>, Problem> {
+        let parse = |text: &str| {
+            let (place, digest) = text.split_once('.').filter(|(_, digest)| digest.len() == 16)?;
+            Some(Witness { place: InboxSeq(place.parse().ok()?), digest: u64::from_str_radix(digest, 16).ok()? })
+        };
+        let all: Option<Vec<Witness>> = self.proof.iter().flat_map(|proof| proof.split(',')).map(parse).collect();
+        let expected = || Problem::bad(format!("proof is that of 1 to {PLACES_MAX} images, separated by commas"));
+        all.filter(|all| all.len() <= PLACES_MAX).ok_or_else(expected)
+    }
+
+    /// The one for this place, if there is one.
+    pub fn at(&self, place: u64) -> Result<Option<Witness>, Problem> {
+        Ok(self.witnesses()?.into_iter().find(|witness| witness.place.0 == place))
+    }
+
+    /// Whether the client saw another image at the place of this one.
+    pub fn contradicts(&self, image: &WaitingImage) -> Result<bool, Problem> {
+        Ok(self.at(image.seq.0)?.is_some_and(|witness| witness != Witness::of(image)))
+    }
+}
+
+/// As lists show it.
+pub fn proof_of(image: &WaitingImage) -> String {
+    format!("{}.{:016x}", image.seq.0, Witness::of(image).digest)
+}
+
+/// For a client that names the id of an ordered inbox, and so has the place from a list: the inbox must have come so
+/// far.
+pub fn check_reached(inbox: &InboxStatus, place: u64) -> Result<(), Problem> {
+    let beyond = place.saturating_sub(inbox.acked.0 + inbox.images);
+    if inbox.pool.is_none() && (1..=LOST_PLACES_MAX).contains(&beyond) { Err(restored(&inbox.name)) } else { Ok(()) }
+}
+
+/// The answer to a place from a past that the cluster no longer has.
+pub fn restored(name: &str) -> Problem {
+    let text = format!(
+        "'{name}' does not have the image that was read at that place: the cluster was restored from an older copy. \
+         Nothing was changed. Start the receiver again, or begin again with the first image"
+    );
+    Problem::new(StatusCode::CONFLICT, text)
+}

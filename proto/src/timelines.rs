@@ -1,0 +1,111 @@
+//! Tells one past from another. A cluster that is restored from a backup gives the same places and log indices to other
+//! images, so a number alone proves nothing. See `docs/design/restores.md`. All of this needs `Version::TIMELINES`.
+
+use crate::checksum::crc64;
+use crate::ids::{InboxSeq, LogIndex};
+use crate::inboxes::WaitingImage;
+
+/// Timelines that a cluster remembers.
+pub const TIMELINES_MAX: usize = 4096;
+
+/// The log entries that one leader wrote in one term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timeline {
+    /// Random, and never 0.
+    pub id: u64,
+    /// Its first entry.
+    pub start: LogIndex,
+    /// The entry after its last one; 0 while it lasts.
+    pub end: LogIndex,
+}
+
+/// A log entry among all pasts of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Past {
+    /// The id of its timeline.
+    pub timeline: u64,
+    /// The entry.
+    pub index: LogIndex,
+}
+
+/// The timelines of a cluster, with everything that was committed before it was asked.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Timelines {
+    list: Vec<Timeline>,
+    applied: LogIndex,
+}
+
+impl Timelines {
+    /// `list` is ascending, and as of the entry `applied`.
+    pub fn new(list: Vec<Timeline>, applied: LogIndex) -> Timelines {
+        Timelines { list, applied }
+    }
+
+    /// The newest entry, unless the cluster has no timeline yet.
+    pub fn present(&self) -> Option<Past> {
+        let last = self.list.last()?;
+        let index = if last.end.0 == 0 { self.applied } else { LogIndex(last.end.0 - 1) };
+        Some(Past { timeline: last.id, index })
+    }
+
+    /// Whether the cluster has gone back to before this entry. It must have been known before the cluster was asked.
+    pub fn has_lost(&self, past: Past) -> bool {
+        let is_forgotten = self.list.len() >= TIMELINES_MAX && past.index < self.list[0].start;
+        match self.list.iter().rfind(|timeline| timeline.id == past.timeline) {
+            Some(Timeline { end: LogIndex(0), .. }) => past.index > self.applied,
+            Some(timeline) => past.index >= timeline.end,
+            None => !is_forgotten,
+        }
+    }
+}
+
+/// Which image a client saw at a place. A request that names one does nothing to another image there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Witness {
+    /// The place.
+    pub place: InboxSeq,
+    /// See `digest_of`.
+    pub digest: u64,
+}
+
+impl Witness {
+    /// Of an image that was listed or leased.
+    pub fn of(image: &WaitingImage) -> Witness {
+        Witness { place: image.seq, digest: digest_of(image.fingerprint.checksum, image.accepted_ms) }
+    }
+}
+
+/// Stands for an image's bytes and its time of acceptance: after a restore, the same file may well get the same place.
+/// Never 0, which requests use for "no witness".
+pub fn digest_of(checksum: u64, accepted_ms: u64) -> u64 {
+    crc64([checksum, accepted_ms].map(u64::to_le_bytes).as_flattened()).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn timeline(id: u64, start: u64, end: u64) -> Timeline {
+        Timeline { id, start: LogIndex(start), end: LogIndex(end) }
+    }
+
+    fn has_lost(timelines: &Timelines, timeline: u64, index: u64) -> bool {
+        timelines.has_lost(Past { timeline, index: LogIndex(index) })
+    }
+
+    #[test]
+    fn entry_is_lost_if_its_timeline_is_unknown_or_ended_before_it() {
+        let timelines = Timelines::new(vec![timeline(7, 5, 20), timeline(8, 21, 0)], LogIndex(30));
+        assert_eq!([19, 20].map(|index| has_lost(&timelines, 7, index)), [false, true]);
+        assert_eq!([30, 31].map(|index| has_lost(&timelines, 8, index)), [false, true]);
+        assert!(has_lost(&timelines, 9, 22));
+        assert!(has_lost(&Timelines::default(), 9, 22));
+    }
+
+    #[test]
+    fn entry_before_all_remembered_timelines_counts_as_kept() {
+        let list = (1..=TIMELINES_MAX as u64).map(|id| timeline(id, 100 * id, 100 * id + 99));
+        let timelines = Timelines::new(list.collect(), LogIndex(1 << 30));
+        assert_eq!([99, 100].map(|index| has_lost(&timelines, u64::MAX, index)), [false, true]);
+    }
+}
