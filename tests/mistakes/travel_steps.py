@@ -146,19 +146,28 @@ def restore_the_target(world, random):
         backup.restore()
 
 
+def times_of(drives):
+    return {path: path.stat().st_mtime_ns for drive in drives for path in drive.rglob("*") if path.is_file()}
+
+
 def start_with_an_outdated_directory(world, random):
     """One of a node's directories is older than the others, until the person notices."""
     cluster = world.cluster()
     number = random.choice(list(cluster.hosts))
     data, *drives = cluster.directories(number)
     directory = random.choice([data, *drives, *drives])
+    compared = drives if directory == data else [directory]
     with consumers_stopped(world, random):
         # Without senders, a node that does start accepts nothing that putting its directory back would undo.
         stop(world.senders[0], random)
         with frozen([cluster.nodes[number]]):
-            outdated = Backup([directory])
+            outdated, before = Backup([directory]), times_of(compared)
         world.scan(8, 150_000)
         cluster.stop([number])
+        if times_of(compared) == before:
+            note("no picture went to the drive, so it fits the data directory of either time")
+            cluster.start()
+            return
         current = directory.rename("current")
         directory.mkdir()
         outdated.restore()

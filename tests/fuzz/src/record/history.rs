@@ -164,6 +164,7 @@ impl Cluster {
             input: None,
             output: 0,
             passes: false,
+            witness: 0,
         }
     }
 
