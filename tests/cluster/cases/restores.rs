@@ -47,6 +47,7 @@ impl Web {
     }
 
     fn restart_after(&self, site: &mut Site, script: &str) {
+        site.cluster.token().unwrap(); // A backup must know it.
         restart_after(site, script, &["--http", &self.0.to_string()]);
         site.cluster.authorize(self.0).unwrap();
     }
@@ -296,7 +297,7 @@ fn clone_stops_while_its_original_runs_and_moves_in_when_that_is_stopped() {
     site.cluster.stop(2).unwrap();
     shell(&site.path(""), "cp -a node2 clone");
     // No address that the clone remembers is right any more.
-    site.stop();
+    site.cluster.stop_all().unwrap();
     (1..=3).for_each(|number| site.cluster.move_node(number, true).unwrap());
     site.start(&[1, 2, 3]);
     wait_status(&mut site, |status| status["health"]["state"] == "healthy");
