@@ -115,7 +115,7 @@ fn change(journal: &mut Journal, state: &mut State, script: &mut Script<'_>) {
         0 | 1 => {
             let [bytes, time, mark, checksum] = std::array::from_fn(|_| script.number(u64::MAX));
             let version = Version { stamp: Stamp { bytes, modified_ns: time.cast_signed(), mark }, checksum };
-            let mut entry = Entry { version, sent: None, doubt: None, sidecar: None, seen: None };
+            let mut entry = Entry { version, sent: None, doubt: None, sidecar: None, seen: None, past: None };
             if kind == 0 || is_held {
                 entry.sent = Some(inboxes_of(script));
             } else {
