@@ -171,7 +171,7 @@ impl Folder {
     /// Whole days until the first of its authorities expires.
     pub fn days_left(&self) -> Option<i64> {
         let certificates = self.authorities.iter().map(|authority| &authority.der);
-        crate::key_file::first_expiry_ms(certificates).map(crate::key_file::days_until)
+        crate::expiry::first_expiry_ms(certificates).map(crate::expiry::days_until)
     }
 
     /// How many authorities are trusted.

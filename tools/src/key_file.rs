@@ -5,7 +5,6 @@ use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::path::Path;
 
-use crate::moment::now_ms;
 use client::{Credentials, KeyError};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -99,20 +98,4 @@ pub fn client_file(name: &str, token: &[u8], authorities: &[CertificateDer<'_>])
 
 fn pem_of(certificate: &[u8]) -> String {
     pem::encode(&pem::Pem::new("CERTIFICATE", certificate))
-}
-
-/// When a certificate expires, in milliseconds since the Unix epoch.
-pub fn valid_until_ms(certificate: &[u8]) -> Option<u64> {
-    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
-    u64::try_from(parsed.validity().not_after.timestamp()).ok()?.checked_mul(1000)
-}
-
-/// The same for the first of several.
-pub fn first_expiry_ms<'a>(certificates: impl IntoIterator<Item = &'a CertificateDer<'static>>) -> Option<u64> {
-    certificates.into_iter().filter_map(|certificate| valid_until_ms(certificate)).min()
-}
-
-/// Whole days from now; negative once that time has passed.
-pub fn days_until(until_ms: u64) -> i64 {
-    (until_ms.cast_signed() - now_ms().cast_signed()).div_euclid(86_400_000)
 }

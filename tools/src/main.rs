@@ -27,6 +27,7 @@ mod command;
 mod connect;
 mod details;
 mod exit;
+mod expiry;
 mod health;
 mod history;
 #[cfg(feature = "engine")]

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
-use crate::key_file::{days_until, first_expiry_ms, valid_until_ms};
 use client::health::{Findings, Health};
 use client::{Client, ClientError, NodeReport, Options, Routing};
 use proto::client::{NodeStatus, RelayStatus};
@@ -18,6 +17,7 @@ use proto::versions::Version;
 use serde_json::{Value, json};
 
 use crate::exit::{Cause, Failure, failure};
+use crate::expiry::{days_until, first_expiry_ms, valid_until_ms};
 use crate::moment::now_ms;
 
 /// A node that has not answered after this long is shown as silent. An unreachable one is shown as silent at once.
