@@ -25,6 +25,8 @@ const PREEMPT_TIMER: Duration = Duration::from_secs(3600);
 const IO_MEMORY_BYTES: usize = 64 << 10;
 /// Threads for blocking work of one executor.
 const BLOCKING_THREADS: usize = 3;
+/// An unoptimised build copies a task's future a dozen times when it spawns it, and nested tasks add up.
+const STACK_BYTES: usize = 16 << 20;
 /// What lets containers use io_uring.
 const PROFILE: &str = "`docker run --security-opt seccomp=tools/container/seccomp.json`";
 /// glommio refuses to start if the limit of locked memory (RLIMIT_MEMLOCK) is lower.
@@ -156,6 +158,7 @@ where
     let executor_name = name.to_owned();
     let thread = thread::Builder::new()
         .name(name.to_owned())
+        .stack_size(STACK_BYTES)
         .spawn(move || {
             let executor = match make_executor(&executor_name, own) {
                 Ok(executor) => executor,
@@ -166,7 +169,7 @@ where
                 }
             };
             let _ = started_sender.send(Ok(()));
-            Some(executor.run(async move { make().await }))
+            Some(executor.run(Box::pin(async move { make().await })))
         })
         .map_err(StartError::Other)?;
     match started.recv() {

@@ -15,6 +15,12 @@ fn join_returns_the_result_or_the_panic_of_the_executor() {
 }
 
 #[test]
+fn task_may_need_more_stack_than_an_ordinary_thread_has() {
+    let deep = spawn("deep", || async { std::hint::black_box(&mut [2_u8; 3 << 20])[7] }).unwrap();
+    assert_eq!(deep.join().unwrap(), 2);
+}
+
+#[test]
 fn pieces_of_blocking_work_run_at_the_same_time() {
     run("blocking", async {
         // The first waits for a message of the second: with only one thread it would never get it.

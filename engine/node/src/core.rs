@@ -173,7 +173,8 @@ impl Core {
 
     /// Runs a task for as long as the core lives. A panic in it ends the node.
     pub(crate) fn attend(self: &Rc<Core>, what: &'static str, attendance: impl Future<Output = ()> + 'static) {
-        self.background.spawn(what, self.ending.clone().unless_it_panics(self.me.core, what, attendance));
+        // Boxed, since each layer would keep a copy of it on the stack.
+        self.background.spawn(what, self.ending.clone().unless_it_panics(self.me.core, what, Box::pin(attendance)));
     }
 
     /// Ends the node because it can no longer keep a promise.

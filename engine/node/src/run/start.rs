@@ -131,7 +131,8 @@ pub(crate) async fn run_core(start: CoreStart) {
     };
     if let Some(((cluster, incarnation, members), listeners)) = shard.belonging().zip(listeners.as_ref()) {
         let (keys, bound) = (keys.as_ref(), listeners.peer.address());
-        if let Err(error) = (Starting { config: &config, keys, cluster, incarnation, members, bound }).check().await {
+        let starting = Starting { config: &config, keys, cluster, incarnation, members, bound };
+        if let Err(error) = Box::pin(starting.check()).await {
             return drop(ready.send(Err(error)));
         }
     }
