@@ -237,7 +237,7 @@ pub enum RecordBody {
     Timeline {
         /// Random, and never 0.
         id: u64,
-        /// Tells the data directory of a cluster's only node from a copy of it; 0 if there are several nodes.
+        /// The fingerprint of its data directory, if that is a copy which has had no other leader; otherwise 0.
         directory: u64,
     },
     /// A core has all bytes of these damaged images after all, and is their holder.

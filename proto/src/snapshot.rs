@@ -156,7 +156,7 @@ pub struct Head {
     /// The latest timelines, ascending.
     #[wire(with = sparse)]
     pub timelines: Vec<Timeline>,
-    /// As the last `RecordBody::Timeline` named it.
+    /// The last one that a `RecordBody::Timeline` named.
     pub directory: u64,
     /// The last timeline that began in another directory; 0 if none did.
     pub restored: u64,

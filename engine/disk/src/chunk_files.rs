@@ -130,6 +130,7 @@ struct Inner {
     core: CoreId,
     pool: BufferPool,
     known: RefCell<BTreeSet<FileId>>,
+    without_inodes: RefCell<BTreeSet<DriveId>>,
     open: RefCell<OpenFiles>,
     opening: BTreeMap<DriveId, Budget>, // one file at a time, so that many reads of it share a descriptor
     io: BTreeMap<DriveId, Budget>,
@@ -179,8 +180,17 @@ impl ChunkFiles {
         let opening = dir.drives().map(|(drive, _)| (drive, Budget::new(1))).collect();
         let open_max = descriptors::chunk_files_max(descriptors::limit().unwrap_or(0), dir.cores());
         let open = RefCell::new(OpenFiles::new(open_max as usize));
-        let inner =
-            Inner { dir, core, pool, known: RefCell::default(), open, opening, io, complained: Cell::default() };
+        let inner = Inner {
+            dir,
+            core,
+            pool,
+            known: RefCell::default(),
+            without_inodes: RefCell::default(),
+            open,
+            opening,
+            io,
+            complained: Cell::default(),
+        };
         ChunkFiles { inner: Rc::new(inner) }
     }
 
@@ -348,7 +358,20 @@ impl ChunkFiles {
     /// Room for new files on a drive.
     pub async fn room(&self, drive: DriveId) -> io::Result<Room> {
         let dir = self.inner.dir.clone();
-        executor::blocking(move || room(dir.drive_path(drive))).await
+        let lacks_inodes =
+            move |room: Room, path: &Path| room.free_bytes == 0 && machine::lacks_inodes(path).unwrap_or(false);
+        let look = move || room(dir.drive_path(drive)).map(|room| (room, lacks_inodes(room, dir.drive_path(drive))));
+        let found = executor::blocking(look).await;
+        let mut without_inodes = self.inner.without_inodes.borrow_mut();
+        without_inodes.remove(&drive);
+        without_inodes.extend(matches!(found, Ok((_, true))).then_some(drive));
+        found.map(|(room, _)| room)
+    }
+
+    /// As `room` last found them.
+    #[must_use]
+    pub fn drives_without_inodes(&self) -> BTreeSet<DriveId> {
+        self.inner.without_inodes.borrow().clone()
     }
 }
 

@@ -1,10 +1,11 @@
 //! Tells a data directory from a copy of it, and a `--rejoin` that is meant from one that was left in a command.
 //!
-//! `inventory/last-start` has the word `plain`, or `rejoin` and the fingerprint of that time. All of this blocks.
+//! `inventory/last-start` has the word `plain`, or `rejoin` and the fingerprint of that time. `inventory/original` has
+//! the fingerprint with which the node last had a leader. All of this blocks.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use proto::checksum::crc64;
@@ -12,8 +13,7 @@ use proto::checksum::crc64;
 use crate::dir::{DataDirView, INVENTORY, LOCK};
 
 /// Changes when the files are copied or restored, but not with a snapshot of the whole volume. 0 if it cannot be read.
-#[must_use]
-pub fn fingerprint(dir: &DataDirView) -> u64 {
+fn fingerprint(dir: &DataDirView) -> u64 {
     let Ok(lock) = fs::metadata(dir.path().join(LOCK)) else { return 0 };
     // Some filesystems number their inodes anew with each mount, and others keep no time of birth.
     let born = lock.created().ok().and_then(|born| born.duration_since(UNIX_EPOCH).ok());
@@ -30,11 +30,31 @@ pub fn had_rejoin(dir: &DataDirView) -> bool {
 
 /// Notes this start. A failure only leaves the flag without effect.
 pub fn note(dir: &DataDirView, has_rejoin: bool) {
-    let (path, text) = (path(dir), encode(dir, has_rejoin));
-    if fs::read_to_string(&path).ok().as_ref() != Some(&text) {
+    write(dir, &path(dir), &encode(dir, has_rejoin));
+}
+
+/// The fingerprint, if the files were copied since `note_original`; otherwise 0.
+#[must_use]
+pub fn copy(dir: &DataDirView) -> u64 {
+    let (text, fingerprint) = (fs::read_to_string(path_of_original(dir)).unwrap_or_default(), fingerprint(dir));
+    let original = text.strip_suffix('\n').and_then(|digits| u64::from_str_radix(digits, 16).ok());
+    if original.is_some_and(|original| original != fingerprint) { fingerprint } else { 0 }
+}
+
+/// These files count as the original from now on.
+pub fn note_original(dir: &DataDirView) {
+    write(dir, &path_of_original(dir), &format!("{:016x}\n", fingerprint(dir)));
+}
+
+fn write(dir: &DataDirView, path: &Path, text: &str) {
+    if fs::read_to_string(path).ok().as_deref() != Some(text) {
         _ = fs::create_dir(dir.path().join(INVENTORY));
-        _ = fs::write(&path, text).and_then(|()| fs::File::open(&path)?.sync_all());
+        _ = fs::write(path, text).and_then(|()| fs::File::open(path)?.sync_all());
     }
+}
+
+fn path_of_original(dir: &DataDirView) -> PathBuf {
+    dir.path().join(INVENTORY).join("original")
 }
 
 fn encode(dir: &DataDirView, has_rejoin: bool) -> String {

@@ -231,7 +231,10 @@ fn start_cores(
 ) -> Result<Vec<CoreThread>, NodeError> {
     let cores = dir.view().cores();
     let start = draw()?[0];
-    let directory = last_start::fingerprint(dir.view());
+    let directory = last_start::copy(dir.view());
+    if directory == 0 {
+        last_start::note_original(dir.view());
+    }
     let new_files = NewFiles::new(dir.view().drives().map(|(drive, _)| drive));
     let connections = connections(config, dir)?;
     let of_clients = ConnectionCounts::new(connections_a_client(config, connections.clients));

@@ -123,6 +123,39 @@ fn node_that_notices_its_restore_gives_released_http_clients_other_inbox_ids() {
 }
 
 #[test]
+fn three_restored_nodes_give_other_inbox_ids_but_one_that_was_moved_does_not() {
+    let mut site = Site::new(3);
+    let web = Web::free(&site);
+    let restart_all_after = |site: &mut Site, script: &str| {
+        site.stop();
+        shell(&site.path(""), script);
+        site.cluster.start_node_with(1, &["--http", &web.0.to_string()]).unwrap();
+        site.start(&[2, 3]);
+        site.cluster.authorize(web.0).unwrap();
+    };
+    site.cluster.token().unwrap();
+    restart_all_after(&mut site, "tar --create --sparse --file backup.tar node1 node2 node3");
+    site.send("lost", &["gallery"], &[5000; 3]);
+    let (inbox, place, proof) = web.last_of("gallery");
+
+    site.cluster.stop(2).unwrap();
+    shell(&site.path(""), "cp -a node2 moved; rm -r node2; mv moved node2");
+    let original = site.path("node2/inventory/original");
+    let before = fs::read(&original).unwrap();
+    // The others must have a leader by now.
+    site.client().inbox("gallery").unwrap();
+    site.start(&[2]);
+    wait_until(&mut site, "the copy is the original", || fs::read(&original).unwrap() != before);
+    assert_eq!(web.last_of("gallery"), (inbox.clone(), place, proof));
+
+    restart_all_after(&mut site, "rm -r node1 node2 node3; tar --extract --file backup.tar");
+    site.waiting.clear();
+    site.send("new", &["gallery"], &[5000; 5]);
+    assert_eq!(web.ask(&format!("POST /v1/inboxes/gallery/ack?inbox={inbox}"), r#"{"upto": 3}"#).0, 409);
+    site.receive("gallery");
+}
+
+#[test]
 fn job_from_a_lost_past_finishes_no_other_image() {
     let mut site = Site::new(1);
     restart_after(&mut site, BACK_UP, &[]);

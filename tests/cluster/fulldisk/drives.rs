@@ -1,11 +1,13 @@
 //! One full drive does not stop the others.
 
+use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use client::{Routing, Sender};
-use cluster::{Cluster, Ledger, Setup};
+use cluster::{Cluster, Ledger, Problem, Setup};
 
-use crate::setup::{PATIENCE, receive_and_check, register, send, shaped};
+use crate::setup::{self, PATIENCE, helio, receive_and_check, register, send, shaped};
 
 /// Room for one chunk file beside the reserve.
 pub const FILESYSTEM_BYTES: u64 = 150 << 20;
@@ -28,4 +30,28 @@ pub fn run(folder: &Path) {
     assert_eq!(drives[0].image_bytes + drives[1].image_bytes, (IMAGES * IMAGE_BYTES) as u64);
     assert!(drives[1].image_bytes == 63 << 20 && drives[1].room_bytes < 1 << 20, "{drives:?}");
     receive_and_check(&cluster, &ledger, "gallery");
+}
+
+pub fn inodes(folder: &Path) {
+    let mut setup = Setup { nodes: 1, cores: 1, drives: 1, ..shaped() };
+    setup.settings.push(format!("drives = [{:?}]", folder.join("drive")));
+    fs::create_dir(folder.join("drive")).unwrap();
+    let mut cluster = Cluster::start(setup).unwrap();
+    let mut remount = Command::new("mount");
+    remount.args(["--options-mode", "ignore", "-o", "remount,nr_inodes=64"]).arg(folder);
+    setup::run(remount).ok();
+    let nodes = cluster.address(1).client.clone();
+    let mut wait = |is_named: bool| {
+        let part = format!("inodes on the filesystem of {}", folder.join("drive").display());
+        let look = |_: &mut Cluster| match helio(&nodes, &["status"]).stdout {
+            status if status.contains(&part) == is_named => Ok(()),
+            status => Err(Problem(status)),
+        };
+        cluster.wait_for("the status", PATIENCE, look).unwrap();
+    };
+    let others = (0..64).map(|number| folder.join(number.to_string()));
+    let others: Vec<_> = others.take_while(|path| fs::write(path, "").is_ok()).collect();
+    wait(true);
+    others.iter().for_each(|path| fs::remove_file(path).unwrap());
+    wait(false);
 }

@@ -29,7 +29,7 @@ const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
 /// A name, the bytes of the filesystem, and what runs on it.
 type Test = (&'static str, u64, fn(&Path));
 
-const TESTS: [Test; 12] = [
+const TESTS: [Test; 13] = [
     ("emptied_disk_takes_images_for_the_inboxes_of_all_four_cores", cores::FILESYSTEM_BYTES, cores::run),
     ("ten_volumes_pass_through_default_history_without_a_refusal", history::FILESYSTEM_BYTES, history::passing),
     ("default_history_gives_way_to_a_backlog", history::FILESYSTEM_BYTES, history::yielding),
@@ -38,6 +38,7 @@ const TESTS: [Test; 12] = [
     ("nothing_is_received_into_a_folder_whose_mount_has_changed", mounts::FILESYSTEM_BYTES, mounts::changed),
     ("bare_mount_point_is_refused_until_the_user_accepts_it", mounts::FILESYSTEM_BYTES, mounts::bare),
     ("full_drive_does_not_stop_the_others", drives::FILESYSTEM_BYTES, drives::run),
+    ("drive_without_inodes_is_named_until_it_has_some", drives::FILESYSTEM_BYTES, drives::inodes),
     ("full_filesystem_leaves_no_partial_files_and_existing_ones_still_work", files::FILESYSTEM_BYTES, files::run),
     ("full_disk_is_reported_and_accepted_images_survive_it", nodes::FILESYSTEM_BYTES, nodes::run),
     ("scattered_small_images_make_way_for_a_large_one", scattered::FILESYSTEM_BYTES[1], scattered::run),

@@ -27,6 +27,7 @@ use crate::group::consensus::{
 };
 use crate::group::leader::Duties;
 use crate::group::leader::admission::LeaderDesk;
+use crate::group::membership::copied::Copied;
 use crate::group::membership::gate::{Gate, text_of_outdated};
 use crate::group::membership::heard::Heard;
 use crate::group::membership::identity::{Identity, Membership};
@@ -51,8 +52,6 @@ use crate::seam::view::{View, revoked};
 /// Ticks without a leader before a node campaigns: the least, and the most (exclusive).
 const ELECTION_TICKS: (usize, usize) = (10, 20);
 const HEARTBEAT_TICKS: usize = 2;
-/// See `Running::settle`.
-const SETTLE_US: u64 = 5_000_000;
 
 /// See the top of this file.
 pub(super) struct Running {
@@ -72,8 +71,7 @@ pub(super) struct Running {
     pub claims: Claims,
     revoking: Revoking,
     is_removed: bool, // this node: its process ends
-    settle_us: Option<u64>,
-    is_settled: bool,
+    copied: Copied,
 }
 
 impl Running {
@@ -114,8 +112,7 @@ impl Running {
             led_us: None,
             accepted_us: None,
             is_removed: false,
-            settle_us: None,
-            is_settled: false,
+            copied: Copied::new(config.directory),
         };
         if let Some(text) = running.replaced(identity.node) {
             let is_removed = text == TEXT_OF_REMOVED; // Then --rejoin is no remedy.
@@ -292,7 +289,9 @@ impl Running {
             self.reach.doubt(node);
         }
         // Before it is passed on: an older node could not read it, or would drop a part of it.
-        if let Some((refusal, text)) = self.gate.refusal_of(&self.state, &request.body, cx.now) {
+        let refusal = self.gate.refusal_of(&self.state, &request.body, cx.now);
+        let of_copy = || self.copied.refusal_of(&request.body).filter(|_| request.origin.node == cx.me.node);
+        if let Some((refusal, text)) = refusal.or_else(of_copy) {
             let body = LeaderAnswer::Refused { refusal, text };
             return cx.send(request.origin, PeerMessage::Answer { request: request.request, body });
         }
@@ -311,7 +310,8 @@ impl Running {
         let mut audience = Audience::default();
         loop {
             if self.manager.is_serving() {
-                self.duties.begin_timeline(&self.state, self.manager.state().term, cx.now, config);
+                let (term, directory) = (self.manager.state().term, self.copied.directory());
+                self.duties.begin_timeline(&self.state, term, cx.now, config.entropy[1], directory);
             }
             self.propose(cx);
             let (admission, state, mut answers) = (&mut self.duties.admission, &self.state, Vec::new());
@@ -333,25 +333,11 @@ impl Running {
         changed |= self.try_install(cx);
         let after = self.manager.state();
         self.duties.note_leading(&self.state, after.serving, cx.now);
-        changed |= self.settle(after.serving, cx.now, config);
+        changed |= self.copied.turn(&self.state, &self.manager, cx.now);
         changed |= self.revoking.on_applied(self.state.applied(), after.last);
         self.queries.turn(cx, &self.state);
         self.describe(cx);
         changed || before.leader != after.leader || before.role != after.role
-    }
-
-    /// A cluster's only node takes no client until the log says whether its directory is a copy, or for a while.
-    /// Returns whether that ends now.
-    fn settle(&mut self, is_serving: bool, now: Now, config: &ShardConfig) -> bool {
-        if self.is_settled {
-            return false;
-        }
-        let until_us = *self.settle_us.get_or_insert(now.mono_us + SETTLE_US);
-        self.is_settled = self.manager.voters().len() > 1
-            || self.state.timelines().directory() == config.directory
-            || is_serving && (self.state.enabled() < Version::TIMELINES || self.state.timelines().is_open())
-            || now.mono_us >= until_us;
-        self.is_settled
     }
 
     /// The members with their addresses, as far as the log knows them, applied or not.
@@ -472,7 +458,7 @@ impl Running {
         if matches!(record, RecordBody::Timeline { id, .. } if *id == self.state.timelines().restored()) {
             tracing::warn!(
                 record = index.0,
-                "the data directory was restored or moved: HTTP receivers get new inbox ids"
+                "the leader's directory was restored or moved: HTTP receivers get new inbox ids"
             );
         }
         if let (RecordBody::RingChange { node, .. }, Outcome::RingChanged) = (record, outcome) {
@@ -607,7 +593,7 @@ impl Running {
             && (known.copies, known.image_bytes_max)
                 == (self.state.cluster().copies(), self.state.cluster().image_bytes_max())
             && known.enabled == self.state.enabled()
-            && known.is_unsettled != self.is_settled
+            && (known.is_unsettled, known.is_starting) == (self.copied.is_unsettled(), !self.copied.takes_clients())
             && known.restored == self.state.timelines().restored()
             && (&known.unreached, known.is_cut_off) == (unreached, is_cut_off)
             && Arc::ptr_eq(&known.links, self.state.links().all())
@@ -623,7 +609,8 @@ impl Running {
             copies: self.state.cluster().copies(),
             image_bytes_max: self.state.cluster().image_bytes_max(),
             enabled: self.state.enabled(),
-            is_unsettled: !self.is_settled,
+            is_unsettled: self.copied.is_unsettled(),
+            is_starting: !self.copied.takes_clients(),
             restored: self.state.timelines().restored(),
             leader,
             contact,

@@ -30,7 +30,7 @@ pub struct ShardConfig {
     /// Seeds for election timeouts, nonces and first numbers, new at each start. From the system's entropy, or from the
     /// seed of the simulator.
     pub entropy: [u64; 4],
-    /// Differs between the data directory and a copy of its files; 0 if that cannot be told.
+    /// The fingerprint of the data directory, if that is a copy which has had no leader yet; otherwise 0.
     pub directory: u64,
     /// The initial members, this node among them, the same on every node.
     pub members: Vec<InitialMember>,

@@ -39,6 +39,8 @@ pub struct View {
     pub restored: u64,
     /// Whether `restored` may be about to change.
     pub is_unsettled: bool,
+    /// Whether clients wait for that.
+    pub is_starting: bool,
     /// The current leader; node 0 if none is known.
     pub leader: NodeId,
     /// Whether this node heard from a leader within `DOWN_US`. If not, it serves no receivers and takes no uploads as
@@ -96,7 +98,7 @@ impl View {
     pub fn not_ready(&self) -> Option<&str> {
         match &self.shut_out {
             Some(why) => Some(why),
-            None if self.is_unsettled => Some("this node is starting; try again"),
+            None if self.is_starting => Some("this node is starting; try again"),
             None if !self.ring.members().is_empty() => None,
             // A member that has lost its state.
             None if self.incarnation > Incarnation(0) => {

@@ -1,4 +1,5 @@
 //! On core 0: looks each second for what would keep the node from storing, or from starting again.
+//! Also notes when a copied directory has become the original.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -6,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use disk::error::is_no_descriptor;
-use disk::{DataDirView, machine};
-use logic::seam::io::{Input, MachineFaults};
+use disk::last_start;
+use logic::seam::io::{DriveId, Input, MachineFaults};
 use proto::condition::FAULTS_MAX;
 
 use crate::core::Core;
@@ -21,12 +22,21 @@ pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
     let mut lasting = BTreeSet::new();
     let small = [core.dir.marker_path(), core.dir.identity_path(), core.dir.vote_path()];
     let small: Vec<PathBuf> = small.into_iter().chain(key).collect();
+    let mut is_original = false;
     loop {
         let due_us = core.clock.now().mono_us + SPACE_INTERVAL_US;
         core.ticked.until(|| (core.clock.now().mono_us >= due_us).then_some(())).await;
         let paths: Vec<PathBuf> = changing(&core).into_iter().chain(small.clone()).collect();
-        let dir = core.dir.clone();
-        let (mut absent, shortages) = executor::blocking(move || (absent_of(paths), shortages_of(&dir))).await;
+        if !is_original && core.view().contact && !core.view().is_unsettled {
+            let dir = core.dir.clone();
+            executor::blocking(move || last_start::note_original(&dir)).await;
+            is_original = true;
+        }
+        let (mut absent, lacks_descriptors) = executor::blocking(|| (absent_of(paths), lacks_descriptors())).await;
+        let name = |drive: &DriveId| format!("inodes on the filesystem of {}", core.dir.drive_path(*drive).display());
+        let mut shortages: Vec<String> = core.chunks.drives_without_inodes().iter().map(name).collect();
+        shortages.truncate(FAULTS_MAX - 1);
+        shortages.extend(lacks_descriptors.then(|| "file descriptors".to_owned()));
         lasting.extend(small.iter().filter(|path| !absent.contains(*path)).cloned());
         // The node itself may have removed some meanwhile.
         let needed = changing(&core);
@@ -56,14 +66,7 @@ fn absent_of(paths: Vec<PathBuf>) -> BTreeSet<PathBuf> {
     paths.into_iter().filter(|path| matches!(path.try_exists(), Ok(false))).collect()
 }
 
-/// Blocking. Further drives are left out: one that hangs would hold up the log.
-fn shortages_of(dir: &DataDirView) -> Vec<String> {
-    let mut shortages = Vec::new();
-    if machine::lacks_inodes(dir.path()).unwrap_or(false) {
-        shortages.push(format!("inodes on the filesystem of {}", dir.path().display()));
-    }
-    if File::open(Path::new("/")).is_err_and(|error| is_no_descriptor(&error)) {
-        shortages.push("file descriptors".to_owned());
-    }
-    shortages
+/// Blocking.
+fn lacks_descriptors() -> bool {
+    File::open(Path::new("/")).is_err_and(|error| is_no_descriptor(&error))
 }

@@ -96,11 +96,10 @@ impl Duties {
 
     /// Begins this term's timeline before its other records, and again if a full log has refused it. This node must
     /// serve.
-    pub fn begin_timeline(&mut self, state: &State, term: Term, now: Now, config: &ShardConfig) {
+    pub fn begin_timeline(&mut self, state: &State, term: Term, now: Now, entropy: u64, directory: u64) {
         self.note_leading(state, true, now);
         if state.enabled() >= Version::TIMELINES && !state.timelines().is_open() {
-            let id = crc64([config.entropy[1], term.0, now.wall_ms].map(u64::to_le_bytes).as_flattened()).max(1);
-            let directory = if state.ring().members().len() == 1 { config.directory } else { 0 };
+            let id = crc64([entropy, term.0, now.wall_ms].map(u64::to_le_bytes).as_flattened()).max(1);
             self.admission.begin_timeline(id, directory);
         }
     }

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `bootstrap`, `identity` | forms a cluster; the file that says who this node is |
 //! | `rejoin` | asks to be admitted as a new member, or after losing the data |
+//! | `copied` | whether a start in a copy of the directory is a move or a restore |
 //! | `heard`, `reach` | which nodes are alive; which answer, and who should lead across a cut |
 //! | `lags`, `room` | reports this node's lag, its memory, and how full it is |
 //! | `gate` | reports this node's version; when a version is enabled, and which requests wait for it |
 //! | `revoking` | keys that unapplied entries revoke at a start |
 
 pub mod bootstrap;
+pub(crate) mod copied;
 pub(crate) mod gate;
 pub(crate) mod heard;
 pub mod identity;

@@ -35,12 +35,12 @@ impl Timelines {
         found.filter(|timeline| timeline.end.0 == 0 || index < timeline.end).map_or(0, |timeline| timeline.id)
     }
 
-    /// See `RecordBody::Timeline`.
+    /// The copy in which `restored` was begun.
     pub fn directory(&self) -> u64 {
         self.directory
     }
 
-    /// The last one that the only node began in a copy of its directory; 0 if none.
+    /// The last one that a leader began in a copy of its directory; 0 if none.
     pub fn restored(&self) -> u64 {
         self.restored
     }
@@ -52,10 +52,9 @@ impl Timelines {
             self.list.pop_front();
         }
         self.list.push_back(Timeline { id, start, end: LogIndex(0) });
-        if self.directory != 0 && directory != 0 && directory != self.directory {
-            self.restored = id;
+        if directory != 0 && directory != self.directory {
+            (self.restored, self.directory) = (id, directory);
         }
-        self.directory = directory;
     }
 
     /// A term begins with this entry.
@@ -82,9 +81,9 @@ mod tests {
     }
 
     #[test]
-    fn only_another_directory_of_the_only_node_counts_as_a_restore() {
+    fn each_copy_in_which_a_leader_begins_counts_as_one_restore() {
         let mut timelines = Timelines::default();
-        for (id, directory, restored) in [(1, 9, 0), (2, 9, 0), (3, 8, 3), (4, 8, 3), (5, 0, 3), (6, 7, 3)] {
+        for (id, directory, restored) in [(1, 0, 0), (2, 9, 2), (3, 9, 2), (4, 0, 2), (5, 9, 2), (6, 7, 6)] {
             timelines.begin(LogIndex(id), id, directory);
             assert_eq!(timelines.restored(), restored, "timeline {id}");
         }
