@@ -56,6 +56,8 @@ pub struct Condition {
     /// Some of the files that were deleted under it, and that its next start would miss.
     #[wire(with = sparse)]
     pub missing_files: Vec<String>,
+    /// Frames between its core 0 and other nodes since it started, in both directions.
+    pub frames: u64,
 }
 
 /// A directory for images on which reads or writes fail.

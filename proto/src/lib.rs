@@ -24,6 +24,7 @@ pub mod guide;
 pub mod history;
 pub mod ids;
 pub mod inboxes;
+mod intent;
 pub mod limits;
 pub mod links;
 pub mod members;
@@ -37,6 +38,7 @@ pub mod record;
 pub mod ring;
 pub mod routes;
 pub mod rules;
+pub mod runs;
 #[cfg(any(test, feature = "samples"))]
 pub mod samples;
 pub mod seals;

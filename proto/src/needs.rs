@@ -69,6 +69,7 @@ impl LeaderRequest {
             LeaderRequest::ChangeHistory(_) | LeaderRequest::Forward(_) => Version::HISTORY,
             LeaderRequest::ChangeRoute(_) => Version::ROUTES,
             LeaderRequest::Intent(intent) if intent.passes || intent.output > 0 => Version::ROUTES,
+            LeaderRequest::Batch { .. } => Version::BATCHES,
             LeaderRequest::Yielding(_) => Version::YIELDING,
             LeaderRequest::Postpone(_) => Version::EVIDENCE,
             LeaderRequest::Intent(intent) if intent.input.is_some() => Version::POOLS,

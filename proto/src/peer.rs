@@ -13,22 +13,23 @@ use wire_derive::Wire;
 use crate::batches::Leases;
 use crate::capacity::Capacity;
 use crate::chain::Comparison;
-use crate::description::Description;
 use crate::error::Refusal;
 use crate::grants::Grant;
 use crate::history::{Forwarded, Forwarding, HistoryChange};
 use crate::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
-    RequestId, Sequence, SessionId, Term,
+    ObjectId, RequestId, Sequence, SessionId, Term,
 };
 use crate::inboxes::{InboxDrop, InboxDropped};
-use crate::links::{LinkChange, Origin};
+pub use crate::intent::Intent;
+use crate::links::LinkChange;
 use crate::members::ClusterChange;
 use crate::pages::PageRef;
-use crate::pools::{InboxChange, InboxChanged, PoolPlace};
+use crate::pools::{InboxChange, InboxChanged};
 use crate::postponing::Postponement;
-use crate::record::{Copies, Output};
+use crate::record::Copies;
 use crate::routes::RouteChange;
+use crate::runs::{Accepted, Run};
 use crate::terms::SignIn;
 use crate::versions::{Span, Version};
 use crate::workers::WorkerFacts;
@@ -169,6 +170,8 @@ pub enum PeerMessage {
         crc32: u32,
         /// Whether it is also for another cluster.
         leaves: bool,
+        /// Whether the ingest wants to hear `Whole`, and tells the leader itself.
+        is_batched: bool,
     },
     /// Ingest to holder: how much of these bytes do you have? Whoever has all of them tells the leader again.
     #[wire(kind = 0x0407)]
@@ -388,6 +391,17 @@ pub enum PeerMessage {
         /// The right ones.
         capacity: Capacity,
     },
+    /// Holder to an ingest that wants it: as `Stored`, for all that a write has finished.
+    #[wire(kind = 0x0428)]
+    Whole {
+        /// At most `BATCH_IMAGES_MAX`.
+        objects: Vec<ObjectId>,
+        /// The holder's life.
+        incarnation: Incarnation,
+    },
+    /// Leader to an ingest, once `Version::BATCHES` is enabled.
+    #[wire(kind = 0x0429)]
+    Accepted(Accepted),
 }
 
 /// Messages that form a cluster or readmit a member. A node with an empty data directory takes part in nothing else
@@ -566,52 +580,20 @@ pub enum LeaderRequest {
     ChangeRoute(#[wire(name = change)] RouteChange),
     /// The asking core has no room to repair its copies of these records, and wants to be replaced.
     Yielding(#[wire(flat(holder, records))] Copies),
+    /// An `Intent` for each of these images, and `Stored` of its holders. Each is answered by its own request.
+    Batch {
+        /// Together at most `BATCH_IMAGES_MAX` images.
+        runs: Vec<Run>,
+    },
 }
 
-/// See `LeaderRequest::Intent`.
-#[derive(Clone, Debug, PartialEq, Eq, Wire)]
-#[wire(table = ask::Intent)]
-pub struct Intent {
-    /// The key of the image's session.
-    pub key: u128,
-    /// The image.
-    pub image: ImageId,
-    /// Sequences below this are finished for the sender.
-    pub low_water: Sequence,
-    /// Length and checksum.
-    pub fingerprint: Fingerprint,
-    /// The names of all receivers.
-    pub receivers: Vec<String>,
-    /// What its sender says about it.
-    #[wire(parts(name, details))]
-    pub description: Description,
-    /// Where it was sent first, if it came over a link.
-    #[wire(parts(origin_sender, origin_image))]
-    pub origin: Option<Origin>,
-    /// See `Begin::seals`.
-    pub seals: u64,
-    /// See `Begin::after`.
-    pub after: Option<ImageId>,
-    /// See `Begin::input`.
-    pub input: Option<Box<PoolPlace>>,
-    /// See `Begin::passes`.
-    pub passes: bool,
-    /// See `Begin::output`.
-    pub output: u32,
-    /// See `Begin::witness`.
-    pub witness: u64,
-}
-
-impl Intent {
-    /// The image of a pool that it finishes.
-    pub fn finishes(&self) -> Option<(InboxId, InboxSeq)> {
-        self.input.as_ref().filter(|_| self.output == 0).map(|input| (input.inbox, input.place))
-    }
-
-    /// For `Ready::output`.
-    pub fn as_output(&self) -> Option<Box<Output>> {
-        let input = self.input.as_ref().filter(|_| self.output > 0)?;
-        Some(Box::new(Output { input: (input.inbox, input.place), number: self.output }))
+impl LeaderRequest {
+    /// The requests that wait for an answer, if it was sent as `request`.
+    pub fn requests(&self, request: RequestId) -> Vec<RequestId> {
+        match self {
+            LeaderRequest::Batch { runs } => runs.iter().flat_map(Run::requests).collect(),
+            _ => vec![request],
+        }
     }
 }
 

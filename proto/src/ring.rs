@@ -73,7 +73,7 @@ impl Member {
 
     /// The core of this node that is responsible for `client`.
     pub fn core_for(&self, client: &str) -> Address {
-        Address { node: self.node, core: core_of(client, self.cores) }
+        Address { node: self.node, core: serving_core(client, self.cores) }
     }
 
     fn contact(&self) -> Contact {
@@ -361,7 +361,20 @@ impl<'a> Iterator for Successors<'a> {
     }
 }
 
+/// The first core that gets clients and new chunks. With enough others, core 0 is left to the log.
+pub fn first_serving_core(cores: u16) -> CoreId {
+    CoreId((cores >= 4).into())
+}
+
 /// The core that owns `client` on a node with `cores` cores.
+pub fn serving_core(client: &str, cores: u16) -> CoreId {
+    match core_of(client, cores) {
+        core if core >= first_serving_core(cores) => core,
+        _ => CoreId(1 + pick(hash(client, !CORE_SEED), u32::from(cores - 1)).expect("there are others") as u16),
+    }
+}
+
+/// The same before version 10, when every core served.
 pub fn core_of(client: &str, cores: u16) -> CoreId {
     let core = pick(hash(client, CORE_SEED), u32::from(cores)).expect("a node has at least one core");
     CoreId(core as u16)

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::ids::{CoreId, Incarnation, NodeId, RingEpoch};
-use crate::ring::{Member, Ring, core_of};
+use crate::ring::{Member, Ring, core_of, first_serving_core, serving_core};
 
 fn member(node: u64) -> Member {
     Member { voter: node <= 3, client_address: format!("h{node}:1"), ..Member::new(NodeId(node)) }
@@ -261,6 +261,20 @@ fn clients_are_balanced_over_cores() {
         clients(64_000).for_each(|client| counts[usize::from(core_of(&client, cores).0)] += 1);
         let even = 64_000 / usize::from(cores);
         assert!(counts.iter().all(|&count| count > even * 8 / 10 && count < even * 12 / 10), "{cores}: {counts:?}");
+    }
+}
+
+#[test]
+fn from_four_cores_on_only_the_clients_of_core_0_move_and_evenly() {
+    for cores in [1u16, 3, 4, 8] {
+        let mut counts = vec![0usize; usize::from(cores)];
+        for client in clients(24_000) {
+            let (before, now) = (core_of(&client, cores), serving_core(&client, cores));
+            assert_eq!(before != now, cores >= 4 && before == CoreId(0), "{client} with {cores}");
+            counts[usize::from(now.0)] += 1;
+        }
+        let serving = &counts[usize::from(first_serving_core(cores).0)..];
+        assert!(serving.iter().all(|count| count * serving.len() > 24_000 * 9 / 10), "{counts:?}");
     }
 }
 

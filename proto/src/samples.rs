@@ -8,6 +8,7 @@ mod history;
 mod pages;
 mod pools;
 mod routes;
+mod runs;
 mod timelines;
 
 use crate::condition::Condition;
@@ -772,6 +773,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
             offset: CHUNK_OFFSET,
             crc32: 0xffff_fffe,
             leaves: true,
+            is_batched: false,
         },
         PeerMessage::StoreAsk { image: IMAGE, fingerprint: FINGERPRINT },
         PeerMessage::StoreTold { image: IMAGE, fingerprint: FINGERPRINT, stored_end: 4 << 20, is_whole: false },
@@ -828,6 +830,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
     }));
     all.extend(health::peer_messages());
     all.extend(pages::peer_messages());
+    all.extend(runs::peer_messages());
     all.push(PeerMessage::Receiving { inboxes: vec![INBOX, InboxId(40)] });
     all.extend(leader_answers().into_iter().map(|body| PeerMessage::Answer { request: REQUEST, body }));
     all
@@ -914,6 +917,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::Forward(history::forwarding()),
         LeaderRequest::ChangeRoute(routes::change()),
         LeaderRequest::Yielding(copies()),
+        runs::request(),
     ]
 }
 

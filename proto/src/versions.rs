@@ -46,6 +46,8 @@ impl Version {
     pub const YIELDING: Version = Version(9);
     /// Timelines and witnesses, and bytes that are found again.
     pub const TIMELINES: Version = Version(10);
+    /// Small images reach the leader in batches.
+    pub const BATCHES: Version = Version(10);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -39,7 +39,7 @@ use proto::discards::Discard;
 use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, CoreId, Incarnation, LogIndex, NodeId};
 use proto::limits::SECTOR_BYTES;
-use proto::peer::{self, LeaderAnswer, PeerMessage};
+use proto::peer::{self, PeerMessage};
 use proto::ring::Member;
 use proto::versions::{Span, Version};
 
@@ -50,7 +50,8 @@ use self::membership::rejoin::{Rejoining, TEXT_OF_REMOVED, text_of_replaced};
 use self::queries::status::Reports;
 use self::recovery::FOR_GOOD;
 use self::running::Running;
-use crate::group::consensus::{RaftManager, group_address};
+use crate::group::consensus::{RaftManager, Request, group_address};
+use crate::group::leader::answers::refuse_all;
 use crate::group::log::vote::Vote;
 use crate::group::membership::bootstrap::Bootstrap;
 use crate::group::membership::identity::{Identity, IdentityError, IdentityState, MemberIdentity, Membership};
@@ -227,10 +228,9 @@ impl Group {
         match (&mut self.phase, message) {
             (_, PeerMessage::Bootstrap(message)) => self.on_bootstrap(cx, from, message),
             (Phase::Running(running), message) => running.on_peer(cx, source, message),
-            (_, PeerMessage::Request { origin, request, .. }) => {
-                let text = "the cluster is being formed".to_owned();
-                let body = LeaderAnswer::Refused { refusal: Refusal::NotReady, text };
-                cx.send(origin, PeerMessage::Answer { request, body });
+            (_, PeerMessage::Request { origin, request, hops, body }) => {
+                let request = Request { origin, request, hops, body };
+                refuse_all(cx.out, &request, Refusal::NotReady, "the cluster is being formed");
             }
             _ => cx.discard(Discard::NotMember),
         }

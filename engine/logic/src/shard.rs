@@ -8,7 +8,7 @@ use proto::client::{ClientReply, ClientRequest, CoreStatus};
 use proto::counts::Counts;
 use proto::discards::{Discard, Discards};
 use proto::error::Refusal;
-use proto::ids::{Address, ClusterId, CoreId, Incarnation, LogIndex, NodeId, ObjectId};
+use proto::ids::{Address, ClusterId, CoreId, Incarnation, LogIndex, NodeId, ObjectId, RequestId};
 use proto::peer::{LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::ring::Member;
 
@@ -26,7 +26,9 @@ use crate::image::store::drives::Drives;
 use crate::seam::backlogs::Backlogs;
 use crate::seam::bookmark::Bookmark;
 use crate::seam::context::{Context, Suspects, Tickets};
-use crate::seam::io::{Body, ConnId, CoreNote, CoreReport, DiskError, DriveId, Effect, Input, Now, Ticket, View};
+use crate::seam::io::{
+    Body, ClaimChange, ConnId, CoreNote, CoreReport, DiskError, DriveId, Effect, Input, Now, Ticket, View,
+};
 use crate::seam::lag::Lag;
 use crate::seam::limits::REPORT_US;
 use crate::seam::load::Load;
@@ -129,6 +131,7 @@ impl Shard {
             cores: config.cores,
             bookmark: Bookmark::default(),
             shell_discards: Discards::default(),
+            frames: 0,
         };
         Shard {
             me,
@@ -204,6 +207,8 @@ impl Shard {
 
     /// Takes one input. Never waits, never fails; appends to `effects`.
     pub fn step(&mut self, now: Now, input: Input, effects: &mut Vec<Effect>) {
+        let (node, before) = (self.me.node, effects.len());
+        self.stages.frames += u64::from(matches!(&input, Input::Peer { from, .. } if from.node != node));
         let mut older = None;
         if let Input::Core { note: CoreNote::View(view), .. } = &input {
             older = Some(std::mem::replace(&mut self.view, Arc::clone(view)));
@@ -228,6 +233,8 @@ impl Shard {
         while let Some(conn) = cx.dismissed.pop() {
             self.stages.on_client_closed(&mut cx, conn);
         }
+        let is_frame = |effect: &&Effect| matches!(effect, Effect::Send { to, .. } if to.node != node);
+        self.stages.frames += effects[before..].iter().filter(is_frame).count() as u64;
     }
 }
 
@@ -272,6 +279,7 @@ struct Stages {
     cores: u16,
     bookmark: Bookmark, // as last written
     shell_discards: Discards,
+    frames: u64, // to and from other nodes
 }
 
 impl Stages {
@@ -325,6 +333,7 @@ impl Stages {
             Input::Tick => self.on_tick(cx),
             Input::Turn => {
                 let before = cx.out.len();
+                self.ingest.turn(cx);
                 self.delivery.turn(cx);
                 self.holder.turn(cx);
                 if let Some(group) = &mut self.group {
@@ -458,7 +467,7 @@ impl Stages {
         body: Option<Body>,
     ) {
         cx.suspects.remove(from.node);
-        let Stages { clients, ingest, holder, delivery, relays, group, .. } = self;
+        let Stages { ingest, holder, delivery, relays, group, .. } = self;
         match message {
             PeerMessage::Bootstrap(_)
             | PeerMessage::Raft(_)
@@ -487,26 +496,19 @@ impl Stages {
                 Some(group) => group.on_peer(cx, (from, incarnation), link, message),
                 None => cx.discard(Discard::Misrouted),
             },
-            PeerMessage::Answer { request, body } => {
-                let Some((purpose, asked, asked_us)) = cx.requests.take(request) else {
-                    return cx.discard(Discard::Outdated);
-                };
-                count(cx.counts, (&asked, &body), cx.now.mono_us - asked_us);
-                match (purpose, Answer::of(purpose, &asked, body)) {
-                    (Purpose::Client { conn, request }, answer) => clients.on_answer(cx, conn, request, answer),
-                    (Purpose::Image(object), answer) => ingest.on_decided(cx, object, answer, &mut clients.shares),
-                    (Purpose::Abandoned(object), Answer::SessionUnknown) => holder.on_session_unknown(cx, object),
-                    (Purpose::Ack, answer) => delivery.on_ack_answer(cx, holder, asked, answer),
-                    (Purpose::Barrier, answer) => group.iter_mut().for_each(|group| group.on_barrier(cx, &answer)),
-                    (Purpose::Lost, _) => holder.on_lost_answer(),
-                    (Purpose::Copied, answer) => holder.on_copied_answer(&asked, &answer),
-                    // Their records tell the result.
-                    (Purpose::Abandoned(_) | Purpose::Return | Purpose::EndSession, _) => {}
+            PeerMessage::Answer { request, body } => self.on_answer(cx, request, body),
+            PeerMessage::Accepted(accepted) => {
+                for (request, index, holders) in accepted.iter() {
+                    let (holders, timeline) = (holders.to_vec(), accepted.timeline);
+                    self.on_answer(cx, request, LeaderAnswer::Ready { index, holders, full: Vec::new(), timeline });
                 }
             }
-            PeerMessage::Store { image, fingerprint, offset, leaves, .. } => {
+            PeerMessage::Whole { objects, incarnation } => {
+                ingest.on_whole(cx, proto::ids::Holder { address: from, incarnation }, &objects);
+            }
+            PeerMessage::Store { image, fingerprint, offset, leaves, is_batched, .. } => {
                 let body = body.expect("the shell gives a chunk its body");
-                holder.on_store(cx, from, (ObjectId { image, fingerprint }, leaves), offset, body);
+                holder.on_store(cx, from, (ObjectId { image, fingerprint }, leaves, is_batched), offset, body);
             }
             PeerMessage::StoreAsk { image, fingerprint } => holder.on_ask(cx, from, ObjectId { image, fingerprint }),
             PeerMessage::StoreTold { image, fingerprint, stored_end, is_whole } => {
@@ -534,6 +536,23 @@ impl Stages {
         }
     }
 
+    fn on_answer(&mut self, cx: &mut Context<'_>, request: RequestId, body: LeaderAnswer) {
+        let Stages { clients, ingest, holder, delivery, group, .. } = self;
+        let Some((purpose, asked, asked_us)) = cx.requests.take(request) else { return cx.discard(Discard::Outdated) };
+        count(cx.counts, (&asked, &body), cx.now.mono_us - asked_us);
+        match (purpose, Answer::of(purpose, &asked, body)) {
+            (Purpose::Client { conn, request }, answer) => clients.on_answer(cx, conn, request, answer),
+            (Purpose::Image(object), answer) => ingest.on_decided(cx, object, answer, &mut clients.shares),
+            (Purpose::Abandoned(object), Answer::SessionUnknown) => holder.on_session_unknown(cx, object),
+            (Purpose::Ack, answer) => delivery.on_ack_answer(cx, holder, asked, answer),
+            (Purpose::Barrier, answer) => group.iter_mut().for_each(|group| group.on_barrier(cx, &answer)),
+            (Purpose::Lost, _) => holder.on_lost_answer(),
+            (Purpose::Copied, answer) => holder.on_copied_answer(&asked, &answer),
+            // Their records tell the result.
+            (Purpose::Abandoned(_) | Purpose::Return | Purpose::EndSession, _) => {}
+        }
+    }
+
     fn on_unreachable(&mut self, cx: &mut Context<'_>, node: NodeId) {
         cx.suspects.insert(node, cx.now);
         self.ingest.on_unreachable(cx, node);
@@ -548,6 +567,7 @@ impl Stages {
         self.holder.chunks.space.on_log_growth(cx.view.log_growth_bytes);
         if cx.view.leader != older.leader && cx.view.leader != NodeId(0) {
             cx.requests.on_leader(cx.me, cx.now, cx.out);
+            self.ingest.on_leader(cx);
             self.holder.on_leader(cx);
         }
         if !Arc::ptr_eq(&cx.view.terms, &older.terms) {
@@ -576,7 +596,15 @@ impl Stages {
         match note {
             CoreNote::View(_) => unreachable!("taken by Shard::step"),
             CoreNote::Claims(claims) => claims.into_iter().for_each(|claim| self.holder.on_claim(cx, claim)),
-            CoreNote::Free { image, index } => self.holder.on_free(cx, image, index),
+            CoreNote::Applied(changes) => {
+                for change in changes {
+                    match change {
+                        ClaimChange::Begun(claim) => self.holder.on_claim(cx, claim),
+                        ClaimChange::Freed(image, index) => self.holder.on_free(cx, image, index),
+                        ClaimChange::Lost(image, index) => self.holder.on_lost(cx, image, index),
+                    }
+                }
+            }
             CoreNote::ClaimsAsk => self.holder.on_claims_ask(cx),
             CoreNote::ClaimsComplete => {
                 self.holder.on_claims_complete(cx);
@@ -586,7 +614,6 @@ impl Stages {
                 }
                 self.ask_finished(cx, images);
             }
-            CoreNote::Lost { image, index } => self.holder.on_lost(cx, image, index),
             CoreNote::Wanted { objects } => self.holder.on_wanted(cx, &objects),
             CoreNote::Finished { images } => self.holder.on_finished(cx, &images),
             CoreNote::Holders { image, index, holders } => {
@@ -751,6 +778,7 @@ impl Stages {
             relays,
             counts: cx.counts.clone(),
             discards,
+            frames: self.frames,
             stalled_uploads: self.ingest.stalled(),
             stalled_deliveries: self.delivery.stalled(),
         };

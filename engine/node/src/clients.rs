@@ -31,7 +31,7 @@ use proto::error::Refusal;
 use proto::frame::{FrameLimits, Kind};
 use proto::ids::CoreId;
 use proto::limits::UPLOAD_CREDIT_BYTES;
-use proto::ring::core_of;
+use proto::ring::{first_serving_core, serving_core};
 use proto::versions::Version;
 
 use self::guests::Guests;
@@ -84,11 +84,11 @@ async fn hand(core: Rc<Core>, accepted: Accepted, hello: ClientRequest, voucher:
 
 fn core_for(core: &Core, hello: &ClientRequest) -> CoreId {
     match hello {
-        ClientRequest::Hello { target: Target::Client(name), .. } => core_of(name, core.cores),
+        ClientRequest::Hello { target: Target::Client(name), .. } => serving_core(name, core.cores),
         ClientRequest::Hello { target: Target::Core(wanted), .. } if wanted.0 < core.cores => *wanted,
         // Also if the wanted core does not exist: `Welcome` tells the client which core it reached.
         _ => {
-            let next = core.next_core.get();
+            let next = core.next_core.get().max(first_serving_core(core.cores).0);
             core.next_core.set((next + 1) % core.cores);
             CoreId(next)
         }

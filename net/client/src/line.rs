@@ -27,7 +27,7 @@ use proto::client::{ClientReply, ClientRequest, Target};
 use proto::error::Refusal;
 use proto::guide::{Contact, Guide};
 use proto::ids::{ClusterId, CoreId, NodeId};
-use proto::ring::core_of;
+use proto::ring::serving_core;
 
 use self::pace::Pace;
 use self::reach::Reach;
@@ -363,13 +363,13 @@ impl Line {
             return up.address != home.address && !(self.needs_home && up.missed.contains(&home.address));
         }
         // A node that was asked for this client's core and chose another one knows better.
-        up.core != core_of(client, home.cores) && up.target != Target::Client(client.to_owned())
+        up.core != serving_core(client, home.cores) && up.target != Target::Client(client.to_owned())
     }
 
     /// Whether the line is up to the node and core that are the home of `client` by the newest guide.
     pub(crate) fn is_at_home(&self, client: &str) -> bool {
         let (Some(up), Some(home)) = (self.up(), self.known_home(client)) else { return false };
-        (up.node, up.core) == (home.node, core_of(client, home.cores))
+        (up.node, up.core) == (home.node, serving_core(client, home.cores))
     }
 
     fn on_progress(&mut self, now_us: u64, on: LinkId) {

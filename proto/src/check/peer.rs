@@ -12,8 +12,9 @@ use crate::limits::{
     RECEIVERS_MAX, SNAPSHOT_PART_BYTES_MAX,
 };
 use crate::peer::{
-    Bootstrap, LeaderAnswer, LeaderRequest, PeerHello, PeerMessage, PeerWelcome, RaftEntry, RaftMessage,
+    Bootstrap, Intent, LeaderAnswer, LeaderRequest, PeerHello, PeerMessage, PeerWelcome, RaftEntry, RaftMessage,
 };
+use crate::runs::{BATCH_IMAGES_MAX, Run};
 
 /// `eraftpb::MessageType::MsgAppend`.
 const RAFT_KIND_APPEND: u8 = 3;
@@ -51,7 +52,7 @@ impl PeerMessage {
                 body.check()
             }
             PeerMessage::Answer { request: _, body } => body.check(),
-            PeerMessage::Store { image: id, fingerprint: bytes, offset, crc32: _, leaves: _ }
+            PeerMessage::Store { image: id, fingerprint: bytes, offset, crc32: _, leaves: _, is_batched: _ }
             | PeerMessage::Fetch { request: _, image: id, fingerprint: bytes, offset } => {
                 image(*id)?;
                 fingerprint(*bytes)?;
@@ -71,6 +72,17 @@ impl PeerMessage {
             | PeerMessage::Stored { image: id, fingerprint: bytes, .. } => {
                 image(*id)?;
                 fingerprint(*bytes)
+            }
+            PeerMessage::Whole { objects, incarnation } => {
+                at_least_one("incarnation", incarnation.0.into())?;
+                length("objects", objects.len(), 1, BATCH_IMAGES_MAX)?;
+                objects.iter().try_for_each(|object| image(object.image).and(fingerprint(object.fingerprint)))
+            }
+            PeerMessage::Accepted(accepted) => {
+                length("images", accepted.images.len(), 1, BATCH_IMAGES_MAX)?;
+                let count = accepted.images.iter().map(|image| usize::from(image.holders)).sum();
+                length("holders", accepted.holders.len(), count, count)?;
+                accepted.iter().try_for_each(|(_, _, own)| holders(own, 0, HOLDERS_MAX))
             }
             PeerMessage::Beat { parent, .. } => node("parent", *parent),
             PeerMessage::Passed { entries: passed } => entries(passed, passed.first().map(|entry| entry.index.0)),
@@ -177,20 +189,10 @@ impl LeaderRequest {
             LeaderRequest::Forward(forwarding) => forwarding.check(),
             LeaderRequest::Restrict(wanted) => grant(wanted),
             LeaderRequest::SignIn(_) => Ok(()),
-            LeaderRequest::Intent(intent) => {
-                intent.input.iter().try_for_each(|input| input.check())?;
-                range(
-                    "passes and output",
-                    u64::from(intent.passes) + u64::from(intent.output > 0),
-                    0,
-                    intent.input.is_some().into(),
-                )?;
-                image(intent.image)?;
-                intent.after.map_or(Ok(()), image)?;
-                fingerprint(intent.fingerprint)?;
-                file_name(intent.description.name())?;
-                origin(intent.origin.as_ref())?;
-                receiver_names(&intent.receivers, intent.origin.is_some())
+            LeaderRequest::Intent(intent) => check_intent(intent),
+            LeaderRequest::Batch { runs } => {
+                length("runs", runs.iter().map(|run| 1 + run.further.len()).sum(), 1, BATCH_IMAGES_MAX)?;
+                runs.iter().try_for_each(check_run)
             }
             LeaderRequest::Withdraw { image: id, .. } => image(*id),
             LeaderRequest::Ack { upto } => acknowledgements(upto, 1),
@@ -209,6 +211,35 @@ impl LeaderRequest {
             LeaderRequest::ChangeLink(change) => link_change(change),
         }
     }
+}
+
+fn check_intent(intent: &Intent) -> Result<(), CheckError> {
+    intent.input.iter().try_for_each(|input| input.check())?;
+    range(
+        "passes and output",
+        u64::from(intent.passes) + u64::from(intent.output > 0),
+        0,
+        intent.input.is_some().into(),
+    )?;
+    image(intent.image)?;
+    intent.after.map_or(Ok(()), image)?;
+    fingerprint(intent.fingerprint)?;
+    file_name(intent.description.name())?;
+    origin(intent.origin.as_ref())?;
+    receiver_names(&intent.receivers, intent.origin.is_some())
+}
+
+fn check_run(run: &Run) -> Result<(), CheckError> {
+    check_intent(&run.intent)?;
+    holders(&run.holders, 0, HOLDERS_MAX)?;
+    length("further", run.further.len(), 0, if run.intent.is_plain() { BATCH_IMAGES_MAX } else { 0 })?;
+    range("sequence", run.intent.image.sequence.0, 1, u64::MAX - run.further.len() as u64)?;
+    image(run.last())?;
+    run.further.iter().try_for_each(|further| {
+        fingerprint(further.fingerprint)?;
+        file_name(further.description.name())?;
+        holders(&further.holders, 0, HOLDERS_MAX)
+    })
 }
 
 impl LeaderAnswer {

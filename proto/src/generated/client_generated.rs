@@ -9326,6 +9326,7 @@ impl<'a> Condition<'a> {
   pub const VT_LOG_FULL: ::flatbuffers::VOffsetT = 36;
   pub const VT_SHORTAGES: ::flatbuffers::VOffsetT = 38;
   pub const VT_MISSING_FILES: ::flatbuffers::VOffsetT = 40;
+  pub const VT_FRAMES: ::flatbuffers::VOffsetT = 42;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -9337,6 +9338,7 @@ impl<'a> Condition<'a> {
     args: &'args ConditionArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Condition<'bldr>> {
     let mut builder = ConditionBuilder::new(_fbb);
+    builder.add_frames(args.frames);
     builder.add_stalled_relays(args.stalled_relays);
     builder.add_stalled_deliveries(args.stalled_deliveries);
     builder.add_stalled_uploads(args.stalled_uploads);
@@ -9493,6 +9495,13 @@ impl<'a> Condition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Condition::VT_MISSING_FILES, None)}
   }
+  #[inline]
+  pub fn frames(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Condition::VT_FRAMES, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Condition<'_> {
@@ -9520,6 +9529,7 @@ impl ::flatbuffers::Verifiable for Condition<'_> {
      .visit_field::<bool>("log_full", Self::VT_LOG_FULL, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("shortages", Self::VT_SHORTAGES, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("missing_files", Self::VT_MISSING_FILES, false)?
+     .visit_field::<u64>("frames", Self::VT_FRAMES, false)?
      .finish();
     Ok(())
   }
@@ -9544,6 +9554,7 @@ pub struct ConditionArgs<'a> {
     pub log_full: bool,
     pub shortages: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
     pub missing_files: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+    pub frames: u64,
 }
 impl<'a> Default for ConditionArgs<'a> {
   #[inline]
@@ -9568,6 +9579,7 @@ impl<'a> Default for ConditionArgs<'a> {
       log_full: false,
       shortages: None,
       missing_files: None,
+      frames: 0,
     }
   }
 }
@@ -9654,6 +9666,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_MISSING_FILES, missing_files);
   }
   #[inline]
+  pub fn add_frames(&mut self, frames: u64) {
+    self.fbb_.push_slot::<u64>(Condition::VT_FRAMES, frames, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ConditionBuilder {
@@ -9694,6 +9710,7 @@ impl ::core::fmt::Debug for Condition<'_> {
       ds.field("log_full", &self.log_full());
       ds.field("shortages", &self.shortages());
       ds.field("missing_files", &self.missing_files());
+      ds.field("frames", &self.frames());
       ds.finish()
   }
 }

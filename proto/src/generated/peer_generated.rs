@@ -726,10 +726,10 @@ pub mod ask {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_REQUEST: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_REQUEST: u8 = 21;
+pub const ENUM_MAX_LEADER_REQUEST: u8 = 22;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 22] = [
+pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 23] = [
   LeaderRequest::NONE,
   LeaderRequest::Register,
   LeaderRequest::OpenSession,
@@ -752,6 +752,7 @@ pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 22] = [
   LeaderRequest::Forward,
   LeaderRequest::ChangeRoute,
   LeaderRequest::Yielding,
+  LeaderRequest::Batch,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -781,9 +782,10 @@ impl LeaderRequest {
   pub const Forward: Self = Self(19);
   pub const ChangeRoute: Self = Self(20);
   pub const Yielding: Self = Self(21);
+  pub const Batch: Self = Self(22);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 21;
+  pub const ENUM_MAX: u8 = 22;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Register,
@@ -807,6 +809,7 @@ impl LeaderRequest {
     Self::Forward,
     Self::ChangeRoute,
     Self::Yielding,
+    Self::Batch,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -833,6 +836,7 @@ impl LeaderRequest {
       Self::Forward => Some("Forward"),
       Self::ChangeRoute => Some("ChangeRoute"),
       Self::Yielding => Some("Yielding"),
+      Self::Batch => Some("Batch"),
       _ => None,
     }
   }
@@ -3566,6 +3570,420 @@ impl ::core::fmt::Debug for Yielding<'_> {
       ds.finish()
   }
 }
+pub enum FurtherOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Further<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Further<'a> {
+  type Inner = Further<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Further<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_DETAILS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_HOLDERS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_FINGERPRINT: ::flatbuffers::VOffsetT = 10;
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 12;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Further { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args FurtherArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Further<'bldr>> {
+    let mut builder = FurtherBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.fingerprint { builder.add_fingerprint(x); }
+    if let Some(x) = args.holders { builder.add_holders(x); }
+    if let Some(x) = args.details { builder.add_details(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Further::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn details(&self) -> Option<super::ids::Details<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Details>>(Further::VT_DETAILS, None)}
+  }
+  #[inline]
+  pub fn holders(&self) -> ::flatbuffers::Vector<'a, super::ids::Holder> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>(Further::VT_HOLDERS, None).unwrap()}
+  }
+  #[inline]
+  pub fn fingerprint(&self) -> &'a super::ids::Fingerprint {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::Fingerprint>(Further::VT_FINGERPRINT, None).unwrap()}
+  }
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Further::VT_REQUEST, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Further<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Details>>("details", Self::VT_DETAILS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Holder>>>("holders", Self::VT_HOLDERS, true)?
+     .visit_field::<super::ids::Fingerprint>("fingerprint", Self::VT_FINGERPRINT, true)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct FurtherArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub details: Option<::flatbuffers::WIPOffset<super::ids::Details<'a>>>,
+    pub holders: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>,
+    pub fingerprint: Option<&'a super::ids::Fingerprint>,
+    pub request: u64,
+}
+impl<'a> Default for FurtherArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    FurtherArgs {
+      name: None, // required field
+      details: None,
+      holders: None, // required field
+      fingerprint: None, // required field
+      request: 0,
+    }
+  }
+}
+
+pub struct FurtherBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FurtherBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Further::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_details(&mut self, details: ::flatbuffers::WIPOffset<super::ids::Details<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Details>>(Further::VT_DETAILS, details);
+  }
+  #[inline]
+  pub fn add_holders(&mut self, holders: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Holder>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Further::VT_HOLDERS, holders);
+  }
+  #[inline]
+  pub fn add_fingerprint(&mut self, fingerprint: &super::ids::Fingerprint) {
+    self.fbb_.push_slot_always::<&super::ids::Fingerprint>(Further::VT_FINGERPRINT, fingerprint);
+  }
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Further::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FurtherBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    FurtherBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Further<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Further::VT_NAME,"name");
+    self.fbb_.required(o, Further::VT_HOLDERS,"holders");
+    self.fbb_.required(o, Further::VT_FINGERPRINT,"fingerprint");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Further<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Further");
+      ds.field("name", &self.name());
+      ds.field("details", &self.details());
+      ds.field("holders", &self.holders());
+      ds.field("fingerprint", &self.fingerprint());
+      ds.field("request", &self.request());
+      ds.finish()
+  }
+}
+pub enum RunOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Run<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Run<'a> {
+  type Inner = Run<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Run<'a> {
+  pub const VT_INTENT: ::flatbuffers::VOffsetT = 4;
+  pub const VT_HOLDERS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_FURTHER: ::flatbuffers::VOffsetT = 8;
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Run { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RunArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Run<'bldr>> {
+    let mut builder = RunBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.further { builder.add_further(x); }
+    if let Some(x) = args.holders { builder.add_holders(x); }
+    if let Some(x) = args.intent { builder.add_intent(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn intent(&self) -> Intent<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Intent>>(Run::VT_INTENT, None).unwrap()}
+  }
+  #[inline]
+  pub fn holders(&self) -> ::flatbuffers::Vector<'a, super::ids::Holder> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>(Run::VT_HOLDERS, None).unwrap()}
+  }
+  #[inline]
+  pub fn further(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Further<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Further>>>>(Run::VT_FURTHER, None).unwrap()}
+  }
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Run::VT_REQUEST, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Run<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Intent>>("intent", Self::VT_INTENT, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Holder>>>("holders", Self::VT_HOLDERS, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Further>>>>("further", Self::VT_FURTHER, true)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RunArgs<'a> {
+    pub intent: Option<::flatbuffers::WIPOffset<Intent<'a>>>,
+    pub holders: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>,
+    pub further: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Further<'a>>>>>,
+    pub request: u64,
+}
+impl<'a> Default for RunArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    RunArgs {
+      intent: None, // required field
+      holders: None, // required field
+      further: None, // required field
+      request: 0,
+    }
+  }
+}
+
+pub struct RunBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RunBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_intent(&mut self, intent: ::flatbuffers::WIPOffset<Intent<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Intent>>(Run::VT_INTENT, intent);
+  }
+  #[inline]
+  pub fn add_holders(&mut self, holders: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Holder>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Run::VT_HOLDERS, holders);
+  }
+  #[inline]
+  pub fn add_further(&mut self, further: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Further<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Run::VT_FURTHER, further);
+  }
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Run::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RunBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RunBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Run<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Run::VT_INTENT,"intent");
+    self.fbb_.required(o, Run::VT_HOLDERS,"holders");
+    self.fbb_.required(o, Run::VT_FURTHER,"further");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Run<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Run");
+      ds.field("intent", &self.intent());
+      ds.field("holders", &self.holders());
+      ds.field("further", &self.further());
+      ds.field("request", &self.request());
+      ds.finish()
+  }
+}
+pub enum BatchOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Batch<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Batch<'a> {
+  type Inner = Batch<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Batch<'a> {
+  pub const VT_RUNS: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Batch { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args BatchArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Batch<'bldr>> {
+    let mut builder = BatchBuilder::new(_fbb);
+    if let Some(x) = args.runs { builder.add_runs(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn runs(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Run<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Run>>>>(Batch::VT_RUNS, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Batch<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Run>>>>("runs", Self::VT_RUNS, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct BatchArgs<'a> {
+    pub runs: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Run<'a>>>>>,
+}
+impl<'a> Default for BatchArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    BatchArgs {
+      runs: None, // required field
+    }
+  }
+}
+
+pub struct BatchBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BatchBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_runs(&mut self, runs: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Run<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Batch::VT_RUNS, runs);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BatchBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    BatchBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Batch<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Batch::VT_RUNS,"runs");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Batch<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Batch");
+      ds.field("runs", &self.runs());
+      ds.finish()
+  }
+}
 }  // pub mod ask
 
 #[allow(unused_imports, dead_code)]
@@ -5189,6 +5607,356 @@ impl<'a> RaftEntry {
 
 }
 
+// struct Object, aligned to 8
+#[repr(transparent)]
+#[derive(Clone, Copy, PartialEq)]
+pub struct Object(pub [u8; 32]);
+impl Default for Object { 
+  fn default() -> Self { 
+    Self([0; 32])
+  }
+}
+impl ::core::fmt::Debug for Object {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
+    f.debug_struct("Object")
+      .field("session", &self.session())
+      .field("sequence", &self.sequence())
+      .field("length", &self.length())
+      .field("checksum", &self.checksum())
+      .finish()
+  }
+}
+
+impl ::flatbuffers::SimpleToVerifyInSlice for Object {}
+impl<'a> ::flatbuffers::Follow<'a> for Object {
+  type Inner = &'a Object;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { <&'a Object>::follow(buf, loc) }
+  }
+}
+impl<'a> ::flatbuffers::Follow<'a> for &'a Object {
+  type Inner = &'a Object;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { ::flatbuffers::follow_cast_ref::<Object>(buf, loc) }
+  }
+}
+impl<'b> ::flatbuffers::Push for Object {
+    type Output = Object;
+    #[inline]
+    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
+        let src = unsafe { ::core::slice::from_raw_parts(self as *const Object as *const u8, <Self as ::flatbuffers::Push>::size()) };
+        dst.copy_from_slice(src);
+    }
+    #[inline]
+    fn alignment() -> ::flatbuffers::PushAlignment {
+        ::flatbuffers::PushAlignment::new(8)
+    }
+}
+
+impl<'a> ::flatbuffers::Verifiable for Object {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.in_buffer::<Self>(pos)
+  }
+}
+
+impl<'a> Object {
+  #[allow(clippy::too_many_arguments)]
+  pub fn new(
+    session: u64,
+    sequence: u64,
+    length: u64,
+    checksum: u64,
+  ) -> Self {
+    let mut s = Self([0; 32]);
+    s.set_session(session);
+    s.set_sequence(sequence);
+    s.set_length(length);
+    s.set_checksum(checksum);
+    s
+  }
+
+  pub fn session(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[0..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_session(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[0..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn sequence(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[8..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_sequence(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[8..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn length(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[16..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_length(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[16..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn checksum(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[24..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_checksum(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[24..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+}
+
+// struct Acceptance, aligned to 8
+#[repr(transparent)]
+#[derive(Clone, Copy, PartialEq)]
+pub struct Acceptance(pub [u8; 24]);
+impl Default for Acceptance { 
+  fn default() -> Self { 
+    Self([0; 24])
+  }
+}
+impl ::core::fmt::Debug for Acceptance {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
+    f.debug_struct("Acceptance")
+      .field("request", &self.request())
+      .field("index", &self.index())
+      .field("holders", &self.holders())
+      .finish()
+  }
+}
+
+impl ::flatbuffers::SimpleToVerifyInSlice for Acceptance {}
+impl<'a> ::flatbuffers::Follow<'a> for Acceptance {
+  type Inner = &'a Acceptance;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { <&'a Acceptance>::follow(buf, loc) }
+  }
+}
+impl<'a> ::flatbuffers::Follow<'a> for &'a Acceptance {
+  type Inner = &'a Acceptance;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    unsafe { ::flatbuffers::follow_cast_ref::<Acceptance>(buf, loc) }
+  }
+}
+impl<'b> ::flatbuffers::Push for Acceptance {
+    type Output = Acceptance;
+    #[inline]
+    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
+        let src = unsafe { ::core::slice::from_raw_parts(self as *const Acceptance as *const u8, <Self as ::flatbuffers::Push>::size()) };
+        dst.copy_from_slice(src);
+    }
+    #[inline]
+    fn alignment() -> ::flatbuffers::PushAlignment {
+        ::flatbuffers::PushAlignment::new(8)
+    }
+}
+
+impl<'a> ::flatbuffers::Verifiable for Acceptance {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.in_buffer::<Self>(pos)
+  }
+}
+
+impl<'a> Acceptance {
+  #[allow(clippy::too_many_arguments)]
+  pub fn new(
+    request: u64,
+    index: u64,
+    holders: u8,
+  ) -> Self {
+    let mut s = Self([0; 24]);
+    s.set_request(request);
+    s.set_index(index);
+    s.set_holders(holders);
+    s
+  }
+
+  pub fn request(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[0..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_request(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[0..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn index(&self) -> u64 {
+    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[8..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_index(&mut self, x: u64) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[8..].as_mut_ptr(),
+        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+  pub fn holders(&self) -> u8 {
+    let mut mem = ::core::mem::MaybeUninit::<<u8 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        self.0[16..].as_ptr(),
+        mem.as_mut_ptr() as *mut u8,
+        ::core::mem::size_of::<<u8 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+      mem.assume_init()
+    })
+  }
+
+  pub fn set_holders(&mut self, x: u8) {
+    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
+    // Safety:
+    // Created from a valid Table for this object
+    // Which contains a valid value in this slot
+    unsafe {
+      ::core::ptr::copy_nonoverlapping(
+        &x_le as *const _ as *const u8,
+        self.0[16..].as_mut_ptr(),
+        ::core::mem::size_of::<<u8 as ::flatbuffers::EndianScalar>::Scalar>(),
+      );
+    }
+  }
+
+}
+
 pub enum RequestOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -5559,6 +6327,20 @@ impl<'a> Request<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_batch(&self) -> Option<super::ask::Batch<'a>> {
+    if self.body_type() == super::ask::LeaderRequest::Batch {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::ask::Batch::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Request<'_> {
@@ -5593,6 +6375,7 @@ impl ::flatbuffers::Verifiable for Request<'_> {
           super::ask::LeaderRequest::Forward => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Forward>>("super::ask::LeaderRequest::Forward", pos),
           super::ask::LeaderRequest::ChangeRoute => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeRoute>>("super::ask::LeaderRequest::ChangeRoute", pos),
           super::ask::LeaderRequest::Yielding => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Yielding>>("super::ask::LeaderRequest::Yielding", pos),
+          super::ask::LeaderRequest::Batch => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Batch>>("super::ask::LeaderRequest::Batch", pos),
           _ => Ok(()),
         }
      })?
@@ -5812,6 +6595,13 @@ impl ::core::fmt::Debug for Request<'_> {
         },
         super::ask::LeaderRequest::Yielding => {
           if let Some(x) = self.body_as_yielding() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::ask::LeaderRequest::Batch => {
+          if let Some(x) = self.body_as_batch() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
@@ -7718,6 +8508,7 @@ impl<'a> Store<'a> {
   pub const VT_FINGERPRINT: ::flatbuffers::VOffsetT = 6;
   pub const VT_OFFSET: ::flatbuffers::VOffsetT = 8;
   pub const VT_LEAVES: ::flatbuffers::VOffsetT = 10;
+  pub const VT_BATCHED: ::flatbuffers::VOffsetT = 12;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -7732,6 +8523,7 @@ impl<'a> Store<'a> {
     builder.add_offset(args.offset);
     if let Some(x) = args.fingerprint { builder.add_fingerprint(x); }
     if let Some(x) = args.image { builder.add_image(x); }
+    builder.add_batched(args.batched);
     builder.add_leaves(args.leaves);
     builder.finish()
   }
@@ -7765,6 +8557,13 @@ impl<'a> Store<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Store::VT_LEAVES, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn batched(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Store::VT_BATCHED, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Store<'_> {
@@ -7777,6 +8576,7 @@ impl ::flatbuffers::Verifiable for Store<'_> {
      .visit_field::<super::ids::Fingerprint>("fingerprint", Self::VT_FINGERPRINT, true)?
      .visit_field::<u64>("offset", Self::VT_OFFSET, false)?
      .visit_field::<bool>("leaves", Self::VT_LEAVES, false)?
+     .visit_field::<bool>("batched", Self::VT_BATCHED, false)?
      .finish();
     Ok(())
   }
@@ -7786,6 +8586,7 @@ pub struct StoreArgs<'a> {
     pub fingerprint: Option<&'a super::ids::Fingerprint>,
     pub offset: u64,
     pub leaves: bool,
+    pub batched: bool,
 }
 impl<'a> Default for StoreArgs<'a> {
   #[inline]
@@ -7795,6 +8596,7 @@ impl<'a> Default for StoreArgs<'a> {
       fingerprint: None, // required field
       offset: 0,
       leaves: false,
+      batched: false,
     }
   }
 }
@@ -7821,6 +8623,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> StoreBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<bool>(Store::VT_LEAVES, leaves, false);
   }
   #[inline]
+  pub fn add_batched(&mut self, batched: bool) {
+    self.fbb_.push_slot::<bool>(Store::VT_BATCHED, batched, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> StoreBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     StoreBuilder {
@@ -7844,6 +8650,7 @@ impl ::core::fmt::Debug for Store<'_> {
       ds.field("fingerprint", &self.fingerprint());
       ds.field("offset", &self.offset());
       ds.field("leaves", &self.leaves());
+      ds.field("batched", &self.batched());
       ds.finish()
   }
 }
@@ -10865,6 +11672,252 @@ impl ::core::fmt::Debug for Capacity<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Capacity");
       ds.field("capacity", &self.capacity());
+      ds.finish()
+  }
+}
+pub enum WholeOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Whole<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Whole<'a> {
+  type Inner = Whole<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Whole<'a> {
+  pub const VT_OBJECTS: ::flatbuffers::VOffsetT = 4;
+  pub const VT_INCARNATION: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Whole { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args WholeArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Whole<'bldr>> {
+    let mut builder = WholeBuilder::new(_fbb);
+    builder.add_incarnation(args.incarnation);
+    if let Some(x) = args.objects { builder.add_objects(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn objects(&self) -> ::flatbuffers::Vector<'a, Object> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, Object>>>(Whole::VT_OBJECTS, None).unwrap()}
+  }
+  #[inline]
+  pub fn incarnation(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(Whole::VT_INCARNATION, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Whole<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Object>>>("objects", Self::VT_OBJECTS, true)?
+     .visit_field::<u32>("incarnation", Self::VT_INCARNATION, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct WholeArgs<'a> {
+    pub objects: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Object>>>,
+    pub incarnation: u32,
+}
+impl<'a> Default for WholeArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    WholeArgs {
+      objects: None, // required field
+      incarnation: 0,
+    }
+  }
+}
+
+pub struct WholeBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WholeBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_objects(&mut self, objects: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , Object>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Whole::VT_OBJECTS, objects);
+  }
+  #[inline]
+  pub fn add_incarnation(&mut self, incarnation: u32) {
+    self.fbb_.push_slot::<u32>(Whole::VT_INCARNATION, incarnation, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WholeBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    WholeBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Whole<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Whole::VT_OBJECTS,"objects");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Whole<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Whole");
+      ds.field("objects", &self.objects());
+      ds.field("incarnation", &self.incarnation());
+      ds.finish()
+  }
+}
+pub enum AcceptedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Accepted<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Accepted<'a> {
+  type Inner = Accepted<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Accepted<'a> {
+  pub const VT_IMAGES: ::flatbuffers::VOffsetT = 4;
+  pub const VT_HOLDERS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_TIMELINE: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Accepted { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args AcceptedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Accepted<'bldr>> {
+    let mut builder = AcceptedBuilder::new(_fbb);
+    builder.add_timeline(args.timeline);
+    if let Some(x) = args.holders { builder.add_holders(x); }
+    if let Some(x) = args.images { builder.add_images(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn images(&self) -> ::flatbuffers::Vector<'a, Acceptance> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, Acceptance>>>(Accepted::VT_IMAGES, None).unwrap()}
+  }
+  #[inline]
+  pub fn holders(&self) -> ::flatbuffers::Vector<'a, super::ids::Holder> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>(Accepted::VT_HOLDERS, None).unwrap()}
+  }
+  #[inline]
+  pub fn timeline(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Accepted::VT_TIMELINE, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Accepted<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Acceptance>>>("images", Self::VT_IMAGES, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Holder>>>("holders", Self::VT_HOLDERS, true)?
+     .visit_field::<u64>("timeline", Self::VT_TIMELINE, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct AcceptedArgs<'a> {
+    pub images: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Acceptance>>>,
+    pub holders: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Holder>>>,
+    pub timeline: u64,
+}
+impl<'a> Default for AcceptedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    AcceptedArgs {
+      images: None, // required field
+      holders: None, // required field
+      timeline: 0,
+    }
+  }
+}
+
+pub struct AcceptedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AcceptedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_images(&mut self, images: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , Acceptance>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Accepted::VT_IMAGES, images);
+  }
+  #[inline]
+  pub fn add_holders(&mut self, holders: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Holder>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Accepted::VT_HOLDERS, holders);
+  }
+  #[inline]
+  pub fn add_timeline(&mut self, timeline: u64) {
+    self.fbb_.push_slot::<u64>(Accepted::VT_TIMELINE, timeline, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> AcceptedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    AcceptedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Accepted<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Accepted::VT_IMAGES,"images");
+    self.fbb_.required(o, Accepted::VT_HOLDERS,"holders");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Accepted<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Accepted");
+      ds.field("images", &self.images());
+      ds.field("holders", &self.holders());
+      ds.field("timeline", &self.timeline());
       ds.finish()
   }
 }

@@ -14,12 +14,13 @@ use crate::generated::{answer, ask, ids, peer, record, reply, snapshot};
 use crate::grants::KeyId;
 use crate::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
-    RequestId, RingEpoch, Sequence, SessionId, Term,
+    ObjectId, RequestId, RingEpoch, Sequence, SessionId, Term,
 };
 use crate::links::LinkAction;
 use crate::members::Leaving;
 use crate::peer::Lane;
 use crate::pools::{Back, Stage};
+use crate::runs::Acceptance;
 use crate::snapshot::{Down, Reported};
 use crate::terms::{Secret, SignInStep};
 use crate::timelines::{Timeline, Witness};
@@ -98,6 +99,9 @@ structs! {
     ids::Address(node, core) = Address: (Address { node, core });
     ids::Holder(node, incarnation, core) = Holder: (Holder { address: Address { node, core }, incarnation });
     ids::InboxPlace(inbox, seq) = (InboxId, InboxSeq): (inbox, seq);
+    peer::Object(session, sequence, length, checksum) = ObjectId:
+        (ObjectId { image: ImageId { session, sequence }, fingerprint: Fingerprint { length, checksum } });
+    peer::Acceptance(request, index, holders) = Acceptance: (Acceptance { request, index, holders });
     reply::CoreStatus(core, connections, uploads, images, image_bytes, chunk_files, room_bytes, repairs) = CoreStatus:
         (CoreStatus { core, connections, uploads, images, image_bytes, chunk_files, room_bytes, repairs });
     reply::RefusedCount(refusal, times) = (Refusal, u64): (refusal, times);

@@ -3,18 +3,20 @@
 use std::fs;
 use std::time::Duration;
 
-use client::{Client, Routing, Rules, Sender, Worker};
+use client::{Client, Routing, Rules, Sender, Worker, report_of};
 use cluster::{Cluster, Ledger, Problem, Setup};
-use proto::ring::core_of;
+use proto::client::NodeStatus;
+use proto::ring::{core_of, first_serving_core, serving_core};
 
 use crate::setup::{
     PATIENCE, hand_over, helio_words, link_words, receive_and_check, register, send, settle, shaped, start,
 };
 
-/// Names of receivers, so many that each of the cores of a node is the home of some.
+/// Names of receivers, so many that each serving core of a node is the home of some.
 fn receivers(count: usize, cores: u16) -> Vec<String> {
     let names: Vec<String> = (0..count).map(|number| format!("r{number}")).collect();
-    assert!((0..cores).all(|core| names.iter().any(|name| core_of(name, cores).0 == core)), "{names:?}");
+    let is_home = |core| names.iter().any(|name| serving_core(name, cores).0 == core);
+    assert!((first_serving_core(cores).0..cores).all(is_home), "{names:?}");
     names
 }
 
@@ -141,4 +143,28 @@ fn nodes_with_one_four_and_eight_cores_serve_a_pool_and_survive_the_loss_of_each
         cluster.start_node(victim).unwrap();
         cluster.wait_ready(PATIENCE).unwrap();
     }
+}
+
+#[test]
+fn small_images_reach_the_leader_in_batches_and_leave_core_0_alone() {
+    const IMAGES: usize = 600;
+    let cluster = start(Setup { nodes: 3, cores: 4, ..shaped() }, &[]);
+    let NodeStatus { leader, ring, cluster: id, .. } = cluster.status(1).unwrap();
+    let is_wanted = |name: &String| ring.home(name).unwrap().node != leader && core_of(name, 4).0 == 0;
+    let name = (0..).map(|number| format!("r{number}")).find(is_wanted).unwrap();
+    register(&cluster, &[&name]);
+    let options = cluster.options(Routing::Home, PATIENCE);
+    let frames = || {
+        let report = report_of(&cluster.address(leader.0).client, options.key.as_ref(), id, PATIENCE).unwrap();
+        report.condition.unwrap().frames as usize
+    };
+    let (sender, mut ledger) = (Sender::connect(options.clone(), "camera").unwrap(), Ledger::new());
+    let before = frames();
+    let flying: Vec<_> =
+        (0..IMAGES).map(|image| hand_over(&sender, &mut ledger, &format!("{image:03}"), &[&name], 1000)).collect();
+    flying.into_iter().for_each(|flying| drop(settle(flying, &mut ledger).unwrap()));
+    // Alone, each would take four.
+    assert!((1..2 * IMAGES).contains(&(frames() - before)), "{} frames", frames() - before);
+    assert!((1..=3).all(|node| cluster.status(node).unwrap().cores[0].image_bytes == 0));
+    receive_and_check(&cluster, &ledger, &name);
 }

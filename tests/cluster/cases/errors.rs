@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use cluster::address::{free_ports, own_address};
 use cluster::ledger::bytes_of;
 use cluster::{Cluster, Setup};
-use proto::ring::core_of;
+use proto::ring::serving_core;
 
 use crate::setup::{HELIO, PATIENCE, cluster_with, helio, register, run, shaped, start, three_nodes};
 
@@ -145,7 +145,7 @@ fn damaged_files_are_named_with_a_remedy_that_works() {
     flip(&identity);
 
     // An intact header of another file: somebody renamed the file.
-    let core = core_of("gallery", cluster.cores(number)).0;
+    let core = serving_core("gallery", cluster.cores(number)).0;
     let chunks = data.join(format!("core-{core}/0000000000000001.chk"));
     let stray = data.join(format!("core-{core}")).join("0000000000000007.chk");
     fs::rename(&chunks, &stray).unwrap();

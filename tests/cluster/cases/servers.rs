@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use client::{Routing, Sender};
 use cluster::{Cluster, Ledger, Problem, Setup};
-use proto::ring::core_of;
+use proto::ring::serving_core;
 
 use crate::setup::{HELIO, PATIENCE, helio, receive_and_check, register, run, send, shaped};
 
@@ -63,7 +63,7 @@ fn images_are_spread_over_added_drives_and_a_lost_drive_is_filled_from_other_nod
     cluster.stop(1).unwrap();
     start(&mut cluster, 1, &["b", "c"], &[]);
     cluster.wait_ready(PATIENCE).unwrap();
-    let core = usize::from(core_of("gallery", cluster.cores(1)).0);
+    let core = usize::from(serving_core("gallery", cluster.cores(1)).0);
     let has_files = |cluster: &mut Cluster| match cluster.status(1)?.cores[core].chunk_files {
         3.. => Ok(()),
         few => Err(Problem(format!("{few} chunk files"))),

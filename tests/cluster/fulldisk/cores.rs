@@ -6,7 +6,7 @@ use std::time::Instant;
 use client::{Routing, SendError, Sender};
 use cluster::{Ledger, Setup};
 use proto::error::Refusal;
-use proto::ring::core_of;
+use proto::ring::serving_core;
 
 use crate::setup::{PATIENCE, hand_over, receive_and_check, register, settle, shaped, start};
 
@@ -31,8 +31,9 @@ pub fn run(folder: &Path) {
     // The filesystem is the only drive of one node, and receiving must free its space.
     let setup = Setup { nodes: 1, cores: CORES, drives: 1, has_history: false, ..shaped() };
     let mut cluster = start(Setup { parent: Some(folder.to_owned()), ..setup }, &[]);
-    let name_at = |core| (0..).map(|number| format!("r{number}")).find(|name| core_of(name, CORES).0 == core).unwrap();
-    let names: Vec<String> = (0..CORES).map(name_at).collect();
+    let name_at =
+        |core| (0..).map(|number| format!("r{number}")).find(|name| serving_core(name, CORES).0 == core).unwrap();
+    let names: Vec<String> = (1..CORES).map(name_at).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     register(&cluster, &[&names[..], &["review"]].concat());
     let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();

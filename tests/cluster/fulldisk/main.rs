@@ -30,7 +30,7 @@ const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
 type Test = (&'static str, u64, fn(&Path));
 
 const TESTS: [Test; 13] = [
-    ("emptied_disk_takes_images_for_the_inboxes_of_all_four_cores", cores::FILESYSTEM_BYTES, cores::run),
+    ("emptied_disk_takes_images_for_the_inboxes_of_all_cores", cores::FILESYSTEM_BYTES, cores::run),
     ("ten_volumes_pass_through_default_history_without_a_refusal", history::FILESYSTEM_BYTES, history::passing),
     ("default_history_gives_way_to_a_backlog", history::FILESYSTEM_BYTES, history::yielding),
     ("retention_set_by_hand_is_kept_and_new_images_are_refused", history::FILESYSTEM_BYTES, history::kept),

@@ -106,7 +106,7 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         LeaderRequest::Register { .. } => |answer| matches!(answer, LeaderAnswer::Registered { .. }),
         LeaderRequest::OpenSession { .. } => |answer| matches!(answer, LeaderAnswer::SessionOpened { .. }),
         // A mark if the leader does not know the image's session.
-        LeaderRequest::Intent(_) | LeaderRequest::Withdraw { .. } => {
+        LeaderRequest::Intent(_) | LeaderRequest::Batch { .. } | LeaderRequest::Withdraw { .. } => {
             |answer| matches!(answer, LeaderAnswer::Ready { .. } | LeaderAnswer::Noted | LeaderAnswer::Applied { .. })
         }
         LeaderRequest::Ack { .. } => |answer| matches!(answer, LeaderAnswer::Acked { .. }),

@@ -175,6 +175,11 @@ impl World {
     pub(crate) fn check_drives(&self, at: Address, effect: &Effect) {
         let node = &self.nodes[&at.node];
         let disk = &node.cores[usize::from(at.core.0)];
+        let confirms = |object: &ObjectId| {
+            let is_safe = node.drives.retired.is_empty()
+                || disk.has_within(*object, |extent| !node.is_retired(at.core, extent.file));
+            assert!(is_safe || node.is_spoiled(), "{at} confirms {} on a drive that has failed", object.image);
+        };
         match *effect {
             Effect::FileClose { is_list: true, .. } if self.checks.state().enabled() < Version::PAGES => {
                 panic!("{at} writes a list too early")
@@ -187,13 +192,10 @@ impl World {
             | Effect::FileClose { file, .. } => {
                 assert!(!node.is_retired(at.core, file), "{at} writes to a drive that has failed")
             }
-            Effect::Send { message: PeerMessage::Stored { image, fingerprint, .. }, .. }
-                if !node.drives.retired.is_empty() =>
-            {
-                let is_safe =
-                    disk.has_within(ObjectId { image, fingerprint }, |extent| !node.is_retired(at.core, extent.file));
-                assert!(is_safe || node.is_spoiled(), "{at} confirms {image} on a drive that has failed");
+            Effect::Send { message: PeerMessage::Stored { image, fingerprint, .. }, .. } => {
+                confirms(&ObjectId { image, fingerprint });
             }
+            Effect::Send { message: PeerMessage::Whole { ref objects, .. }, .. } => objects.iter().for_each(confirms),
             _ => {}
         }
     }

@@ -8,7 +8,7 @@ use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, Target};
 use proto::description::Description;
 use proto::ids::{Address, ClusterId, ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, SESSION_WINDOW, UPLOAD_CREDIT_BYTES};
-use proto::ring::core_of;
+use proto::ring::serving_core;
 
 use crate::random::Random;
 use crate::user::{chunk_facts, fingerprint, hello, register};
@@ -59,7 +59,7 @@ impl Rude {
     pub fn acknowledge(&mut self, world: &mut World) -> Vec<ConnId> {
         let nodes = world.nodes();
         let open = |node| {
-            let core = core_of(NAME, world.cores_of(node));
+            let core = serving_core(NAME, world.cores_of(node));
             let conn = world.connect(Address { node, core }, hello(Target::Client(NAME.to_owned())));
             world.request(conn, open_inbox(0, 0, 0), None);
             conn
@@ -73,7 +73,7 @@ impl Rude {
     pub fn talk(&mut self, world: &mut World, random: &mut Random) -> ConnId {
         let nodes = world.nodes();
         let node = nodes[random.within(0, nodes.len() as u64) as usize];
-        let core = core_of(NAME, world.cores_of(node));
+        let core = serving_core(NAME, world.cores_of(node));
         let conn = world.connect(Address { node, core }, hello(Target::Client(NAME.to_owned())));
         self.talkers.insert(conn);
         let mut image = None;
@@ -188,7 +188,7 @@ impl Rude {
     pub fn end_sessions(&mut self, world: &mut World) -> ConnId {
         let nodes = world.nodes();
         let node = nodes.iter().copied().find(|&node| world.is_up(node)).unwrap_or(nodes[0]);
-        let address = Address { node, core: core_of(NAME, world.cores_of(node)) };
+        let address = Address { node, core: serving_core(NAME, world.cores_of(node)) };
         let conn = world.connect(address, hello(Target::Any));
         for (&session, &key) in &self.sessions {
             world.request(conn, ClientRequest::EndSession { session, key }, None);

@@ -14,7 +14,7 @@ use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, CoreId, Fingerprint, InboxId, InboxSeq, LogIndex, NodeId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
 use proto::pools::PoolPlace;
-use proto::ring::core_of;
+use proto::ring::serving_core;
 use proto::versions::Version;
 
 use crate::disk::Facts;
@@ -134,7 +134,7 @@ impl Links {
         let core = match &target {
             Target::Any => CoreId((world.random.draw() % u64::from(cores)) as u16),
             Target::Core(core) => CoreId(core.0 % cores),
-            Target::Client(name) => core_of(name, cores),
+            Target::Client(name) => serving_core(name, cores),
         };
         let hello = ClientRequest::Hello {
             version_min: PROTOCOL_VERSION_MIN,

@@ -11,7 +11,8 @@ use logic::seam::mutant::sized;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{Address, CoreId, Fingerprint, Holder, ImageId, Incarnation, NodeId, ObjectId};
 use proto::links::Relay;
-use proto::peer::{Lane, LeaderAnswer, PeerMessage};
+use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
+use proto::versions::Version;
 
 use crate::checks::Checks;
 use crate::credit::{Credit, Dues};
@@ -585,6 +586,21 @@ impl World {
             {
                 let leader = &self.nodes[&at.node].process.as_ref().expect("it runs")[0].shard;
                 self.checks.told_ready(at, *index, leader);
+            }
+            if let Effect::Send { message: PeerMessage::Accepted(accepted), .. } = &effect {
+                let leader = &self.nodes[&at.node].process.as_ref().expect("it runs")[0].shard;
+                accepted.iter().for_each(|(_, index, _)| self.checks.told_ready(at, index, leader));
+            }
+            if let Effect::Send { message, .. } = &effect {
+                let is_of_batches = matches!(
+                    message,
+                    PeerMessage::Accepted(_)
+                        | PeerMessage::Whole { .. }
+                        | PeerMessage::Store { is_batched: true, .. }
+                        | PeerMessage::Request { body: LeaderRequest::Batch { .. }, .. }
+                );
+                let is_read = || self.checks.state().enabled() >= Version::BATCHES;
+                assert!(!is_of_batches || is_read(), "{at} sends {message:?} before its version is enabled");
             }
             match effect {
                 Effect::Tell { note: CoreNote::ClaimsTaken, .. } => {

@@ -10,7 +10,7 @@ use proto::record::RecordBody;
 
 use crate::group::state::{Images, Outcome, State};
 use crate::seam::context::Context;
-use crate::seam::io::{Claim, CoreNote, Effect};
+use crate::seam::io::{Claim, ClaimChange, CoreNote, Effect};
 use crate::seam::limits::CLAIMS_MAX;
 use crate::seam::mutant::{Mutant, sized};
 
@@ -21,14 +21,16 @@ pub(super) struct Claims {
     cores: u16,
     walk: Option<(LogIndex, LogIndex)>, // where it continues, and the last record that it must tell
     replaced: VecDeque<(Images, LogIndex)>, // of states whose claims may have ended, and where to continue in them
-    awaited: u16,                       // cores that have not taken the last batch
+    untold: BTreeMap<CoreId, Vec<ClaimChange>>,
+    awaited: u16, // cores that have not taken the last batch
 }
 
 impl Claims {
     /// At the start: begins to tell all claims of the recovered state.
     pub fn new((node, incarnation): (NodeId, Incarnation), cores: u16, state: &State, out: &mut Vec<Effect>) -> Claims {
         let walk = Some((LogIndex(0), state.applied()));
-        let mut claims = Claims { node, incarnation, cores, walk, replaced: VecDeque::new(), awaited: 0 };
+        let (replaced, untold) = Default::default();
+        let mut claims = Claims { node, incarnation, cores, walk, replaced, untold, awaited: 0 };
         claims.ask(out);
         claims
     }
@@ -63,38 +65,37 @@ impl Claims {
                 claims.into_iter().filter(|(holder, claim)| !state.images().is_holder(claim.index, holder))
             {
                 let is_lost = state.images().lost_record_of(claim.image).is_some();
-                cx.tell(holder.address.core, end_of_claim(claim.image, claim.index, is_lost));
+                self.note(&[holder], end_of_claim(claim.image, claim.index, is_lost));
             }
+            self.tell(cx);
             self.replaced.extend(next.map(|next| (replaced, next)));
         }
         self.ask(cx.out);
     }
 
-    /// The claims that the record at `index` has made.
-    pub fn tell_new(&self, cx: &mut Context<'_>, state: &State, index: LogIndex, applied: (&RecordBody, &Outcome)) {
-        if let (RecordBody::Ready(ready), Outcome::Ready(_) | Outcome::Result(..)) = applied {
+    /// Notes the claims that the record at `index` has made and ended.
+    pub fn on_record(&mut self, state: &State, index: LogIndex, (record, outcome): (&RecordBody, &Outcome)) {
+        if let (RecordBody::Ready(ready), Outcome::Ready(_) | Outcome::Result(..)) = (record, outcome) {
             let claim = Claim { image: ready.image, fingerprint: ready.fingerprint, index, is_coming: false };
-            self.cores(&ready.holders).for_each(|core| cx.tell(core, CoreNote::Claims(vec![claim])));
-        } else if let (record, Outcome::Copying(begun, _)) = applied
+            self.note(&ready.holders, ClaimChange::Begun(claim));
+        } else if let Outcome::Copying(begun, _) = outcome
             && let RecordBody::Copying(copies) | RecordBody::Replacing(copies, _) | RecordBody::Found(copies) = record
         {
             let is_coming = !matches!(record, RecordBody::Found(_));
-            let claim = |&index: &LogIndex| {
+            for &index in begun {
                 let (image, fingerprint) = state.images().image_at(index).expect("it was given a holder just now");
-                Claim { image, fingerprint, index, is_coming }
-            };
-            for core in self.cores(&[copies.holder]) {
-                cx.tell(core, CoreNote::Claims(begun.iter().map(claim).collect()));
+                self.note(&[copies.holder], ClaimChange::Begun(Claim { image, fingerprint, index, is_coming }));
             }
+        }
+        for freed in outcome.freed() {
+            self.note(&freed.holders, end_of_claim(freed.image, freed.index, matches!(outcome, Outcome::Lost(..))));
         }
     }
 
-    /// The claims that a record has ended.
-    pub fn tell_freed(&self, cx: &mut Context<'_>, outcome: &Outcome) {
-        for freed in outcome.freed() {
-            for core in self.cores(&freed.holders) {
-                cx.tell(core, end_of_claim(freed.image, freed.index, matches!(outcome, Outcome::Lost(..))));
-            }
+    /// Tells the cores what was noted. That must come before any other word about the state.
+    pub fn tell(&mut self, cx: &mut Context<'_>) {
+        for (core, changes) in std::mem::take(&mut self.untold) {
+            changes.chunks(CLAIMS_MAX).for_each(|changes| cx.tell(core, CoreNote::Applied(changes.to_vec())));
         }
     }
 
@@ -112,16 +113,17 @@ impl Claims {
         }
     }
 
-    /// The holders among the cores of this node.
-    fn cores(&self, holders: &[Holder]) -> impl Iterator<Item = CoreId> {
-        let is_here =
-            move |holder: &&Holder| (holder.address.node, holder.incarnation) == (self.node, self.incarnation);
-        holders.iter().filter(is_here).map(|holder| holder.address.core)
+    /// Notes a change for those of the holders that are cores of this node.
+    fn note(&mut self, holders: &[Holder], change: ClaimChange) {
+        let me = (self.node, self.incarnation);
+        for holder in holders.iter().filter(|holder| (holder.address.node, holder.incarnation) == me) {
+            self.untold.entry(holder.address.core).or_default().push(change);
+        }
     }
 }
 
-fn end_of_claim(image: ImageId, index: LogIndex, is_lost: bool) -> CoreNote {
-    if is_lost { CoreNote::Lost { image, index } } else { CoreNote::Free { image, index } }
+fn end_of_claim(image: ImageId, index: LogIndex, is_lost: bool) -> ClaimChange {
+    if is_lost { ClaimChange::Lost(image, index) } else { ClaimChange::Freed(image, index) }
 }
 
 #[cfg(all(test, feature = "mutants"))]

@@ -28,7 +28,10 @@ fn walk_never_claims_what_was_freed_since_it_began() {
     let mut claims = Claims::new((NodeId(1), Incarnation(1)), 1, &feed.state, cx.out);
     for upto in [3, 4, 7, 7] {
         with_tiny_pages(|| claims.on_taken(&mut cx, &feed.state));
-        claims.tell_freed(&mut cx, &feed.apply(RecordBody::Acked { upto: vec![(feed.inbox, InboxSeq(upto))] }));
+        let record = RecordBody::Acked { upto: vec![(feed.inbox, InboxSeq(upto))] };
+        let outcome = feed.apply(record.clone());
+        claims.on_record(&feed.state, feed.state.applied(), (&record, &outcome));
+        claims.tell(&mut cx);
     }
     let mut kept = BTreeSet::new();
     for effect in cx.out.drain(..) {
@@ -36,7 +39,12 @@ fn walk_never_claims_what_was_freed_since_it_began() {
             Effect::Tell { note: CoreNote::Claims(told), .. } => {
                 kept.extend(told.iter().map(|claim| claim.image.sequence.0))
             }
-            Effect::Tell { note: CoreNote::Free { image, .. }, .. } => _ = kept.remove(&image.sequence.0),
+            Effect::Tell { note: CoreNote::Applied(changes), .. } => {
+                for change in changes {
+                    let super::ClaimChange::Freed(image, _) = change else { panic!("{change:?}") };
+                    kept.remove(&image.sequence.0);
+                }
+            }
             other => assert!(matches!(other, Effect::Tell { .. }), "all notes take one lane"),
         }
     }

@@ -14,7 +14,7 @@ use proto::codec::decode_record;
 use proto::condition::Condition;
 use proto::discards::Discard;
 use proto::ids::{CoreId, Holder, Incarnation, LogIndex, NodeId};
-use proto::peer::{self, LeaderAnswer, LeaderRequest, PeerMessage};
+use proto::peer::{self, LeaderRequest, PeerMessage};
 use proto::record::RecordBody;
 use proto::timelines::Past;
 use proto::versions::{Span, Version};
@@ -27,6 +27,7 @@ use crate::group::consensus::{
 };
 use crate::group::leader::Duties;
 use crate::group::leader::admission::LeaderDesk;
+use crate::group::leader::answers::refuse_all;
 use crate::group::membership::copied::Copied;
 use crate::group::membership::gate::{Gate, text_of_outdated};
 use crate::group::membership::heard::Heard;
@@ -282,7 +283,13 @@ impl Running {
         }
     }
 
-    fn on_request(&mut self, cx: &mut Context<'_>, request: Request) {
+    fn on_request(&mut self, cx: &mut Context<'_>, mut request: Request) {
+        if let LeaderRequest::Batch { runs } = &mut request.body {
+            // A node of another history may free the bytes. Its own `Stored` would not count either.
+            for node in self.histories.contradicting() {
+                runs.iter_mut().for_each(|run| run.forget_holders_on(node));
+            }
+        }
         if let LeaderRequest::Return { node, .. } = request.body
             && self.manager.is_serving()
         {
@@ -292,8 +299,7 @@ impl Running {
         let refusal = self.gate.refusal_of(&self.state, &request.body, cx.now);
         let of_copy = || self.copied.refusal_of(&request.body).filter(|_| request.origin.node == cx.me.node);
         if let Some((refusal, text)) = refusal.or_else(of_copy) {
-            let body = LeaderAnswer::Refused { refusal, text };
-            return cx.send(request.origin, PeerMessage::Answer { request: request.request, body });
+            return refuse_all(cx.out, &request, refusal, &text);
         }
         let mut desk =
             LeaderDesk { admission: &mut self.duties.admission, state: &self.state, now: cx.now, out: cx.out };
@@ -325,6 +331,7 @@ impl Running {
             for entry in &committed {
                 changed |= self.apply_entry(cx, entry, &mut audience);
             }
+            self.tell_applied(cx, &mut audience);
             self.manager.set_applied(self.state.applied());
         }
         // The answers go first.
@@ -386,6 +393,7 @@ impl Running {
             let state = foreseen.get_or_insert_with(|| self.state.clone());
             if let ready @ Outcome::Ready(_) = state.apply(LogIndex(state.applied().0 + 1), &record) {
                 self.queries.on_applied(cx, state, &ready);
+                self.queries.tell_fresh(cx, state);
             }
         }
     }
@@ -401,7 +409,7 @@ impl Running {
         let batch = applied.as_ref().and_then(|(_, record)| record.body.batch());
         let outcome = match applied {
             Some((outcome, record)) => {
-                self.widen(audience, entry.index, &record.body, &outcome);
+                self.widen(audience, entry.index, &record.body);
                 self.on_record(cx, entry.index, &record.body, &outcome);
                 outcome
             }
@@ -424,9 +432,20 @@ impl Running {
             || self.state.routes().revision() != routes
     }
 
+    /// Says once what all entries that were just applied mean for ingests, holders and receivers.
+    fn tell_applied(&mut self, cx: &mut Context<'_>, audience: &mut Audience) {
+        // Before the deliveries, whose bytes would keep the short answers waiting.
+        self.duties.admission.acceptances.tell(cx.out);
+        self.claims.tell(cx);
+        let fresh = self.queries.tell_fresh(cx, &self.state);
+        let receivers = fresh.into_iter().filter_map(|inbox| self.state.inboxes().name_of(inbox));
+        receivers.filter_map(|name| self.state.ring().home(name)).for_each(|home| audience.add(home.node));
+    }
+
     /// Adds the nodes that must hear of this commit at once. Of the frequent records, those are only the homes of the
-    /// receivers, the node of a worker, and the node that set a read barrier. Whoever asked for the record gets an answer anyway.
-    fn widen(&self, audience: &mut Audience, index: LogIndex, record: &RecordBody, outcome: &Outcome) {
+    /// receivers (`tell_applied`), the node of a worker, and the node that set a read barrier. Whoever asked for the
+    /// record gets an answer anyway.
+    fn widen(&self, audience: &mut Audience, index: LogIndex, record: &RecordBody) {
         let is_work = matches!(record, RecordBody::ChangeInbox(change, _) if change.body.is_work());
         if !is_work
             && !matches!(
@@ -435,9 +454,6 @@ impl Running {
             )
         {
             *audience = Audience::All;
-        } else if let Some(fresh) = outcome.accepted() {
-            let receivers = self.state.inboxes().names_of(fresh);
-            receivers.iter().filter_map(|name| self.state.ring().home(name)).for_each(|home| audience.add(home.node));
         } else if (is_work || record.is_mark())
             && let Some(asker) = self.duties.admission.asker_of(index)
         {
@@ -447,11 +463,9 @@ impl Running {
 
     /// The record at `index` was applied.
     fn on_record(&mut self, cx: &mut Context<'_>, index: LogIndex, record: &RecordBody, outcome: &Outcome) {
-        // Before the delivery, whose bytes would keep the short answer waiting.
         self.duties.on_record(cx, &self.state, record, outcome);
-        self.claims.tell_new(cx, &self.state, index, (record, outcome));
+        self.claims.on_record(&self.state, index, (record, outcome));
         self.queries.on_applied(cx, &self.state, outcome);
-        self.claims.tell_freed(cx, outcome);
         if outcome.accepted().is_some() {
             self.accepted_us = Some(cx.now.mono_us);
         }

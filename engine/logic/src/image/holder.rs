@@ -14,6 +14,7 @@
 //! |---|---|
 //! | `object` | the chunks of an image |
 //! | `packed`, `packing` | images that nothing is happening to, as rows |
+//! | `wholes` | one report to each ingest for all that a write has finished |
 //! | `scrub` | finds damaged bytes |
 //! | `repair`, `repair_queue`, `throttle` | fetches them from other holders, as fast as the senders allow |
 //! | `faults`, `spares` | what read errors and failed drives mean for images; older slots that may be the last copy |
@@ -32,6 +33,7 @@ mod repair_queue;
 mod scrub;
 mod spares;
 mod throttle;
+mod wholes;
 mod yielding;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,12 +137,12 @@ impl Holder {
 
     /// An ingest sends a chunk.
     ///
-    /// `leaves` tells whether the image is also for another cluster.
+    /// `leaves` and `is_batched` are those of `PeerMessage::Store`.
     pub fn on_store(
         &mut self,
         cx: &mut Context<'_>,
         from: Address,
-        (object, leaves): (ObjectId, bool),
+        (object, leaves, is_batched): (ObjectId, bool, bool),
         offset: u64,
         body: Body,
     ) {
@@ -154,7 +156,7 @@ impl Holder {
             return self.refuse(cx, from, object, (refusal, text), leaves);
         }
         let known = self.objects.get_mut(&object).expect("begun above");
-        (known.touched_us, known.ingest) = (cx.now.mono_us, Some(from));
+        (known.touched_us, known.ingest, known.is_batched) = (cx.now.mono_us, Some(from), is_batched);
         match known.chunks[number as usize] {
             Chunk::Missing => self.write(ChunkId { object, number }, body),
             Chunk::Found(slot) if !self.chunks.space.is_sound(&slot) => self.write(ChunkId { object, number }, body),
@@ -242,7 +244,7 @@ impl Holder {
                 return self.drop_object(cx, object);
             }
             known.is_whole = true;
-            self.tell_leader(cx, object);
+            self.report(cx, object);
         }
         if is_asked || object.fingerprint.length > CHUNK_BYTES_MAX as u64 {
             self.tell_ingest(cx, object);
@@ -251,8 +253,19 @@ impl Holder {
 
     /// Tells everybody whom it concerns how much is here.
     fn tell(&self, cx: &mut Context<'_>, object: ObjectId) {
-        self.tell_leader(cx, object);
+        self.report(cx, object);
         self.tell_ingest(cx, object);
+    }
+
+    /// Lets the leader know if an object is whole. An ingest that had to ask may have lost its batch.
+    fn report(&self, cx: &mut Context<'_>, object: ObjectId) {
+        let known = &self.objects[&object];
+        if let Some(ingest) = known.ingest.filter(|_| known.is_whole && known.is_batched) {
+            wholes::tell(cx, ingest, object);
+        }
+        if !known.is_batched || known.is_asked {
+            self.tell_leader(cx, object);
+        }
     }
 
     fn tell_ingest(&self, cx: &mut Context<'_>, object: ObjectId) {

@@ -15,8 +15,8 @@ use crate::group::forecast::config;
 use crate::image::store::layout::FILE_BLOCKS;
 use crate::image::store::slot::Slot;
 use crate::seam::io::{
-    Body, BufId, ChunkFileStart, Claim, CoreNote, CoreRoom, DiskError, DriveId, Effect, Extent, FileId, Input, Now,
-    Room, Scanned, View,
+    Body, BufId, ChunkFileStart, Claim, ClaimChange, CoreNote, CoreRoom, DiskError, DriveId, Effect, Extent, FileId,
+    Input, Now, Room, Scanned, View,
 };
 use crate::seam::limits::{LACKING_MAX, SWEEP_IMAGES_MAX, TICK_US};
 use crate::seam::start::{ShardConfig, ShardStart};
@@ -211,7 +211,7 @@ fn claims_beyond_the_queue_of_repairs_count_and_end_like_others() {
     let mut core = Core::new(&[]);
     core.claim(&lost);
     for slot in [lost[0], lost[LACKING_MAX + 4]] {
-        core.note(CoreNote::Free { image: slot.object.image, index: LogIndex(9) });
+        core.note(CoreNote::Applied(vec![ClaimChange::Freed(slot.object.image, LogIndex(9))]));
         core.ticks(1);
     }
     assert_eq!(core.shard.load().repairs, LACKING_MAX as u64 + 3);
@@ -242,7 +242,7 @@ fn move_on_a_full_disk_frees_the_original_after_its_copy_is_durable_and_its_read
 fn move_does_not_revive_a_chunk_that_was_freed_meanwhile() {
     let (mut core, moved) = moving();
     core.read(1);
-    core.note(CoreNote::Free { image: moved.object.image, index: LogIndex(9) });
+    core.note(CoreNote::Applied(vec![ClaimChange::Freed(moved.object.image, LogIndex(9))]));
     core.write();
     assert_eq!((core.fetch(&moved), core.stored()), (Some(Refusal::NotHeld), 2));
 }
@@ -278,7 +278,7 @@ fn bad_older_slot_of_an_unjudged_chunk_does_not_cost_the_younger_one() {
 fn full_core_names_one_with_room_and_half_of_the_node_is_kept_from_links() {
     let store = |core: &mut Core, leaves| {
         let ObjectId { image, fingerprint } = slot(1, 1, 0).object;
-        let message = PeerMessage::Store { image, fingerprint, offset: 0, crc32: 0, leaves };
+        let message = PeerMessage::Store { image, fingerprint, offset: 0, crc32: 0, leaves, is_batched: false };
         let body = Some(Body { buf: BufId(1), length: 10, crc32: 0, crc64: 1 });
         core.step(Input::Peer { from: Address::default(), incarnation: Incarnation(1), link: 0, message, body });
         core.take(|effect| match effect {

@@ -4,6 +4,8 @@
 //! client --Begin--> Intent to the leader      client --Chunk--> Store to each holder, in parallel
 //! leader: enough holders have the bytes and it is the image's turn --Ready--> Accepted
 //! ```
+//! Small images in company ask only when they have their copies, and together (`batching`).
+//!
 //! Nothing here is durable and nothing needs to be. If this core dies, the client continues at another one, and the holders say
 //! from where. Only the ingest drives an image: it repeats the intent, asks holders that are silent, and replaces those that
 //! are gone or very late (`rivals`). Whatever it cannot carry out for good becomes a record, so that the image never arrives later.
@@ -16,13 +18,14 @@ use std::collections::BTreeMap;
 use proto::client::{Begin, ChunkHead, ClientReply};
 use proto::discards::Discard;
 use proto::error::Refusal;
-use proto::ids::{Address, CoreId, ImageId, NodeId, ObjectId, RequestId};
-use proto::limits::RECEIVERS_MAX;
+use proto::ids::{Address, CoreId, Holder, ImageId, NodeId, ObjectId, RequestId};
+use proto::limits::{CHUNK_BYTES_MAX, RECEIVERS_MAX};
 use proto::links::{self, Origin};
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::ring::Member;
 use proto::versions::Version;
 
+use crate::image::batching::Batching;
 use crate::image::crowding::Crowding;
 use crate::image::detours::Detours;
 use crate::image::rivals::Rivals;
@@ -31,9 +34,10 @@ use crate::image::store::layout::chunk_length;
 use crate::seam::context::Context;
 use crate::seam::io::{Body, ConnId, Effect, Now};
 use crate::seam::limits::{
-    CROWDED_IDLE_US, DISPLACED_MAX, INGEST_UPLOADS_MAX, REPORT_US, RESEND_US, RIVAL_FACTOR, STALL_US, UPLOADS_A_CLIENT,
+    BATCH_COMPANY, CROWDED_IDLE_US, DISPLACED_MAX, INGEST_UPLOADS_MAX, REPORT_US, RESEND_US, RIVAL_FACTOR, STALL_US,
+    TICK_US, UPLOADS_A_CLIENT,
 };
-use crate::seam::mutant::Mutant;
+use crate::seam::mutant::{Mutant, sized};
 use crate::seam::requests::{Answer, Purpose};
 use crate::seam::stalls::Stalls;
 use crate::seam::view::{Fill, fill_of, next_with_room};
@@ -44,6 +48,7 @@ pub(crate) struct Ingest {
     uploads: BTreeMap<ImageId, Box<Passing>>,
     pulses_us: BTreeMap<ConnId, u64>, // when bytes of a slow client last arrived
     contact_us: u64,                  // when a leader was last heard
+    batching: Batching,
     rivals: Rivals,
     crowding: Crowding,
     detours: Detours,
@@ -68,6 +73,7 @@ struct Passing {
     is_withdrawn: bool,       // the leader was asked to refuse it: it has no targets any more
     turn_us: u64,             // since when it is the client's turn to send
     begun_us: u64,
+    is_batched: bool,         // its holders report here, and not to the leader
     is_spread: bool,          // its home lacks room, or falls behind
     rivalled: Option<NodeId>, // no target any more, but it still tells the leader when it has the bytes
 }
@@ -136,7 +142,8 @@ impl Ingest {
                 return; // The answer will come.
             }
             cx.requests.forget(known.request);
-            known.request = ask_leader(cx, &known.begin);
+            (known.request, known.is_batched) = (defer(cx, &known.begin), false);
+            known.announce(cx);
             return known.resume(cx);
         }
         if self.uploads.len() >= INGEST_UPLOADS_MAX || !cx.requests.has_room() {
@@ -155,10 +162,20 @@ impl Ingest {
         }
         // The leader must not hear of an input that this key may not touch.
         let without_input = fault.as_ref().map(|_| Begin { input: None, passes: false, output: 0, ..begin.clone() });
-        let (request, resumes) = (ask_leader(cx, without_input.as_ref().unwrap_or(&begin)), begin.resumes);
+        let (request, resumes) = (defer(cx, without_input.as_ref().unwrap_or(&begin)), begin.resumes);
         let inboxes = inboxes_of(cx, &begin);
         let is_spread = self.is_spread(cx, &inboxes.as_ref().unwrap_or(&begin.receivers)[0], &begin.sender);
         let received_end = if begin.passes { begin.fingerprint.length } else { 0 };
+        let is_batched = cx.view.enabled >= Version::BATCHES
+            && (begin.passes || begin.fingerprint.length <= CHUNK_BYTES_MAX as u64)
+            && self.uploads.len() >= sized(BATCH_COMPANY, 0)
+            && fault.is_none()
+            && !resumes;
+        if is_batched {
+            self.batching.add(ObjectId { image, fingerprint: begin.fingerprint }, request, !begin.passes);
+        } else {
+            cx.requests.send_deferred(cx.me, cx.now, request, cx.out);
+        }
         let mut passing = Passing {
             conn,
             displaced: Vec::new(),
@@ -176,6 +193,7 @@ impl Ingest {
             turn_us: cx.now.mono_us,
             begun_us: cx.now.mono_us,
             rivalled: None,
+            is_batched,
             is_spread,
         };
         if let Some((refusal, text)) = fault {
@@ -200,14 +218,14 @@ impl Ingest {
         {
             passing.received_end += u64::from(body.length);
             passing.turn_us = cx.now.mono_us;
-            let (fingerprint, crc32) = (passing.begin.fingerprint, body.crc32);
+            let (fingerprint, crc32, is_batched) = (passing.begin.fingerprint, body.crc32, passing.is_batched);
             let leaves = passing.receivers().iter().any(|name| links::is_remote(name));
             for target in &mut passing.targets {
                 target.news_us = cx.now.mono_us;
                 if target.stored_end >= offset {
                     target.owes_us = cx.now.mono_us;
                 }
-                let message = PeerMessage::Store { image, fingerprint, offset, crc32, leaves };
+                let message = PeerMessage::Store { image, fingerprint, offset, crc32, leaves, is_batched };
                 cx.send_body(Lane::Store, target.address, message, body);
             }
         } else {
@@ -219,6 +237,21 @@ impl Ingest {
     /// Bytes of a client are arriving slowly: it is not idle.
     pub fn on_pulse(&mut self, conn: ConnId, now: Now) {
         self.pulses_us.insert(conn, now.mono_us);
+    }
+
+    /// A holder has all bytes of these.
+    pub fn on_whole(&mut self, cx: &Context<'_>, holder: Holder, objects: &[ObjectId]) {
+        objects.iter().for_each(|object| self.batching.on_whole(holder, *object, cx.view.copies));
+    }
+
+    /// Another leader is known.
+    pub fn on_leader(&mut self, cx: &Context<'_>) {
+        self.batching.on_leader(cx);
+    }
+
+    /// All pending inputs were given.
+    pub fn turn(&mut self, cx: &mut Context<'_>) {
+        self.batching.turn(cx);
     }
 
     /// A holder says how much it has.
@@ -233,6 +266,8 @@ impl Ingest {
             self.rivals.on_progress(from.node, cx.now);
         }
         let Some(passing) = self.passing(object) else { return cx.discard(Discard::Outdated) };
+        // The image is late, or was here before and may be decided.
+        passing.announce(cx);
         let Some(target) = passing.targets.iter_mut().find(|target| target.address == from) else {
             return cx.discard(Discard::Outdated);
         };
@@ -426,7 +461,12 @@ impl Ingest {
             passing.recruit(cx, &self.rivals);
             passing.look_after(cx);
             passing.hurry(cx, &mut self.rivals);
+            // A slow sender should hear of a refusal before it has sent everything.
+            if passing.received_end < passing.begin.fingerprint.length && now_us >= passing.begun_us + TICK_US {
+                passing.announce(cx);
+            }
         }
+        self.batching.on_tick(cx);
     }
 
     /// Whether an image is placed by its id, and not at the home of its first receiver.
@@ -457,6 +497,11 @@ impl Passing {
     /// Those by whose homes it is placed.
     fn receivers(&self) -> &[String] {
         self.inboxes.as_ref().unwrap_or(&self.begin.receivers)
+    }
+
+    /// Asks the leader now, if that was left to a batch.
+    fn announce(&self, cx: &mut Context<'_>) {
+        cx.requests.send_deferred(cx.me, cx.now, self.request, cx.out);
     }
 
     /// What the client has uploaded.
@@ -731,7 +776,8 @@ fn inboxes_of(cx: &Context<'_>, begin: &Begin) -> Option<Vec<String>> {
     (!inboxes.is_empty()).then_some(inboxes)
 }
 
-fn ask_leader(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
+/// Opens the request for an image.
+fn defer(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
     let Begin { image, low_water, fingerprint, .. } = *begin;
     let (description, receivers) = (begin.description.clone(), begin.receivers.clone());
     let origin = begin.origin.map(|image| Origin { sender: begin.sender.clone(), image });
@@ -750,7 +796,7 @@ fn ask_leader(cx: &mut Context<'_>, begin: &Begin) -> RequestId {
         output: begin.output,
         witness: begin.witness,
     });
-    cx.requests.ask(cx.me, cx.now, Purpose::Image(ObjectId { image, fingerprint }), intent, cx.out)
+    cx.requests.defer(cx.now, Purpose::Image(ObjectId { image, fingerprint }), intent)
 }
 
 pub(super) const NO_LEADER: &str = "no leader: fewer than a majority of the voters can be reached";

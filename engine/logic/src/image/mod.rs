@@ -6,6 +6,7 @@
 //! | `rights`, `shares` | what each key allows, and how much of a core one client may take |
 //! | `strangers` | clients whose key is unknown wait until the node has caught up |
 //! | `ingest` | takes images from senders, feeds all holders, and asks the leader until the image is decided |
+//! | `batching` | which small images go to the leader together |
 //! | `rivals` | when a late holder's image is stored on another node, too |
 //! | `crowding`, `detours` | when a busy home's images are spread; which core stands in for a full one |
 //! | `holder` | stores bytes, and keeps them until the log says that nobody needs them |
@@ -13,6 +14,7 @@
 //! | `delivery` | sends images to connected receivers, in order; collects acknowledgements |
 //! | `relays` | which outboxes this core sends to other clusters |
 
+mod batching;
 pub(crate) mod clients;
 mod crowding;
 pub(crate) mod delivery;

@@ -677,13 +677,8 @@ pub enum CoreNote {
     View(Arc<View>),
     /// From core 0: records name this core as holder. At most `limits::CLAIMS_MAX`, in the order of their indexes.
     Claims(Vec<Claim>),
-    /// From core 0: this core need not keep the bytes for that record any more.
-    Free {
-        /// Which image.
-        image: ImageId,
-        /// The record.
-        index: LogIndex,
-    },
+    /// From core 0: what applied records mean for the bytes of this core, in their order. At most `limits::CLAIMS_MAX`.
+    Applied(Vec<ClaimChange>),
     /// From core 0: say when you can take more claims.
     ClaimsAsk,
     /// To core 0: the answer.
@@ -715,14 +710,6 @@ pub enum CoreNote {
     Finished {
         /// Which.
         images: Vec<ImageId>,
-    },
-    /// As `Free`, because this core's bytes were called lost. If they are there after all, they stay while they may
-    /// help.
-    Lost {
-        /// The image.
-        image: ImageId,
-        /// Its record.
-        index: LogIndex,
     },
     /// To `Unclaimed`: these are decided and damaged. A core that has one of them whole tells the leader.
     Wanted {
@@ -870,10 +857,23 @@ pub struct CoreReport {
     pub counts: Counts,
     /// What it has discarded.
     pub discards: Discards,
+    /// Frames to and from other nodes.
+    pub frames: u64,
     /// Uploads that make no progress (`stalls`).
     pub stalled_uploads: u64,
     /// The same for deliveries.
     pub stalled_deliveries: u64,
+}
+
+/// See `CoreNote::Applied`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClaimChange {
+    /// A record names this core as holder.
+    Begun(Claim),
+    /// This core need not keep the bytes for that record any more.
+    Freed(ImageId, LogIndex),
+    /// The same, because its bytes were called lost. If they are there after all, they stay while they may help.
+    Lost(ImageId, LogIndex),
 }
 
 /// A core's part of its node's drives.

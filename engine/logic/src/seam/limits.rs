@@ -86,6 +86,8 @@ pub const INGEST_UPLOADS_MAX: usize = 16_384;
 pub const CROWDED_IDLE_US: u64 = 10_000_000;
 /// Part of them that one client may have.
 pub const UPLOADS_A_CLIENT: usize = INGEST_UPLOADS_MAX / 4;
+/// A small image joins a batch if so many others pass through its core. With fewer, the further hop would not pay.
+pub const BATCH_COMPANY: usize = 2;
 /// Bytes of images that one client may have on their way through a core without being accepted.
 pub const UNACCEPTED_BYTES_MAX: u64 = 2 << 30;
 /// After this time a client may leave as many bytes unfinished again.

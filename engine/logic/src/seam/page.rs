@@ -148,7 +148,7 @@ impl<const N: usize> Page<N> {
         self.bytes.drain(at * self.stride..(at + 1) * self.stride);
         self.rows -= 1;
         if self.bytes.len() + SPARE_BYTES < self.bytes.capacity() / 4 * 3 {
-            *self = Page::pack(&self.unpack(), self.stamp);
+            self.bytes.shrink_to_fit();
         }
     }
 

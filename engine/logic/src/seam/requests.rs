@@ -71,6 +71,14 @@ struct Open {
     body: LeaderRequest,
     asked_us: u64,
     sent_us: u64,
+    is_sent: bool,
+}
+
+impl Open {
+    fn send(&mut self, me: Address, now: Now, request: RequestId, out: &mut Vec<Effect>) {
+        (self.sent_us, self.is_sent) = (now.mono_us, true);
+        out.push(send(me, request, self.body.clone()));
+    }
 }
 
 /// The open requests of one core.
@@ -116,10 +124,40 @@ impl Requests {
         body: LeaderRequest,
         out: &mut Vec<Effect>,
     ) -> RequestId {
-        let request = self.number();
-        out.push(send(me, request, body.clone()));
-        self.open.insert(request, Box::new(Open { purpose, body, asked_us: now.mono_us, sent_us: now.mono_us }));
+        let request = self.defer(now, purpose, body);
+        self.send_deferred(me, now, request, out);
         request
+    }
+
+    /// Opens a request that is to travel in a batch. It is sent alone whenever any other one would be repeated.
+    pub fn defer(&mut self, now: Now, purpose: Purpose, body: LeaderRequest) -> RequestId {
+        let (request, asked_us) = (self.number(), now.mono_us);
+        self.open.insert(request, Box::new(Open { purpose, body, asked_us, sent_us: asked_us, is_sent: false }));
+        request
+    }
+
+    /// Sends a request alone, unless it was sent before.
+    pub fn send_deferred(&mut self, me: Address, now: Now, request: RequestId, out: &mut Vec<Effect>) {
+        if let Some(open) = self.open.get_mut(&request).filter(|open| !open.is_sent) {
+            open.send(me, now, request, out);
+        }
+    }
+
+    /// The intent of an open request. It counts as sent.
+    pub fn for_batch(&mut self, now: Now, request: RequestId) -> Option<&Intent> {
+        let open = self.open.get_mut(&request)?;
+        (open.sent_us, open.is_sent) = (now.mono_us, true);
+        if let LeaderRequest::Intent(intent) = &open.body { Some(intent) } else { None }
+    }
+
+    /// Whether a request waits for its answer.
+    pub fn is_open(&self, request: RequestId) -> bool {
+        self.open.contains_key(&request)
+    }
+
+    /// Whether it is open, and was never sent.
+    pub fn is_deferred(&self, request: RequestId) -> bool {
+        self.open.get(&request).is_some_and(|open| !open.is_sent)
     }
 
     /// What an answered request was for, what it asked, and when; `None` if it was answered before or given up.
@@ -149,8 +187,7 @@ impl Requests {
         });
         for (&request, open) in &mut self.open {
             if now.mono_us >= open.sent_us + REQUEST_RETRY_US {
-                open.sent_us = now.mono_us;
-                out.push(send(me, request, open.body.clone()));
+                open.send(me, now, request, out);
             }
         }
         late
@@ -159,8 +196,7 @@ impl Requests {
     /// The leader changed: sends all requests again, since the old leader may have lost them.
     pub fn on_leader(&mut self, me: Address, now: Now, out: &mut Vec<Effect>) {
         for (&request, open) in &mut self.open {
-            open.sent_us = now.mono_us;
-            out.push(send(me, request, open.body.clone()));
+            open.send(me, now, request, out);
         }
     }
 }

@@ -111,6 +111,15 @@ impl<const K: usize, const N: usize> Table<K, N> {
         None
     }
 
+    /// Changes the other columns of a row that exists.
+    pub fn change(&mut self, key: [u64; K], change: impl FnOnce(&mut [u64; N])) {
+        let (_, page) = self.page_to_change(key);
+        let at = page.find(key).expect("the caller found it");
+        let mut row = page.row(at);
+        change(&mut row);
+        page.set(at, &row);
+    }
+
     pub fn remove(&mut self, key: [u64; K]) -> Option<[u64; N]> {
         let (&fence, page) = self.pages.range(..=key).next_back()?;
         let at = page.find(key).ok()?;

@@ -38,6 +38,7 @@ fn chunk(place: u64, bytes: &[u8]) -> PeerMessage {
         offset: place * CHUNK,
         crc32: crc32(bytes),
         leaves: false,
+        is_batched: false,
     }
 }
 

@@ -3,7 +3,8 @@
 //! All records of a turn go to raft in one batch. Everything here is only in memory: a new leader starts empty, and
 //! whoever waits for an answer asks again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
@@ -16,30 +17,36 @@ use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::pools::{InboxAction, InboxChange, InboxChanged};
 use proto::record::{Copies, Ready, RecordBody};
 use proto::ring::Member;
+use proto::runs::Run;
 use proto::terms::SignInStep;
 use proto::timelines::Witness;
 use proto::tracks::is_track;
 use proto::versions::Version;
 
 use crate::group::consensus::{Desk, LogRoom, ProposeError, Request, group_address};
+use crate::group::leader::answers::{Acceptances, Asker, answer, refuse, refuse_all};
 use crate::group::leader::full_there::FullThere;
+use crate::group::leader::runs::{Proposed, hardest_of};
 use crate::group::leader::tidying::Tidying;
 use crate::group::leader::trimming::Trimming;
-use crate::group::leader::undecided::{Asker, Undecided, answer_to};
+use crate::group::leader::undecided::{Undecided, answer_to};
 use crate::group::leader::workers::Workers;
 use crate::group::leader::yielders::Yielders;
 use crate::group::membership::revoking::revoked_by;
-use crate::group::state::{Outcome, State, text_of_pool, text_of_unknown};
+use crate::group::state::{Addressed, Outcome, State, text_of_pool, text_of_unknown};
 use crate::seam::io::{Effect, Now};
-use crate::seam::limits::{PENDING_MAX, PENDING_RESERVED, REQUEST_RETRY_US, RETURN_LAG_MAX, RING_PATIENCE_US};
+use crate::seam::limits::{PENDING_MAX, PENDING_RESERVED, REQUEST_RETRY_US, RETURN_LAG_MAX, RING_PATIENCE_US, TICK_US};
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
 
 /// Requests and records that the leader is working on.
 #[derive(Debug, Default)]
 pub(crate) struct Admission {
-    due: Vec<(Waiter, RecordBody)>,      // for the next `turn`
-    pending: BTreeMap<LogIndex, Waiter>, // proposed, not yet applied
+    due: Vec<(Waiter, RecordBody)>,        // for the next `turn`
+    pending: VecDeque<(LogIndex, Waiter)>, // proposed, not yet applied; ascending
+    riders: Vec<(Asker, RecordBody)>,      // they wait for other records, or for the next tick
+    riding_us: u64,                        // until when more images are expected
+    pub acceptances: Acceptances,
     undecided: Undecided,
     pub(super) full_there: FullThere,
     pub(super) trimming: Trimming,
@@ -53,13 +60,14 @@ pub(crate) struct Admission {
 }
 
 /// Who waits for a record, if anyone.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Waiter {
     term: Term, // set when proposed
     origin: Option<Asker>,
     key: Option<Box<KeyId>>, // that the record revokes, forgets or derives
     change: Option<Change>,
     forwards: Option<Box<u128>>, // the secret of the session whose progress is the answer
+    of_run: Option<Proposed>,
 }
 
 /// Records that must not be under way together: a node that is being admitted has no report that could keep the gate closed.
@@ -86,7 +94,7 @@ impl Desk for LeaderDesk<'_> {
     }
 
     fn refuse(&mut self, request: Request, refusal: Refusal, text: &str) {
-        refuse(self.out, (request.origin, request.request), refusal, text);
+        refuse_all(self.out, &request, refusal, text);
     }
 
     fn admit(&mut self, request: Request) {
@@ -102,12 +110,16 @@ impl Desk for LeaderDesk<'_> {
                 | LeaderRequest::ChangeHistory(_)
         );
         let room = if frees { PENDING_MAX } else { PENDING_MAX - PENDING_RESERVED };
-        let further = if let LeaderRequest::Forward(forwarding) = &request.body { forwarding.places.len() } else { 0 };
-        if self.admission.pending.len() + self.admission.due.len() + further >= room {
-            return refuse(self.out, asker, Refusal::Busy, "the leader has too many uncommitted records; try again");
+        let further = match &request.body {
+            LeaderRequest::Forward(forwarding) => forwarding.places.len(),
+            LeaderRequest::Batch { runs } => runs.iter().map(|run| 1 + run.further.len()).sum(),
+            _ => 0,
+        };
+        if self.admission.proposals() + further >= room {
+            return self.refuse(request, Refusal::Busy, "the leader has too many uncommitted records; try again");
         }
         if self.state.ring().members().is_empty() {
-            return refuse(self.out, asker, Refusal::NotReady, "the cluster is being formed");
+            return self.refuse(request, Refusal::NotReady, "the cluster is being formed");
         }
         match request.body {
             LeaderRequest::Register { ref name, .. }
@@ -146,13 +158,9 @@ impl Desk for LeaderDesk<'_> {
                 self.admission.propose(Some(asker), RecordBody::EndSession { session });
             }
             LeaderRequest::EndSession { .. } => answer(self.out, asker, LeaderAnswer::Noted),
-            LeaderRequest::Intent(Intent { image, .. }) | LeaderRequest::Withdraw { image, .. }
-                if image.session.0 > self.state.applied().0 =>
-            {
-                // Only a read barrier proves that there is no such session: this leader may be deposed.
-                self.admission.propose(Some(asker), RecordBody::Probe { payload: Vec::new() });
-            }
             LeaderRequest::Intent(intent) => self.want(asker, intent),
+            LeaderRequest::Batch { runs } => runs.into_iter().for_each(|run| self.want_run(asker.0, run)),
+            LeaderRequest::Withdraw { image, .. } if self.lags_behind(image) => self.mark(asker),
             LeaderRequest::Withdraw { image, low_water, fingerprint, refusal, text, key } => {
                 let (description, receivers) = Default::default();
                 if key.is_some_and(|key| !self.state.sessions().is_key_of(image.session, key)) {
@@ -185,11 +193,14 @@ impl Desk for LeaderDesk<'_> {
                 self.refuse_image(asker, intent, refusal, text);
             }
             LeaderRequest::Ack { upto } => {
-                if self.state.inboxes().acks_are_news(&upto) {
-                    self.admission.propose(Some(asker), RecordBody::Acked { upto });
-                } else {
+                if !self.state.inboxes().acks_are_news(&upto) {
                     let upto = self.state.inboxes().acked(&upto);
                     answer(self.out, asker, LeaderAnswer::Acked { upto });
+                } else if self.now.mono_us < self.admission.riding_us {
+                    // A round of the log for it alone would hold up the next batch.
+                    self.admission.riders.push((asker, RecordBody::Acked { upto }));
+                } else {
+                    self.admission.propose(Some(asker), RecordBody::Acked { upto });
                 }
             }
             LeaderRequest::Probe { payload } => self.admission.propose(Some(asker), RecordBody::Probe { payload }),
@@ -264,42 +275,94 @@ impl Desk for LeaderDesk<'_> {
 
 pub(super) const TEXT_OF_RESTORED: &str =
     "that place does not have the image that was read there: the cluster was restored from an older copy";
+const TEXT_OF_CROWDED: &str = "the leader has too many images under way; try again";
 const TEXT_OF_OTHERS: &str = "the image is in the session of another sender";
 
 impl LeaderDesk<'_> {
+    /// Whether the image's session may be in a log that this node does not know: it may be deposed.
+    fn lags_behind(&self, image: ImageId) -> bool {
+        image.session.0 > self.state.applied().0
+    }
+
+    /// Sets a read barrier, which alone proves that there is no such session.
+    fn mark(&mut self, asker: Asker) {
+        self.admission.propose(Some(asker), RecordBody::Probe { payload: Vec::new() });
+    }
+
+    /// An ingest wants images accepted that have their copies.
+    fn want_run(&mut self, origin: Address, run: Run) {
+        let (state, now, last) = (self.state, self.now, run.last());
+        self.admission.riding_us = now.mono_us + TICK_US;
+        // Routes choose for each image.
+        let inboxes = hardest_of(state, &run).and_then(|hardest| {
+            self.judge(&hardest).ok().filter(|addressed| addressed.routed.is_none()).map(|addressed| addressed.inboxes)
+        });
+        let low_water = inboxes.as_ref().and_then(|_| self.admission.undecided.take_turn(state, &run.intent, last));
+        let (shared, images) = run.into_images();
+        let Some((inboxes, low_water)) = inboxes.zip(low_water) else {
+            for (image, own) in images {
+                self.want((origin, own.request), own.intent(image, &shared));
+                if self.admission.undecided.is_wanted(image) {
+                    self.admission.note_holders(state, image, own.fingerprint, &own.holders, now.mono_us);
+                }
+            }
+            return;
+        };
+        let shared = Arc::new(shared);
+        for (image, own) in images {
+            let origin = Some((origin, own.request));
+            let proposed = Proposed { image, own, shared: Arc::clone(&shared), admitted_us: now.mono_us };
+            let record = RecordBody::Ready(proposed.record(low_water, &inboxes));
+            self.admission.due.push((Waiter { origin, of_run: Some(proposed), ..Waiter::default() }, record));
+        }
+        // Later images may have come first.
+        self.admission.advance(state, last.session);
+    }
+
+    /// Who gets an open image, or why it is refused for good.
+    fn judge<'i>(&mut self, intent: &'i Intent) -> Result<Addressed<'i>, (Refusal, String)> {
+        let bytes_max = self.state.cluster().image_bytes_max();
+        if intent.fingerprint.length > bytes_max {
+            return Err((Refusal::ImageTooLarge, format!("this cluster accepts images up to {bytes_max} bytes")));
+        }
+        let addressed = self.state.address(intent)?;
+        if let Some(fault) = self.fault_of_inboxes(intent, &addressed.inboxes) {
+            return Err(fault);
+        }
+        if !self.admission.undecided.is_wanted(intent.image)
+            && let Some(name) = self.admission.full_there.find(&addressed.names, self.now.mono_us)
+        {
+            return Err((
+                Refusal::NoSpace,
+                format!("too much waits for {name:?} in its cluster: it must receive some"),
+            ));
+        }
+        Ok(addressed)
+    }
+
     /// An ingest wants an image accepted.
     fn want(&mut self, asker: Asker, intent: Intent) {
         let (state, image) = (self.state, intent.image);
+        if self.lags_behind(image) {
+            return self.mark(asker);
+        }
         if !state.sessions().is_key_of(image.session, intent.key) {
             return refuse(self.out, asker, Refusal::NotPermitted, TEXT_OF_OTHERS);
         }
         if let Some(known) = answer_to(state, &intent, None) {
             return answer(self.out, asker, known);
         }
-        if intent.fingerprint.length > state.cluster().image_bytes_max() {
-            let text = format!("this cluster accepts images up to {} bytes", state.cluster().image_bytes_max());
-            return self.refuse_image(asker, intent, Refusal::ImageTooLarge, text);
-        }
-        let addressed = match state.address(&intent) {
+        let addressed = match self.judge(&intent) {
             Ok(addressed) => addressed,
             Err((refusal, text)) => return self.refuse_image(asker, intent, refusal, text),
         };
-        if let Some((refusal, text)) = self.fault_of_inboxes(&intent, &addressed.inboxes) {
-            return self.refuse_image(asker, intent, refusal, text);
-        }
-        if !self.admission.undecided.is_wanted(image)
-            && let Some(name) = self.admission.full_there.find(&addressed.names, self.now.mono_us)
-        {
-            let text = format!("too much waits for {name:?} in its cluster: it must receive some");
-            return self.refuse_image(asker, intent, Refusal::NoSpace, text);
-        }
         if state.sessions().is_of_link(image.session) != intent.origin.is_some() {
             let text = "only images that come over a link name another cluster's image";
             return refuse(self.out, asker, Refusal::BadRequest, text);
         }
         let choice = addressed.into_choice();
         if !self.admission.undecided.want(state, asker, intent, choice, self.now.mono_us) {
-            return refuse(self.out, asker, Refusal::Busy, "the leader has too many images under way; try again");
+            return refuse(self.out, asker, Refusal::Busy, TEXT_OF_CROWDED);
         }
         self.admission.advance(state, image.session);
     }
@@ -455,7 +518,7 @@ impl Admission {
             RecordBody::Timeline { .. } => Some(Change::Timeline),
             _ => None,
         };
-        self.due.push((Waiter { term: Term(0), origin: asker, key, change, forwards: None }, body));
+        self.due.push((Waiter { origin: asker, key, change, ..Waiter::default() }, body));
     }
 
     /// Proposes a timeline before all other records of this turn, unless one is under way.
@@ -478,7 +541,7 @@ impl Admission {
 
     /// Opens a session, or finds it again, and then tells how far it has forwarded.
     pub fn propose_progress(&mut self, asker: Asker, sender: String, key: u128) {
-        let waiter = Waiter { term: Term(0), origin: Some(asker), key: None, change: None, forwards: Some(key.into()) };
+        let waiter = Waiter { origin: Some(asker), forwards: Some(key.into()), ..Waiter::default() };
         self.due.push((waiter, RecordBody::OpenSession { sender, key }));
     }
 
@@ -497,7 +560,7 @@ impl Admission {
 
     /// Those of all records that are not applied yet.
     fn waiters(&self) -> impl Iterator<Item = &Waiter> {
-        self.pending.values().chain(self.due.iter().map(|(waiter, _)| waiter))
+        self.pending.iter().map(|(_, waiter)| waiter).chain(self.due.iter().map(|(waiter, _)| waiter))
     }
 
     /// The keys that are revoked, forgotten or derived by records that are not applied yet. Signing in can forget a revoked token
@@ -519,6 +582,15 @@ impl Admission {
         self.propose(None, change);
     }
 
+    /// Records that are not applied yet.
+    fn proposals(&self) -> usize {
+        self.pending.len() + self.due.len() + self.riders.len()
+    }
+
+    fn propose_riders(&mut self) {
+        std::mem::take(&mut self.riders).into_iter().for_each(|(asker, body)| self.propose(Some(asker), body));
+    }
+
     /// Whether records wait for `turn`.
     pub fn has_due(&self) -> bool {
         !self.due.is_empty()
@@ -532,6 +604,9 @@ impl Admission {
         room: LogRoom,
         propose: impl FnOnce(Vec<RecordBody>) -> Result<(Term, LogIndex), ProposeError>,
     ) {
+        if self.has_due() {
+            self.propose_riders();
+        }
         let fits = |(_, body): &mut (Waiter, RecordBody)| room == LogRoom::Enough || may_use_reserve(body);
         let (refusal, text) = match room {
             LogRoom::ReserveForLong => (Refusal::NoSpace, "the leader's disk is full: free space on it"),
@@ -549,9 +624,10 @@ impl Admission {
             (0..).zip(&bodies).filter_map(|(position, body)| Some((position, image_of(body)?))).collect();
         match propose(bodies) {
             Ok((term, first)) => {
-                for (position, waiter) in waiters.into_iter().enumerate() {
-                    self.pending.insert(LogIndex(first.0 + position as u64), Waiter { term, ..waiter });
-                }
+                // Those of a former term were replaced.
+                self.pending.truncate(self.pending.partition_point(|(index, _)| *index < first));
+                let waiters = waiters.into_iter().map(|waiter| Waiter { term, ..waiter });
+                self.pending.extend((first.0..).map(LogIndex).zip(waiters));
                 if Mutant::AcceptBeforeCommit.is_planted() {
                     accept_before_commit(&mut self.undecided, out, first, &images);
                 }
@@ -571,7 +647,13 @@ impl Admission {
 
     /// Who waits for the record at `index`.
     pub fn asker_of(&self, index: LogIndex) -> Option<Address> {
-        self.pending.get(&index)?.origin.map(|(asker, _)| asker)
+        self.pending
+            .iter()
+            .find(|(at, _)| *at >= index)
+            .filter(|(at, _)| *at == index)?
+            .1
+            .origin
+            .map(|(asker, _)| asker)
     }
 
     /// The entry at `index` was applied: answers whoever asked for it.
@@ -584,8 +666,16 @@ impl Admission {
         term: Term,
         outcome: &Outcome,
     ) -> Option<(Asker, InboxChanged)> {
-        let waiter = self.pending.remove(&index)?;
+        while self.pending.pop_front_if(|(at, _)| *at < index).is_some() {}
+        let (_, waiter) = self.pending.pop_front_if(|(at, _)| *at == index)?;
         let asker = waiter.origin?;
+        if let Some(proposed) = waiter.of_run.filter(|_| waiter.term == term || Mutant::AnswerByIndex.is_planted()) {
+            match outcome {
+                Outcome::Ready(_) => self.acceptances.add(state, asker, index, &proposed.own.holders),
+                _ => self.take_apart(out, state, asker, &proposed),
+            }
+            return None;
+        }
         let refused = |refusal, text: &str| LeaderAnswer::Refused { refusal, text: text.to_owned() };
         let body = match outcome {
             _ if waiter.term != term && !Mutant::AnswerByIndex.is_planted() => {
@@ -623,6 +713,25 @@ impl Admission {
         None
     }
 
+    /// The record of an image of a run has not accepted it. From now on it is like one that came alone.
+    fn take_apart(&mut self, out: &mut Vec<Effect>, state: &State, asker: Asker, proposed: &Proposed) {
+        let Proposed { image, ref own, ref shared, admitted_us } = *proposed;
+        let intent = own.intent(image, shared);
+        if let Some(known) = answer_to(state, &intent, None) {
+            answer(out, asker, known);
+        } else if self.undecided.want(state, asker, intent, None, admitted_us) {
+            self.note_holders(state, image, own.fingerprint, &own.holders, admitted_us);
+        } else {
+            refuse(out, asker, Refusal::Busy, TEXT_OF_CROWDED);
+        }
+    }
+
+    /// An ingest says who has all bytes of an image that it wants.
+    fn note_holders(&mut self, state: &State, image: ImageId, bytes: Fingerprint, holders: &[Holder], now_us: u64) {
+        holders.iter().for_each(|holder| _ = self.undecided.on_stored(image, bytes, *holder, now_us));
+        self.advance(state, image.session);
+    }
+
     /// Proposes the images of a session whose turn it is.
     pub fn advance(&mut self, state: &State, session: SessionId) {
         let mut records = Vec::new();
@@ -647,7 +756,7 @@ impl Admission {
         if state.is_decided(image) {
             let lost = state.images().lost_record_of(image);
             let found = lost.filter(|&index| state.images().image_at(index) == Some((image, fingerprint)));
-            let has_room = self.pending.len() + self.due.len() < PENDING_MAX - PENDING_RESERVED;
+            let has_room = self.proposals() < PENDING_MAX - PENDING_RESERVED;
             // Otherwise the core tells again.
             if let Some(index) = found.filter(|_| has_room && state.enabled() >= Version::TIMELINES) {
                 self.propose(None, RecordBody::Found(Copies { holder, records: vec![index] }));
@@ -664,10 +773,12 @@ impl Admission {
         let Some(image) = image_of(record) else { return };
         if *outcome == Outcome::Ignored && !state.is_decided(image) {
             self.undecided.on_ignored(image);
+        } else if self.undecided.count() == 0 {
+            return;
         } else {
             let reason = if let RecordBody::Refused { text, .. } = record { Some(text.as_str()) } else { None };
             for (asker, decided) in self.undecided.on_decided(state, image, reason) {
-                answer(out, asker, decided);
+                self.acceptances.answer(out, state, asker, decided);
             }
             // The record may be one of an earlier leader.
             self.undecided.followers_of(image).into_iter().for_each(|session| self.advance(state, session));
@@ -683,8 +794,9 @@ impl Admission {
         }
     }
 
-    /// Forgets images that nobody asks for, and refuses those that others wait for.
+    /// A tick: forgets images that nobody asks for, and refuses those that others wait for.
     pub fn look_after(&mut self, state: &State, now: Now) {
+        self.propose_riders();
         if now.mono_us < self.look_us {
             return;
         }
@@ -700,7 +812,7 @@ impl Admission {
 
     /// Adds the figures of the leader.
     pub fn load(&self, load: Load) -> Load {
-        Load { pending: (self.pending.len() + self.due.len()) as u64, undecided: self.undecided.count() as u64, ..load }
+        Load { pending: self.proposals() as u64, undecided: self.undecided.count() as u64, ..load }
     }
 
     /// A new life of that node was proposed. Holders of an older one no longer count.
@@ -759,14 +871,6 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         RecordBody::SignIn(sign_in) => sign_in.step == SignInStep::End,
         _ => body.is_mark(),
     }
-}
-
-pub(super) fn answer(out: &mut Vec<Effect>, (to, request): Asker, body: LeaderAnswer) {
-    out.push(Effect::Send { to, lane: Lane::Control, message: PeerMessage::Answer { request, body }, body: None });
-}
-
-pub(super) fn refuse(out: &mut Vec<Effect>, asker: Asker, refusal: Refusal, text: &str) {
-    answer(out, asker, LeaderAnswer::Refused { refusal, text: text.to_owned() });
 }
 
 /// The image that a record decides.

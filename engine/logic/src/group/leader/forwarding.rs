@@ -6,8 +6,8 @@ use proto::ids::InboxSeq;
 use proto::peer::LeaderAnswer;
 use proto::record::RecordBody;
 
-use super::admission::{LeaderDesk, answer};
-use crate::group::leader::undecided::Asker;
+use super::admission::LeaderDesk;
+use super::answers::{Asker, answer};
 use crate::seam::mutant::Mutant;
 
 impl LeaderDesk<'_> {

@@ -15,8 +15,8 @@ use proto::timelines::Witness;
 use proto::versions::Version;
 use proto::workers::WorkerFacts;
 
-use super::admission::{Admission, LeaderDesk, TEXT_OF_RESTORED, answer, refuse};
-use crate::group::leader::undecided::Asker;
+use super::admission::{Admission, LeaderDesk, TEXT_OF_RESTORED};
+use super::answers::{Asker, answer, refuse};
 use crate::group::leader::workers::Idle;
 use crate::group::state::{Outcome, State};
 use crate::seam::io::{Effect, Now};

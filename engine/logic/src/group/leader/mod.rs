@@ -6,6 +6,7 @@
 //! | file | decides |
 //! |---|---|
 //! | `admission`, `undecided` | judges requests and turns them into records; images that wait for their bytes or their turn |
+//! | `runs`, `answers` | images of a batch that need not wait; one answer for many |
 //! | `inboxes`, `tidying` | judges changes of inboxes; when leases end and limits delete images |
 //! | `workers`, `roster` | workers that wait for an image; how well each does |
 //! | `forwarding`, `trimming` | judges forwards; when history is trimmed, and gives way to new images |
@@ -15,11 +16,13 @@
 //! | `voting` | who should vote, and the next step towards that |
 
 pub mod admission;
+pub mod answers;
 mod copying;
 mod forwarding;
 mod full_there;
 mod inboxes;
 mod roster;
+mod runs;
 mod slowness;
 mod tidying;
 mod trimming;
@@ -29,7 +32,7 @@ mod workers;
 mod yielders;
 
 use proto::checksum::crc64;
-use proto::codec::encode_record;
+use proto::codec::{Encoder, encode_record_with};
 use proto::ids::{Address, Incarnation, LogIndex, NodeId, Term};
 use proto::limits::NODES_MAX;
 use proto::members::Leaving;
@@ -117,7 +120,8 @@ impl Duties {
             if Mutant::DeliverBeforeReady.is_planted() {
                 shown.extend(records.clone());
             }
-            let batch = records.map(|record| encode_record(&record)).collect();
+            let mut encoder = Encoder::new();
+            let batch = records.map(|record| encode_record_with(&mut encoder, &record).to_vec()).collect();
             manager.propose(batch, room).map(|proposed| (proposed.term, proposed.first))
         });
         shown

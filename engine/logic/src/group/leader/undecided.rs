@@ -12,18 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::description::Description;
 use proto::error::Refusal;
-use proto::ids::{Address, Fingerprint, Holder, ImageId, RequestId, Sequence, SessionId};
+use proto::ids::{Fingerprint, Holder, ImageId, Sequence, SessionId};
 use proto::peer::{Intent, LeaderAnswer};
 use proto::record::{Ready, RecordBody};
 use proto::routes::TEXT_OF_UNROUTED;
 use proto::versions::Version;
 
+use crate::group::leader::answers::Asker;
 use crate::group::state::{Addressed, Standing, State, content_of, earlier_content_of, with_input};
 use crate::seam::limits::{INTENT_GONE_US, INTENTS_AN_IMAGE, UNDECIDED_MAX, WITHDRAW_AFTER_US};
 use crate::seam::mutant::Mutant;
-
-/// Who waits for an answer.
-pub(super) type Asker = (Address, RequestId);
 
 /// See the top of this file.
 #[derive(Debug, Default)]
@@ -118,6 +116,19 @@ impl Undecided {
             open.holders.push((fingerprint, holder));
         }
         true
+    }
+
+    /// Counts the images from `first` to `last` as proposed, if it is their turn and nothing else is known of them.
+    /// Returns the low-water mark for their records.
+    pub fn take_turn(&mut self, state: &State, first: &Intent, last: ImageId) -> Option<Sequence> {
+        let next = state.sessions().next_of(last.session)?;
+        let queue = self.queues.entry(last.session).or_default();
+        queue.low_water = queue.low_water.max(first.low_water);
+        let is_turn = queue.next.max(next).max(queue.low_water) == first.image.sequence;
+        (is_turn && self.images.range(first.image..=last).next().is_none()).then(|| {
+            (queue.next, queue.stuck_us) = (Sequence(last.sequence.0.saturating_add(1)), 0);
+            queue.low_water
+        })
     }
 
     /// Whether an ingest asks for the image, as far as is known.
@@ -218,14 +229,17 @@ impl Undecided {
         self.images
             .retain(|_, open| !open.wanted.is_empty() || open.is_proposed || now_us < open.heard_us + INTENT_GONE_US);
         let sessions: BTreeSet<SessionId> = self.images.keys().map(|image| image.session).collect();
-        self.queues.retain(|session, _| sessions.contains(session));
+        let has_proposals =
+            |session, queue: &Queue| state.sessions().next_of(session).is_some_and(|next| next < queue.next);
+        self.queues.retain(|session, queue| sessions.contains(session) || has_proposals(*session, queue));
         let wanted = self.images.values().flat_map(|open| &open.wanted);
         self.followers =
             wanted.filter_map(|wanted| Some((wanted.intent.after?, wanted.intent.image.session))).collect();
         let mut stuck = Vec::new();
         for (&session, queue) in &mut self.queues {
             let next = ImageId { session, sequence: queue.next.max(queue.low_water) };
-            let is_open = state.sessions().next_of(session).is_some()
+            let is_open = sessions.contains(&session)
+                && state.sessions().next_of(session).is_some()
                 && !state.is_decided(next)
                 && !state.sessions().is_of_link(session);
             if !is_open || self.images.get(&next).is_some_and(|open| !open.wanted.is_empty() || open.is_proposed) {

@@ -9,8 +9,8 @@ use proto::ids::InboxId;
 use proto::pools::{InboxChange, PLACES_MAX};
 use proto::workers::WorkerFacts;
 
+use super::answers::Asker;
 use super::roster::Roster;
-use super::undecided::Asker;
 use crate::group::state::State;
 use crate::seam::limits::{IDLE_LAPSE_US, IDLE_WORKERS_MAX};
 

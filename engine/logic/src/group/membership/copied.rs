@@ -43,10 +43,12 @@ impl Copied {
 
     /// A client of this node must not finish places while they may be those of a lost past.
     pub fn refusal_of(&self, request: &LeaderRequest) -> Option<(Refusal, String)> {
-        let names_places = matches!(
-            request,
-            LeaderRequest::Drop(..) | LeaderRequest::ChangeInbox(..) | LeaderRequest::ChangeHistory(_)
-        ) || matches!(request, LeaderRequest::Intent(intent) if intent.input.is_some());
+        let names_places = match request {
+            LeaderRequest::Drop(..) | LeaderRequest::ChangeInbox(..) | LeaderRequest::ChangeHistory(_) => true,
+            LeaderRequest::Intent(intent) => intent.input.is_some(),
+            LeaderRequest::Batch { runs } => runs.iter().any(|run| run.intent.input.is_some()),
+            _ => false,
+        };
         (names_places && self.is_unsettled())
             .then(|| (Refusal::NoLeader, "this node was copied, and has had no leader since".to_owned()))
     }

@@ -98,6 +98,7 @@ impl Gate {
         if matches!(
             request,
             LeaderRequest::ChangeInbox(..)
+                | LeaderRequest::Batch { .. }
                 | LeaderRequest::Postpone(_)
                 | LeaderRequest::ChangeHistory(_)
                 | LeaderRequest::Forward(_)

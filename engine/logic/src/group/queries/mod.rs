@@ -18,7 +18,7 @@ pub mod status;
 mod subscriptions;
 mod watches;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto::class::Freshness;
@@ -50,6 +50,7 @@ pub(super) struct Queries {
     receipts: Receipts,
     subscriptions: Subscriptions,
     watches: Watches,
+    fresh: BTreeSet<InboxId>, // they have new images, which nobody was told yet
     pub idle_workers: Option<BTreeMap<InboxId, u64>>, // of each pool, while this node leads
 }
 
@@ -98,8 +99,7 @@ impl Queries {
     /// A record was applied.
     pub fn on_applied(&mut self, cx: &mut Context<'_>, state: &State, outcome: &Outcome) {
         if let Some(fresh) = outcome.accepted() {
-            self.subscriptions.on_fresh(state, fresh, cx.out);
-            self.wake(cx, state, fresh.iter().copied());
+            self.fresh.extend(fresh);
         } else if let Outcome::Lost(_, Some(inbox)) = outcome {
             self.subscriptions.on_fresh(state, &[*inbox], cx.out);
             self.wake(cx, state, [*inbox]);
@@ -129,6 +129,14 @@ impl Queries {
             self.wake(cx, state, acked.iter().map(|(inbox, _)| *inbox));
         }
         self.receipts.on_freed(cx, state, outcome.freed());
+    }
+
+    /// Serves those who wait for the images that were just accepted. Returns their inboxes.
+    pub fn tell_fresh(&mut self, cx: &mut Context<'_>, state: &State) -> Vec<InboxId> {
+        let fresh = Vec::from_iter(std::mem::take(&mut self.fresh));
+        self.subscriptions.on_fresh(state, &fresh, cx.out);
+        self.wake(cx, state, fresh.iter().copied());
+        fresh
     }
 
     /// A snapshot has replaced the state.

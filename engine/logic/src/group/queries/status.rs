@@ -184,6 +184,9 @@ fn add_faults(condition: &mut Condition, report: &CoreReport) {
     condition.stalled_uploads += report.stalled_uploads;
     condition.stalled_deliveries += report.stalled_deliveries;
     condition.discarded.merge(&report.discards);
+    if report.status.core == CoreId(0) {
+        condition.frames = report.frames;
+    }
     condition.unreadable += store.unreadable;
     condition.stranded += store.stranded;
     for drive in &store.failed_drives {

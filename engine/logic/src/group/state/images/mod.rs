@@ -244,7 +244,12 @@ impl Images {
 
     /// The image waits in one inbox less. Returns its length.
     pub(crate) fn end_wait(&mut self, index: LogIndex, freed: &mut Vec<Freed>) -> u64 {
-        let ready = self.change(index, |row| row[LEFT] -= 1);
+        let mut ready = self.at(index);
+        ready.left -= 1;
+        // Writing a row that is about to go would often have its whole page packed anew.
+        if self.is_used(index, &ready) {
+            self.change(index, |row| row[LEFT] -= 1);
+        }
         let is_freed_early = Mutant::FreeAtFirstAck.is_planted()
             || ready.left == 0
                 && if ready.kept > 0 { Mutant::FreeWhileRetained } else { Mutant::FreeWhileForwarded }.is_planted();
@@ -271,7 +276,7 @@ impl Images {
 
     /// Removes a row that no inbox and no forward needs, and then its owner likewise. Returns whether it did.
     pub(crate) fn remove_if_unused(&mut self, index: LogIndex, ready: &Image, freed: &mut Vec<Freed>) -> bool {
-        if ready.left + ready.kept > 0 || self.forwards_of(index).next().is_some() {
+        if self.is_used(index, ready) {
             return false;
         }
         let row = self.table.remove([index.0]).expect("the caller looked at it");
@@ -387,6 +392,10 @@ impl Images {
             self.link(&new, true);
         }
         self.decode(new)
+    }
+
+    fn is_used(&self, index: LogIndex, ready: &Image) -> bool {
+        ready.left + ready.kept > 0 || self.forwards_of(index).next().is_some()
     }
 
     fn owner_row(&self, row: ImageRow) -> ImageRow {

@@ -34,6 +34,7 @@ use crate::seam::page::Page;
 use crate::seam::table::Table;
 
 const SENDER: usize = 1;
+const NEXT: usize = 5;
 
 /// How long a session is kept unless its sender ends it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -160,7 +161,24 @@ impl Sessions {
         fingerprint: Fingerprint,
         content: Option<u64>,
     ) -> Result<Option<LogIndex>, Refusal> {
-        let session = self.get(image.session).ok_or(Refusal::SessionUnknown)?;
+        self.accepted_in(
+            &self.get(image.session).ok_or(Refusal::SessionUnknown)?,
+            image,
+            low_water,
+            fingerprint,
+            content,
+        )
+    }
+
+    /// The same, in a session that was read before.
+    pub(crate) fn accepted_in(
+        &self,
+        session: &SessionItem,
+        image: ImageId,
+        low_water: Sequence,
+        fingerprint: Fingerprint,
+        content: Option<u64>,
+    ) -> Result<Option<LogIndex>, Refusal> {
         let low_water = session.low_water.max(low_water);
         if image.sequence < low_water {
             return Err(Refusal::AlreadyFinished);
@@ -201,21 +219,25 @@ impl Sessions {
         Outcome::SessionOpened(session, first, Sequence(0))
     }
 
-    /// Notes that a record used a session. Returns whether it is open.
-    pub(crate) fn touch(&mut self, id: SessionId, low_water: Sequence, log_ms: u64) -> bool {
-        let Some(session) = self.get(id) else { return false };
-        if session.used_ms != log_ms || session.low_water < low_water {
-            self.update(SessionItem { used_ms: log_ms, low_water: session.low_water.max(low_water), ..session });
+    /// Notes that a record used a session, and returns that if it is open. Only the first record of a run writes.
+    pub(crate) fn touch(&mut self, id: SessionId, low_water: Sequence, log_ms: u64) -> Option<SessionItem> {
+        let session = self.get(id)?;
+        if session.used_ms == log_ms && session.low_water >= low_water {
+            return Some(session);
         }
-        true
+        Some(self.update(SessionItem { used_ms: log_ms, low_water: session.low_water.max(low_water), ..session }))
     }
 
-    /// Decides an image of an open session. Returns the sender.
-    pub(crate) fn decide(&mut self, decided: &ImageItem) -> Arc<str> {
-        let session = self.get(decided.image.session).expect("the caller touched it");
+    /// Decides an image of a session that was just touched.
+    pub(crate) fn decide(&mut self, session: &SessionItem, decided: &ImageItem) {
         self.insert_decision(decided);
-        self.update(session.clone());
-        session.sender
+        if decided.image.sequence == session.next {
+            let mut next = Sequence(session.next.0 + 1);
+            while self.decisions.get([session.session.0, next.0]).is_some() {
+                next.0 += 1;
+            }
+            self.table.change([session.session.0], |row| row[NEXT] = next.0);
+        }
     }
 
     /// Accepts a forward. Only the last decision is kept, and its content is the count.
@@ -228,11 +250,11 @@ impl Sessions {
 
     /// Applies `RecordBody::Refused`.
     pub(crate) fn refuse(&mut self, refused: &ImageItem, low_water: Sequence, log_ms: u64) -> Outcome {
-        self.touch(refused.image.session, low_water, log_ms);
-        if self.accepted(refused.image, low_water, refused.fingerprint, None) != Ok(None) {
+        let Some(session) = self.touch(refused.image.session, low_water, log_ms) else { return Outcome::Ignored };
+        if self.accepted_in(&session, refused.image, low_water, refused.fingerprint, None) != Ok(None) {
             return Outcome::Ignored;
         }
-        self.decide(refused);
+        self.decide(&session, refused);
         Outcome::Refused
     }
 
@@ -360,7 +382,7 @@ impl Sessions {
     }
 
     /// Stores the marks and the last use of a session, and forgets its finished images.
-    fn update(&mut self, mut session: SessionItem) {
+    fn update(&mut self, mut session: SessionItem) -> SessionItem {
         let id = session.session.0;
         let row = self.table.get([id]).expect("the caller found it");
         let before = self.decode(row);
@@ -376,6 +398,7 @@ impl Sessions {
             self.by_use.remove(use_of(&before));
         }
         self.table.insert(encode(&session, row[SENDER]));
+        session
     }
 
     fn insert_decision(&mut self, item: &ImageItem) {

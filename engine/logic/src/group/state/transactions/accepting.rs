@@ -75,10 +75,10 @@ impl State {
     /// Applies `RecordBody::Ready`. If it does not count, nothing is accepted, and the leader tries again.
     pub(crate) fn make_ready(&mut self, index: LogIndex, record: &Ready) -> Outcome {
         let &Ready { image, fingerprint, .. } = record;
-        if !self.sessions.touch(image.session, record.low_water, self.log_time_ms) {
+        let Some(session) = self.sessions.touch(image.session, record.low_water, self.log_time_ms) else {
             return Outcome::Ignored;
-        }
-        if !self.counts_now(record) {
+        };
+        if !self.counts_now(record, &session) {
             if let Some(input) = record.input.filter(|_| Mutant::InputWithoutResult.is_planted()) {
                 self.finish(input, &mut Vec::new());
             }
@@ -91,7 +91,7 @@ impl State {
         let upload = self.upload_of(record, content);
         let refusal = self.refusal_of(record, input, upload.as_ref());
         let content = if refusal.is_some() { 0 } else { content };
-        let sender = self.sessions.decide(&ImageItem { image, fingerprint, content, index, refusal });
+        self.sessions.decide(&session, &ImageItem { image, fingerprint, content, index, refusal });
         if let Some(upload) = upload.filter(|_| matches!(refusal, None | Some(Refusal::Repeated))) {
             self.deduplication.note(&upload, now);
         }
@@ -99,7 +99,7 @@ impl State {
             return Outcome::Refused;
         }
         // Before the input is finished, which would free the bytes that it may share.
-        let queues = self.accept(index, record, &sender, input);
+        let queues = self.accept(index, record, &session.sender, input);
         let Some(place) = record.input else { return Outcome::Ready(queues) };
         let mut freed = Vec::new();
         if input.is_some_and(|input| !self.images.is_erased(input)) {
@@ -141,12 +141,11 @@ impl State {
 
     /// A record counts only for the next image of its session, if all receivers exist, no route has changed, and enough
     /// holders are members in their present incarnation.
-    fn counts_now(&self, record: &Ready) -> bool {
-        let ImageId { session, sequence } = record.image;
-        let is_next = self.sessions.next_of(session) == Some(sequence)
-            && record.after.is_none_or(|after| self.may_follow(after))
+    fn counts_now(&self, record: &Ready, session: &SessionItem) -> bool {
+        let is_next = session.next == record.image.sequence && record.after.is_none_or(|after| self.may_follow(after))
             || Mutant::ReadyOutOfTurn.is_planted();
-        let is_open = self.sessions.accepted(record.image, record.low_water, record.fingerprint, None) == Ok(None);
+        let is_open =
+            self.sessions.accepted_in(session, record.image, record.low_water, record.fingerprint, None) == Ok(None);
         let has_inboxes = record.receivers.iter().all(|&inbox| self.inboxes.get(inbox).is_some());
         let has_copies =
             record.passes() || self.members().living(record.holders.iter()).len() >= self.cluster.copies_needed();

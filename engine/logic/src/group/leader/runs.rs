@@ -1,0 +1,69 @@
+//! A run whose turn it is becomes records at once, and never waits among the undecided images.
+//!
+//! That only saves work: whatever is in doubt is taken apart, and so is an image whose record did not count. The state
+//! judges each record again.
+
+use std::sync::Arc;
+
+use proto::ids::{Holder, ImageId, InboxId, Sequence};
+use proto::limits::SESSION_WINDOW;
+use proto::peer::Intent;
+use proto::record::Ready;
+use proto::runs::{Further, Run};
+
+use crate::group::state::State;
+
+/// An image of a run, from its proposal until that is applied.
+#[derive(Debug)]
+pub(super) struct Proposed {
+    pub image: ImageId,
+    pub own: Further,
+    pub shared: Arc<Intent>,
+    pub admitted_us: u64,
+}
+
+/// An intent that is as hard to accept as any of the run. `None` unless the state knows nothing of these images, they
+/// are in the window of their session, and all their holders count.
+pub(super) fn hardest_of(state: &State, run: &Run) -> Option<Intent> {
+    let Intent { image: first, low_water, key, .. } = run.intent;
+    let session = state.sessions().get(first.session)?;
+    let low_water = low_water.max(session.low_water);
+    let is_open = session.key == key
+        && low_water <= first.sequence
+        && run.last().sequence.0 - low_water.0 < SESSION_WINDOW
+        && state.sessions().decided(first, first.session).next().is_none();
+    let counts = |holders: &Vec<Holder>| {
+        holders.len() == state.cluster().copies_needed() && holders.iter().all(|one| state.members().is_living(one))
+    };
+    let has_copies = counts(&run.holders) && run.further.iter().all(|image| counts(&image.holders));
+    if !is_open || !has_copies || !run.intent.is_plain() || state.sessions().is_of_link(first.session) {
+        return None;
+    }
+    let mut hardest = run.intent.clone();
+    let lengths = run.further.iter().map(|image| image.fingerprint.length);
+    hardest.fingerprint.length = lengths.fold(hardest.fingerprint.length, u64::max);
+    Some(hardest)
+}
+
+impl Proposed {
+    /// The record that accepts it.
+    pub fn record(&self, low_water: Sequence, inboxes: &[InboxId]) -> Ready {
+        Ready {
+            image: self.image,
+            low_water,
+            fingerprint: self.own.fingerprint,
+            description: self.own.description.clone(),
+            receivers: inboxes.to_vec(),
+            holders: self.own.holders.clone(),
+            origin: None,
+            after: None,
+            input: None,
+            routed: None,
+            output: None,
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "runs_test.rs"]
+mod tests;

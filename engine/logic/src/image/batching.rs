@@ -1,0 +1,103 @@
+//! Gathers the holders' reports on small images, and asks the leader for all that have their copies at once.
+//!
+//! Each image keeps its own open request, which the single messages repeat if a batch is lost. So nothing here must
+//! be told that an image has ended: what has no open request is dropped. See `docs/design/batches.md`.
+
+use std::collections::BTreeMap;
+
+use proto::ids::{Fingerprint, Holder, ImageId, ObjectId, RequestId, Sequence};
+use proto::limits::HOLDERS_MAX;
+use proto::peer::LeaderRequest;
+use proto::runs::{BATCH_IMAGES_MAX, Run, weight_of};
+
+use crate::seam::context::Context;
+use crate::seam::mutant::sized;
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(super) struct Batching {
+    storing: BTreeMap<ImageId, Batched>,
+    whole: BTreeMap<ImageId, Batched>,
+    sent: Vec<(ImageId, Batched)>, // for the next leader
+    is_due: bool,                  // one of `whole` may be able to go
+}
+
+#[derive(Debug)]
+struct Batched {
+    request: RequestId,
+    fingerprint: Fingerprint,
+    holders: Vec<Holder>,
+}
+
+impl Batching {
+    /// An image begins whose request is deferred. One that passes its input on needs no holders.
+    pub fn add(&mut self, ObjectId { image, fingerprint }: ObjectId, request: RequestId, has_bytes: bool) {
+        let images = if has_bytes { &mut self.storing } else { &mut self.whole };
+        images.insert(image, Batched { request, fingerprint, holders: Vec::new() });
+        self.is_due |= !has_bytes;
+    }
+
+    /// A core has all bytes. Whether it is still a target does not matter.
+    pub fn on_whole(&mut self, holder: Holder, ObjectId { image, fingerprint }: ObjectId, copies: u8) {
+        let Some(batched) = self.storing.get_mut(&image).filter(|found| found.fingerprint == fingerprint) else {
+            return;
+        };
+        batched.holders.retain(|known| known.address.node != holder.address.node);
+        batched.holders.push(holder);
+        if batched.holders.len() >= usize::from(copies).min(HOLDERS_MAX) {
+            self.whole.extend(self.storing.remove_entry(&image));
+            self.is_due = true;
+        }
+    }
+
+    /// Another leader is known: it does not know the holders.
+    pub fn on_leader(&mut self, cx: &Context<'_>) {
+        self.whole.extend(self.sent.drain(..).filter(|(_, batched)| cx.requests.is_open(batched.request)));
+        self.is_due = true;
+    }
+
+    /// Forgets what has ended.
+    pub fn on_tick(&mut self, cx: &Context<'_>) {
+        self.storing.retain(|_, batched| cx.requests.is_open(batched.request));
+        self.sent.retain(|(_, batched)| cx.requests.is_open(batched.request));
+        self.is_due = !self.whole.is_empty();
+    }
+
+    /// Sends the images that have their copies, unless the one before them is about to follow.
+    pub fn turn(&mut self, cx: &mut Context<'_>) {
+        if !std::mem::take(&mut self.is_due) {
+            return;
+        }
+        let (mut runs, mut weight): (Vec<Run>, usize) = (Vec::new(), 0);
+        let mut last_held = None;
+        for (image, batched) in std::mem::take(&mut self.whole) {
+            let before = ImageId { sequence: Sequence(image.sequence.0 - 1), ..image };
+            let is_deferred = |before: &Batched| cx.requests.is_deferred(before.request);
+            let waits = last_held == Some(before) || self.storing.get(&before).is_some_and(is_deferred);
+            if waits && is_deferred(&batched) {
+                last_held = Some(image);
+                self.whole.insert(image, batched);
+                continue;
+            }
+            let Some(intent) = cx.requests.for_batch(cx.now, batched.request) else { continue };
+            let (request, holders) = (batched.request, batched.holders.clone());
+            weight += weight_of(intent);
+            match runs.last_mut().filter(|run| run.is_continued_by(intent)) {
+                Some(run) => run.push(request, intent, holders),
+                None => runs.push(Run { intent: intent.clone(), request, holders, further: Vec::new() }),
+            }
+            self.sent.push((image, batched));
+            if weight >= sized(BATCH_IMAGES_MAX, 3) {
+                weight = 0;
+                cx.requests.tell(cx.me, LeaderRequest::Batch { runs: std::mem::take(&mut runs) }, cx.out);
+            }
+        }
+        if !runs.is_empty() {
+            cx.requests.tell(cx.me, LeaderRequest::Batch { runs }, cx.out);
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "batching_test.rs"]
+mod tests;

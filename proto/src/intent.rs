@@ -1,0 +1,61 @@
+//! What the leader needs for the record of an image, apart from its holders.
+
+use wire_derive::Wire;
+
+use crate::description::Description;
+use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, Sequence};
+use crate::links::Origin;
+use crate::pools::PoolPlace;
+use crate::record::Output;
+
+/// See the top of this file.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ask::Intent)]
+pub struct Intent {
+    /// The key of the image's session.
+    pub key: u128,
+    /// The image.
+    pub image: ImageId,
+    /// Sequences below this are finished for the sender.
+    pub low_water: Sequence,
+    /// Length and checksum.
+    pub fingerprint: Fingerprint,
+    /// The names of all receivers.
+    pub receivers: Vec<String>,
+    /// What its sender says about it.
+    #[wire(parts(name, details))]
+    pub description: Description,
+    /// Where it was sent first, if it came over a link.
+    #[wire(parts(origin_sender, origin_image))]
+    pub origin: Option<Origin>,
+    /// See `Begin::seals`.
+    pub seals: u64,
+    /// See `Begin::after`.
+    pub after: Option<ImageId>,
+    /// See `Begin::input`.
+    pub input: Option<Box<PoolPlace>>,
+    /// See `Begin::passes`.
+    pub passes: bool,
+    /// See `Begin::output`.
+    pub output: u32,
+    /// See `Begin::witness`.
+    pub witness: u64,
+}
+
+impl Intent {
+    /// Whether it concerns no other image, here or in another cluster.
+    pub fn is_plain(&self) -> bool {
+        self.origin.is_none() && self.after.is_none() && self.input.is_none()
+    }
+
+    /// The image of a pool that it finishes.
+    pub fn finishes(&self) -> Option<(InboxId, InboxSeq)> {
+        self.input.as_ref().filter(|_| self.output == 0).map(|input| (input.inbox, input.place))
+    }
+
+    /// For `Ready::output`.
+    pub fn as_output(&self) -> Option<Box<Output>> {
+        let input = self.input.as_ref().filter(|_| self.output > 0)?;
+        Some(Box::new(Output { input: (input.inbox, input.place), number: self.output }))
+    }
+}
