@@ -19,12 +19,13 @@ use ::node::units;
 use clap::Args;
 use cluster::ledger::bytes_of;
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX};
-use rustix::fs::OFlags;
+use rustix::fs::{FallocateFlags, OFlags, fallocate};
 
 use crate::failure::failed;
 use crate::loopback::pair;
 
 const FILE_BYTES: usize = 64 << 20;
+const FRESH_BYTES_MAX: usize = 1 << 30;
 const WINDOW_BYTES_MAX: usize = 128 << 20;
 const WRITE_BUFFERS_MAX: usize = 8;
 const BUFFERS_MAX: usize = 64;
@@ -47,23 +48,37 @@ pub struct CeilingArguments {
     /// A directory on the disk to measure.
     #[arg(long, default_value = ".", value_name = "DIR")]
     dir: PathBuf,
+    /// Write blocks that were never written, as nodes do until their history is full.
+    #[arg(long)]
+    fresh: bool,
+}
+
+/// What the holders write to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blocks {
+    /// The same ones again and again.
+    Written,
+    /// Ones that are allocated, and were never written. The filesystem must note each write.
+    Fresh,
 }
 
 /// Measures and prints.
 pub fn run(arguments: &CeilingArguments) -> Result<(), String> {
     let time = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
-    let rate = rate(&arguments.dir, arguments.size, arguments.in_flight, time).map_err(failed("the ceiling"))?;
+    let blocks = if arguments.fresh { Blocks::Fresh } else { Blocks::Written };
+    let rate =
+        rate(&arguments.dir, blocks, arguments.size, arguments.in_flight, time).map_err(failed("the ceiling"))?;
     println!("{rate:.1} images/s");
     Ok(())
 }
 
 /// Images a second. Those larger than a chunk travel as chunks.
-pub fn rate(dir: &Path, image_bytes: usize, in_flight: usize, time: Duration) -> io::Result<f64> {
+pub fn rate(dir: &Path, blocks: Blocks, image_bytes: usize, in_flight: usize, time: Duration) -> io::Result<f64> {
     let image_bytes = image_bytes.max(1).next_multiple_of(BLOCK_BYTES);
     let piece = image_bytes.min(CHUNK_BYTES_MAX);
     let window = image_bytes.saturating_mul(in_flight.max(1)).min(WINDOW_BYTES_MAX);
-    let mut first = Holder::new(dir, piece, window)?;
-    let mut second = Holder::new(dir, piece, window)?;
+    let mut first = Holder::new(dir, blocks, piece, window)?;
+    let mut second = Holder::new(dir, blocks, piece, window)?;
     let (sender, from_sender) = pair()?;
     let (to_second, from_first) = pair()?;
     let (to_receiver, mut receiver) = pair()?;
@@ -106,22 +121,25 @@ fn send(mut socket: &TcpStream, piece: usize, window: usize, time: Duration) -> 
 
 struct Holder {
     file: File,
+    blocks: Blocks,
     memory: Vec<u8>,
     piece: usize,
     buffer_bytes: usize, // whole pieces
 }
 
 impl Holder {
-    /// Its file has no name, and all its blocks were written before.
-    fn new(dir: &Path, piece: usize, window: usize) -> io::Result<Holder> {
+    /// Its file has no name.
+    fn new(dir: &Path, blocks: Blocks, piece: usize, window: usize) -> io::Result<Holder> {
         let flags = (OFlags::DIRECT | OFlags::DSYNC).bits().cast_signed();
         let file = File::options().write(true).custom_flags(flags).open(tempfile::NamedTempFile::new_in(dir)?)?;
         let mut filler = vec![0xa5; WRITE_BUFFERS_MAX * CHUNK_BYTES_MAX + BLOCK_BYTES];
         let filler = &aligned(&mut filler)[..WRITE_BUFFERS_MAX * CHUNK_BYTES_MAX];
-        (0..FILE_BYTES).step_by(filler.len()).try_for_each(|at| file.write_all_at(filler, at as u64))?;
+        if blocks == Blocks::Written {
+            (0..FILE_BYTES).step_by(filler.len()).try_for_each(|at| file.write_all_at(filler, at as u64))?;
+        }
         let buffer_bytes = window.min(CHUNK_BYTES_MAX) / piece * piece;
         let buffers = (window / piece + 1).min(BUFFERS_MAX);
-        Ok(Holder { file, memory: vec![1; buffers * buffer_bytes + BLOCK_BYTES], piece, buffer_bytes })
+        Ok(Holder { file, blocks, memory: vec![1; buffers * buffer_bytes + BLOCK_BYTES], piece, buffer_bytes })
     }
 
     /// The first one sends `onward` to the second, and to the receiver. Returns only the errors of the disk: those of sockets are how a run ends.
@@ -136,7 +154,7 @@ impl Holder {
         let (finish, durable) = channel();
         aligned(&mut self.memory).chunks_exact_mut(self.buffer_bytes).for_each(|buffer| _ = free.send(buffer));
         let piece = self.piece;
-        let file = &self.file;
+        let file = (&self.file, self.blocks);
         thread::scope(|scope| {
             scope.spawn(move || end(take(source, onward.map(|[second, _]| second), piece, &empty, &fill)));
             if let Some([second, receiver]) = onward {
@@ -172,20 +190,37 @@ fn take<'a>(
 }
 
 fn store<'a>(
-    file: &File,
+    (file, blocks): (&File, Blocks),
     arrived: Receiver<Filled<'a>>,
     on_durable: impl Fn(Vec<Filled<'a>>, usize),
 ) -> io::Result<()> {
     let mut stored = 0;
+    let mut allocated = 0;
     while let Ok(first) = arrived.recv() {
         let most = WRITE_BUFFERS_MAX * CHUNK_BYTES_MAX / first.0.len();
         let buffers: Vec<Filled<'a>> = [first].into_iter().chain(arrived.try_iter()).take(most).collect();
-        let offset = stored % (FILE_BYTES - WRITE_BUFFERS_MAX * CHUNK_BYTES_MAX);
+        let offset = match blocks {
+            Blocks::Written => stored % (FILE_BYTES - WRITE_BUFFERS_MAX * CHUNK_BYTES_MAX),
+            Blocks::Fresh => stored,
+        };
+        if blocks == Blocks::Fresh && offset + bytes_in(&buffers) > allocated {
+            allocate(file, allocated)?;
+            allocated += FILE_BYTES;
+        }
         if rustix::io::pwritev(file, &slices_of(&buffers), offset as u64)? != bytes_in(&buffers) {
             return Err(ErrorKind::WriteZero.into());
         }
         stored += bytes_in(&buffers);
         on_durable(buffers, stored);
+    }
+    Ok(())
+}
+
+/// Adds as much as a chunk file has, and gives back what lies `FRESH_BYTES_MAX` before that.
+fn allocate(file: &File, offset: usize) -> io::Result<()> {
+    fallocate(file, FallocateFlags::empty(), offset as u64, FILE_BYTES as u64)?;
+    if let Some(old) = offset.checked_sub(FRESH_BYTES_MAX) {
+        fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, old as u64, FILE_BYTES as u64)?;
     }
     Ok(())
 }
@@ -245,7 +280,9 @@ mod tests {
     fn images_of_any_size_are_accepted_and_no_file_stays() {
         let dir = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
         for (bytes, in_flight) in [(1, 1000), (300_000, 5), (2_500_000, 1)] {
-            assert!(rate(dir.path(), bytes, in_flight, Duration::from_millis(50)).unwrap() > 0.0);
+            for blocks in [Blocks::Written, Blocks::Fresh] {
+                assert!(rate(dir.path(), blocks, bytes, in_flight, Duration::from_millis(50)).unwrap() > 0.0);
+            }
         }
         assert_eq!(dir.path().read_dir().unwrap().count(), 0);
     }

@@ -17,7 +17,9 @@ use hdrhistogram::Histogram;
 use seal::Keys;
 use serde_json::{Value, json};
 
+use crate::ceiling::Blocks;
 use crate::failure::failed;
+use crate::leader::{self, Leader, Role};
 use crate::load::{Load, Snapshot};
 use crate::node::Started;
 use crate::numbers::{PERCENTILES, at_us, percentiles_json, round, table};
@@ -95,6 +97,12 @@ pub struct ImagesArguments {
     /// Cores of each started node.
     #[arg(long, default_value_t = 1, value_name = "N")]
     cores: u16,
+    /// Choose the receivers so that the leader's node has this role for their images. Otherwise that is chance.
+    #[arg(long, value_name = "ROLE", conflicts_with_all = ["pool", "rules"])]
+    leader: Option<Role>,
+    /// Run the nodes with this `helio`, to compare versions.
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "nodes")]
+    helio: Option<PathBuf>,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -128,8 +136,10 @@ struct Step {
     seconds: f64,
     spent: Counts,
     threads: Threads,
+    leader: Option<leader::Cost>,
     system_calls: Option<f64>, // of the nodes, for each image
     ceiling: f64,              // images a second
+    fresh_ceiling: Option<f64>,
     load: Load,
 }
 
@@ -149,8 +159,8 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     if let Some(Started { cluster, .. }) = &mut started {
         processes.extend(cluster.numbers().into_iter().map(|number| cluster.process(number).id()));
     }
-    let receivers: Vec<String> = (0..arguments.receivers.max(1)).map(|number| format!("bench-{number}")).collect();
     let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;
+    let receivers = leader::receivers(&mut client, arguments.receivers.max(1), arguments.leader)?;
     let keys = arguments.sealed.then(|| Arc::new(Keys::generate()));
     for name in &receivers {
         let registered = match &keys {
@@ -178,6 +188,7 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
         let plan = plan_of(in_flight);
         // Files, connections and caches are ready after this.
         stream::run(&options, &Plan { duration: plan.duration / 4, ..plan.clone() })?;
+        let leader = Leader::now(&options);
         let threads = Threads::now(&processes[1..]);
         let (before, counts, begin) =
             (Snapshot::now(&processes), Counts::now(&processes[1..], &arguments.dir), Instant::now());
@@ -186,19 +197,30 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
         let spent = Counts::now(&processes[1..], &arguments.dir).since(counts);
         let threads = Threads::now(&processes[1..]).since(&threads);
         let load = before.until(Snapshot::now(&processes));
+        let images = outcome.times.len().max(1) as f64;
+        let leader = leader.and_then(|before| Leader::now(&options)?.since(before, &threads, images));
         let counted = || stream::run(&options, &Plan { duration: plan.duration / 2, ..plan.clone() });
         let system_calls = match system_calls::during(&processes[1..], counted) {
             Some((calls, outcome)) => Some(round(calls as f64 / outcome?.times.len().max(1) as f64)),
             None => None,
         };
-        let ceiling = ceiling::rate(
-            &arguments.dir,
-            mean,
-            plan.in_flight.saturating_mul(plan.senders),
-            plan.duration.min(CEILING_TIME),
-        )
-        .map_err(failed("the ceiling"))?;
-        steps.push(Step { in_flight, outcome, seconds, spent, threads, system_calls, ceiling, load });
+        let (window, time) = (plan.in_flight.saturating_mul(plan.senders), plan.duration.min(CEILING_TIME));
+        let ceiling_on =
+            |blocks| ceiling::rate(&arguments.dir, blocks, mean, window, time).map_err(failed("the ceiling"));
+        let ceiling = ceiling_on(Blocks::Written)?;
+        let fresh_ceiling = shape.has_history.then(|| ceiling_on(Blocks::Fresh)).transpose()?;
+        steps.push(Step {
+            in_flight,
+            outcome,
+            seconds,
+            spent,
+            threads,
+            leader,
+            system_calls,
+            ceiling,
+            fresh_ceiling,
+            load,
+        });
     }
     let costs = baseline(&arguments.dir, mean)?;
     let report = Report { arguments, shape, mean, costs, steps };
@@ -242,6 +264,9 @@ fn subject(arguments: &ImagesArguments) -> Result<(Option<Started>, Options), St
     let mut setup = node::setup(&arguments.dir, arguments.cores)?;
     setup.keys = arguments.keys.as_ref().map(std::path::absolute).transpose().map_err(failed("--keys"))?;
     setup.has_history = arguments.history;
+    if arguments.helio.is_some() {
+        setup.program = node::helio(arguments.helio.as_deref())?;
+    }
     let started = node::start_as(setup, arguments.as_deployed)?;
     let options = started.cluster.options(client::Routing::Home, Duration::from_secs(60));
     Ok((Some(started), options))
@@ -259,7 +284,7 @@ fn baseline(dir: &Path, image_bytes: usize) -> Result<Costs, String> {
         Ok::<f64, String>(samples.percentile(50.0).as_secs_f64() * 1e6)
     };
     let trips = loopback::round_trips(ROUND_TRIP_TIME).map_err(failed("loopback baseline"))?;
-    let model = 1e6 / ceiling::rate(dir, blocks, 1, LIMIT_TIME).map_err(failed("the ceiling"))?;
+    let model = 1e6 / ceiling::rate(dir, Blocks::Written, blocks, 1, LIMIT_TIME).map_err(failed("the ceiling"))?;
     let disk_mb_per_second = disk_limit(dir).map_err(failed("the disk's limit"))?;
     Ok(Costs {
         image_write: p50(blocks)?,
@@ -418,6 +443,7 @@ impl Report<'_> {
         println!("{}", table(&head, &rows));
         for step in &self.steps {
             step.threads.print(&format!("threads, {} in flight", step.in_flight), step.count());
+            step.leader.into_iter().for_each(leader::Cost::print);
         }
         let Costs { image_write, log_write, hop, disk_mb_per_second, .. } = self.costs;
         println!(
@@ -429,6 +455,10 @@ impl Report<'_> {
                 "{} in flight: {percent:.0} % of the ceiling, which only transfers and writes: {:.0} images/s",
                 step.in_flight, step.ceiling
             );
+            if let Some(fresh) = step.fresh_ceiling {
+                let percent = step.per_second() / fresh * 100.0;
+                println!("and {percent:.0} % of that on fresh blocks, as a history fills them: {fresh:.0} images/s");
+            }
         }
         let share = |step: &Step| format!("{:.0} % with {} in flight", self.disk_share(step) * 100.0, step.in_flight);
         let shares: Vec<String> = self.steps.iter().map(share).collect();
@@ -451,6 +481,8 @@ impl Report<'_> {
                     "node_system_calls": step.system_calls, "node_threads": step.threads.json(step.count()) },
                 "audit": { "good": step.outcome.audit.is_good(), "text": step.outcome.audit.to_string() },
                 "ceiling_per_second": round(step.ceiling), "ceiling_share": (step.per_second() / step.ceiling * 1e3).round() / 1e3,
+                "leader": step.leader.map(leader::Cost::json),
+                "fresh_ceiling_per_second": step.fresh_ceiling.map(round),
                 "load": step.load.json(), "disk_share": (self.disk_share(step) * 1e3).round() / 1e3,
             })
         });

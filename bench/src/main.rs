@@ -16,6 +16,7 @@ mod history;
 mod http;
 mod images;
 mod keys;
+mod leader;
 mod links;
 mod load;
 mod loopback;

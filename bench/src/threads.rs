@@ -57,6 +57,11 @@ impl Threads {
         self
     }
 
+    /// The microseconds of the busiest thread with this name. Its helpers have the same one.
+    pub fn us_of(&self, name: &str) -> Option<f64> {
+        self.costs(1.0).iter().find(|cost| cost.name == name).map(|cost| cost.us)
+    }
+
     /// Prints a table for so many images, unless there are no threads.
     pub fn print(&self, title: &str, images: f64) {
         let costs = self.costs(images);
