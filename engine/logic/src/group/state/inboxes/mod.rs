@@ -61,11 +61,6 @@ impl Inboxes {
         self.get(inbox).map(|inbox| &*inbox.name)
     }
 
-    /// The names of these inboxes, which exist.
-    pub fn names_of(&self, inboxes: &[InboxId]) -> Vec<Arc<str>> {
-        inboxes.iter().map(|&inbox| Arc::clone(&self.at(inbox).name)).collect()
-    }
-
     /// The public key of a client for which images are sealed; empty if it has none, or there is no such client.
     pub fn seal_of(&self, name: &str) -> &str {
         self.id_of(name).map_or("", |inbox| self.at(inbox).seal())
