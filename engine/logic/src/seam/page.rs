@@ -27,16 +27,18 @@ pub struct Page<const N: usize> {
     offsets: [u8; N],
     stride: usize,
     rows: usize,
+    head: usize, // bytes of removed rows before the first one: a queue should not move its rows at each step
     bytes: Vec<u8>,
 }
 
 impl<const N: usize> Page<N> {
     pub(super) fn pack(rows: &[[u64; N]], stamp: u64) -> Page<N> {
-        Page::pack_below(rows, stamp, [0; N])
+        Page::pack_after(rows, stamp, [0; N], [u64::MAX; N])
     }
 
-    /// A column that has fallen below its former base gets room to fall further, as far as that is free.
-    fn pack_below(rows: &[[u64; N]], stamp: u64, former: [u64; N]) -> Page<N> {
+    /// A column that has left its former bounds gets room to go on: downwards as far as that is free, and upwards as
+    /// far as it spans. Otherwise a queue would be packed anew every few rows.
+    fn pack_after(rows: &[[u64; N]], stamp: u64, former_bases: [u64; N], former_limits: [u64; N]) -> Page<N> {
         let mut bases = [u64::MAX; N];
         let mut tops = [0; N];
         for row in rows {
@@ -48,8 +50,9 @@ impl<const N: usize> Page<N> {
         let mut widths = [0; N];
         for column in 0..N {
             let span = tops[column] - bases[column];
-            widths[column] = 8 - (span.leading_zeros() / 8) as u8;
-            if bases[column] < former[column] {
+            let wanted = if tops[column] > former_limits[column] { span.saturating_mul(2) } else { span };
+            widths[column] = 8 - (wanted.leading_zeros() / 8) as u8;
+            if bases[column] < former_bases[column] {
                 bases[column] = bases[column].saturating_sub((mask(widths[column]) - span) / 2);
             }
         }
@@ -67,7 +70,8 @@ impl<const N: usize> Page<N> {
             stride - width
         });
         let stride = usize::from(stride);
-        Page { stamp: 0, bases, tops: bases, widths, offsets, stride, rows, bytes: vec![0; rows * stride + PADDING] }
+        let bytes = vec![0; rows * stride + PADDING];
+        Page { stamp: 0, bases, tops: bases, widths, offsets, stride, rows, head: 0, bytes }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -77,8 +81,9 @@ impl<const N: usize> Page<N> {
     /// The first `K` columns of a row.
     pub(super) fn row<const K: usize>(&self, at: usize) -> [u64; K] {
         let mut row = [0; K];
+        let bytes = &self.bytes[self.start(at)..];
         for (column, value) in row.iter_mut().enumerate() {
-            let word = self.bytes[self.start(at, column)..].first_chunk().expect("the padding follows");
+            let word = bytes[usize::from(self.offsets[column])..].first_chunk().expect("the padding follows");
             *value = self.bases[column].wrapping_add(u64::from_le_bytes(*word) & mask(self.widths[column]));
         }
         row
@@ -107,7 +112,7 @@ impl<const N: usize> Page<N> {
     /// As `binary_search`.
     pub(super) fn find<const K: usize>(&self, key: [u64; K]) -> Result<usize, usize> {
         let mut range = 0..self.rows;
-        // Most keys are new, or the newest.
+        // Most keys are new, the newest or the oldest.
         let mut at = self.rows.saturating_sub(1);
         while !range.is_empty() {
             match self.row(at).cmp(&key) {
@@ -115,7 +120,7 @@ impl<const N: usize> Page<N> {
                 std::cmp::Ordering::Equal => return Ok(at),
                 std::cmp::Ordering::Greater => range.end = at,
             }
-            at = range.start.midpoint(range.end);
+            at = if at + 1 == self.rows { 0 } else { range.start.midpoint(range.end) };
         }
         Err(range.start)
     }
@@ -129,25 +134,31 @@ impl<const N: usize> Page<N> {
         }
         let mut rows = self.unpack();
         rows[at] = *row;
-        *self = Page::pack_below(&rows, self.stamp, self.bases);
+        let limits = std::array::from_fn(|column| self.bases[column].saturating_add(mask(self.widths[column])));
+        *self = Page::pack_after(&rows, self.stamp, self.bases, limits);
     }
 
     pub(super) fn insert(&mut self, at: usize, row: &[u64; N]) {
-        let length = self.bytes.len();
-        if self.bytes.capacity() < length + self.stride {
-            self.bytes.reserve_exact(self.stride + SPARE_BYTES.max(length / 8));
+        if self.bytes.capacity() < self.bytes.len() + self.stride {
+            self.drop_head();
+            self.bytes.reserve_exact(self.stride + SPARE_BYTES.max(self.bytes.len() / 8));
         }
+        let (start, length) = (self.start(at), self.bytes.len());
         self.bytes.resize(length + self.stride, 0);
-        self.bytes.copy_within(at * self.stride..length - PADDING, (at + 1) * self.stride);
+        self.bytes.copy_within(start..length - PADDING, start + self.stride);
         self.rows += 1;
         self.set(at, row);
     }
 
     /// Another row must remain.
     pub(super) fn remove(&mut self, at: usize) {
-        self.bytes.drain(at * self.stride..(at + 1) * self.stride);
+        match at {
+            0 => self.head += self.stride,
+            _ => drop(self.bytes.drain(self.start(at)..self.start(at + 1))),
+        }
         self.rows -= 1;
-        if self.bytes.len() + SPARE_BYTES < self.bytes.capacity() / 4 * 3 {
+        if self.bytes.len() - self.head + SPARE_BYTES < self.bytes.capacity() / 4 * 3 {
+            self.drop_head();
             self.bytes.shrink_to_fit();
         }
     }
@@ -161,7 +172,7 @@ impl<const N: usize> Page<N> {
             bytes.extend(base.to_le_bytes());
             bytes.push(width);
         }
-        bytes.extend_from_slice(&self.bytes[..self.rows * self.stride]);
+        bytes.extend_from_slice(&self.bytes[self.head..self.start(self.rows)]);
         bytes
     }
 
@@ -185,14 +196,19 @@ impl<const N: usize> Page<N> {
         Some(page)
     }
 
-    fn start(&self, at: usize, column: usize) -> usize {
-        at * self.stride + usize::from(self.offsets[column])
+    fn start(&self, at: usize) -> usize {
+        self.head + at * self.stride
+    }
+
+    fn drop_head(&mut self) {
+        self.bytes.drain(..std::mem::take(&mut self.head));
     }
 
     fn write(&mut self, at: usize, row: &[u64; N]) {
         self.note(row);
         // Each value overwrites the spare bytes of the one before. Loading those back would stall the CPU for each column.
-        let bytes = &mut self.bytes[at * self.stride..][..self.stride + PADDING];
+        let start = self.start(at);
+        let bytes = &mut self.bytes[start..][..self.stride + PADDING];
         let following: [u8; PADDING] = *bytes.last_chunk().expect("the padding follows");
         for (column, value) in row.iter().enumerate() {
             let word = bytes[usize::from(self.offsets[column])..].first_chunk_mut().expect("the padding follows");

@@ -267,6 +267,24 @@ mod tests {
     }
 
     #[test]
+    fn queue_keeps_its_rows_whatever_its_length() {
+        for length in [1, 2, 100, 250, 256, 1500] {
+            let mut table = Table::<1, 2>::default();
+            for key in 0..5000u64 {
+                table.insert([key, key * key]);
+                if let Some(oldest) = key.checked_sub(length) {
+                    assert_eq!(table.remove([oldest]), Some([oldest, oldest * oldest]));
+                }
+            }
+            let mut loaded = Table::<1, 2>::default();
+            while let Some(page) = table.take_page() {
+                loaded.push_page(&page.encode()).unwrap();
+            }
+            assert!(loaded.from([0]).eq((5000 - length..5000).map(|key| [key, key * key])), "{length}");
+        }
+    }
+
+    #[test]
     fn scattered_survivors_share_pages() {
         let mut table = Table::<1, 1>::default();
         (0..50_000).for_each(|key| _ = table.insert([key]));
