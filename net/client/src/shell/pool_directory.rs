@@ -3,12 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::mpsc::{self, Receiver};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use futures_lite::future::block_on;
 use proto::batches::BATCH_MAX;
 use proto::error::Refusal;
-use proto::ids::InboxSeq;
 
 use crate::error::ClientError;
 use crate::limits::BATCH_IMAGES_MAX;
@@ -18,11 +19,13 @@ use crate::shell::receiving::naming::Naming;
 use crate::shell::receiving::record::Owner;
 use crate::shell::receiving::store::{Store, StoredFile};
 use crate::shell::transport::options::Options;
-use crate::shell::worker::batches::READ_AHEAD;
+use crate::shell::worker::batches::{Piece, READ_AHEAD};
 use crate::shell::worker::{Ending, Job, Worker};
 
 /// A batch should take about this long. So a slow disk or line keeps few images from other workers.
 const BATCH_TIME: Duration = Duration::from_millis(500);
+/// So much of a batch is made durable while the next part is written.
+const PART_BYTES: u64 = 8 << 20;
 const _: () = assert!(BATCH_MAX as usize <= BATCH_IMAGES_MAX);
 
 /// As a `DirectoryInbox`, for a pool. An image is done once its file is durable. If the process dies between these two steps, another
@@ -123,10 +126,23 @@ impl PoolDirectory {
         }
         let began = Instant::now();
         let mut done = Vec::new();
-        let unwritten = self.write_all(&jobs, &mut done);
-        self.store.abort();
         let mut stored = Vec::new();
-        let kept = if self.store.places().is_empty() { Ok(()) } else { self.store.keep(&mut stored) };
+        let mut new = Vec::new();
+        let mut kept = Ok(());
+        for job in &jobs {
+            match self.store.has(&job.head) {
+                Ok(true) => done.push(job.head.seq),
+                Ok(false) => new.push(job),
+                Err(error) => {
+                    kept = Err(error);
+                    break;
+                }
+            }
+        }
+        let unwritten = self.store_all(&new, &mut stored).unwrap_or_else(|error| {
+            kept = Err(error);
+            None
+        });
         done.extend(stored.iter().map(|file| file.head.seq));
         self.batch = ((jobs.len() as f64 * BATCH_TIME.div_duration_f64(began.elapsed())) as u32).clamp(1, BATCH_MAX);
         let outcome = unwritten.map_or(Ok(()), |(job, error)| self.on_unstored(job, error)).and(kept);
@@ -135,33 +151,49 @@ impl PoolDirectory {
         if stored.is_empty() { outcome.map(|()| stored) } else { Ok(stored) }
     }
 
-    /// Writes the images up to one that fails, which it returns. Those that an earlier run has stored go to `known`.
-    fn write_all<'a>(&mut self, jobs: &'a [Job], known: &mut Vec<InboxSeq>) -> Option<(&'a Job, ClientError)> {
-        for some in jobs.chunks(READ_AHEAD) {
-            let mut bytes = block_on(self.worker.0.read_ahead(some));
-            for job in some {
-                match self.write(job, bytes.remove(&job.head.seq)) {
-                    Ok(is_new) => known.extend((!is_new).then_some(job.head.seq)),
-                    Err(error) => return Some((job, error)),
-                }
+    /// Stores the images up to one that cannot be written, which it returns. Fetching, writing and syncing run side by
+    /// side.
+    fn store_all<'a>(&mut self, jobs: &[&'a Job], stored: &mut Vec<StoredFile>) -> Result<Unwritten<'a>, ClientError> {
+        let PoolDirectory { worker, store, .. } = self;
+        thread::scope(|scope| {
+            // An image is at least a piece and its end.
+            let (giver, pieces) = mpsc::sync_channel(2 * READ_AHEAD);
+            let read = move || block_on(worker.0.read_all(jobs, |piece| giver.send(piece).is_ok()));
+            thread::Builder::new().spawn_scoped(scope, read).map_err(ClientError::Resources)?;
+            let mut rest = jobs;
+            let mut unwritten = write_part(store, &mut rest, &pieces);
+            while !rest.is_empty() && unwritten.is_none() {
+                let kept = store.take_batch().keep_beside(stored, || unwritten = write_part(store, &mut rest, &pieces));
+                kept.inspect_err(|_| store.discard())?;
             }
-        }
-        None
+            if !store.places().is_empty() {
+                store.keep(stored)?;
+            }
+            Ok(unwritten)
+        })
     }
+}
 
-    fn write(&mut self, job: &Job, bytes: Option<Vec<u8>>) -> Result<bool, ClientError> {
-        if self.store.has(&job.head)? {
-            return Ok(false);
+type Unwritten<'a> = Option<(&'a Job, ClientError)>;
+
+/// Takes a part off `rest` and writes it, up to an image that fails.
+fn write_part<'a>(store: &mut Store, rest: &mut &[&'a Job], pieces: &Receiver<Piece>) -> Unwritten<'a> {
+    let mut written = 0;
+    while written < PART_BYTES {
+        let job = *rest.split_off_first()?;
+        written += job.head.fingerprint.length;
+        if let Err(error) = write(store, job, pieces) {
+            store.abort();
+            return Some((job, error));
         }
-        self.store.begin(&job.head)?;
-        if let Some(bytes) = bytes {
-            self.store.write(&bytes)?;
-        } else {
-            let mut pieces = self.worker.0.pieces(job);
-            while let Some(piece) = block_on(pieces.next())? {
-                self.store.write(&piece)?;
-            }
-        }
-        self.store.finish().map(|()| true)
     }
+    None
+}
+
+fn write(store: &mut Store, job: &Job, pieces: &Receiver<Piece>) -> Result<(), ClientError> {
+    store.begin(&job.head)?;
+    while let Some(piece) = pieces.recv().expect("the reader ends only after an error or the last image")? {
+        store.write(&piece)?;
+    }
+    store.finish()
 }

@@ -11,6 +11,7 @@ use std::fs::{File, FileTimes};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::thread;
 use std::time::{Duration, SystemTime};
 
 use proto::client::ImageHead;
@@ -60,13 +61,13 @@ impl Whole {
 }
 
 /// Whole images, and where they go. Another thread may keep them while the next ones are received.
-pub(super) struct Batch {
-    pub directory: Arc<Directory>,
-    pub record: Arc<Record>,
-    pub naming: Naming,
-    pub layout: Option<Layout>,
-    pub images: Vec<Whole>,
-    pub files: Vec<File>,
+pub(in crate::shell) struct Batch {
+    pub(super) directory: Arc<Directory>,
+    pub(super) record: Arc<Record>,
+    pub(super) naming: Naming,
+    pub(super) layout: Option<Layout>,
+    pub(super) images: Vec<Whole>,
+    pub(super) files: Vec<File>,
 }
 
 /// Names that the record has and no file has yet, in lower case: some filesystems ignore case.
@@ -78,6 +79,17 @@ impl Batch {
         let files = std::mem::take(&mut self.files);
         let kept = self.keep_all(&self.images, files, stored);
         kept.inspect_err(|_| self.partials().for_each(|(partial, _)| drop(self.directory.remove(partial))))
+    }
+
+    /// As `keep`, on another thread, since that mostly waits for the disk.
+    pub fn keep_beside(mut self, stored: &mut Vec<StoredFile>, meanwhile: impl FnOnce()) -> Result<(), ClientError> {
+        let kept = thread::scope(|scope| {
+            let keeper = thread::Builder::new().spawn_scoped(scope, || self.keep(stored));
+            meanwhile();
+            Some(keeper.ok()?.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        });
+        // The process may have no more threads.
+        kept.unwrap_or_else(|| self.keep(stored))
     }
 
     /// The names and lengths of the pictures, and then of their sidecars.

@@ -1,7 +1,6 @@
 //! The receiver that stores images as files in a directory.
 
 use std::path::Path;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use proto::client::ImageHead;
@@ -114,9 +113,8 @@ impl DirectoryInbox {
                 break;
             }
             let kept = if outcome.is_ok() && !self.store.has_room() && Instant::now() < until {
-                self.keep_beside(&mut stored, |inbox| {
-                    outcome = inbox.take(&mut left, places.len() as u64, BATCH_PATIENCE)
-                })
+                let whole = self.store.take_batch();
+                whole.keep_beside(&mut stored, || outcome = self.take(&mut left, places.len() as u64, BATCH_PATIENCE))
             } else {
                 self.store.keep(&mut stored)
             };
@@ -133,22 +131,6 @@ impl DirectoryInbox {
         // The image that failed is the first of the next call, which reports the error if it lasts.
         outcome.or_else(|error| if stored.is_empty() { Err(self.store.explain(error)) } else { Ok(()) })?;
         Ok(stored)
-    }
-
-    /// Keeps the whole images on another thread, since that mostly waits for the disk.
-    fn keep_beside(
-        &mut self,
-        stored: &mut Vec<StoredFile>,
-        meanwhile: impl FnOnce(&mut Self),
-    ) -> Result<(), ClientError> {
-        let mut batch = self.store.take_batch();
-        let kept = thread::scope(|scope| {
-            let keeper = thread::Builder::new().spawn_scoped(scope, || batch.keep(stored)).ok()?;
-            meanwhile(self);
-            Some(keeper.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-        });
-        // The process may have no more threads.
-        kept.unwrap_or_else(|| batch.keep(stored))
     }
 
     /// Writes images until a batch or the record is full, or none are `left`, without syncing them. `taken` earlier ones are not

@@ -141,7 +141,7 @@ impl Store {
     }
 
     /// The whole images. They must be kept before the next batch is taken.
-    pub(super) fn take_batch(&mut self) -> Batch {
+    pub fn take_batch(&mut self) -> Batch {
         let (images, files) = self.whole.drain(..).unzip();
         let record = self.record.clone().expect("`bind` was before any image");
         Batch {

@@ -1,6 +1,5 @@
 //! Leases, reads and ends several jobs together.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::ids::InboxSeq;
@@ -14,6 +13,9 @@ use crate::shell::administration::reading::read_small;
 /// Images that are asked for together. A node lets a key wait for twice as many.
 pub const READ_AHEAD: usize = 8;
 
+/// The next bytes of an image; `None` at its end.
+pub type Piece = Result<Option<Vec<u8>>, ClientError>;
+
 impl AsyncWorker {
     /// Up to `count` jobs; one at a time from a cluster that is not upgraded. Their leases are renewed until `end_batch`.
     pub(in crate::shell) async fn take_batch(
@@ -24,10 +26,25 @@ impl AsyncWorker {
         self.take_after(InboxSeq(0), if count > 1 { count } else { 0 }, timeout).await
     }
 
-    /// See `read_small`.
-    pub(in crate::shell) async fn read_ahead(&mut self, jobs: &[Job]) -> BTreeMap<InboxSeq, Vec<u8>> {
-        let images = jobs.iter().filter(|_| jobs.len() > 1).map(|job| (job.head.seq, job.head.fingerprint));
-        read_small(&mut self.client, &self.pool.name, &Vec::from_iter(images)).await
+    /// Reads the images in their order, up to an error, and while `give` returns true.
+    pub(in crate::shell) async fn read_all(&mut self, jobs: &[&Job], give: impl Fn(Piece) -> bool) {
+        for some in jobs.chunks(READ_AHEAD) {
+            let images = some.iter().filter(|_| some.len() > 1).map(|job| (job.head.seq, job.head.fingerprint));
+            let mut small = read_small(&mut self.client, &self.pool.name, &Vec::from_iter(images)).await;
+            for job in some {
+                let mut pieces = self.pieces(job).with_whole(small.remove(&job.head.seq));
+                loop {
+                    let piece = pieces.next().await;
+                    let (has_failed, is_whole) = (piece.is_err(), matches!(piece, Ok(None)));
+                    if !give(piece) || has_failed {
+                        return;
+                    }
+                    if is_whole {
+                        break;
+                    }
+                }
+            }
+        }
     }
 
     /// Finishes the images at these places, and gives back untouched whatever else the jobs still hold.
