@@ -2,7 +2,7 @@
 
 import { ForeignError, HeliographError, SilenceError, UntrustedError, ours } from "./errors.js";
 import { type Key, KeyFile } from "./keys.js";
-import { type Outgoing, UNASKED_BYTES_MAX, isNode, request } from "./node.js";
+import { type Outgoing, UNASKED_BYTES_MAX, fetchInSlices, isNode, request } from "./node.js";
 import { TIMER_MS_MAX, pause } from "./time.js";
 
 /** A node that is silent for this long is left for the next one. A node itself waits 30 seconds for its cluster. */
@@ -289,7 +289,7 @@ export function parsed<T>(text: string): T | undefined {
 async function fetched(url: string, outgoing: Outgoing): Promise<Response> {
   const { body, signal } = outgoing;
   try {
-    return await fetch(url, outgoing as RequestInit);
+    return await (isNode && body instanceof Blob ? fetchInSlices(url, outgoing, body) : fetch(url, outgoing as RequestInit));
   } catch (error) {
     // If a server refuses a body and closes the connection, `fetch` loses the answer.
     const bytes = body instanceof Blob ? body.size : (body?.length ?? 0);

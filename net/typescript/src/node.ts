@@ -9,11 +9,12 @@ import type * as Https from "node:https";
 import type * as Os from "node:os";
 import type * as Streams from "node:stream";
 
-import { pieces } from "./source.js";
+import { slices } from "./source.js";
 
 /** A larger body is sent only when the server has agreed, or has been silent for `CONTINUE_MS`. */
 export const UNASKED_BYTES_MAX = 64 << 10;
 const CONTINUE_MS = 1000;
+const KEPT_BYTES_MAX = 8 << 20;
 
 export const isNode: boolean = typeof process === "object" && Boolean(process.versions?.node);
 
@@ -72,6 +73,19 @@ export async function clusterAgent(authorities: string): Promise<Http.Agent> {
   return new Agent({ keepAlive: true, ca: authorities, rejectUnauthorized: true, checkServerIdentity: () => undefined });
 }
 
+/** Like `fetch`, which would keep all of a large body in memory, to repeat it after a redirect. */
+export async function fetchInSlices(url: string, outgoing: Outgoing, body: Blob): Promise<Response> {
+  if (body.size <= KEPT_BYTES_MAX) return fetch(url, outgoing as RequestInit);
+  const headers = { ...outgoing.headers, "Content-Length": String(body.size) };
+  const once = { ...outgoing, headers, body: slices(body), duplex: "half", redirect: "error", window: null };
+  try {
+    return await fetch(url, once as unknown as RequestInit);
+  } catch (error) {
+    if (!/redirect/.test(String(Object(error).cause))) throw error;
+    return fetch(url, outgoing as RequestInit);
+  }
+}
+
 /** Like `fetch`, over the connections of `agent`. */
 export async function request(url: string, outgoing: Outgoing, agent?: Http.Agent): Promise<Response> {
   const client = await load<typeof Http>(url.startsWith("https:") ? "node:https" : "node:http");
@@ -87,7 +101,7 @@ export async function request(url: string, outgoing: Outgoing, agent?: Http.Agen
       if (state !== "asked") return;
       state = "sending";
       if (!(body instanceof Blob)) asking.end(body);
-      else Readable.from(pieces(body.stream())).on("error", (error) => asking.destroy(error)).pipe(asking);
+      else Readable.from(slices(body), { objectMode: false }).on("error", (error) => asking.destroy(error)).pipe(asking);
     };
     asking.on("error", (error: NodeJS.ErrnoException) => {
       // Servers close connections that were idle for a while.

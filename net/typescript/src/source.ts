@@ -39,7 +39,7 @@ export async function measure(source: Source): Promise<Picture> {
   const body = await whole(source);
   const checksum = new Checksum();
   let length = 0;
-  for await (const piece of body instanceof Blob ? pieces(body.stream()) : [body]) {
+  for await (const piece of body instanceof Blob ? slices(body) : [body]) {
     checksum.add(piece);
     length += piece.length;
   }
@@ -61,6 +61,11 @@ async function timeOf(source: object): Promise<Date | undefined> {
 function typeOf(source: Source): string | undefined {
   const kind = source instanceof Blob ? /^[\w.+-]{1,127}\/[\w.+-]{1,127}(?=\s*(;|$))/.exec(source.type)?.[0] : undefined;
   return kind === "application/octet-stream" ? undefined : kind;
+}
+
+/** The bytes of a `Blob`. Its `stream` would not do: in Node.js, that reads all of a file ahead. */
+export async function* slices(blob: Blob): AsyncGenerator<Uint8Array> {
+  for (let at = 0; at < blob.size; at += PIECE_BYTES) yield new Uint8Array(await blob.slice(at, at + PIECE_BYTES).arrayBuffer());
 }
 
 /** What a stream has. Not every browser can iterate over one. */

@@ -176,6 +176,12 @@ def test_send_of_a_large_picture_arrives_once(ground):
     assert user.result() == 1 and user.files() == [path.read_bytes()]
 
 
+def test_typescript_sends_a_blob_without_holding_it(ground):
+    found = User(ground, "send_weighed", path=ground.picture(63_000_000)).result()
+    # Garbage takes up to 60 MB, whatever the length. Holding the picture takes three times its length.
+    assert found["bytes"] == 63_000_000 and found["growth"] < 100_000_000, found
+
+
 def test_send_reports_refusals(ground):
     path = ground.picture(2_000_000)
     User(ground, "send", path=path, name="nobody-has-this-name").fails(404, "regist")

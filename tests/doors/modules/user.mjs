@@ -20,6 +20,12 @@ const { content_type: contentType, modified: seconds, ...given } = job.details ?
 const modified = seconds && new Date(seconds * 1000);
 const sent = (source) => helio.send(source, { from: "camera", to: job.name, key: job.key, contentType, modified, ...given });
 
+async function sendWeighed() {
+  const before = process.resourceUsage().maxRSS;
+  const { bytes } = await sent(await openAsBlob(job.path));
+  return { bytes, growth: (process.resourceUsage().maxRSS - before) * 1024 };
+}
+
 async function work() {
   const reverse = async (image) => {
     say({ place: image.place, attempt: image.attempt });
@@ -431,6 +437,7 @@ const jobs = {
   many,
   waiting,
   send: async () => sent(await openAsBlob(job.path, { type: job.path.endsWith(".jpg") ? "image/jpeg" : "" })),
+  send_weighed: sendWeighed,
   send_in_turn: sendInTurn,
   send_open: sendOpen,
   receive: () => helio.receive(job.name, handle, { forever: job.forever }),
