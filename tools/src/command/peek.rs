@@ -12,7 +12,7 @@ use proto::inboxes::WaitingImage;
 use serde_json::json;
 
 use super::list::age;
-use super::retry::{has_failed, need_pool};
+use super::retry::{has_failed, may_have_more_failed, need_pool};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 use crate::new_file::NewFile;
@@ -86,15 +86,14 @@ fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Res
     if arguments.failed {
         need_pool(&inbox)?;
     }
-    let (mut matching, mut sealed) = (0, 0);
+    let (mut matching, mut sealed, mut failed) = (0, 0, 0);
     let mut head = vec!["place", "from", "name", "bytes", "waiting since", "modified", "type", "labels"];
     head.extend(inbox.pool.iter().flat_map(|_| ["stage", "attempts", "last reason"]));
     loop {
         let mut table = Table::new(&head);
         // Images that come later are not listed, or a busy inbox would have no end.
-        let is_listed = |image: &&WaitingImage| {
-            image.seq.0 <= inbox.acked.0 + inbox.images && (image.work.is_some() || !arguments.failed)
-        };
+        let is_listed = |image: &&WaitingImage| image.seq.0 <= inbox.acked.0 + inbox.images;
+        failed += page.images.iter().filter(|image| has_failed(image)).count() as u64;
         for image in page.images.iter().filter(is_listed).filter(|image| !arguments.failed || has_failed(image)) {
             if !image.details.has_labels_of(wanted) {
                 sealed += u64::from(image.name == seal::OUTER_NAME);
@@ -110,7 +109,10 @@ fn list(client: &mut Client, arguments: &PeekArguments, wanted: &Details) -> Res
         if !table.is_empty() {
             say!("{}", table.render());
         }
-        let Some(last) = page.images.last().filter(|last| page.has_more() && is_listed(last)) else { break };
+        let goes_on = |last: &&WaitingImage| !arguments.failed || may_have_more_failed(&inbox, last, failed);
+        let Some(last) = page.images.last().filter(|last| page.has_more() && is_listed(last) && goes_on(last)) else {
+            break;
+        };
         page = client.waiting(&arguments.name, last.seq, false)?;
     }
     if sealed > 0 {

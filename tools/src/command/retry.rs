@@ -67,12 +67,19 @@ fn retry_all(client: &mut Client, pool: &InboxStatus) -> Result<u64, Failure> {
         let failed: Vec<InboxSeq> =
             page.images.iter().filter(|image| has_failed(image)).map(|image| image.seq).collect();
         images += client.retry(pool, &failed)?;
-        // Only fresh images follow a fresh one.
-        match page.images.last().filter(|last| last.work.is_some() && last.seq.0 < pool.acked.0 + pool.images) {
+        let goes_on =
+            |last: &&WaitingImage| last.seq.0 < pool.acked.0 + pool.images && may_have_more_failed(pool, last, images);
+        match page.images.last().filter(goes_on) {
             Some(last) => after = last.seq,
             None => return Ok(images),
         }
     }
+}
+
+/// Whether a search for failed images must go on after `last`, when it has `found` so many. A review or a worker may
+/// have passed over fresh ones.
+pub fn may_have_more_failed(inbox: &InboxStatus, last: &WaitingImage, found: u64) -> bool {
+    last.work.is_some() || inbox.pool.is_some_and(|pool| found < pool.failed)
 }
 
 /// Whether it is a failed image of a pool.
