@@ -3,7 +3,7 @@
 use logic::group::consensus::RoleKind;
 use proto::client::{ClientRequest, Target};
 use proto::ids::{Address, CoreId, NodeId, RequestId};
-use proto::members::{ClusterChange, Leaving, Settings};
+use proto::members::{ClusterChange, Leaving, Seat, Settings};
 
 use crate::faults::Fault;
 use crate::scenario::Run;
@@ -123,6 +123,24 @@ impl Run {
         self.send_away(false);
         self.settle();
         assert_eq!(self.world.damaged, 0, "images without bytes arrived");
+    }
+
+    /// A node is slow to join a cluster of one. Meanwhile a later one joins, and takes the lead.
+    pub fn leader_is_newer_than_a_joining_node(&mut self) {
+        let [founder, slow, quick] = [1, 2, 3].map(NodeId);
+        self.pass(2_000_000);
+        assert!(self.world.join());
+        self.world.isolate(slow, true);
+        assert!(self.world.join());
+        self.wait_until("the later one is a member", |run| run.world.checks.members().contains(&quick));
+        let one_voter = ClusterChange::Set(Settings { voters: Some(1), ..Settings::default() });
+        for change in [one_voter, ClusterChange::Seat(Seat { node: founder, weight: Some(0), zone: None })] {
+            let conn = self.world.connect(Address { node: founder, core: CoreId(0) }, hello(Target::Any));
+            self.world.request(conn, ClientRequest::ChangeCluster { request: RequestId(1), change }, None);
+        }
+        self.wait_until("it leads", |run| run.world.leader() == Some(quick));
+        self.world.isolate(slow, false);
+        self.wait_until("the slow one is a member", |run| run.world.checks.members().contains(&slow));
     }
 
     /// A cluster of three shrinks to one node. Each time, its leader leaves.

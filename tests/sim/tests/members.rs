@@ -48,3 +48,8 @@ fn nodes_are_replaced_by_new_ones_with_their_numbers_and_all_images_arrive() {
 fn leader_hands_over_and_leaves_even_if_only_one_other_voter_is_left() {
     (1..=4).for_each(|seed| world(seed, 3).leaders_leave());
 }
+
+#[test]
+fn node_joins_a_cluster_whose_leader_it_does_not_know() {
+    (1..=4).for_each(|seed| world(seed, 1).leader_is_newer_than_a_joining_node());
+}

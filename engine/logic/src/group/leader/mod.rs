@@ -45,14 +45,16 @@ use self::admission::Admission;
 use self::copying::Copying;
 use self::slowness::Slowness;
 use self::voting::Step;
-use crate::group::consensus::{RaftManager, Standing};
+use crate::group::consensus::{RaftManager, Standing, group_address};
 use crate::group::membership::gate::{Gate, text_of_outdated};
 use crate::group::membership::heard::Heard;
 use crate::group::membership::identity::Membership;
 use crate::group::state::{Outcome, State};
 use crate::seam::context::Context;
 use crate::seam::io::{Effect, Now};
-use crate::seam::limits::{DOWN_US, ENABLE_AFTER_REMOVAL_US, FORMER_LOOKS_MAX, MEMBERS_LOOK_US, PARTING_US};
+use crate::seam::limits::{
+    DOWN_US, ENABLE_AFTER_REMOVAL_US, FORMER_LOOKS_MAX, MEMBERS_LOOK_US, PARTING_US, REQUEST_RETRY_US,
+};
 use crate::seam::mutant::Mutant;
 use crate::seam::start::ShardConfig;
 
@@ -62,6 +64,7 @@ pub(super) struct Duties {
     pub admission: Admission,
     leading: Option<Leading>,    // as of the last turn
     parting: Vec<(NodeId, u64)>, // nodes that were removed, and until when they still get the log
+    introduce_us: u64,           // no node that asks to be admitted is named to the leader before then
 }
 
 /// What a node keeps while it leads and serves.
@@ -222,14 +225,17 @@ impl Duties {
         from: Address,
         question: peer::Bootstrap,
     ) {
+        let Some(leading) = self.leading.as_ref().filter(|_| standing.serving) else {
+            return self.introduce(cx, standing, from.node, question);
+        };
         let peer::Bootstrap::Rejoin { node, nonce, replaces, cores, client_address, peer_address, joins, span } =
             question
         else {
             return;
         };
-        let Some(leading) = self.leading.as_ref().filter(|_| standing.serving) else { return };
         let member = state.ring().member(node);
-        if node != from.node || node == cx.me.node {
+        let is_introduced = node != from.node;
+        if node == cx.me.node || is_introduced && state.ring().member(from.node).is_none() {
             return;
         }
         let known = state.members().incarnation_of(node);
@@ -240,6 +246,10 @@ impl Duties {
         }
         let enabled = state.enabled();
         let deferred = |text| PeerMessage::Bootstrap(peer::Bootstrap::Deferred { incarnation: known, text, enabled });
+        if is_introduced {
+            // Only its own request admits a node.
+            return cx.send(group_address(node), deferred(String::new()));
+        }
         if span.floor < enabled && !Mutant::AdmitOlder.is_planted() {
             // A node that is new enough raises its floor, and asks again.
             let text = if span.runs < enabled { text_of_outdated(span.runs, enabled) } else { String::new() };
@@ -282,6 +292,16 @@ impl Duties {
             }
         };
         cx.send(from, deferred(text));
+    }
+
+    /// Passes a node's own request on to the leader, which may have joined after that node looked up the members.
+    fn introduce(&mut self, cx: &mut Context<'_>, standing: Standing, from: NodeId, question: peer::Bootstrap) {
+        let is_own = matches!(question, peer::Bootstrap::Rejoin { node, .. } if node == from);
+        let leader = standing.leader.filter(|leader| *leader != cx.me.node);
+        if let Some(leader) = leader.filter(|_| is_own && cx.now.mono_us >= self.introduce_us) {
+            self.introduce_us = cx.now.mono_us + REQUEST_RETRY_US;
+            cx.send(group_address(leader), PeerMessage::Bootstrap(question));
+        }
     }
 
     /// The oldest incarnation of a node whose messages count: by the state, and by what this node proposed.

@@ -3,7 +3,7 @@
 //! life begins.
 //!
 //! ```text
-//! rejoining node -> every member: Rejoin, again and again       only a leader that serves answers
+//! rejoining node -> every member: Rejoin, again and again       only a leader that serves answers; the others tell it
 //! leader -> rejoining node: Deferred                            the life it knows, and why not yet
 //! leader: RingChange with the nonce, committed and applied      by others: the asking node acknowledges nothing
 //! leader -> rejoining node: Admitted                            vote durable, then identity durable; then it heals
@@ -11,7 +11,7 @@
 //! A request names the life that it replaces, so a late request cannot replace a later life. The state remembers the
 //! nonce, so a repeated request is answered again and changes nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::codec::decode_record;
 use proto::ids::{Incarnation, LogIndex, NodeId};
@@ -32,9 +32,10 @@ use crate::seam::start::{Beginning, ShardConfig};
 #[derive(Debug)]
 pub(crate) struct Rejoining {
     nonce: u128,
-    replaces: Incarnation, // 0 until a leader has told it
-    counter: u64,          // of the vote file, if it was written before
-    told: String,          // by the leader, for the operator
+    replaces: Incarnation,  // 0 until a leader has told it
+    counter: u64,           // of the vote file, if it was written before
+    told: String,           // by the leader, for the operator
+    leader: Option<NodeId>, // that answered last; the configuration may lack it
 }
 
 impl Rejoining {
@@ -42,7 +43,7 @@ impl Rejoining {
     pub fn new(nonce: u128, vote: Option<Vote>) -> Rejoining {
         tracing::info!("asking the leader to admit this node with a new data directory");
         let counter = vote.map_or(0, |vote| vote.counter);
-        Rejoining { nonce, replaces: Incarnation(0), counter, told: String::new() }
+        Rejoining { nonce, replaces: Incarnation(0), counter, told: String::new(), leader: None }
     }
 
     /// Asks every other member. The leader answers.
@@ -58,9 +59,9 @@ impl Rejoining {
             joins: config.beginning == Beginning::Joins,
             span,
         };
-        let own = cx.me.node;
-        for member in config.members.iter().filter(|member| member.node != own) {
-            cx.send(group_address(member.node), PeerMessage::Bootstrap(question.clone()));
+        let known = BTreeSet::from_iter(config.members.iter().map(|member| member.node).chain(self.leader));
+        for node in known.into_iter().filter(|node| *node != me.node) {
+            cx.send(group_address(node), PeerMessage::Bootstrap(question.clone()));
         }
     }
 
@@ -74,6 +75,7 @@ impl Rejoining {
         match message {
             peer::Bootstrap::Deferred { incarnation, text, .. } => {
                 self.replaces = self.replaces.max(incarnation);
+                self.leader = Some(from);
                 if !text.is_empty() && self.told != text {
                     tracing::warn!(leader = %from, "the cluster does not admit this node yet: {text}");
                     self.told = text;
