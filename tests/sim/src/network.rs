@@ -41,7 +41,7 @@ pub(crate) struct Network {
 pub struct Sent {
     /// All of them.
     pub all: u64,
-    /// Those with which a leader makes itself known to nodes without a vote.
+    /// Those that go to every node at a fixed pace, and so in bursts: a leader's beats, and comparisons of histories.
     pub beats: u64,
 }
 
@@ -167,7 +167,7 @@ impl World {
         }
         let sent = self.network.sent.entry(from.node).or_default();
         sent.all += 1;
-        sent.beats += u64::from(matches!(message, PeerMessage::Beat { .. }));
+        sent.beats += u64::from(matches!(message, PeerMessage::Beat { .. } | PeerMessage::Compare(_)));
         let link = self.network.link(from.node, to.node);
         let wire = Wire { from, incarnation, link, lane, message, facts, dues };
         if self.is_hit(self.rates.loss, Fault::Loss) {
