@@ -342,6 +342,7 @@ fn table_without_its_required_fields_is_refused() {
         Kind::PeerSnapshotGone,
         Kind::PeerFollow,
         Kind::PeerLag,
+        Kind::PeerListening,
     ];
     assert_eq!(accepted, all_zero);
     assert!(decode_record(meta).is_err());

@@ -25,6 +25,7 @@ impl RecordBody {
             RecordBody::Capacity(_) => Version::PAGES,
             RecordBody::Enable { version, is_new: _ } => *version,
             RecordBody::ChangeInbox(_, None) => Version::POOLS,
+            RecordBody::ChangeInbox(_, Some(worker)) if worker.near.0 != 0 => Version::BATCHES,
             RecordBody::ChangeInbox(_, Some(_)) => Version::WORKERS,
             RecordBody::Postpone(_) => Version::EVIDENCE,
             RecordBody::Ready(ready) if ready.description.details().origin().is_some() => Version::HISTORY,

@@ -402,6 +402,13 @@ pub enum PeerMessage {
     /// Leader to an ingest, once `Version::BATCHES` is enabled.
     #[wire(kind = 0x0429)]
     Accepted(Accepted),
+    /// To the leader, once `Version::BATCHES` is enabled: a client waits here for new images, so their commits should
+    /// be told at once.
+    #[wire(kind = 0x042a)]
+    Listening {
+        /// Of this inbox.
+        inbox: InboxId,
+    },
 }
 
 /// Messages that form a cluster or readmit a member. A node with an empty data directory takes part in nothing else

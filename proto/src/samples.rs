@@ -831,6 +831,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
     all.extend(health::peer_messages());
     all.extend(pages::peer_messages());
     all.extend(runs::peer_messages());
+    all.push(PeerMessage::Listening { inbox: INBOX });
     all.push(PeerMessage::Receiving { inboxes: vec![INBOX, InboxId(40)] });
     all.extend(leader_answers().into_iter().map(|body| PeerMessage::Answer { request: REQUEST, body }));
     all
@@ -1036,6 +1037,7 @@ pub fn records() -> Vec<Record> {
             RecordBody::Replaced(copies(), holders()[1]),
         ])
         .chain(timelines::records())
+        .chain([RecordBody::ChangeInbox(pools::renewal(INBOX), Some(pools::near_worker()))])
         .enumerate()
         .map(with_time)
         .collect()

@@ -17,7 +17,7 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 40] = [
+const LATER_KINDS: [(Kind, &str); 41] = [
     (Kind::RequestChangeInbox, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSlip, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSearch, "nothing: a client sends it only to a node of version 8"),
@@ -58,6 +58,7 @@ const LATER_KINDS: [(Kind, &str); 40] = [
     (Kind::PeerCapacity, "nothing: it is sent only once version 9 is enabled"),
     (Kind::PeerWhole, "nothing: it is sent only once version 10 is enabled"),
     (Kind::PeerAccepted, "nothing: it is sent only once version 10 is enabled"),
+    (Kind::PeerListening, "nothing: it is sent only once version 10 is enabled"),
 ];
 
 #[test]

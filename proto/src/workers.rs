@@ -2,6 +2,7 @@
 
 use wire_derive::Wire;
 
+use crate::ids::NodeId;
 use crate::timelines::Witness;
 
 /// Bytes of a worker's name.
@@ -30,6 +31,9 @@ pub struct WorkerFacts {
     /// keeps the witnesses out of the log.
     #[wire(with = sparse)]
     pub witnesses: Vec<Witness>,
+    /// With `Lease`, unless it is 0: among the oldest images, it gets those first that this node holds. The leader sets
+    /// it.
+    pub near: NodeId,
 }
 
 impl WorkerFacts {

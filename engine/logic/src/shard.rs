@@ -478,6 +478,7 @@ impl Stages {
             | PeerMessage::Stored { .. }
             | PeerMessage::FullThere { .. }
             | PeerMessage::Receiving { .. }
+            | PeerMessage::Listening { .. }
             | PeerMessage::Lag { .. }
             | PeerMessage::Compare(_)
             | PeerMessage::Ping { .. }

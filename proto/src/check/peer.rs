@@ -86,7 +86,10 @@ impl PeerMessage {
             }
             PeerMessage::Beat { parent, .. } => node("parent", *parent),
             PeerMessage::Passed { entries: passed } => entries(passed, passed.first().map(|entry| entry.index.0)),
-            PeerMessage::Follow { .. } | PeerMessage::HealAsk { .. } | PeerMessage::Lag { .. } => Ok(()),
+            PeerMessage::Follow { .. }
+            | PeerMessage::HealAsk { .. }
+            | PeerMessage::Lag { .. }
+            | PeerMessage::Listening { .. } => Ok(()),
             PeerMessage::HealAnswer { voters: nodes, .. } => voters(nodes),
             PeerMessage::SnapshotPart { data, offset, .. } => {
                 length("data", data.len(), 0, SNAPSHOT_PART_BYTES_MAX)?;

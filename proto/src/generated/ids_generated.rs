@@ -6279,6 +6279,7 @@ impl<'a> WorkerFacts<'a> {
   pub const VT_AVOIDS_SUSPECTS: ::flatbuffers::VOffsetT = 12;
   pub const VT_BATCH: ::flatbuffers::VOffsetT = 14;
   pub const VT_WITNESSES: ::flatbuffers::VOffsetT = 16;
+  pub const VT_NEAR: ::flatbuffers::VOffsetT = 18;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -6290,6 +6291,7 @@ impl<'a> WorkerFacts<'a> {
     args: &'args WorkerFactsArgs<'args>
   ) -> ::flatbuffers::WIPOffset<WorkerFacts<'bldr>> {
     let mut builder = WorkerFactsBuilder::new(_fbb);
+    builder.add_near(args.near);
     if let Some(x) = args.witnesses { builder.add_witnesses(x); }
     builder.add_batch(args.batch);
     builder.add_failures(args.failures);
@@ -6350,6 +6352,13 @@ impl<'a> WorkerFacts<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, Witness>>>(WorkerFacts::VT_WITNESSES, None)}
   }
+  #[inline]
+  pub fn near(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(WorkerFacts::VT_NEAR, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for WorkerFacts<'_> {
@@ -6365,6 +6374,7 @@ impl ::flatbuffers::Verifiable for WorkerFacts<'_> {
      .visit_field::<bool>("avoids_suspects", Self::VT_AVOIDS_SUSPECTS, false)?
      .visit_field::<u32>("batch", Self::VT_BATCH, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Witness>>>("witnesses", Self::VT_WITNESSES, false)?
+     .visit_field::<u64>("near", Self::VT_NEAR, false)?
      .finish();
     Ok(())
   }
@@ -6377,6 +6387,7 @@ pub struct WorkerFactsArgs<'a> {
     pub avoids_suspects: bool,
     pub batch: u32,
     pub witnesses: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Witness>>>,
+    pub near: u64,
 }
 impl<'a> Default for WorkerFactsArgs<'a> {
   #[inline]
@@ -6389,6 +6400,7 @@ impl<'a> Default for WorkerFactsArgs<'a> {
       avoids_suspects: false,
       batch: 0,
       witnesses: None,
+      near: 0,
     }
   }
 }
@@ -6427,6 +6439,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WorkerFactsBuilder<'a, 'b, A>
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(WorkerFacts::VT_WITNESSES, witnesses);
   }
   #[inline]
+  pub fn add_near(&mut self, near: u64) {
+    self.fbb_.push_slot::<u64>(WorkerFacts::VT_NEAR, near, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WorkerFactsBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     WorkerFactsBuilder {
@@ -6451,6 +6467,7 @@ impl ::core::fmt::Debug for WorkerFacts<'_> {
       ds.field("avoids_suspects", &self.avoids_suspects());
       ds.field("batch", &self.batch());
       ds.field("witnesses", &self.witnesses());
+      ds.field("near", &self.near());
       ds.finish()
   }
 }

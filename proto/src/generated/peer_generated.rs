@@ -11921,5 +11921,101 @@ impl ::core::fmt::Debug for Accepted<'_> {
       ds.finish()
   }
 }
+pub enum ListeningOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Listening<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Listening<'a> {
+  type Inner = Listening<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Listening<'a> {
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Listening { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ListeningArgs
+  ) -> ::flatbuffers::WIPOffset<Listening<'bldr>> {
+    let mut builder = ListeningBuilder::new(_fbb);
+    builder.add_inbox(args.inbox);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Listening::VT_INBOX, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Listening<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ListeningArgs {
+    pub inbox: u64,
+}
+impl<'a> Default for ListeningArgs {
+  #[inline]
+  fn default() -> Self {
+    ListeningArgs {
+      inbox: 0,
+    }
+  }
+}
+
+pub struct ListeningBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ListeningBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(Listening::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ListeningBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ListeningBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Listening<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Listening<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Listening");
+      ds.field("inbox", &self.inbox());
+      ds.finish()
+  }
+}
 }  // pub mod peer
 

@@ -1,7 +1,7 @@
 //! The samples about pools and rules.
 
 use crate::batches::{LeasedImage, Leases};
-use crate::ids::{InboxId, InboxSeq, LogIndex};
+use crate::ids::{InboxId, InboxSeq, LogIndex, NodeId};
 use crate::inboxes::{InboxStatus, WaitingImage};
 use crate::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolStatus, Stage, Work};
 use crate::postponing::{Postponed, PostponedPage, Postponement, Tally};
@@ -95,7 +95,12 @@ pub(super) fn worker() -> Box<WorkerFacts> {
         avoids_suspects: true,
         batch: 0,
         witnesses: Vec::new(),
+        near: NodeId(0),
     })
+}
+
+pub(super) fn near_worker() -> Box<WorkerFacts> {
+    Box::new(WorkerFacts { near: NodeId(2), ..*worker() })
 }
 
 pub(super) fn lapsed_piece(mut piece: Piece) -> Piece {

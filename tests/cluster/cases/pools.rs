@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use client::{Client, Fault, Routing, Sender, Worker};
 use cluster::{Cluster, Problem, Process};
+use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
+use proto::pools::{Back, InboxAction};
 use serde_json::{Value, json};
 
 use crate::setup::{HELIO, PATIENCE, Ran, cluster, helio, names, run, shape, wait_settled};
@@ -360,12 +362,56 @@ fn closed_standard_output_ends_the_worker_and_costs_no_attempt() {
 }
 
 #[test]
+fn failed_image_is_shown_and_retried_behind_pages_of_fresh_ones() {
+    let ground = Ground::new();
+    ground.helio("register detect --pool").ok();
+    let options = ground.cluster.options(Routing::Home, PATIENCE);
+    let sender = Sender::connect(options.clone(), "camera").unwrap();
+    let last = 2 * proto::limits::WAITING_PAGE as u64 + 1;
+    let start = |_| sender.start(client::Image::from_bytes(vec![1], "a.png").to(["detect"])).unwrap();
+    Vec::from_iter((0..last).map(start)).into_iter().for_each(|pending| drop(pending.wait().unwrap()));
+    let mut client = Client::new(options).unwrap();
+    let inbox = client.inbox("detect").unwrap().inbox;
+    let lease = InboxAction::Lease { lease: 7, lease_ms: 0, place: InboxSeq(last), done: InboxSeq(0), wait_ms: 0 };
+    for action in [lease, InboxAction::GiveBack { lease: 7, how: Back::Reject, reason: "blurred".to_owned() }] {
+        client.change_inbox("detect", inbox, action).unwrap();
+    }
+    assert_eq!(Vec::from_iter(ground.lines("peek detect --failed --json").iter().map(|line| &line["place"])), [last]);
+    assert_eq!(ground.lines("retry detect --all --json")[0]["images"], 1);
+}
+
+#[test]
+fn workers_at_several_nodes_pass_over_images_of_others_and_still_take_each_once() {
+    let ground = Ground::new();
+    ground.helio("register detect --pool").ok();
+    ground.send("detect", &["x"; 60]);
+    let at = |address: &String| {
+        let mut options = ground.cluster.options(Routing::Fixed, PATIENCE);
+        options.nodes = vec![address.clone()];
+        Worker::open(options, "detect").unwrap().with_name(address).unwrap()
+    };
+    let mut workers: Vec<Worker> = ground.cluster.client_addresses().iter().map(at).collect();
+    let mut places = Vec::new();
+    for turn in 0..60 {
+        let worker = &mut workers[turn / 4 % 3];
+        let job = worker.take(PATIENCE).unwrap().unwrap();
+        worker.done(&job).unwrap();
+        places.push(job.head.seq.0);
+    }
+    assert_eq!(places[..4], [1, 2, 3, 4], "a worker that is alone gets the oldest");
+    assert!(!places.is_sorted());
+    places.sort_unstable();
+    assert!(places.into_iter().eq(1..=60));
+}
+
+#[test]
 fn folder_takes_batches_and_only_the_image_that_it_cannot_open_fails() {
     let mut ground = Ground::new();
     ground.helio("register detect --pool --attempts 1").ok();
     let options = ground.cluster.options(Routing::Home, PATIENCE);
     let sender = Sender::connect(options.clone(), "camera").unwrap();
-    let bytes_of = |place: u64| vec![place as u8; if place == 30 { 1_500_000 } else { 100 }];
+    // A batch is stored in several parts.
+    let bytes_of = |place: u64| vec![place as u8; if place % 4 == 2 { 4_500_000 } else { 100 }];
     for place in 1..=40 {
         let bytes = if place == 20 { [seal::MAGIC, b"for nobody"].concat() } else { bytes_of(place) };
         sender.send_bytes(bytes, seal::OUTER_NAME, &names(&["detect"])).unwrap();

@@ -27,6 +27,7 @@ mod keyholders;
 mod limit_checks;
 pub mod lines;
 pub mod links;
+pub mod listening;
 mod members;
 pub mod mutants;
 mod network;

@@ -596,6 +596,7 @@ impl World {
                     message,
                     PeerMessage::Accepted(_)
                         | PeerMessage::Whole { .. }
+                        | PeerMessage::Listening { .. }
                         | PeerMessage::Store { is_batched: true, .. }
                         | PeerMessage::Request { body: LeaderRequest::Batch { .. }, .. }
                 );

@@ -104,3 +104,11 @@ fn nodes_have_different_cores_and_rejoin_with_others() {
         }
     }
 }
+
+#[test]
+fn listeners_at_every_node_hear_of_an_image_long_before_the_next_tick() {
+    for seed in 1..=3 {
+        let spread_us = sim::listening::spread_us(5, seed);
+        assert!(spread_us < 10_000, "seed {seed}: {spread_us} us");
+    }
+}

@@ -190,6 +190,7 @@ impl Running {
                     duties.admission.propose(None, RecordBody::Capacity(capacity));
                 }
             }
+            PeerMessage::Listening { inbox } => self.queries.listeners.on_listening(inbox, from.node, cx.now.mono_us),
             PeerMessage::Lag { lag_us } => duties.on_lag(state, from.node, lag_us, cx.now),
             PeerMessage::Ping { unreached } => reach.on_ping(cx, from.node, unreached, manager.can_lead()),
             PeerMessage::Pong { reached } => {
@@ -438,13 +439,14 @@ impl Running {
         self.duties.admission.acceptances.tell(cx.out);
         self.claims.tell(cx);
         let fresh = self.queries.tell_fresh(cx, &self.state);
+        fresh.iter().flat_map(|&inbox| self.queries.listeners.of(inbox)).for_each(|node| audience.add(node));
         let receivers = fresh.into_iter().filter_map(|inbox| self.state.inboxes().name_of(inbox));
         receivers.filter_map(|name| self.state.ring().home(name)).for_each(|home| audience.add(home.node));
     }
 
-    /// Adds the nodes that must hear of this commit at once. Of the frequent records, those are only the homes of the
-    /// receivers (`tell_applied`), the node of a worker, and the node that set a read barrier. Whoever asked for the
-    /// record gets an answer anyway.
+    /// Adds the nodes that must hear of this commit at once. Of the frequent records, those are only the homes and
+    /// listeners of the receivers (`tell_applied`), the node of a worker, and the node that set a read barrier. Whoever
+    /// asked for the record gets an answer anyway.
     fn widen(&self, audience: &mut Audience, index: LogIndex, record: &RecordBody) {
         let is_work = matches!(record, RecordBody::ChangeInbox(change, _) if change.body.is_work());
         if !is_work

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use proto::error::Refusal;
 use proto::history::HistoryAction;
-use proto::ids::InboxId;
-use proto::ids::InboxSeq;
+use proto::ids::{InboxId, InboxSeq, NodeId};
 use proto::limits::BLOCK_BYTES;
 use proto::peer::{Intent, LeaderAnswer};
 use proto::pools::{InboxAction, InboxChange, InboxChanged};
@@ -27,6 +26,13 @@ impl LeaderDesk<'_> {
     pub(super) fn change_inbox(&mut self, asker: Asker, mut change: InboxChange, worker: Option<Box<WorkerFacts>>) {
         let (state, inbox, log_ms) = (self.state, change.inbox, self.admission.log_ms);
         let mut worker = worker.filter(|_| state.enabled() >= Version::WORKERS);
+        let node = asker.0.node;
+        if let Some(worker) = &mut worker {
+            let has_choice = state.enabled() >= Version::BATCHES
+                && matches!(change.body, InboxAction::Lease { .. })
+                && self.admission.workers.roster.has_other_elsewhere(inbox, worker, node);
+            worker.near = if has_choice { node } else { NodeId(0) };
+        }
         let mut witnesses = worker.as_mut().map(|worker| std::mem::take(&mut worker.witnesses)).unwrap_or_default();
         witnesses.retain(|witness| state.contradicts(inbox, *witness));
         if !witnesses.is_empty() && !spare(&mut change.body, &witnesses) {
@@ -46,7 +52,7 @@ impl LeaderDesk<'_> {
         }
         let has_image = workers.has_image(state, inbox, log_ms, worker.as_deref());
         if let Some(worker) = &mut worker {
-            self.hear(&change, worker, has_image);
+            self.hear(&change, worker, node, has_image);
             if worker.batch > 1 && matches!(change.body, InboxAction::Lease { .. }) {
                 worker.batch = self.admission.workers.share_of(state, inbox, log_ms, worker);
             }
@@ -109,7 +115,7 @@ impl LeaderDesk<'_> {
     }
 
     /// An idle worker asks again soon, and a busy one renews after a quarter of its lease.
-    fn hear(&mut self, change: &InboxChange, worker: &WorkerFacts, has_image: bool) {
+    fn hear(&mut self, change: &InboxChange, worker: &WorkerFacts, node: NodeId, has_image: bool) {
         let is_busy = match change.body {
             // These come from beside a running job.
             _ if worker.is_waiting => true,
@@ -119,7 +125,7 @@ impl LeaderDesk<'_> {
             _ => false,
         };
         let busy_us = if is_busy { self.state.inboxes().rules_of(change.inbox).lease_ms() * 1000 / 4 } else { 0 };
-        self.admission.workers.roster.hear(change.inbox, worker, self.now.mono_us + busy_us + IDLE_LAPSE_US);
+        self.admission.workers.roster.hear(change.inbox, worker, node, self.now.mono_us + busy_us + IDLE_LAPSE_US);
     }
 
     /// Why an image cannot be accepted, beside what the state knows.

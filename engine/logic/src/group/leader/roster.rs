@@ -1,9 +1,10 @@
-//! The workers that the leader has lately heard of, and how well they do. It decides who gets an image's next attempt.
+//! The workers that the leader has lately heard of, where, and how well they do. It decides who gets an image's next
+//! attempt, and whether a lease prefers the images of its node.
 
 use std::collections::BTreeMap;
 
 use proto::checksum::crc64;
-use proto::ids::InboxId;
+use proto::ids::{InboxId, NodeId};
 use proto::pools::PLACES_MAX;
 use proto::workers::{Retries, WorkerFacts};
 
@@ -16,16 +17,28 @@ const RANK_MAX: u32 = 3;
 #[derive(Debug, Default)]
 pub(super) struct Roster {
     present: BTreeMap<(InboxId, u32, u64), u64>, // by pool, rank and hash of the name: until when
+    nodes: BTreeMap<(InboxId, NodeId), (u64, u64)>, // the hash of the name that last asked there, and until when
 }
 
 impl Roster {
     /// A worker counts as present until then.
-    pub fn hear(&mut self, inbox: InboxId, worker: &WorkerFacts, until_us: u64) {
+    pub fn hear(&mut self, inbox: InboxId, worker: &WorkerFacts, node: NodeId, until_us: u64) {
         let (rank, name) = key_of(worker);
         (0..=RANK_MAX).for_each(|former| _ = self.present.remove(&(inbox, former, name)));
         if !worker.name.is_empty() && self.present.len() < IDLE_WORKERS_MAX {
             self.present.insert((inbox, rank, name), until_us);
         }
+        if self.nodes.len() < IDLE_WORKERS_MAX {
+            self.nodes.insert((inbox, node), (name, until_us));
+        }
+    }
+
+    /// Whether another worker asks at another node. If not, leaving an image to others gains nothing, and changes the
+    /// order.
+    pub fn has_other_elsewhere(&self, inbox: InboxId, worker: &WorkerFacts, node: NodeId) -> bool {
+        let (_, name) = key_of(worker);
+        let mut all = self.nodes.range((inbox, NodeId(0))..=(inbox, NodeId(u64::MAX))).take(PLACES_MAX);
+        all.any(|((_, at), (other, _))| *at != node && *other != name)
     }
 
     /// How many a pool has, up to `PLACES_MAX`.
@@ -36,6 +49,7 @@ impl Roster {
     /// Forgets those whose time is over.
     pub fn on_tick(&mut self, now_us: u64) {
         self.present.retain(|_, until_us| now_us < *until_us);
+        self.nodes.retain(|_, (_, until_us)| now_us < *until_us);
     }
 
     /// Which retries no other worker should get first.
@@ -59,13 +73,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_another_worker_at_another_node_changes_the_order() {
+        let (mut roster, pool) = (Roster::default(), InboxId(1));
+        let [one, other] = ["one", "other"].map(|name| WorkerFacts::new(name, 0));
+        roster.hear(pool, &one, NodeId(2), 20);
+        roster.hear(pool, &other, NodeId(1), 20);
+        roster.hear(InboxId(2), &other, NodeId(3), 20);
+        assert!(!roster.has_other_elsewhere(pool, &one, NodeId(1)));
+        roster.hear(pool, &other, NodeId(3), 10);
+        assert!(roster.has_other_elsewhere(pool, &one, NodeId(1)));
+        roster.on_tick(10);
+        assert!(!roster.has_other_elsewhere(pool, &one, NodeId(1)));
+    }
+
+    #[test]
     fn retries_go_to_the_worker_that_fails_least_while_it_is_present() {
         let mut roster = Roster::default();
         let workers = [("sound", 1), ("broken", 9), ("hung", 3)].map(|(name, count)| WorkerFacts::new(name, count));
         for (worker, until_us) in workers.iter().zip([10, 30, 20]) {
-            roster.hear(InboxId(1), worker, until_us);
+            roster.hear(InboxId(1), worker, NodeId(1), until_us);
         }
-        roster.hear(InboxId(2), &WorkerFacts::new("elsewhere", 0), 99);
+        roster.hear(InboxId(2), &WorkerFacts::new("elsewhere", 0), NodeId(1), 99);
         assert_eq!(roster.retries_for(InboxId(1), &workers[0]), Retries::All);
         for (now_us, expected) in [(0, Retries::None), (10, Retries::OfOthers), (20, Retries::All)] {
             roster.on_tick(now_us);

@@ -162,7 +162,7 @@ mod tests {
         let shares = ["a", "b", "c"].map(|name| {
             let mut worker = WorkerFacts::new(name, 0);
             worker.batch = 8;
-            workers.roster.hear(feed.inbox, &worker, 1);
+            workers.roster.hear(feed.inbox, &worker, NodeId(1), 1);
             workers.share_of(&feed.state, feed.inbox, 0, &worker)
         });
         assert_eq!(shares, [8, 6, 4]);

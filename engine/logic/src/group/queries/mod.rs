@@ -7,12 +7,14 @@
 //! | `images`, `describing` | answers that wait for descriptions from disk |
 //! | `subscriptions` | which core delivers which inbox |
 //! | `receipts`, `watches` | tells senders when an image was received; lists that wait until their inbox changes |
+//! | `listeners` | which nodes the leader tells of new images at once |
 //! | `status` | answers `helio status` |
 
 mod asker;
 mod barrier;
 mod describing;
 mod images;
+mod listeners;
 mod receipts;
 pub mod status;
 mod subscriptions;
@@ -32,6 +34,7 @@ use proto::peer::LeaderRequest;
 use self::asker::Asker;
 use self::barrier::{Barrier, Batch, Progress, Waiter};
 use self::describing::Describing;
+use self::listeners::Listeners;
 use self::receipts::{Question, Receipts};
 use self::subscriptions::Subscriptions;
 use self::watches::{Watch, Watches};
@@ -50,6 +53,7 @@ pub(super) struct Queries {
     receipts: Receipts,
     subscriptions: Subscriptions,
     watches: Watches,
+    pub listeners: Listeners,
     fresh: BTreeSet<InboxId>, // they have new images, which nobody was told yet
     pub idle_workers: Option<BTreeMap<InboxId, u64>>, // of each pool, while this node leads
 }
@@ -147,6 +151,7 @@ impl Queries {
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
         self.receipts.on_tick(cx, state);
+        self.listeners.on_tick(cx.now.mono_us);
         self.subscriptions.tell_leader(cx, state);
         for conn in std::mem::take(&mut self.subscriptions.stalled) {
             self.subscriptions.resume(state, conn, &Fetched::new(), cx.out);
@@ -289,6 +294,7 @@ impl Queries {
 
     /// Lets a listing wait for a change of its inbox, unless `page` has images.
     fn watch(&mut self, cx: &mut Context<'_>, watch: Watch, page: WaitingPage) {
+        self.listeners.on_watch(cx, watch.inbox);
         if !page.images.is_empty() {
             let is_news = page.images.len() <= WATCH_FREE_IMAGES_MAX;
             answer_watch(cx, &watch, page, is_news);

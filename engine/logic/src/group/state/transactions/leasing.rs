@@ -17,7 +17,12 @@ use crate::group::state::shared::{Fault, Freed, Outcome, Place};
 use crate::group::state::{State, mutants};
 use crate::seam::mutant::Mutant;
 
+/// For each image that it asks for, a lease looks at so many places for one that is near.
+const NEAR_PLACES: usize = 8;
 const REASON_OF_DAMAGE: &str = "no node has its bytes any more";
+
+/// What is left of `fresh_near`.
+type Near = std::vec::IntoIter<InboxSeq>;
 
 impl State {
     /// How many images of a pool this worker could lease at that log time, up to `most`.
@@ -154,8 +159,11 @@ impl State {
     /// Returns whether the lease has got an image.
     fn begin_lease(&mut self, changed: &mut InboxChanged, lease: Lease<'_>, named: InboxSeq) -> bool {
         let inbox = changed.inbox;
-        let found =
-            if named.0 == 0 { self.next_to_lease(inbox, lease.worker) } else { self.named_to_lease(changed, named) };
+        let mut near = lease.worker.and_then(|worker| self.fresh_near(inbox, worker)).unwrap_or_default().into_iter();
+        let found = match named.0 {
+            0 => self.next_to_lease(inbox, lease.worker, &mut near),
+            _ => self.named_to_lease(changed, named),
+        };
         let Some(place) = found.map(|place| (inbox, place)) else { return false };
         let is_untried = self.leases.at(place).work.is_untried();
         let batching = lease.worker.filter(|worker| worker.batch > 0 && named.0 == 0);
@@ -165,18 +173,20 @@ impl State {
         let batching = batching.filter(|_| is_untried);
         self.leases.grant(place, lease, batching.is_some(), &self.inboxes.rules_of(inbox), self.log_time_ms);
         if let Some(worker) = batching {
-            self.fill_batch(place, worker.batch);
+            self.fill_batch(place, worker.batch, &mut near);
         }
         true
     }
 
     /// Adds images to one that was untried until it was leased just now.
-    fn fill_batch(&mut self, first: Place, batch: u32) {
+    fn fill_batch(&mut self, first: Place, batch: u32, near: &mut Near) {
         let first = self.leases.at(first).clone();
         let inbox = first.inbox;
         let mut bytes = self.images.length_of(first.record);
         for lease in leases_from(first.lease, batch).skip(1) {
-            let Some(place) = self.next_untried(inbox).filter(|_| !self.leases.knows(inbox, lease)) else { return };
+            let Some(place) = self.next_untried(inbox, near).filter(|_| !self.leases.knows(inbox, lease)) else {
+                return;
+            };
             let Some(record) = self.source_at((inbox, place)) else { return };
             bytes += self.images.length_of(record);
             if bytes > BATCH_BYTES_MAX {
@@ -187,10 +197,11 @@ impl State {
         }
     }
 
-    /// One whose wait is over, or else the oldest fresh one. Those fail that cannot have another attempt.
-    fn next_to_lease(&mut self, inbox: InboxId, worker: Option<&WorkerFacts>) -> Option<InboxSeq> {
+    /// One whose wait is over, or else a fresh one. Those fail that cannot have another attempt.
+    fn next_to_lease(&mut self, inbox: InboxId, worker: Option<&WorkerFacts>, near: &mut Near) -> Option<InboxSeq> {
         for _ in 0..PLACES_MAX {
-            let place = self.due_for(inbox, self.log_time_ms, worker).next().or_else(|| self.next_fresh(inbox))?;
+            let place =
+                self.due_for(inbox, self.log_time_ms, worker).next().or_else(|| self.next_fresh(inbox, near))?;
             self.take_out((inbox, place));
             let out = self.leases.at((inbox, place));
             let is_damaged = self.images.is_damaged(out.record);
@@ -212,13 +223,27 @@ impl State {
         Some(place)
     }
 
-    fn next_untried(&self, inbox: InboxId) -> Option<InboxSeq> {
+    fn next_untried(&self, inbox: InboxId, near: &mut Near) -> Option<InboxSeq> {
         let mut due = self.due_for(inbox, self.log_time_ms, None);
-        due.find(|&place| self.leases.at((inbox, place)).work.is_untried()).or_else(|| self.next_fresh(inbox))
+        due.find(|&place| self.leases.at((inbox, place)).work.is_untried()).or_else(|| self.next_fresh(inbox, near))
     }
 
-    fn next_fresh(&self, inbox: InboxId) -> Option<InboxSeq> {
-        self.first_fresh(inbox).filter(|_| self.may_lease_fresh())
+    fn next_fresh(&self, inbox: InboxId, near: &mut Near) -> Option<InboxSeq> {
+        near.next().or_else(|| self.first_fresh(inbox)).filter(|_| self.may_lease_fresh())
+    }
+
+    /// Fresh images that the worker's node holds. The search begins at the oldest, so fewer than `PLACES_MAX` ever pass
+    /// that.
+    fn fresh_near(&self, inbox: InboxId, worker: &WorkerFacts) -> Option<Vec<InboxSeq>> {
+        let oldest = (worker.near.0 != 0).then(|| self.first_fresh(inbox))??;
+        let count = worker.batch.max(1) as usize;
+        let end = oldest.0 + count.saturating_mul(NEAR_PLACES).min(PLACES_MAX) as u64;
+        let places = self.inboxes.places_after(inbox, InboxSeq(oldest.0 - 1)).take_while(|(place, _)| place.0 < end);
+        let is_near = |record| {
+            self.images.holders_of(record).into_iter().flatten().any(|holder| holder.address.node == worker.near)
+        };
+        let near = places.filter(|&(place, record)| !self.leases.is_out((inbox, place)) && is_near(record));
+        Some(near.map(|(place, _)| place).take(count).collect())
     }
 
     fn due_for(&self, inbox: InboxId, now_ms: u64, worker: Option<&WorkerFacts>) -> impl Iterator<Item = InboxSeq> {

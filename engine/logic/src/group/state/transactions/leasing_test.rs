@@ -11,6 +11,7 @@ use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
 use proto::rules::Rules;
 use proto::versions::Version;
+use proto::workers::WorkerFacts;
 
 use crate::group::state::{Outcome, Rebuild, State};
 use crate::seam::mutant::Mutant;
@@ -142,6 +143,48 @@ impl Feed {
         self.state.thaw();
         rebuild.finish().unwrap()
     }
+}
+
+/// A pool of 300 images, of which node 3 holds these.
+fn pool_with_third_holder(is_near: impl Fn(u64) -> bool) -> Feed {
+    let mut feed = Feed::pool(0);
+    feed.state.cluster.pretend_enabled(Version::BATCHES);
+    for place in 1..=300 {
+        let mut ready = feed.ready(None);
+        ready.holders[1].address.node = NodeId(if is_near(place) { 3 } else { 2 });
+        feed.next.sequence.0 += 1;
+        assert!(feed.apply(RecordBody::Ready(ready)).accepted().is_some());
+    }
+    feed
+}
+
+fn lease_near(feed: &mut Feed, node: u64, lease: u64, batch: u32) -> Vec<u64> {
+    let mut worker = WorkerFacts::new("w", 0);
+    (worker.near, worker.batch) = (NodeId(node), batch);
+    let body = InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms: 0 };
+    let change = InboxChange { name: "a".into(), inbox: feed.inbox, body };
+    feed.apply(RecordBody::ChangeInbox(change, Some(Box::new(worker))));
+    feed.state.leases().held_by(feed.inbox, lease, batch).map(|out| out.place.0).collect()
+}
+
+#[test]
+fn lease_prefers_the_images_of_its_node_and_leaves_the_others_fresh() {
+    let mut feed = pool_with_third_holder(|place| place % 3 == 0);
+    assert_eq!(lease_near(&mut feed, 3, 100, 4), [3, 6, 9, 12]);
+    assert_eq!(lease_near(&mut feed, 2, 200, 4), [1, 2, 4, 5]);
+    assert_eq!(lease_near(&mut feed, 0, 300, 4), [7, 8, 10, 11]);
+    assert_eq!(lease_near(&mut feed, 3, 400, 0), [15]);
+    assert_eq!(lease_near(&mut feed, 9, 500, 2), [13, 14], "a node that holds none gets the oldest");
+}
+
+#[test]
+fn image_that_is_near_no_worker_is_passed_by_a_bounded_number() {
+    let mut feed = pool_with_third_holder(|place| place > 1);
+    let singly: Vec<u64> = (1..=9).flat_map(|lease| lease_near(&mut feed, 3, lease, 0)).collect();
+    assert_eq!(singly, [2, 3, 4, 5, 6, 7, 8, 1, 9]);
+    let mut feed = pool_with_third_holder(|place| place > 1);
+    let batches: Vec<u64> = (1..=3).flat_map(|lease| lease_near(&mut feed, 3, 1000 * lease, 128)).collect();
+    assert_eq!((batches.iter().position(|place| *place == 1), batches.len()), (Some(PLACES_MAX - 1), 300));
 }
 
 #[test]
