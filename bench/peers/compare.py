@@ -28,7 +28,6 @@ ROOT = HERE.parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).absolute()
 GENERATOR = TARGET / "release" / "peers"
 
-ETCD_CASES = [Case(150, 1), Case(150, 16), Case(150, 64), Case(150, 256)]
 WARM_UP_CASE = Case(4 << 10, 16)
 # A turn is repeated if others took more of the CPUs than this.
 OTHERS_SHARE_MAX = 0.25
@@ -59,7 +58,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="compare", description=__doc__)
     add = parser.add_argument
     add("--against", choices=list(servers.PROGRAMS), default="rabbit", help="the other system (default: rabbit)")
-    add("--bars", action="store_true", help="hold each case to its target share of the ceiling")
+    add("--bars", action="store_true", help="hold each case to its target")
     add("--helio", type=parse_program, metavar="FILE", help="measure this program instead of building one")
     add("--other", type=parse_program, metavar="FILE", help="the second program, for --against helio")
     add("--cases", type=parse_cases, metavar="LIST", help="sizes and images in flight, such as 4Kx64,1Mx1")
@@ -70,17 +69,25 @@ def parse_arguments() -> argparse.Namespace:
     add("--seconds", type=float, default=3, metavar="S", help="sending time of a turn (default: 3)")
     add("--dir", type=Path, default=TARGET, help="a folder on the disk to measure (default: cargo's target folder)")
     arguments = parser.parse_args()
-    arguments.cases = arguments.cases or (ETCD_CASES if arguments.against == "etcd" else list(TARGETS))
     if (arguments.against == "helio") != (arguments.other is not None):
         parser.error("--against helio and --other FILE go together")
-    if not 0 <= arguments.pools <= 16 or (arguments.pools and (arguments.bars or arguments.against != "rabbit")):
-        parser.error("--pools takes at most 16, against RabbitMQ and without --bars")
-    if arguments.bars and not set(arguments.cases) <= set(TARGETS):
-        parser.error(f"only these cases have a target: {', '.join(map(str, TARGETS))}")
-    if not 0 <= arguments.workers <= 256 or (arguments.workers and (arguments.bars or arguments.against != "rabbit")):
-        parser.error("--workers takes at most 256, against RabbitMQ and without --bars")
-    if arguments.door and (arguments.bars or arguments.against != "s3"):
-        parser.error("--door needs --against s3, without --bars")
+    if not 0 <= arguments.pools <= 16 or (arguments.pools and arguments.against != "rabbit"):
+        parser.error("--pools takes at most 16, against RabbitMQ")
+    if not 0 <= arguments.workers <= 256 or (arguments.workers and arguments.against != "rabbit"):
+        parser.error("--workers takes at most 256, against RabbitMQ")
+    if arguments.door and arguments.against != "s3":
+        parser.error("--door needs --against s3")
+    flags = f"--against {arguments.against}" + " --door" * arguments.door
+    for flag, count in (("workers", arguments.workers), ("pools", arguments.pools)):
+        flags += f" --{flag} {count}" if count else ""
+    if arguments.bars and flags not in TARGETS and (arguments.workers or arguments.pools):
+        parser.error("with --bars, give --workers 16 or --pools 3: only these have a target")
+    # The shares of the ceiling do not depend on the peer.
+    targets = TARGETS.get(flags, TARGETS["--against rabbit"])
+    arguments.cases = arguments.cases or list(targets)
+    if arguments.bars and not set(arguments.cases) <= set(targets):
+        parser.error(f"only these cases have a target: {', '.join(map(str, targets))}")
+    arguments.bars = targets if arguments.bars else {}
     # With workers a turn lasts until the last image is taken, and order does not count.
     arguments.workers = arguments.workers or int(arguments.door or arguments.pools > 0)
     if arguments.rounds < 1 or not 0 < arguments.seconds <= 3600:
@@ -154,7 +161,7 @@ def compare(arguments: argparse.Namespace, helio: Path, stack: contextlib.ExitSt
     if arguments.against == "helio":
         servers.start_helio(theirs, arguments.other)
     else:
-        {"rabbit": servers.start_rabbit, "s3": servers.start_s3, "etcd": servers.start_etcd}[arguments.against](theirs)
+        servers.STARTS[arguments.against](theirs)
     for system in (ours, theirs):
         turn = run_turn(system, WARM_UP_CASE, 1, arguments)
         if system.system == "helio" and any(results.faults([turn])):
@@ -191,7 +198,7 @@ def main() -> int:
         print("\nHeliograph lost, duplicated or reordered images")
         return 1
     if arguments.bars:
-        met = [result.meets_target() for result in found if TARGETS[result.case]]
+        met = [result.meets(arguments.bars[result.case]) for result in found if any(arguments.bars[result.case])]
         print(f"\n{sum(met)} of {len(met)} targets met")
         return 0 if all(met) else 1
     return 0

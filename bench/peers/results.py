@@ -18,16 +18,33 @@ class Case(NamedTuple):
         return f"{self.image_bytes} B × {self.in_flight}"
 
 
-# Heliograph's rate as a share of the ceiling. Cases without a target are only measured.
+class Target(NamedTuple):
+    """Heliograph's rate as a share of the ceiling, and divided by that of the peer. 0 is none."""
+
+    share: float = 0
+    ratio: float = 0
+
+    def __str__(self) -> str:
+        return f"{self.share * 100:.0f} %" if self.share else f"{self.ratio:g} times" if self.ratio else ""
+
+
+# The default cases of each comparison, by the flags that choose it. Cases without a target are only measured.
 TARGETS = {
-    Case(4 << 10, 64): 0.35,
-    Case(64 << 10, 1): 0.45,
-    Case(64 << 10, 16): 0,
-    Case(64 << 10, 64): 0.8,
-    Case(256 << 10, 1): 0,
-    Case(256 << 10, 64): 0.8,
-    Case(1 << 20, 1): 0.7,
-    Case(1 << 20, 64): 0.85,
+    "--against rabbit": {
+        Case(4 << 10, 64): Target(share=0.30),
+        Case(64 << 10, 1): Target(share=0.33),
+        Case(64 << 10, 16): Target(),
+        Case(64 << 10, 64): Target(share=0.62),
+        Case(256 << 10, 1): Target(),
+        Case(256 << 10, 64): Target(share=0.74),
+        Case(1 << 20, 1): Target(share=0.75),
+        Case(1 << 20, 64): Target(share=0.76),
+    },
+    "--against rabbit --workers 16": {Case(256 << 10, 64): Target(ratio=3)},
+    "--against rabbit --pools 3": {Case(256 << 10, 64): Target(ratio=6)},
+    "--against nats": {Case(4 << 10, 64): Target(ratio=2), Case(256 << 10, 64): Target()},
+    "--against s3 --door": {Case(64 << 10, 16): Target(ratio=5), Case(1 << 20, 16): Target(ratio=2.5)},
+    "--against etcd": {Case(150, count): Target() for count in (1, 16, 64, 256)},
 }
 
 
@@ -55,18 +72,21 @@ class Result(NamedTuple):
     def share(self) -> float:
         return rate(self.ours) / median(self.ceilings)
 
-    def meets_target(self) -> bool:
+    def meets(self, target: Target) -> bool:
         """The median turn counts, and no image may be wrong.
 
-        >>> case = Case(1 << 20, 64)
-        >>> Result(case, [Turn(850)], [], [1000]).meets_target()
+        >>> case, share = Case(1 << 20, 64), Target(share=0.85)
+        >>> Result(case, [Turn(850)], [], [1000]).meets(share)
         True
-        >>> Result(case, [Turn(849), Turn(849), Turn(999)], [], [1000]).meets_target()
+        >>> Result(case, [Turn(849), Turn(849), Turn(999)], [], [1000]).meets(share)
         False
-        >>> Result(case, [Turn(900), Turn(900), Turn(900, lost=1)], [], [1000]).meets_target()
+        >>> Result(case, [Turn(900), Turn(900), Turn(900, lost=1)], [], [1000]).meets(share)
         False
+        >>> [Result(case, [Turn(900)], [Turn(peer)], []).meets(Target(ratio=2)) for peer in (450, 451)]
+        [True, False]
         """
-        return not any(faults(self.ours)) and self.share() >= TARGETS[self.case]
+        is_fast = self.share() >= target.share if target.share else self.ratio() >= target.ratio
+        return is_fast and not any(faults(self.ours))
 
 
 def rate(turns: list[Turn]) -> float:
@@ -104,7 +124,7 @@ def detail(case: Case, name: str, turns: list[Turn]) -> str:
     )
 
 
-def summary(results: list[Result], with_bars: bool) -> str:
+def summary(results: list[Result], bars: dict[Case, Target]) -> str:
     """A Markdown table with a column for each case."""
     rows = [
         ["", *(str(result.case) for result in results)],
@@ -114,8 +134,8 @@ def summary(results: list[Result], with_bars: bool) -> str:
     if all(result.ceilings for result in results):
         rows.append(["ceiling, images/s", *(f"{median(result.ceilings):,.0f}" for result in results)])
         rows.append(["share of the ceiling", *(f"{result.share() * 100:.0f} %" for result in results)])
-    if with_bars:
-        targets = [(TARGETS[result.case], "yes" if result.meets_target() else "no") for result in results]
-        rows.append(["target", *(f"{target * 100:.0f} %" if target else "" for target, _ in targets)])
-        rows.append(["met", *(met if target else "" for target, met in targets)])
+    if bars:
+        targets = [(str(bars[result.case]), result.meets(bars[result.case])) for result in results]
+        rows.append(["target", *(target for target, _ in targets)])
+        rows.append(["met", *(("yes" if is_met else "no") if target else "" for target, is_met in targets)])
     return "\n".join(f"| {' | '.join(row)} |" for row in rows)

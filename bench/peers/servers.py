@@ -14,7 +14,13 @@ from typing import Callable
 
 START_SECONDS_MAX = 180
 MEMBERS = (0, 1, 2)
-PROGRAMS = {"helio": [], "rabbit": ["rabbitmq-server", "epmd"], "s3": ["minio", "mc"], "etcd": ["etcd"]}
+PROGRAMS = {
+    "helio": [],
+    "rabbit": ["rabbitmq-server", "epmd"],
+    "nats": ["nats-server"],
+    "s3": ["minio", "mc"],
+    "etcd": ["etcd"],
+}
 # Settings of the user's own servers must not reach ours.
 FOREIGN_SETTINGS = ("HELIO_", "RABBITMQ_", "ERL_", "MINIO_", "MC_", "ETCD_")
 
@@ -179,6 +185,28 @@ def start_rabbit(servers: Servers) -> None:
         raise servers.failure("the three nodes did not form one cluster")
 
 
+def start_nats(servers: Servers) -> None:
+    ports = free_ports(6)
+    servers.ports, peer_ports = ports[:3], ports[3:]
+    routes = ", ".join(f"nats://127.0.0.1:{port}" for port in peer_ports)
+    for at in MEMBERS:
+        settings = [
+            f'server_name: "127-0-0-1-{servers.ports[at]}"',
+            f"listen: 127.0.0.1:{servers.ports[at]}",
+            "max_payload: 8MB",
+            # The default is too little for 64 large images, and the server would end the connection.
+            "max_pending: 512MB",
+            f'jetstream {{ store_dir: "node{at}" }}',
+            f"cluster {{ name: peers, listen: 127.0.0.1:{peer_ports[at]}, routes: [{routes}] }}",
+        ]
+        (servers.folder / f"node{at}.conf").write_text("\n".join(settings) + "\n")
+        servers.spawn(find("nats-server"), "--config", f"node{at}.conf")
+    servers.wait_for_ports()
+    # A stream of three replicas needs all servers to have reported to the leader, which they do each few seconds.
+    servers.wait_until(lambda: "metadata leader" in (servers.folder / "output").read_text(errors="replace"))
+    time.sleep(3)
+
+
 def start_s3(servers: Servers) -> None:
     """One MinIO process with three drives, of which one may fail. Three real nodes would be slower."""
     servers.ports = free_ports(1)
@@ -220,3 +248,6 @@ def start_etcd(servers: Servers) -> None:
         )
     # A member answers on its port only after it has joined; until then, the first request waits.
     servers.wait_for_ports()
+
+
+STARTS = {"rabbit": start_rabbit, "nats": start_nats, "s3": start_s3, "etcd": start_etcd}

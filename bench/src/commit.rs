@@ -40,7 +40,8 @@ const BAR_TAIL_FACTOR: f64 = 2.0;
 
 #[derive(Args, Debug)]
 pub struct CommitArguments {
-    /// Client addresses of a running cluster. Without it, three nodes are started on this machine.
+    /// Client addresses of a running cluster; HELIO_KEY names the key. Without it, three nodes are started on this
+    /// machine.
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,...")]
     nodes: Vec<String>,
     /// The node that the requests go to.
@@ -121,6 +122,7 @@ struct Subject {
     // The nodes that this program started. Dropping it ends them.
     started: Option<Cluster>,
     shape: Shape,
+    key: Option<client::credentials::KeySource>,
     address: String,
     leader: u64,
     processes: Vec<u32>,
@@ -184,11 +186,12 @@ fn start(arguments: &CommitArguments) -> Result<Subject, String> {
     let mut processes = vec![std::process::id()];
     processes.extend(cluster.numbers().into_iter().map(|number| cluster.process(number).id()));
     let address = cluster.address(via).client.clone();
-    Ok(Subject { started: Some(cluster), shape: shape::plain(arguments.cores), address, leader, processes })
+    Ok(Subject { started: Some(cluster), shape: shape::plain(arguments.cores), address, key: None, leader, processes })
 }
 
 fn running(arguments: &CommitArguments) -> Result<Subject, String> {
-    let mut options = Options::new(arguments.nodes.iter().cloned());
+    let mut options = crate::keys::options_for(&arguments.nodes);
+    let key = options.key.clone();
     options.deadline = Some(PATIENCE);
     let shape = shape::of_cluster(&options).map_err(|error| error.to_string())?;
     let status: NodeStatus =
@@ -205,11 +208,12 @@ fn running(arguments: &CommitArguments) -> Result<Subject, String> {
         }
     };
     // The nodes may be on other machines: their CPU time counts as that of other processes.
-    Ok(Subject { started: None, shape, address, leader: leader.0, processes: vec![std::process::id()] })
+    Ok(Subject { started: None, shape, address, key, leader: leader.0, processes: vec![std::process::id()] })
 }
 
 fn step(arguments: &CommitArguments, subject: &Subject, in_flight: usize) -> Result<Step, String> {
     let mut options = Options::new([subject.address.clone()]);
+    options.key.clone_from(&subject.key);
     options.routing = Routing::Fixed;
     options.deadline = Some(PATIENCE);
     let mut load = ProbeLoad::connect(&options, Target::Any).map_err(|error| error.to_string())?;

@@ -25,7 +25,7 @@ use crate::node::Started;
 use crate::numbers::{PERCENTILES, at_us, percentiles_json, round, table};
 use crate::stream::{self, Outcome, Plan};
 use crate::threads::Threads;
-use crate::{ceiling, loopback, node, pool, routes, shape, system_calls};
+use crate::{ceiling, keys, loopback, node, pool, routes, shape, system_calls};
 
 /// Durable writes of each baseline.
 const FLOOR_COUNT: usize = 300;
@@ -46,7 +46,8 @@ const TICKS: f64 = 100.0;
 /// `bench images`. Exit code 1 if an image was lost, changed, or came twice or out of order.
 #[derive(Args, Debug)]
 pub struct ImagesArguments {
-    /// Client addresses of a running cluster. Without it, three nodes are started on this machine.
+    /// Client addresses of a running cluster; HELIO_KEY names the key. Without it, three nodes are started on this
+    /// machine.
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,...")]
     nodes: Vec<String>,
     /// Size of each image.
@@ -145,6 +146,9 @@ struct Step {
 
 /// Measures and prints.
 pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
+    if arguments.rate.is_some_and(|rate| rate.is_nan() || rate <= 0.0) {
+        return Err("--rate must be above 0; leave it out to send as fast as possible".to_owned());
+    }
     let contents = Arc::new(pictures(arguments)?);
     let mean = contents.iter().map(|content| content.len()).sum::<usize>() / contents.len();
     let (mut started, options) = subject(arguments)?;
@@ -210,7 +214,7 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
         let ceiling = ceiling_on(Blocks::Written)?;
         let fresh_ceiling = shape.has_history.then(|| ceiling_on(Blocks::Fresh)).transpose()?;
         steps.push(Step {
-            in_flight,
+            in_flight: plan.in_flight,
             outcome,
             seconds,
             spent,
@@ -259,7 +263,7 @@ fn pictures(arguments: &ImagesArguments) -> Result<Vec<Arc<Vec<u8>>>, String> {
 
 fn subject(arguments: &ImagesArguments) -> Result<(Option<Started>, Options), String> {
     if !arguments.nodes.is_empty() {
-        return Ok((None, Options::new(arguments.nodes.iter().cloned())));
+        return Ok((None, keys::options_for(&arguments.nodes)));
     }
     let mut setup = node::setup(&arguments.dir, arguments.cores)?;
     setup.keys = arguments.keys.as_ref().map(std::path::absolute).transpose().map_err(failed("--keys"))?;

@@ -1,16 +1,31 @@
-//! Keys for a cluster that this program starts.
+//! Keys for a cluster that this program starts, and the user's for one that runs.
 
 use std::fs::{OpenOptions, Permissions};
 use std::io::Write;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
+use std::time::Duration;
 
+use client::credentials::KeySource;
+use client::{Client, Options};
 use proto::ids::NodeId;
 use proto::tunnel::{ADMINISTRATOR, ANY_NODE, name_of_node};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256};
 use tempfile::TempDir;
 
 use crate::failure::failed;
+
+/// For a running cluster. It has the key that `HELIO_KEY` names, unless the cluster answers without one.
+pub fn options_for(nodes: &[String]) -> Options {
+    let mut options = Options::new(nodes.iter().cloned());
+    let is_open = || {
+        let probing = Options { deadline: Some(Duration::from_secs(3)), ..options.clone() };
+        Client::new(probing).and_then(|mut client| client.status()).is_ok()
+    };
+    let key = std::env::var_os("HELIO_KEY").filter(|path| !path.is_empty() && !is_open());
+    options.key = key.map(|path| KeySource::File(path.into()));
+    options
+}
 
 /// A folder with the keys of nodes and an administrator, as `helio keys init` makes it.
 pub fn make(nodes: u64) -> Result<TempDir, String> {

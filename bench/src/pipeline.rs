@@ -18,12 +18,13 @@ use crate::{delay, node, shape};
 
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 /// Each stage, and what it is compared with.
-const STAGES: [(&str, &str); 6] = [
+const STAGES: [(&str, &str); 7] = [
     ("one Python worker with small results", "bench images"),
     ("the same at a round trip of 20 ms", "on loopback"),
     ("one Python thread sends", "bench images"),
     ("one Rust worker with small results", "without prefetch"),
     ("helio work --jobs 4 -- wc -c {}", "xargs -P4"),
+    ("the same with --result-to and history", "xargs -P4"),
     ("three pools in a row that pass on", "bench images"),
 ];
 
@@ -69,12 +70,14 @@ pub fn run(arguments: &PipelineArguments) -> Result<(), String> {
     for _ in 0..arguments.rounds {
         let engine = turns.engine()?;
         let python = turns.python_worker(&near)?;
+        let xargs = turns.xargs()?;
         rounds.push([
             [python, engine],
             [turns.python_worker(&far)?, python],
             [turns.python_sender(&near)?, engine],
             [turns.rust_worker(client::limits::PREFETCH)?, turns.rust_worker(0)?],
-            [turns.command(&helio)?, turns.xargs()?],
+            [turns.command(&helio)?, xargs],
+            [turns.command_with_results(&helio)?, xargs],
             [turns.three_pools()?, engine],
         ]);
     }

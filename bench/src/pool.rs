@@ -82,9 +82,9 @@ impl Turn<'_> {
     fn run(&self, in_flight: usize, time: Duration) -> Result<Vec<f64>, String> {
         let ((teller, taken), is_over) = (mpsc::channel(), &AtomicBool::new(false));
         thread::scope(|scope| {
-            let start = |_| {
+            let start = |number| {
                 let teller = teller.clone();
-                scope.spawn(move || self.take(&teller, is_over))
+                scope.spawn(move || self.take(number, &teller, is_over))
             };
             let takers: Vec<_> = (0..self.workers.max(1)).map(start).collect();
             let times = self.send(in_flight, time, &taken);
@@ -124,7 +124,7 @@ impl Turn<'_> {
         }
     }
 
-    fn take(&self, teller: &mpsc::Sender<Taken>, is_over: &AtomicBool) -> Result<(), String> {
+    fn take(&self, number: u16, teller: &mpsc::Sender<Taken>, is_over: &AtomicBool) -> Result<(), String> {
         let tell = |name: &str, bytes: &[u8]| {
             let (at, is_right) =
                 (Instant::now(), |number: &usize| *self.contents[number % self.contents.len()] == bytes);
@@ -139,7 +139,11 @@ impl Turn<'_> {
             }
             return inbox.flush(PATIENCE).map(drop).map_err(failed("receiver"));
         }
-        let mut worker = Worker::open(self.options.clone(), self.name).map_err(failed("worker"))?;
+        // As on several machines: each has its own name, and they begin at different nodes.
+        let mut options = self.options.clone();
+        options.nodes.rotate_left(usize::from(number) % self.options.nodes.len());
+        let worker = Worker::open(options, self.name).and_then(|worker| worker.with_name(&format!("bench-{number}")));
+        let mut worker = worker.map_err(failed("worker"))?;
         while !is_over.load(Ordering::Acquire) {
             let worked = worker.run_until_idle(LOOK, |job, bytes| {
                 tell(&job.head.name, &bytes);

@@ -32,8 +32,11 @@ pub async fn run_pool(nodes: Vec<String>, workers: u16, pools: u16, load: &Load,
     let options = Options::new(nodes);
     Client::new(options.clone())?.configure(POOL, true, Rules::default(), "")?;
     let mut threads = Vec::new();
-    for _ in 0..workers {
-        let (worker, ledger) = (Worker::open(options.clone(), POOL)?, ledger.clone());
+    for number in 0..usize::from(workers) {
+        // As on several machines: each has its own name, and they begin at different nodes.
+        let mut own = options.clone();
+        own.nodes.rotate_left(number % options.nodes.len());
+        let (worker, ledger) = (Worker::open(own, POOL)?.with_name(&format!("worker-{number}"))?, ledger.clone());
         threads.push(std::thread::spawn(move || work(worker, &ledger)));
     }
     let mut first = POOL.to_owned();

@@ -7,6 +7,7 @@ mod etcd;
 mod helio;
 mod ledger;
 mod load;
+mod nats;
 mod rabbit;
 mod s3;
 
@@ -17,7 +18,7 @@ use anyhow::{Context, Result, bail};
 use crate::ledger::Ledger;
 use crate::load::Load;
 
-const USAGE: &str = "usage: peers helio|rabbit|s3|etcd HOST:PORT,... IMAGE_BYTES IN_FLIGHT SECONDS WORKERS POOLS";
+const USAGE: &str = "usage: peers helio|rabbit|nats|s3|etcd HOST:PORT,... IMAGE_BYTES IN_FLIGHT SECONDS WORKERS POOLS";
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -32,6 +33,7 @@ async fn main() -> Result<()> {
         "helio" if workers > 0 => helio::run_pool(servers, workers, pools, &load, &ledger).await?,
         "helio" => helio::run(servers, &load, &ledger).await?,
         "rabbit" => rabbit::run(&servers[0], workers, pools, &load, &ledger).await?,
+        "nats" => nats::run(&servers, &load, &ledger).await?,
         "s3" => s3::run(&servers[0], &load, &ledger).await?,
         #[cfg(feature = "etcd")]
         "etcd" => etcd::run(&servers, &load, &ledger).await?,

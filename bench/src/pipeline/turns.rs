@@ -65,12 +65,39 @@ impl<'a> Turns<'a> {
 
     pub fn command(&self, helio: &Path) -> Result<f64, String> {
         self.fill()?;
-        let nodes = self.ground.options.nodes.join(",");
-        let mut command = Command::new(helio);
+        self.count_bytes(&mut self.work_command(helio, &[]))
+    }
+
+    /// The pool and the receiver of the results have the default history meanwhile.
+    pub fn command_with_results(&self, helio: &Path) -> Result<f64, String> {
+        let retain_for = |time: &str| {
+            let set = self.helio(helio).args(["cluster", "set", "--retain-for", time]).output();
+            set.ok().filter(|set| set.status.success()).ok_or("cannot change the default history")
+        };
+        retain_for("1d")?;
+        self.fill()?;
+        let began = Instant::now();
+        let output = self.work_command(helio, &["--result-to", RECEIVER]).output().map_err(failed("the command"))?;
+        let rate = self.rate_since(began);
+        if !output.status.success() {
+            return Err(format!("helio work ended with {}", output.status));
+        }
+        let size = format!("{} ", self.ground.image.len());
+        self.receive_all(|_, bytes| bytes.starts_with(size.as_bytes()))?;
+        retain_for("off")?;
+        self.check_empty().map(|()| rate)
+    }
+
+    fn work_command(&self, helio: &Path, flags: &[&str]) -> Command {
+        let mut command = self.helio(helio);
+        command.args(["work", POOLS[0], "--jobs", "4"]).args(flags).args(["--", "wc", "-c", "{}"]);
         command
-            .args(["work", POOLS[0], "--nodes", &nodes, "--jobs", "4", "--", "wc", "-c", "{}"])
-            .env_remove("HELIO_KEY");
-        self.count_bytes(&mut command)
+    }
+
+    fn helio(&self, helio: &Path) -> Command {
+        let mut command = Command::new(helio);
+        command.env("HELIO_NODES", self.ground.options.nodes.join(",")).env_remove("HELIO_KEY");
+        command
     }
 
     /// The files are in the page cache.
@@ -157,13 +184,17 @@ impl<'a> Turns<'a> {
     }
 
     /// Expects all images in their order, each of that length.
-    fn receive(&self, bytes: usize) -> Result<f64, String> {
+    fn receive(&self, length: usize) -> Result<f64, String> {
+        self.receive_all(|number, bytes| bytes.len() == length && bytes.starts_with(&number.to_le_bytes()))
+    }
+
+    fn receive_all(&self, is_right: impl Fn(u64, &[u8]) -> bool) -> Result<f64, String> {
         let began = Instant::now();
         let mut inbox = Inbox::open(self.ground.options.clone(), RECEIVER).map_err(failed("receiver"))?;
         for number in 0..self.images {
             let image = inbox.receive(PATIENCE).map_err(failed("receiver"))?;
             let image = image.ok_or_else(|| format!("image {number} did not come"))?;
-            if image.bytes.len() != bytes || !image.bytes.starts_with(&number.to_le_bytes()) {
+            if !is_right(number, &image.bytes) {
                 return Err(format!("another image came instead of number {number}"));
             }
             inbox.acknowledge(image.head.seq).map_err(failed("receiver"))?;

@@ -1,0 +1,67 @@
+//! NATS JetStream: a work queue in files on three servers, with its defaults. So it confirms a message before any sync.
+//!
+//! The sender and the receiver connect to the server that leads the stream, which is the shortest route.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result, anyhow, bail};
+use async_nats::jetstream::consumer::pull;
+use async_nats::jetstream::{self, stream};
+use futures_lite::StreamExt;
+use tokio::time::timeout;
+
+use crate::ledger::{Ledger, RECEIVE_WAIT};
+use crate::load::{Load, Sent};
+
+/// Images that the receiver asks for at once.
+const BATCH: usize = 64;
+
+pub async fn run(servers: &[String], load: &Load, ledger: &Arc<Ledger>) -> Result<Sent> {
+    let name = format!("images-{}", std::process::id());
+    let config = stream::Config {
+        name: name.clone(),
+        retention: stream::RetentionPolicy::WorkQueue,
+        storage: stream::StorageType::File,
+        num_replicas: 3,
+        ..Default::default()
+    };
+    let created = connect(&servers[0]).await?.create_stream(config).await?;
+    let leader = created.cached_info().cluster.as_ref().and_then(|cluster| cluster.leader.as_deref());
+    // `compare` names each server after its address.
+    let leader = servers.iter().find(|server| Some(&*server.replace(['.', ':'], "-")) == leader);
+    let leader = leader.context("the stream has no leader")?;
+
+    let config = pull::Config { durable_name: Some("viewer".to_owned()), ..Default::default() };
+    let consumer = connect(leader).await?.create_consumer_on_stream(config, &name).await?;
+    let messages = consumer.stream().max_messages_per_batch(BATCH).messages().await?;
+    let receiver = tokio::spawn(receive(messages, ledger.clone()));
+
+    let sender = connect(leader).await?;
+    let submit = async |_, image: Vec<u8>| {
+        let confirm = sender.publish(name.clone(), image.into()).await?;
+        Ok(async move { Ok(confirm.await.map(drop)?) })
+    };
+    let sent = load.send(ledger, submit).await?;
+    receiver.await??;
+    sender.delete_stream(&name).await?;
+    Ok(sent)
+}
+
+async fn connect(server: &str) -> Result<jetstream::Context> {
+    Ok(jetstream::new(async_nats::connect(server).await?))
+}
+
+async fn receive(mut messages: pull::Stream, ledger: Arc<Ledger>) -> Result<()> {
+    loop {
+        match timeout(RECEIVE_WAIT, messages.next()).await {
+            Ok(Some(message)) => {
+                let message = message?;
+                ledger.on_received(&message.payload)?;
+                message.ack().await.map_err(|error| anyhow!(error))?;
+            }
+            Ok(None) => bail!("NATS ended the receiver"),
+            Err(_) if ledger.is_finished() => return Ok(()),
+            Err(_) => {}
+        }
+    }
+}
