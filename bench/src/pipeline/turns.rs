@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use client::{Client, Image, Inbox, Outcome, PendingImage, Rules, Sender, Worker};
 
@@ -70,11 +70,8 @@ impl<'a> Turns<'a> {
 
     /// The pool and the receiver of the results have the default history meanwhile.
     pub fn command_with_results(&self, helio: &Path) -> Result<f64, String> {
-        let retain_for = |time: &str| {
-            let set = self.helio(helio).args(["cluster", "set", "--retain-for", time]).output();
-            set.ok().filter(|set| set.status.success()).ok_or("cannot change the default history")
-        };
-        retain_for("1d")?;
+        let mut client = Client::new(self.ground.options.clone()).map_err(failed("client"))?;
+        client.retain_by_default(Duration::from_secs(86_400)).map_err(failed("the default history"))?;
         self.fill()?;
         let began = Instant::now();
         let output = self.work_command(helio, &["--result-to", RECEIVER]).output().map_err(failed("the command"))?;
@@ -84,19 +81,14 @@ impl<'a> Turns<'a> {
         }
         let size = format!("{} ", self.ground.image.len());
         self.receive_all(|_, bytes| bytes.starts_with(size.as_bytes()))?;
-        retain_for("off")?;
+        client.retain_by_default(Duration::ZERO).map_err(failed("the default history"))?;
         self.check_empty().map(|()| rate)
     }
 
     fn work_command(&self, helio: &Path, flags: &[&str]) -> Command {
-        let mut command = self.helio(helio);
-        command.args(["work", POOLS[0], "--jobs", "4"]).args(flags).args(["--", "wc", "-c", "{}"]);
-        command
-    }
-
-    fn helio(&self, helio: &Path) -> Command {
         let mut command = Command::new(helio);
-        command.env("HELIO_NODES", self.ground.options.nodes.join(",")).env_remove("HELIO_KEY");
+        command.args(["work", POOLS[0], "--nodes", &self.ground.options.nodes.join(","), "--jobs", "4"]);
+        command.args(flags).args(["--", "wc", "-c", "{}"]).env_remove("HELIO_KEY");
         command
     }
 
