@@ -65,7 +65,13 @@ function typeOf(source: Source): string | undefined {
 
 /** The bytes of a `Blob`. Its `stream` would not do: in Node.js, that reads all of a file ahead. */
 export async function* slices(blob: Blob): AsyncGenerator<Uint8Array> {
-  for (let at = 0; at < blob.size; at += PIECE_BYTES) yield new Uint8Array(await blob.slice(at, at + PIECE_BYTES).arrayBuffer());
+  for (let at = 0; at < blob.size; at += PIECE_BYTES) {
+    const end = Math.min(at + PIECE_BYTES, blob.size);
+    const piece = new Uint8Array(await blob.slice(at, end).arrayBuffer());
+    // The checksum is made of the same slices, so it would not show this.
+    if (piece.length !== end - at) throw new TypeError("a slice of this Blob has the wrong length: pass its bytes instead");
+    yield piece;
+  }
 }
 
 /** What a stream has. Not every browser can iterate over one. */
