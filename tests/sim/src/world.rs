@@ -265,6 +265,8 @@ pub struct World {
     pub(crate) finished_us: BTreeMap<NodeId, u64>,
     /// No core hears what waits in the inboxes that it delivers.
     pub(crate) loses_entries: bool,
+    // A message that needs `Version::BATCHES`. The checks learn only after a step whether it has enabled that.
+    sent_early: Option<String>,
 }
 
 impl World {
@@ -300,6 +302,7 @@ impl World {
             caught_up: 0,
             finished_us: BTreeMap::new(),
             loses_entries: false,
+            sent_early: None,
         };
         world.after(PULSE_US, Event::Pulse);
         for node in 1..=plan.nodes {
@@ -547,6 +550,9 @@ impl World {
         let Some(process) = &node.process else { return };
         let disks = Disks { nodes: &self.nodes };
         self.checks.after_step(id, node.start, &process[0].shard, &disks);
+        if let Some(sent) = self.sent_early.take() {
+            assert!(self.checks.state().enabled() >= Version::BATCHES, "{sent} before its version is enabled");
+        }
         for core in process {
             self.checks.bounds(id, &core.shard, core.buffers.len());
         }
@@ -600,8 +606,9 @@ impl World {
                         | PeerMessage::Store { is_batched: true, .. }
                         | PeerMessage::Request { body: LeaderRequest::Batch { .. }, .. }
                 );
-                let is_read = || self.checks.state().enabled() >= Version::BATCHES;
-                assert!(!is_of_batches || is_read(), "{at} sends {message:?} before its version is enabled");
+                if is_of_batches && self.checks.state().enabled() < Version::BATCHES {
+                    self.sent_early = Some(format!("{at} sends {message:?}"));
+                }
             }
             match effect {
                 Effect::Tell { note: CoreNote::ClaimsTaken, .. } => {
