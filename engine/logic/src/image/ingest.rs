@@ -166,7 +166,7 @@ impl Ingest {
         let inboxes = inboxes_of(cx, &begin);
         let is_spread = self.is_spread(cx, &inboxes.as_ref().unwrap_or(&begin.receivers)[0], &begin.sender);
         let received_end = if begin.passes { begin.fingerprint.length } else { 0 };
-        let is_batched = cx.view.enabled >= Version::BATCHES
+        let is_batched = (cx.view.enabled >= Version::BATCHES || Mutant::BatchBeforeGate.is_planted())
             && (begin.passes || begin.fingerprint.length <= CHUNK_BYTES_MAX as u64)
             && self.uploads.len() >= sized(BATCH_COMPANY, 0)
             && fault.is_none()
