@@ -138,7 +138,7 @@ impl ClientRequest {
             Self::ChangeInbox { request, change, .. } => {
                 (Some(request), if change.body.is_work() { Work } else { Leader }, Right::Receive(&change.name))
             }
-            Self::Preview { request, name, counted, .. } => {
+            Self::Preview { request, name, counted, .. } | Self::PreviewHistory { request, name, counted, .. } => {
                 (Some(request), query(!counted.is_unfinished, Applied), Right::Receive(name))
             }
             Self::Postpone { request, postponement } => match postponement.inbox {

@@ -415,6 +415,18 @@ pub enum ClientRequest {
         /// All of them, after a read barrier. Otherwise only the newest that the node knows.
         is_whole: bool,
     },
+    /// Counts the retained images that a change would delete. Needs `Version::FAIR_LIMITS`. Answered by `Previewed`.
+    #[wire(kind = 0x0129)]
+    PreviewHistory {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// The receiver.
+        name: String,
+        /// The change.
+        change: crate::history::HistoryLimit,
+        /// The last answer; empty at first.
+        counted: Tally,
+    },
 }
 
 /// See `ClientRequest::Begin`.
@@ -820,7 +832,21 @@ impl ClientReply {
     /// What a client of that protocol version gets for this reply: only kinds and codes that it knows. It ignores new fields.
     #[must_use]
     pub fn known_in(mut self, version: Version) -> ClientReply {
+        let fit = |details: &mut Details| *details = std::mem::take(details).known_in(version);
         match &mut self {
+            ClientReply::Head(head) => fit(&mut head.details),
+            ClientReply::Peeked { placed, .. } => placed.iter_mut().for_each(|placed| fit(&mut placed.image.details)),
+            ClientReply::Waiting { page, .. } => page.images.iter_mut().for_each(|image| fit(&mut image.details)),
+            ClientReply::Found { found, .. } => found.images.iter_mut().for_each(|image| fit(&mut image.details)),
+            ClientReply::Leased { leases, .. } => leases.images.iter_mut().for_each(|one| fit(&mut one.image.details)),
+            ClientReply::InboxChanged { changed, .. } => {
+                changed.leased.iter_mut().for_each(|one| fit(&mut one.details))
+            }
+            ClientReply::Findings { findings, .. } => {
+                for image in &mut findings.images {
+                    image.description = image.description.clone().known_in(version);
+                }
+            }
             ClientReply::Refused { refusal, .. } | ClientReply::Failure { refusal, .. } => {
                 *refusal = refusal.known_in(version);
             }
@@ -844,24 +870,17 @@ impl ClientReply {
             | ClientReply::ProbeDone { .. }
             | ClientReply::Inboxes { .. }
             | ClientReply::Dropped { .. }
-            | ClientReply::InboxChanged { .. }
             | ClientReply::Received { .. }
             | ClientReply::Links { .. }
             | ClientReply::Grants { .. }
-            | ClientReply::Waiting { .. }
             | ClientReply::Seals { .. }
             | ClientReply::Slip { .. }
-            | ClientReply::Found { .. }
-            | ClientReply::Findings { .. }
             | ClientReply::Histories { .. }
             | ClientReply::Forwarded { .. }
             | ClientReply::Routes { .. }
-            | ClientReply::Leased { .. }
             | ClientReply::Timelines { .. }
             | ClientReply::Previewed { .. }
             | ClientReply::Postponed { .. }
-            | ClientReply::Peeked { .. }
-            | ClientReply::Head(_)
             | ClientReply::Guide(_)
             | ClientReply::Pong => {}
         }

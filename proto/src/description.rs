@@ -2,16 +2,21 @@
 //!
 //! A new field is added to `Fields`, to `pack` and `unpack`, and to `Details` in `schema/ids.fbs`. Nothing else in the engine names the fields.
 
+mod labels;
+
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use wire_derive::Wire;
 
+pub use self::labels::{LEFT_OUT_LABEL, OWN_LABELS};
 use crate::limits::{
     CONTENT_TYPE_BYTES_MAX, ETAG_BYTES_MAX, FILE_NAME_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX,
-    PATH_BYTES_MAX,
+    PATH_BYTES_MAX, WORKED_LABEL_BYTES_MAX, WORKED_LABELS_MAX,
 };
-use crate::name::{check_file_name, check_inner_name, check_name};
+use crate::name::{check_file_name, check_inner_name};
+use crate::spelling::is_same_value;
+use crate::versions::Version;
 
 /// The file name of an image and its details. Cloning it allocates nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +67,17 @@ impl Description {
         }
     }
 
+    /// See `Details::known_in`.
+    #[must_use]
+    pub fn known_in(self, version: Version) -> Description {
+        match &self.0 {
+            Said::More(more) if more.1.needs() > version => {
+                Description(Said::More(Arc::new((more.0.clone(), more.1.clone().known_in(version)))))
+            }
+            Said::Name(_) | Said::More(_) => self,
+        }
+    }
+
     /// Appends it as a page of a snapshot has it: for each field a letter, its text, and a NUL.
     pub fn pack(&self, out: &mut Vec<u8>) {
         let mut put = |letter: u8, text: Option<&str>| {
@@ -94,7 +110,7 @@ impl Description {
                 ("t", text) => details = details.with_content_type(text).ok()?,
                 ("e", text) => details = details.with_etag(text).ok()?,
                 ("o", text) => details = details.with_origin(text).ok()?,
-                ("l", text) => details = details.with_label_text(text).ok()?,
+                ("l", text) => details = details.with_stored_label(text).ok()?,
                 _ => return None,
             }
         }
@@ -131,7 +147,10 @@ impl<'a> Packed<'a> {
     pub fn has_labels_of(self, wanted: &Details) -> bool {
         // Both ascend by key.
         let mut own = self.fields(b'l');
-        wanted.0.iter().flat_map(|fields| &fields.labels).all(|label| own.any(|own| own == label.as_bytes()))
+        wanted.labels().all(|(key, value)| {
+            let found = own.find_map(|label| label.strip_prefix(key.as_bytes())?.strip_prefix(b"="));
+            found.and_then(|bytes| str::from_utf8(bytes).ok()).is_some_and(|own| is_same_value(own, value))
+        })
     }
 
     fn text(self, letter: u8) -> Option<&'a str> {
@@ -201,11 +220,11 @@ pub enum DetailsError {
          value is any text without NUL"
     )]
     Label(String),
-    /// Two labels have this key.
-    #[error("the label {0:?} is given twice: a key has one value")]
+    /// Two labels have this key, and different values.
+    #[error("the label {0:?} is given twice, with different values: a key has one value")]
     LabelTwice(String),
     /// There are too many labels, or they are too long.
-    #[error("an image has at most {LABELS_MAX} labels, with {LABEL_BYTES_MAX} bytes in all their keys and values")]
+    #[error("a sender gives at most {LABELS_MAX} labels, with {LABEL_BYTES_MAX} bytes in all their keys and values")]
     Labels,
     /// The text is no ETag.
     #[error("an ETag has 1 to {ETAG_BYTES_MAX} hex digits and dashes")]
@@ -213,6 +232,12 @@ pub enum DetailsError {
     /// The text is no name of a sender.
     #[error("an origin is the name of a sender")]
     Origin,
+    /// With those of workers, there are too many labels, or they are too long.
+    #[error(
+        "with those of workers, an image has at most {WORKED_LABELS_MAX} labels, with {WORKED_LABEL_BYTES_MAX} bytes \
+         in all their keys and values: remove some that it inherits"
+    )]
+    WorkedLabels,
 }
 
 impl Details {
@@ -310,53 +335,6 @@ impl Details {
         self.change(|fields| fields.origin = None)
     }
 
-    /// Keys and values, ascending by key.
-    pub fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().flat_map(|fields| &fields.labels).filter_map(|label| label.split_once('='))
-    }
-
-    /// The value of the label with this key.
-    pub fn label(&self, key: &str) -> Option<&str> {
-        self.labels().find(|(own, _)| *own == key).map(|(_, value)| value)
-    }
-
-    /// Whether each label of `wanted` is here, with the same value.
-    pub fn has_labels_of(&self, wanted: &Details) -> bool {
-        let own = self.0.as_ref().map_or(&[][..], |fields| &fields.labels);
-        wanted.0.iter().flat_map(|fields| &fields.labels).all(|label| own.contains(label))
-    }
-
-    /// With one more label.
-    pub fn with_label(self, key: &str, value: &str) -> Result<Details, DetailsError> {
-        let bytes: usize = self.labels().chain([(key, value)]).map(|(key, value)| key.len() + value.len()).sum();
-        if bytes > LABEL_BYTES_MAX || self.labels().count() >= LABELS_MAX {
-            return Err(DetailsError::Labels);
-        }
-        let label = [key, "=", value].concat();
-        if check_name(key).is_err() || value.contains('\0') {
-            return Err(DetailsError::Label(label));
-        }
-        if self.label(key).is_some() {
-            return Err(DetailsError::LabelTwice(key.to_owned()));
-        }
-        let place = self.labels().take_while(|(own, _)| *own < key).count();
-        Ok(self.change(|fields| fields.labels.insert(place, label)))
-    }
-
-    /// Without the label that has this key.
-    #[must_use]
-    pub fn without_label(self, key: &str) -> Details {
-        self.change(|fields| fields.labels.retain(|label| label.split('=').next() != Some(key)))
-    }
-
-    /// With one more label, written as `key=value`.
-    pub fn with_label_text(self, text: &str) -> Result<Details, DetailsError> {
-        match text.split_once('=') {
-            Some((key, value)) => self.with_label(key, value),
-            None => Err(DetailsError::Label(text[..text.floor_char_boundary(NAME_BYTES_MAX)].to_owned())),
-        }
-    }
-
     /// For the same image under another file name. A path that cannot end with that name is left out.
     #[must_use]
     pub fn renamed(self, name: &str) -> Details {
@@ -389,18 +367,25 @@ impl Details {
         fields.extend(self.modified_ns().map(|ns| ("modified_ns".to_owned(), ns.to_string())));
         fields.extend(self.content_type().map(|text| ("content_type".to_owned(), text.to_owned())));
         fields.extend(self.origin().map(|sender| ("origin".to_owned(), sender.to_owned())));
-        fields.extend(self.labels().map(|(key, value)| (format!("label.{key}"), value.to_owned())));
+        // Earlier versions skip what they have no room for.
+        let known = self.clone().known_in(Version::FIRST);
+        fields.extend(known.labels().map(|(key, value)| (format!("label.{key}"), value.to_owned())));
+        if known != *self {
+            fields.extend(self.labels().map(|(key, value)| (format!("all_labels.{key}"), value.to_owned())));
+        }
         fields
     }
 
     /// The inverse of `to_fields`. It skips keys of later versions.
     pub fn from_fields(fields: &[(String, String)]) -> Result<Details, DetailsError> {
+        let has_more = fields.iter().any(|(key, _)| key.starts_with("all_labels."));
+        let labels = if has_more { "all_labels." } else { "label." };
         fields.iter().try_fold(Details::default(), |details, (key, text)| match key.as_str() {
             "path" => details.with_path(text),
             "modified_ns" => Ok(details.with_modified_ns(text.parse().map_err(|_| DetailsError::Time)?)),
             "content_type" => details.with_content_type(text),
             "origin" => details.with_origin(text),
-            key if let Some(key) = key.strip_prefix("label.") => details.with_label(key, text),
+            key if let Some(key) = key.strip_prefix(labels) => details.with_worked_label(key, text),
             _ => Ok(details),
         })
     }
@@ -423,7 +408,7 @@ impl Details {
         if let Some(text) = fields.etag {
             details = details.with_etag(&text)?;
         }
-        fields.labels.iter().try_fold(details, |details, label| details.with_label_text(label))
+        fields.labels.iter().try_fold(details, |details, label| details.with_stored_label(label))
     }
 
     /// Whether they can belong to an image of this name.

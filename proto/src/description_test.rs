@@ -63,7 +63,8 @@ fn labels_are_a_bounded_map() {
         assert_eq!(of(&[label]), Err(DetailsError::Label(label.into())));
     }
     assert!(matches!(none().with_label("a=b", "c"), Err(DetailsError::Label(_))));
-    assert_eq!(of(&["a=1", "a=1"]), Err(DetailsError::LabelTwice("a".into())));
+    assert_eq!(of(&["a=1", "a=1"]), of(&["a=1"]));
+    assert_eq!(of(&["a=1", "a=2"]), Err(DetailsError::LabelTwice("a".into())));
     assert!(none().with_label("a", &"x".repeat(2047)).is_ok());
     assert_eq!(none().with_label("a", &"x".repeat(2048)), Err(DetailsError::Labels));
     let full = (0..32).try_fold(none(), |details, number| details.with_label(&number.to_string(), "")).unwrap();

@@ -8,6 +8,7 @@ use crate::description::{Description, Details};
 use crate::history::InboxHistory;
 use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex};
 use crate::limits::WAITING_PAGE;
+use crate::routes::RouteStatus;
 
 /// Results, and forwards, that are listed for one image.
 pub const RELATED_MAX: usize = 32;
@@ -50,7 +51,7 @@ pub struct Query {
     pub sender: String,
     /// A part of its path or name, in upper or lower case. With `*`, a pattern for the whole path or the whole file name.
     pub path: String,
-    /// `path` is the whole path, or its last parts, letter for letter.
+    /// `path` is the whole path, or its last parts, in the same case.
     pub is_exact: bool,
     /// The labels that it has, and its origin. An image without an origin has its sender as that.
     pub details: Details,
@@ -59,6 +60,15 @@ pub struct Query {
     /// A pattern for its content type: see `routes::has_type`.
     #[wire(with = sparse)]
     pub content_type: String,
+    pub(crate) missed: Option<Missed>,
+}
+
+/// See `Query::missed_by`.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::Missed)]
+pub(crate) struct Missed {
+    route: String,
+    target: String,
 }
 
 impl Query {
@@ -76,6 +86,19 @@ impl Query {
     #[must_use]
     pub fn at(self, position: u64) -> Query {
         Query { first: position, last: Some(position), ..self }
+    }
+
+    /// Only what a target of a route has missed: the images from before the route's last change that its rules now send
+    /// there, and that the target has not got. The key must be able to read the route. Needs `Version::ROUTED_REPLAYS`.
+    #[must_use]
+    pub fn missed_by(self, route: &RouteStatus, target: &str) -> Query {
+        let missed = Missed { route: route.route.name.clone(), target: target.to_owned() };
+        Query { before: self.before.into_iter().chain([route.revision]).min(), missed: Some(missed), ..self }
+    }
+
+    /// The route and the target of `missed_by`.
+    pub fn missed(&self) -> Option<(&str, &str)> {
+        self.missed.as_ref().map(|missed| (&*missed.route, &*missed.target))
     }
 
     /// The query that goes on after this answer; `None` at the end. It finds no image that came after the first answer.

@@ -38,6 +38,31 @@ impl Retention {
     pub fn is_off(&self) -> bool {
         self.for_ms == Some(0) || self.bytes == Some(0)
     }
+
+    /// Refuses a limit of 0 beside one that asks to retain something: 0 removes an inbox's other limits, but here it
+    /// deletes all history. A limit that the inbox has `kept` from before asks for nothing.
+    pub fn check_meaning(&self, kept: Option<Retention>) -> Result<(), &'static str> {
+        let asks = |limit: fn(&Retention) -> Option<u64>| {
+            limit(self) > Some(0) && limit(self) != kept.as_ref().and_then(limit)
+        };
+        if self.is_off() && (asks(|own| own.for_ms) || asks(|own| own.bytes)) {
+            return Err(
+                "the two limits contradict each other, since 0 retains nothing: leave a limit out to remove it, \
+                        or give 0 alone to delete the history",
+            );
+        }
+        Ok(())
+    }
+}
+
+/// A change that may delete retained images. See `ClientRequest::PreviewHistory`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::HistoryLimit)]
+pub struct HistoryLimit {
+    /// The inbox's new retention; `None` for the cluster's default.
+    pub retention: Option<Retention>,
+    /// Instead of that: its new `Rules::keep_ms`.
+    pub keep_ms: Option<u64>,
 }
 
 /// What one inbox retains.
@@ -152,6 +177,8 @@ pub struct Forwarding {
     pub places: Vec<InboxSeq>,
     /// Who gets them.
     pub receivers: Vec<String>,
+    /// See `Forward::is_guest`. The client's node sets it.
+    pub is_guest: bool,
 }
 
 /// How far a session has forwarded.
@@ -183,4 +210,7 @@ pub struct Forward {
     pub previous: InboxSeq,
     /// Who gets it.
     pub receivers: Vec<String>,
+    /// The sender has only the right to send to those names. If a route has taken one, it must lead all the sender's
+    /// images into that inbox.
+    pub is_guest: bool,
 }

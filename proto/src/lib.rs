@@ -45,6 +45,7 @@ pub mod seals;
 pub mod search;
 pub mod slips;
 pub mod snapshot;
+pub mod spelling;
 mod stages;
 pub mod terms;
 pub mod timelines;

@@ -47,18 +47,24 @@ pub const FILE_NAME_BYTES_MAX: usize = 255;
 pub const PATH_BYTES_MAX: usize = 1024;
 /// Bytes of its content type.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
-/// Its labels.
+/// The labels that its sender gives.
 pub const LABELS_MAX: usize = 32;
 /// Bytes of all their keys and values.
 pub const LABEL_BYTES_MAX: usize = 2048;
+/// Its labels after workers have added theirs: as many again. Those of `description::OWN_LABELS` do not count.
+pub const WORKED_LABELS_MAX: usize = 2 * LABELS_MAX;
+/// Bytes of all their keys and values.
+pub const WORKED_LABEL_BYTES_MAX: usize = 2 * LABEL_BYTES_MAX;
+/// The same with `description::OWN_LABELS`.
+pub const ALL_LABEL_BYTES_MAX: usize = WORKED_LABEL_BYTES_MAX + 512;
 /// Bytes of an ETag.
 pub const ETAG_BYTES_MAX: usize = 40;
 /// Bytes of all details of an image when they are encoded.
 pub const DETAILS_BYTES_MAX: usize = PATH_BYTES_MAX
     + CONTENT_TYPE_BYTES_MAX
     + ETAG_BYTES_MAX
-    + LABEL_BYTES_MAX
-    + LABELS_MAX * 13
+    + ALL_LABEL_BYTES_MAX
+    + (WORKED_LABELS_MAX + crate::description::OWN_LABELS.len()) * 13
     + INNER_NAME_BYTES_MAX
     + 128;
 /// Bytes of the public key with which images for a receiver are sealed.

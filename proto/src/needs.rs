@@ -15,6 +15,8 @@ impl RecordBody {
     /// The oldest version that applies this record correctly. No leader proposes it before that version is enabled.
     pub fn needs(&self) -> Version {
         match self {
+            RecordBody::Forward(forward) if forward.is_guest => Version::ROUTED_REPLAYS,
+            RecordBody::Ready(ready) if ready.description.details().has_many_labels() => Version::MORE_LABELS,
             RecordBody::ChangeHistory(_) | RecordBody::Forward(_) => Version::HISTORY,
             RecordBody::ChangeRoute(_) => Version::ROUTES,
             RecordBody::Ready(ready) if ready.routed.is_some() || ready.passes() || ready.output.is_some() => {
@@ -69,6 +71,7 @@ impl LeaderRequest {
             LeaderRequest::ChangeInbox(..) => Version::POOLS,
             LeaderRequest::ChangeHistory(_) | LeaderRequest::Forward(_) => Version::HISTORY,
             LeaderRequest::ChangeRoute(_) => Version::ROUTES,
+            LeaderRequest::Intent(intent) if intent.description.details().has_many_labels() => Version::MORE_LABELS,
             LeaderRequest::Intent(intent) if intent.passes || intent.output > 0 => Version::ROUTES,
             LeaderRequest::Batch { .. } => Version::BATCHES,
             LeaderRequest::Yielding(_) => Version::YIELDING,
@@ -108,7 +111,11 @@ impl ClusterChange {
 impl Details {
     /// The version that a cluster must have enabled to keep them.
     pub fn needs(&self) -> Version {
-        if self.is_empty() { Version::FIRST } else { Version::DETAILS }
+        match self.is_empty() {
+            true => Version::FIRST,
+            false if self.has_many_labels() => Version::MORE_LABELS,
+            false => Version::DETAILS,
+        }
     }
 }
 

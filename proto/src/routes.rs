@@ -12,6 +12,8 @@ use crate::error::Refusal;
 use crate::grants::matches;
 use crate::ids::{InboxId, LogIndex};
 use crate::links::is_remote;
+use crate::spelling::{fits, fits_path, folded};
+use crate::versions::Version;
 
 /// Routes of a cluster. Every core knows their rules.
 pub const ROUTES_MAX: usize = 256;
@@ -113,12 +115,17 @@ impl Route {
 
     /// Where an image goes. One from another cluster, whose sender is `NAME@LINK`, reaches only inboxes of this one.
     pub fn choose(&self, sender: &str, description: &Description) -> Choice<'_> {
+        self.choose_in(Version::OWN, sender, description)
+    }
+
+    /// The same in a cluster that has `enabled` this version.
+    pub fn choose_in(&self, enabled: Version, sender: &str, description: &Description) -> Choice<'_> {
         let is_local = !is_remote(sender);
         let is_reached = |target: &&String| is_local || !is_remote(target);
-        let path = OnceCell::new();
+        let candidate = Candidate { sender, description, enabled, path: OnceCell::new() };
         let mut choice = Choice::default();
         for (position, rule) in self.rules.iter().enumerate() {
-            if rule.admits(sender, description, &path) && rule.to.iter().any(|target| is_reached(&target)) {
+            if rule.admits(&candidate) && rule.to.iter().any(|target| is_reached(&target)) {
                 choice.rules.push(position);
                 for target in rule.to.iter().filter(is_reached) {
                     if !choice.targets.contains(&target.as_str()) {
@@ -132,6 +139,37 @@ impl Route {
         }
         choice
     }
+
+    /// Whether every image of this sender reaches that inbox, whatever its details are.
+    pub fn always_leads(&self, sender: &str, inbox: &str) -> bool {
+        let has_inbox = |targets: &[String]| targets.iter().any(|target| target == inbox);
+        let mut rules = self.rules.iter().filter(|rule| rule.admits_sender(sender));
+        rules.clone().any(|rule| has_inbox(&rule.to) && !rule.looks_at_details())
+            || has_inbox(&self.default) && rules.all(|rule| has_inbox(&rule.to))
+    }
+}
+
+/// An image, as rules see it.
+struct Candidate<'a> {
+    sender: &'a str,
+    description: &'a Description,
+    enabled: Version,
+    path: OnceCell<Cow<'a, str>>, // folded
+}
+
+impl Candidate<'_> {
+    fn has_labels_of(&self, wanted: &Details) -> bool {
+        let details = self.description.details();
+        if self.enabled < Version::SPELLING {
+            return wanted.labels().all(|(key, value)| details.label(key) == Some(value));
+        }
+        details.has_labels_of(wanted)
+    }
+
+    fn has_path(&self, pattern: &str) -> bool {
+        let path = self.path.get_or_init(|| fold_in(self.enabled, self.description.shown()));
+        fits_path(&fold_in(self.enabled, pattern), path)
+    }
 }
 
 impl RouteRule {
@@ -140,16 +178,25 @@ impl RouteRule {
         RouteRule { to: targets.into_iter().map(Into::into).collect(), ..RouteRule::default() }
     }
 
-    fn admits<'a>(&self, sender: &str, description: &'a Description, path: &OnceCell<Cow<'a, str>>) -> bool {
-        let details = description.details();
+    fn admits(&self, image: &Candidate<'_>) -> bool {
+        let details = image.description.details();
         let modified_ms = || details.modified_ns().map(|ns| ns.div_euclid(1_000_000));
-        details.has_labels_of(&self.labels)
-            && (self.sender.is_empty() || matches(&self.sender, sender))
-            && (self.origin.is_empty() || matches(&self.origin, details.origin().unwrap_or(sender)))
+        image.has_labels_of(&self.labels)
+            && self.admits_sender(image.sender)
+            && (self.origin.is_empty() || matches(&self.origin, details.origin().unwrap_or(image.sender)))
             && has_type(&self.content_type, details.content_type())
             && self.modified_since_ms.is_none_or(|since| modified_ms().is_some_and(|ms| since <= ms))
             && self.modified_until_ms.is_none_or(|until| modified_ms().is_some_and(|ms| ms < until))
-            && (self.path.is_empty() || has_path(&lower(&self.path), path.get_or_init(|| lower(description.shown()))))
+            && (self.path.is_empty() || image.has_path(&self.path))
+    }
+
+    fn admits_sender(&self, sender: &str) -> bool {
+        self.sender.is_empty() || matches(&self.sender, sender)
+    }
+
+    fn looks_at_details(&self) -> bool {
+        let RouteRule { number, sender, to, .. } = self.clone();
+        *self != RouteRule { number, sender, to, ..RouteRule::default() }
     }
 }
 
@@ -159,40 +206,13 @@ pub fn has_type(pattern: &str, content_type: Option<&str>) -> bool {
         || content_type.and_then(|text| text.split(';').next()).is_some_and(|text| fits(pattern, text.trim_end()))
 }
 
-/// Whether a pattern fits a whole path or its file name. ASCII letters match in either case.
-fn has_path(pattern: &str, path: &str) -> bool {
-    fits(pattern, path) || !pattern.contains('/') && path.rsplit_once('/').is_some_and(|(_, name)| fits(pattern, name))
-}
-
-/// Texts are short, and most rules fail at once. So a plain walk beats lowering both and preparing a search for each part.
-fn fits(pattern: &str, text: &str) -> bool {
-    let mut pattern = pattern.as_bytes();
-    let mut text = text.as_bytes();
-    let mut retry = None; // what follows the last star, and from where that was tried
-    loop {
-        match (pattern, text) {
-            ([b'*'], _) | ([], []) => return true,
-            ([b'*', rest @ ..], _) => {
-                pattern = rest;
-                retry = Some((rest, text));
-            }
-            ([wanted, rest @ ..], [found, more @ ..]) if wanted.eq_ignore_ascii_case(found) => {
-                pattern = rest;
-                text = more;
-            }
-            _ => {
-                let Some((rest, [_, more @ ..])) = retry else { return false };
-                pattern = rest;
-                text = more;
-                retry = Some((rest, more));
-            }
-        }
-    }
-}
-
 /// For the letters whose case `fits` does not know.
-fn lower(text: &str) -> Cow<'_, str> {
-    if text.is_ascii() { text.into() } else { text.to_lowercase().into() }
+fn fold_in(enabled: Version, text: &str) -> Cow<'_, str> {
+    match text.is_ascii() {
+        true => text.into(),
+        false if enabled < Version::SPELLING => text.to_lowercase().into(),
+        false => folded(text).into(),
+    }
 }
 
 /// A route, and what it has done.
@@ -275,27 +295,5 @@ impl Routed {
             .map(|code| *code as usize)
             .filter(move |code| code / RULES_MAX == name)
             .map(|code| code % RULES_MAX)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn walk_agrees_with_the_patterns_of_keys_but_ignores_case() {
-        let words = |letters: [char; 3]| {
-            (0..=4).flat_map(move |length| {
-                (0..3usize.pow(length))
-                    .map(move |code| String::from_iter((0..length).map(|at| letters[code / 3usize.pow(at) % 3])))
-            })
-        };
-        for pattern in words(['a', 'é', '*']) {
-            for text in words(['a', 'é', 'A']) {
-                assert_eq!(
-                    super::fits(&pattern, &text),
-                    super::matches(&pattern, &text.to_lowercase()),
-                    "{pattern} {text}"
-                );
-            }
-        }
     }
 }

@@ -387,6 +387,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
         ClientRequest::GiveUp { request: REQUEST, node: NodeId(2) },
         ClientRequest::ChangeInbox { request: REQUEST, change: pools::renewal(INBOX), worker: Some(pools::worker()) },
     ])
+    .chain(history::later_requests(REQUEST))
     .collect()
 }
 
@@ -1037,7 +1038,10 @@ pub fn records() -> Vec<Record> {
             RecordBody::Replaced(copies(), holders()[1]),
         ])
         .chain(timelines::records())
-        .chain([RecordBody::ChangeInbox(pools::renewal(INBOX), Some(pools::near_worker()))])
+        .chain([
+            RecordBody::ChangeInbox(pools::renewal(INBOX), Some(pools::near_worker())),
+            history::forward_of_guest(),
+        ])
         .enumerate()
         .map(with_time)
         .collect()

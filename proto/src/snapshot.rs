@@ -284,6 +284,10 @@ pub struct ExtraItem {
     pub postponed: Option<Postponed>,
     /// `None` if it has the cluster's default.
     pub retention: Option<Retention>,
+    /// Its places whose images were erased, since `Version::FAIR_LIMITS`. They count for no limit.
+    pub erased_images: u64,
+    /// The bytes that those had.
+    pub erased_bytes: u64,
 }
 
 /// An image of a pool that is not fresh.

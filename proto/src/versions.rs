@@ -48,6 +48,14 @@ impl Version {
     pub const TIMELINES: Version = Version(10);
     /// Small images reach the leader in batches.
     pub const BATCHES: Version = Version(10);
+    /// Rules compare texts as `spelling` says.
+    pub const SPELLING: Version = Version(10);
+    /// An image has room for the labels of workers, beside those of its sender.
+    pub const MORE_LABELS: Version = Version(10);
+    /// No limit deletes for an image that it does not keep, and the cluster counts what a retention deletes.
+    pub const FAIR_LIMITS: Version = Version(10);
+    /// Replays respect routes: `Query::missed_by` and `Forwarding::is_guest`.
+    pub const ROUTED_REPLAYS: Version = Version(10);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -40,6 +40,7 @@ impl ClientRequest {
             ClientRequest::ChangeRoute { request: _, change } => change.route.check(),
             ClientRequest::Routes { first, .. } => length("first", first.len(), 0, NAME_BYTES_MAX),
             ClientRequest::Forward { request: _, forwarding } => forwarding.check(),
+            ClientRequest::PreviewHistory { name, .. } => client_name("name", name),
             ClientRequest::Preview { name, change, .. } => client_name("name", name).and(change.check()),
             ClientRequest::Postpone { request: _, postponement } => postponement.check(),
             ClientRequest::Histories { .. } | ClientRequest::Postponed { .. } | ClientRequest::SignIn { .. } => Ok(()),

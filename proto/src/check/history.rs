@@ -65,6 +65,11 @@ impl Query {
         range("limit", self.limit.into(), 1, WAITING_PAGE as u64)?;
         length("sender", self.sender.len(), 0, INNER_NAME_BYTES_MAX)?;
         length("content_type", self.content_type.len(), 0, CONTENT_TYPE_BYTES_MAX)?;
+        if let Some((route, target)) = self.missed() {
+            client_name("name", &self.name)?;
+            client_name("route", route)?;
+            inner_name("target", target)?;
+        }
         length("path", self.path.len(), 0, PATH_BYTES_MAX)
     }
 }

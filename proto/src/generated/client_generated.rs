@@ -5186,6 +5186,156 @@ impl ::core::fmt::Debug for Timelines<'_> {
       ds.finish()
   }
 }
+pub enum PreviewHistoryOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct PreviewHistory<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for PreviewHistory<'a> {
+  type Inner = PreviewHistory<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> PreviewHistory<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 6;
+  pub const VT_CHANGE: ::flatbuffers::VOffsetT = 8;
+  pub const VT_COUNTED: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    PreviewHistory { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PreviewHistoryArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<PreviewHistory<'bldr>> {
+    let mut builder = PreviewHistoryBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.counted { builder.add_counted(x); }
+    if let Some(x) = args.change { builder.add_change(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PreviewHistory::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(PreviewHistory::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn change(&self) -> super::ids::HistoryLimit<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::HistoryLimit>>(PreviewHistory::VT_CHANGE, None).unwrap()}
+  }
+  #[inline]
+  pub fn counted(&self) -> super::ids::Tally<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Tally>>(PreviewHistory::VT_COUNTED, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for PreviewHistory<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::HistoryLimit>>("change", Self::VT_CHANGE, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Tally>>("counted", Self::VT_COUNTED, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PreviewHistoryArgs<'a> {
+    pub request: u64,
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub change: Option<::flatbuffers::WIPOffset<super::ids::HistoryLimit<'a>>>,
+    pub counted: Option<::flatbuffers::WIPOffset<super::ids::Tally<'a>>>,
+}
+impl<'a> Default for PreviewHistoryArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PreviewHistoryArgs {
+      request: 0,
+      name: None, // required field
+      change: None, // required field
+      counted: None, // required field
+    }
+  }
+}
+
+pub struct PreviewHistoryBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PreviewHistoryBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(PreviewHistory::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(PreviewHistory::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_change(&mut self, change: ::flatbuffers::WIPOffset<super::ids::HistoryLimit<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::HistoryLimit>>(PreviewHistory::VT_CHANGE, change);
+  }
+  #[inline]
+  pub fn add_counted(&mut self, counted: ::flatbuffers::WIPOffset<super::ids::Tally<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Tally>>(PreviewHistory::VT_COUNTED, counted);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PreviewHistoryBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PreviewHistoryBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<PreviewHistory<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, PreviewHistory::VT_NAME,"name");
+    self.fbb_.required(o, PreviewHistory::VT_CHANGE,"change");
+    self.fbb_.required(o, PreviewHistory::VT_COUNTED,"counted");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for PreviewHistory<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("PreviewHistory");
+      ds.field("request", &self.request());
+      ds.field("name", &self.name());
+      ds.field("change", &self.change());
+      ds.field("counted", &self.counted());
+      ds.finish()
+  }
+}
 }  // pub mod request
 
 #[allow(unused_imports, dead_code)]

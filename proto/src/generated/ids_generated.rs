@@ -9436,6 +9436,7 @@ impl<'a> Forwarding<'a> {
   pub const VT_INBOX: ::flatbuffers::VOffsetT = 10;
   pub const VT_PLACES: ::flatbuffers::VOffsetT = 12;
   pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 14;
+  pub const VT_GUEST: ::flatbuffers::VOffsetT = 16;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -9453,6 +9454,7 @@ impl<'a> Forwarding<'a> {
     if let Some(x) = args.name { builder.add_name(x); }
     if let Some(x) = args.key { builder.add_key(x); }
     if let Some(x) = args.sender { builder.add_sender(x); }
+    builder.add_guest(args.guest);
     builder.finish()
   }
 
@@ -9499,6 +9501,13 @@ impl<'a> Forwarding<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Forwarding::VT_RECEIVERS, None).unwrap()}
   }
+  #[inline]
+  pub fn guest(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Forwarding::VT_GUEST, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Forwarding<'_> {
@@ -9513,6 +9522,7 @@ impl ::flatbuffers::Verifiable for Forwarding<'_> {
      .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("places", Self::VT_PLACES, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("receivers", Self::VT_RECEIVERS, true)?
+     .visit_field::<bool>("guest", Self::VT_GUEST, false)?
      .finish();
     Ok(())
   }
@@ -9524,6 +9534,7 @@ pub struct ForwardingArgs<'a> {
     pub inbox: u64,
     pub places: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
     pub receivers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+    pub guest: bool,
 }
 impl<'a> Default for ForwardingArgs<'a> {
   #[inline]
@@ -9535,6 +9546,7 @@ impl<'a> Default for ForwardingArgs<'a> {
       inbox: 0,
       places: None, // required field
       receivers: None, // required field
+      guest: false,
     }
   }
 }
@@ -9569,6 +9581,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForwardingBuilder<'a, 'b, A> 
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Forwarding::VT_RECEIVERS, receivers);
   }
   #[inline]
+  pub fn add_guest(&mut self, guest: bool) {
+    self.fbb_.push_slot::<bool>(Forwarding::VT_GUEST, guest, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForwardingBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ForwardingBuilder {
@@ -9597,6 +9613,235 @@ impl ::core::fmt::Debug for Forwarding<'_> {
       ds.field("inbox", &self.inbox());
       ds.field("places", &self.places());
       ds.field("receivers", &self.receivers());
+      ds.field("guest", &self.guest());
+      ds.finish()
+  }
+}
+pub enum HistoryLimitOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct HistoryLimit<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for HistoryLimit<'a> {
+  type Inner = HistoryLimit<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> HistoryLimit<'a> {
+  pub const VT_RETENTION: ::flatbuffers::VOffsetT = 4;
+  pub const VT_KEEP_MS: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    HistoryLimit { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args HistoryLimitArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<HistoryLimit<'bldr>> {
+    let mut builder = HistoryLimitBuilder::new(_fbb);
+    if let Some(x) = args.keep_ms { builder.add_keep_ms(x); }
+    if let Some(x) = args.retention { builder.add_retention(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn retention(&self) -> Option<Retention<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Retention>>(HistoryLimit::VT_RETENTION, None)}
+  }
+  #[inline]
+  pub fn keep_ms(&self) -> Option<u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(HistoryLimit::VT_KEEP_MS, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for HistoryLimit<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Retention>>("retention", Self::VT_RETENTION, false)?
+     .visit_field::<u64>("keep_ms", Self::VT_KEEP_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct HistoryLimitArgs<'a> {
+    pub retention: Option<::flatbuffers::WIPOffset<Retention<'a>>>,
+    pub keep_ms: Option<u64>,
+}
+impl<'a> Default for HistoryLimitArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    HistoryLimitArgs {
+      retention: None,
+      keep_ms: None,
+    }
+  }
+}
+
+pub struct HistoryLimitBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HistoryLimitBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_retention(&mut self, retention: ::flatbuffers::WIPOffset<Retention<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Retention>>(HistoryLimit::VT_RETENTION, retention);
+  }
+  #[inline]
+  pub fn add_keep_ms(&mut self, keep_ms: u64) {
+    self.fbb_.push_slot_always::<u64>(HistoryLimit::VT_KEEP_MS, keep_ms);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HistoryLimitBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    HistoryLimitBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<HistoryLimit<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for HistoryLimit<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("HistoryLimit");
+      ds.field("retention", &self.retention());
+      ds.field("keep_ms", &self.keep_ms());
+      ds.finish()
+  }
+}
+pub enum MissedOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Missed<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Missed<'a> {
+  type Inner = Missed<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Missed<'a> {
+  pub const VT_ROUTE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_TARGET: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Missed { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args MissedArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Missed<'bldr>> {
+    let mut builder = MissedBuilder::new(_fbb);
+    if let Some(x) = args.target { builder.add_target(x); }
+    if let Some(x) = args.route { builder.add_route(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn route(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Missed::VT_ROUTE, None).unwrap()}
+  }
+  #[inline]
+  pub fn target(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Missed::VT_TARGET, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Missed<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("route", Self::VT_ROUTE, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("target", Self::VT_TARGET, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct MissedArgs<'a> {
+    pub route: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub target: Option<::flatbuffers::WIPOffset<&'a str>>,
+}
+impl<'a> Default for MissedArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    MissedArgs {
+      route: None, // required field
+      target: None, // required field
+    }
+  }
+}
+
+pub struct MissedBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> MissedBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_route(&mut self, route: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Missed::VT_ROUTE, route);
+  }
+  #[inline]
+  pub fn add_target(&mut self, target: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Missed::VT_TARGET, target);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> MissedBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    MissedBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Missed<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Missed::VT_ROUTE,"route");
+    self.fbb_.required(o, Missed::VT_TARGET,"target");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Missed<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Missed");
+      ds.field("route", &self.route());
+      ds.field("target", &self.target());
       ds.finish()
   }
 }
@@ -9800,6 +10045,7 @@ impl<'a> Query<'a> {
   pub const VT_DETAILS: ::flatbuffers::VOffsetT = 36;
   pub const VT_FATES: ::flatbuffers::VOffsetT = 38;
   pub const VT_CONTENT_TYPE: ::flatbuffers::VOffsetT = 40;
+  pub const VT_MISSED: ::flatbuffers::VOffsetT = 42;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -9820,6 +10066,7 @@ impl<'a> Query<'a> {
     if let Some(x) = args.last { builder.add_last(x); }
     builder.add_first(args.first);
     builder.add_inbox(args.inbox);
+    if let Some(x) = args.missed { builder.add_missed(x); }
     if let Some(x) = args.content_type { builder.add_content_type(x); }
     if let Some(x) = args.details { builder.add_details(x); }
     if let Some(x) = args.path { builder.add_path(x); }
@@ -9967,6 +10214,13 @@ impl<'a> Query<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Query::VT_CONTENT_TYPE, None)}
   }
+  #[inline]
+  pub fn missed(&self) -> Option<Missed<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Missed>>(Query::VT_MISSED, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Query<'_> {
@@ -9994,6 +10248,7 @@ impl ::flatbuffers::Verifiable for Query<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<Details>>("details", Self::VT_DETAILS, false)?
      .visit_field::<u8>("fates", Self::VT_FATES, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("content_type", Self::VT_CONTENT_TYPE, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Missed>>("missed", Self::VT_MISSED, false)?
      .finish();
     Ok(())
   }
@@ -10018,6 +10273,7 @@ pub struct QueryArgs<'a> {
     pub details: Option<::flatbuffers::WIPOffset<Details<'a>>>,
     pub fates: u8,
     pub content_type: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub missed: Option<::flatbuffers::WIPOffset<Missed<'a>>>,
 }
 impl<'a> Default for QueryArgs<'a> {
   #[inline]
@@ -10042,6 +10298,7 @@ impl<'a> Default for QueryArgs<'a> {
       details: None,
       fates: 0,
       content_type: None,
+      missed: None,
     }
   }
 }
@@ -10128,6 +10385,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> QueryBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Query::VT_CONTENT_TYPE, content_type);
   }
   #[inline]
+  pub fn add_missed(&mut self, missed: ::flatbuffers::WIPOffset<Missed<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Missed>>(Query::VT_MISSED, missed);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> QueryBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     QueryBuilder {
@@ -10167,6 +10428,7 @@ impl ::core::fmt::Debug for Query<'_> {
       ds.field("details", &self.details());
       ds.field("fates", &self.fates());
       ds.field("content_type", &self.content_type());
+      ds.field("missed", &self.missed());
       ds.finish()
   }
 }

@@ -4398,6 +4398,7 @@ impl<'a> Forward<'a> {
   pub const VT_SOURCE: ::flatbuffers::VOffsetT = 6;
   pub const VT_PREVIOUS: ::flatbuffers::VOffsetT = 8;
   pub const VT_RECEIVERS: ::flatbuffers::VOffsetT = 10;
+  pub const VT_GUEST: ::flatbuffers::VOffsetT = 12;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -4413,6 +4414,7 @@ impl<'a> Forward<'a> {
     builder.add_session(args.session);
     if let Some(x) = args.receivers { builder.add_receivers(x); }
     if let Some(x) = args.source { builder.add_source(x); }
+    builder.add_guest(args.guest);
     builder.finish()
   }
 
@@ -4445,6 +4447,13 @@ impl<'a> Forward<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>(Forward::VT_RECEIVERS, None).unwrap()}
   }
+  #[inline]
+  pub fn guest(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Forward::VT_GUEST, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Forward<'_> {
@@ -4457,6 +4466,7 @@ impl ::flatbuffers::Verifiable for Forward<'_> {
      .visit_field::<super::ids::InboxPlace>("source", Self::VT_SOURCE, true)?
      .visit_field::<u64>("previous", Self::VT_PREVIOUS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("receivers", Self::VT_RECEIVERS, true)?
+     .visit_field::<bool>("guest", Self::VT_GUEST, false)?
      .finish();
     Ok(())
   }
@@ -4466,6 +4476,7 @@ pub struct ForwardArgs<'a> {
     pub source: Option<&'a super::ids::InboxPlace>,
     pub previous: u64,
     pub receivers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
+    pub guest: bool,
 }
 impl<'a> Default for ForwardArgs<'a> {
   #[inline]
@@ -4475,6 +4486,7 @@ impl<'a> Default for ForwardArgs<'a> {
       source: None, // required field
       previous: 0,
       receivers: None, // required field
+      guest: false,
     }
   }
 }
@@ -4501,6 +4513,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForwardBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Forward::VT_RECEIVERS, receivers);
   }
   #[inline]
+  pub fn add_guest(&mut self, guest: bool) {
+    self.fbb_.push_slot::<bool>(Forward::VT_GUEST, guest, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForwardBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ForwardBuilder {
@@ -4524,6 +4540,7 @@ impl ::core::fmt::Debug for Forward<'_> {
       ds.field("source", &self.source());
       ds.field("previous", &self.previous());
       ds.field("receivers", &self.receivers());
+      ds.field("guest", &self.guest());
       ds.finish()
   }
 }

@@ -1197,6 +1197,8 @@ impl<'a> Extra<'a> {
   pub const VT_DROPPED: ::flatbuffers::VOffsetT = 12;
   pub const VT_POSTPONED: ::flatbuffers::VOffsetT = 14;
   pub const VT_RETENTION: ::flatbuffers::VOffsetT = 16;
+  pub const VT_ERASED_IMAGES: ::flatbuffers::VOffsetT = 18;
+  pub const VT_ERASED_BYTES: ::flatbuffers::VOffsetT = 20;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -1208,6 +1210,8 @@ impl<'a> Extra<'a> {
     args: &'args ExtraArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Extra<'bldr>> {
     let mut builder = ExtraBuilder::new(_fbb);
+    builder.add_erased_bytes(args.erased_bytes);
+    builder.add_erased_images(args.erased_images);
     builder.add_dropped(args.dropped);
     builder.add_expired(args.expired);
     builder.add_since_ms(args.since_ms);
@@ -1268,6 +1272,20 @@ impl<'a> Extra<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Retention>>(Extra::VT_RETENTION, None)}
   }
+  #[inline]
+  pub fn erased_images(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Extra::VT_ERASED_IMAGES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn erased_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Extra::VT_ERASED_BYTES, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Extra<'_> {
@@ -1283,6 +1301,8 @@ impl ::flatbuffers::Verifiable for Extra<'_> {
      .visit_field::<u64>("dropped", Self::VT_DROPPED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Postponed>>("postponed", Self::VT_POSTPONED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Retention>>("retention", Self::VT_RETENTION, false)?
+     .visit_field::<u64>("erased_images", Self::VT_ERASED_IMAGES, false)?
+     .visit_field::<u64>("erased_bytes", Self::VT_ERASED_BYTES, false)?
      .finish();
     Ok(())
   }
@@ -1295,6 +1315,8 @@ pub struct ExtraArgs<'a> {
     pub dropped: u64,
     pub postponed: Option<::flatbuffers::WIPOffset<super::ids::Postponed<'a>>>,
     pub retention: Option<::flatbuffers::WIPOffset<super::ids::Retention<'a>>>,
+    pub erased_images: u64,
+    pub erased_bytes: u64,
 }
 impl<'a> Default for ExtraArgs<'a> {
   #[inline]
@@ -1307,6 +1329,8 @@ impl<'a> Default for ExtraArgs<'a> {
       dropped: 0,
       postponed: None,
       retention: None,
+      erased_images: 0,
+      erased_bytes: 0,
     }
   }
 }
@@ -1345,6 +1369,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ExtraBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Retention>>(Extra::VT_RETENTION, retention);
   }
   #[inline]
+  pub fn add_erased_images(&mut self, erased_images: u64) {
+    self.fbb_.push_slot::<u64>(Extra::VT_ERASED_IMAGES, erased_images, 0);
+  }
+  #[inline]
+  pub fn add_erased_bytes(&mut self, erased_bytes: u64) {
+    self.fbb_.push_slot::<u64>(Extra::VT_ERASED_BYTES, erased_bytes, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ExtraBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ExtraBuilder {
@@ -1370,6 +1402,8 @@ impl ::core::fmt::Debug for Extra<'_> {
       ds.field("dropped", &self.dropped());
       ds.field("postponed", &self.postponed());
       ds.field("retention", &self.retention());
+      ds.field("erased_images", &self.erased_images());
+      ds.field("erased_bytes", &self.erased_bytes());
       ds.finish()
   }
 }

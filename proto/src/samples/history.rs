@@ -4,10 +4,12 @@ use crate::client::{ClientReply, ClientRequest};
 use crate::description::{Description, Details};
 use crate::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
 use crate::history::{
-    Forward, Forwarded, Forwarding, Histories, HistoryAction, HistoryChange, InboxHistory, Retention,
+    Forward, Forwarded, Forwarding, Histories, HistoryAction, HistoryChange, HistoryLimit, InboxHistory, Retention,
 };
 use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, RequestId, Sequence, SessionId};
+use crate::postponing::Tally;
 use crate::record::RecordBody;
+use crate::routes::{Route, RouteStatus};
 
 const IMAGE: ImageId = ImageId { session: SessionId(9), sequence: Sequence(2) };
 const RETENTION: Option<Retention> = Some(Retention::new(Some(7000), Some(1 << 41)));
@@ -24,6 +26,7 @@ pub(super) fn forwarding() -> Forwarding {
         inbox: InboxId(4),
         places: vec![InboxSeq(6), InboxSeq(8)],
         receivers: vec!["review".into()],
+        is_guest: false,
     }
 }
 
@@ -45,6 +48,7 @@ pub(super) fn records() -> impl Iterator<Item = RecordBody> {
         source: (InboxId(4), InboxSeq(8)),
         previous: InboxSeq(6),
         receivers: vec!["review".into()],
+        is_guest: false,
     };
     changes.into_iter().map(RecordBody::ChangeHistory).chain([RecordBody::Forward(forward)])
 }
@@ -104,4 +108,24 @@ pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
         },
         ClientReply::Forwarded { request, forwarded: forwarded() },
     ]
+}
+
+/// Those of version 10.
+pub(super) fn later_requests(request: RequestId) -> [ClientRequest; 2] {
+    let change = HistoryLimit { retention: RETENTION, keep_ms: Some(9000) };
+    let route = RouteStatus { route: Route::new("line").into(), revision: LogIndex(30), ..RouteStatus::default() };
+    [
+        ClientRequest::PreviewHistory { request, name: "detect".into(), change, counted: Tally::default() },
+        ClientRequest::Query { request, query: Query::of("detect").missed_by(&route, "review").into() },
+    ]
+}
+
+pub(super) fn forward_of_guest() -> RecordBody {
+    RecordBody::Forward(Forward {
+        session: SessionId(9),
+        source: (InboxId(4), InboxSeq(8)),
+        previous: InboxSeq(0),
+        receivers: vec!["review".into()],
+        is_guest: true,
+    })
 }

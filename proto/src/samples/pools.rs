@@ -58,6 +58,8 @@ pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> Piece {
         dropped: 5,
         postponed: None,
         retention: None,
+        erased_images: 0,
+        erased_bytes: 0,
     });
     let (id, place, record) = (inbox.inbox, InboxSeq(14), LogIndex(800));
     Piece {

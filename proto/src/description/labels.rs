@@ -1,0 +1,169 @@
+//! The labels of an image, and their limits. A sender has half of the room, so that workers can always add theirs.
+
+use super::{Details, DetailsError};
+use crate::limits::{
+    ALL_LABEL_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, WORKED_LABEL_BYTES_MAX, WORKED_LABELS_MAX,
+};
+use crate::name::check_name;
+use crate::spelling::is_same_value;
+use crate::versions::Version;
+
+/// The labels that results and outputs get by themselves. They have room of their own.
+pub const OWN_LABELS: [&str; 3] = ["input", "output", "output_of"];
+/// Says how many labels were left out for a program that has no room for them.
+pub const LEFT_OUT_LABEL: &str = "labels_left_out";
+
+type Label<'a> = (&'a str, &'a str);
+
+impl Details {
+    /// Keys and values, ascending by key.
+    pub fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.texts().iter().filter_map(|label| label.split_once('='))
+    }
+
+    /// The value of the label with this key.
+    pub fn label(&self, key: &str) -> Option<&str> {
+        let value = self.texts().iter().find_map(|label| label.strip_prefix(key)?.strip_prefix('='));
+        value.filter(|_| !key.contains('='))
+    }
+
+    /// Whether each label of `wanted` is here, with the same value: see `spelling::is_same_value`.
+    pub fn has_labels_of(&self, wanted: &Details) -> bool {
+        wanted.labels().all(|(key, value)| self.label(key).is_some_and(|own| is_same_value(own, value)))
+    }
+
+    /// With one more label of its sender. Repeating one with the same value changes nothing.
+    pub fn with_label(self, key: &str, value: &str) -> Result<Details, DetailsError> {
+        let is_new = self.label(key).is_none();
+        if is_new && !fit_into(self.labels().chain([(key, value)]), LABELS_MAX, LABEL_BYTES_MAX) {
+            return Err(DetailsError::Labels);
+        }
+        self.with_any_label(key, value)
+    }
+
+    /// The same for an image that workers have labelled, which has room for more.
+    pub fn with_worked_label(self, key: &str, value: &str) -> Result<Details, DetailsError> {
+        let details = self.with_any_label(key, value)?;
+        let of_users = || details.labels().filter(|(key, _)| !OWN_LABELS.contains(key));
+        let has_room = !details.has_many_labels()
+            || fit_into(of_users(), WORKED_LABELS_MAX, WORKED_LABEL_BYTES_MAX)
+                && fit_into(details.labels(), usize::MAX, ALL_LABEL_BYTES_MAX);
+        if has_room { Ok(details) } else { Err(DetailsError::WorkedLabels) }
+    }
+
+    /// Without the label that has this key.
+    #[must_use]
+    pub fn without_label(self, key: &str) -> Details {
+        self.change(|fields| fields.labels.retain(|label| label.split('=').next() != Some(key)))
+    }
+
+    /// With one more label of its sender, written as `key=value`.
+    pub fn with_label_text(self, text: &str) -> Result<Details, DetailsError> {
+        let (key, value) = text.split_once('=').ok_or_else(|| invalid(text))?;
+        self.with_label(key, value)
+    }
+
+    /// What a program of this version can decode. If that lacks labels, `LEFT_OUT_LABEL` counts them.
+    #[must_use]
+    pub fn known_in(self, version: Version) -> Details {
+        if version >= Version::MORE_LABELS || !self.has_many_labels() {
+            return self;
+        }
+        let mut labels: Vec<Label<'_>> = self.labels().filter(|(key, _)| *key != LEFT_OUT_LABEL).collect();
+        labels.sort_by_key(|(key, _)| !OWN_LABELS.contains(key));
+        let add = |kept: Details, (key, value): &Label<'_>| kept.clone().with_label(key, value).unwrap_or(kept);
+        // Two digits keep the room for the count.
+        let empty = add(self.clone().change(|fields| fields.labels.clear()), &(LEFT_OUT_LABEL, "00"));
+        let kept = labels.iter().fold(empty, add).without_label(LEFT_OUT_LABEL);
+        let left_out = labels.len() - kept.texts().len();
+        add(kept, &(LEFT_OUT_LABEL, &left_out.to_string()))
+    }
+
+    /// Whether it has more than a sender may give.
+    pub(crate) fn has_many_labels(&self) -> bool {
+        let texts = self.texts();
+        texts.len() > LABELS_MAX || texts.iter().map(|text| text.len() - "=".len()).sum::<usize>() > LABEL_BYTES_MAX
+    }
+
+    /// With one more label that was decoded.
+    pub(super) fn with_stored_label(self, text: &str) -> Result<Details, DetailsError> {
+        let (key, value) = text.split_once('=').ok_or_else(|| invalid(text))?;
+        if self.label(key).is_some() {
+            return Err(DetailsError::LabelTwice(key.to_owned()));
+        }
+        self.with_worked_label(key, value)
+    }
+
+    fn with_any_label(self, key: &str, value: &str) -> Result<Details, DetailsError> {
+        let label = [key, "=", value].concat();
+        if check_name(key).is_err() || value.contains('\0') {
+            return Err(DetailsError::Label(label));
+        }
+        match self.label(key) {
+            Some(own) if is_same_value(own, value) => Ok(self),
+            Some(_) => Err(DetailsError::LabelTwice(key.to_owned())),
+            None => {
+                let place = self.labels().take_while(|(own, _)| *own < key).count();
+                Ok(self.change(|fields| fields.labels.insert(place, label)))
+            }
+        }
+    }
+
+    fn texts(&self) -> &[String] {
+        self.0.as_ref().map_or(&[], |fields| &fields.labels)
+    }
+}
+
+fn fit_into<'a>(labels: impl Iterator<Item = Label<'a>>, count_max: usize, bytes_max: usize) -> bool {
+    let (count, bytes) =
+        labels.fold((0, 0), |(count, bytes), (key, value)| (count + 1, bytes + key.len() + value.len()));
+    count <= count_max && bytes <= bytes_max
+}
+
+fn invalid(text: &str) -> DetailsError {
+    DetailsError::Label(text[..text.floor_char_boundary(NAME_BYTES_MAX)].to_owned())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::description::Description;
+
+    /// As many labels as there can be, each as long as it can be.
+    fn fullest() -> Details {
+        let value = "x".repeat(LABEL_BYTES_MAX / LABELS_MAX - 3);
+        let sent =
+            (0..LABELS_MAX).try_fold(Details::default(), |all, key| all.with_label(&format!("s{key:02}"), &value));
+        let sent = sent.unwrap();
+        assert_eq!(sent.clone().with_label("a", ""), Err(DetailsError::Labels));
+        assert_eq!(sent.needs(), Version::DETAILS);
+        let keys = (0..LABELS_MAX).map(|key| format!("w{key:02}")).chain(OWN_LABELS.map(str::to_owned));
+        keys.fold(sent, |all, key| all.with_worked_label(&key, &value).unwrap())
+    }
+
+    #[test]
+    fn workers_have_as_much_room_as_the_sender_beside_our_own_labels() {
+        let details = fullest();
+        assert_eq!(details.clone().with_worked_label("a", ""), Err(DetailsError::WorkedLabels));
+        assert_eq!(details.needs(), Version::MORE_LABELS);
+        assert_eq!(Details::from_fields(&details.to_fields()), Ok(details.clone()));
+        let description = Description::new("a", details).unwrap();
+        let mut packed = Vec::new();
+        description.pack(&mut packed);
+        assert_eq!(Description::unpack(&packed), Some(description));
+    }
+
+    #[test]
+    fn earlier_version_gets_what_fits_and_the_count_of_the_rest() {
+        let known = fullest().known_in(Version::HISTORY);
+        assert_eq!(known.needs(), Version::DETAILS);
+        assert!(OWN_LABELS.iter().all(|key| known.label(key).is_some()));
+        assert_eq!(known.label(LEFT_OUT_LABEL), Some("36"));
+        assert_eq!(known.labels().count(), 67 - 36 + 1);
+        let mut sealed = fullest().to_fields();
+        sealed.retain(|(key, _)| key.starts_with("label."));
+        assert_eq!(Details::from_fields(&sealed), Ok(known));
+        assert_eq!(fullest().known_in(Version::OWN), fullest());
+    }
+}

@@ -1,0 +1,135 @@
+//! When two texts mean the same. Patterns, rules, searches and erasing all compare through this; what is stored keeps
+//! its bytes.
+//!
+//! Every node must decide alike. So the tables are fixed, and a test fails if they change: other tables need a new
+//! `Version`.
+
+mod case;
+
+use std::borrow::Cow;
+
+use unicode_normalization::{UnicodeNormalization, is_nfc};
+
+/// One spelling for texts that differ only in how their accents are stored: Unicode's NFC.
+pub fn composed(text: &str) -> Cow<'_, str> {
+    if text.is_ascii() || is_nfc(text) { text.into() } else { text.nfc().collect::<String>().into() }
+}
+
+/// One spelling for texts that also differ in case. It has as many characters as `composed`.
+pub fn folded(text: &str) -> String {
+    if text.is_ascii() { text.to_ascii_lowercase() } else { text.nfc().map(fold).collect() }
+}
+
+/// Whether two values of a label are equal. `7.0` is `7`, since some languages cannot tell them apart.
+pub fn is_same_value(one: &str, other: &str) -> bool {
+    one == other || composed(without_zero_fraction(one)) == composed(without_zero_fraction(other))
+}
+
+/// Whether a pattern fits a whole path or its file name. Both are `folded`; ASCII letters need not be.
+pub fn fits_path(pattern: &str, path: &str) -> bool {
+    fits(pattern, path) || !pattern.contains('/') && path.rsplit_once('/').is_some_and(|(_, name)| fits(pattern, name))
+}
+
+/// Whether a pattern fits a text. `*` stands for any text, and ASCII letters match in either case.
+///
+/// Texts are short, and most rules fail at once. So a plain walk beats preparing a search for each part.
+pub(crate) fn fits(pattern: &str, text: &str) -> bool {
+    let mut pattern = pattern.as_bytes();
+    let mut text = text.as_bytes();
+    let mut retry = None; // what follows the last star, and from where that was tried
+    loop {
+        match (pattern, text) {
+            ([b'*'], _) | ([], []) => return true,
+            ([b'*', rest @ ..], _) => {
+                pattern = rest;
+                retry = Some((rest, text));
+            }
+            ([wanted, rest @ ..], [found, more @ ..]) if wanted.eq_ignore_ascii_case(found) => {
+                pattern = rest;
+                text = more;
+            }
+            _ => {
+                let Some((rest, [_, more @ ..])) = retry else { return false };
+                pattern = rest;
+                text = more;
+                retry = Some((rest, more));
+            }
+        }
+    }
+}
+
+fn fold(letter: char) -> char {
+    let code = u32::from(letter);
+    let runs = &case::RUNS[..case::RUNS.partition_point(|(first, ..)| *first <= code)];
+    let run = runs.last().filter(|(first, last, step, _)| code <= *last && (code - first).is_multiple_of(*step));
+    run.and_then(|(.., added)| char::from_u32(code.wrapping_add_signed(*added))).unwrap_or(letter.to_ascii_lowercase())
+}
+
+fn without_zero_fraction(value: &str) -> &str {
+    let is_whole = |number: &&str| {
+        matches!(
+            number.strip_prefix('-').unwrap_or(number).as_bytes(),
+            [b'0'] | [b'1'..=b'9', ..] if number.bytes().skip(1).all(|digit| digit.is_ascii_digit())
+        )
+    };
+    value.strip_suffix(".0").filter(is_whole).unwrap_or(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use unicode_normalization::char::canonical_combining_class;
+
+    use super::*;
+    use crate::checksum::crc64;
+    use crate::grants::matches;
+
+    #[test]
+    fn tables_never_change() {
+        let mut all = String::new();
+        for letter in ('\0'..'\u{20000}').chain('\u{2f800}'..'\u{2fb00}') {
+            let apart: String = letter.to_string().nfd().collect();
+            all.extend([fold(letter), canonical_combining_class(letter).into()]);
+            all += &apart;
+            all += &composed(&apart);
+        }
+        assert_eq!(crc64(all.as_bytes()), 17_090_968_028_122_088_664);
+    }
+
+    #[test]
+    fn case_and_accents_fold_in_every_alphabet() {
+        let same = [("PRU\u{308}FUNG", "prüfung"), ("ΟΔΌΣ", "οδός"), ("ЛИЧНОЕ", "личное"), ("\u{1112}\u{1161}", "하")];
+        for (one, other) in same {
+            assert_eq!(folded(one), folded(other));
+        }
+        for (one, other) in [("prufung", "prüfung"), ("maße", "masse"), ("２", "2")] {
+            assert_ne!(folded(one), folded(other));
+        }
+    }
+
+    #[test]
+    fn values_are_equal_only_if_nobody_could_mean_them_apart() {
+        for (one, other) in [("e\u{301}", "é"), ("7.0", "7"), ("-10", "-10.0"), ("0.0", "0")] {
+            assert!(is_same_value(one, other), "{one} {other}");
+        }
+        for (one, other) in
+            [("fail", "FAIL"), ("1.10", "1.1"), ("07.0", "07"), ("1.2.0", "1.2"), ("v1.0", "v1"), (".0", "")]
+        {
+            assert!(!is_same_value(one, other), "{one} {other}");
+        }
+    }
+
+    #[test]
+    fn walk_agrees_with_the_patterns_of_keys_but_ignores_case() {
+        let words = |letters: [char; 3]| {
+            (0..=4).flat_map(move |length| {
+                (0..3usize.pow(length))
+                    .map(move |code| String::from_iter((0..length).map(|at| letters[code / 3usize.pow(at) % 3])))
+            })
+        };
+        for pattern in words(['a', 'é', '*']) {
+            for text in words(['a', 'é', 'A']) {
+                assert_eq!(fits(&pattern, &text), matches(&pattern, &text.to_lowercase()), "{pattern} {text}");
+            }
+        }
+    }
+}
