@@ -422,7 +422,8 @@ impl Stages {
             ClientRequest::ChangeRoute { request, change } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::ChangeRoute(change));
             }
-            ClientRequest::Forward { request, forwarding } => {
+            ClientRequest::Forward { request, mut forwarding } => {
+                forwarding.is_guest |= self.clients.grant(conn).is_some_and(|grant| !grant.administer);
                 self.clients.ask(cx, conn, request, LeaderRequest::Forward(forwarding));
             }
             ClientRequest::Postpone { request, postponement } => {

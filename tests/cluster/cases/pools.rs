@@ -246,8 +246,8 @@ fn image_that_kills_its_worker_does_not_use_up_the_attempts_of_those_beside_it()
 }
 
 #[test]
-fn full_ordered_inbox_drops_nothing_while_its_receiver_is_connected() {
-    let ground = Ground::new();
+fn full_ordered_inbox_drops_although_its_receiver_is_stuck() {
+    let mut ground = Ground::new();
     ground.helio("register archive --max-images 1 --when-full drop-oldest").ok();
     ground.send("archive", &["old"]);
     let mut inbox = client::Inbox::open(ground.cluster.options(Routing::Home, PATIENCE), "archive").unwrap();
@@ -255,7 +255,9 @@ fn full_ordered_inbox_drops_nothing_while_its_receiver_is_connected() {
     // Its node tells the leader with the next tick.
     thread::sleep(Duration::from_secs(1));
     fs::write(ground.path("new.png"), "new").unwrap();
-    ground.helio(&format!("send {} --to archive", ground.path("new.png").display())).fails(9, "--max-images");
+    ground.helio(&format!("send {} --to archive", ground.path("new.png").display())).ok();
+    assert_eq!(inbox.receive(PATIENCE).unwrap().unwrap().bytes, b"new");
+    ground.wait_until("archive", |status| (status.images, status.dropped) == (1, 1));
 }
 
 #[test]

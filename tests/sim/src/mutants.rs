@@ -121,6 +121,7 @@ pub fn history_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
         Mutant::ForwardTwice | Mutant::ForwardSkips | Mutant::SourceBeforeSession => {
             Run::replay_is_stopped_and_repeated
         }
+        Mutant::EvictInVain => Run::large_image_meets_a_small_history,
         Mutant::EraseInOtherInboxes => Run::forwarded_image_is_erased,
         Mutant::OutdatedRoute
         | Mutant::TakeOverLags

@@ -310,7 +310,10 @@ impl SenderUser {
         let image = world.checks.history.image_at((input.inbox, input.place));
         let name = image.description.name().to_owned();
         let key = Key(name.trim_end_matches(".img").parse().expect("a name of this world"));
-        let mut details = details_of(&name).with_label("verdict", &(key.0 % 2).to_string());
+        // The rules have the composed form.
+        let passed = if world.checks.enabled() >= Version::SPELLING { "re\u{301}ussi" } else { "réussi" };
+        let verdict = if key.0.is_multiple_of(2) { "raté" } else { passed };
+        let mut details = details_of(&name).with_label("verdict", verdict);
         if input.place.0.is_multiple_of(2) {
             details = details.and_then(|details| details.with_origin(&image.sender));
         }

@@ -161,6 +161,7 @@ fn forwarding_needs_the_source_and_receivers_may_only_undo() {
             inbox: InboxId(7),
             places: Vec::new(),
             receivers: names(&[to]),
+            is_guest: false,
         };
         fault(grant, ClientRequest::Forward { request: RequestId(1), forwarding }.class().right).is_none()
     };

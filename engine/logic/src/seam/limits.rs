@@ -355,6 +355,8 @@ pub const DONE_WAIT_US: u64 = 20_000;
 pub const TIDY_LOOKS_MAX: usize = 256;
 /// For so long the leader believes that a receiver is connected.
 pub const RECEIVING_KNOWN_US: u64 = 4 * REPORT_US;
+/// For so long a full inbox that drops spares the image that its receiver is getting.
+pub const SPARE_US: u64 = 10_000_000;
 /// While a deadline is pending, the log gets a record this often.
 pub const LOG_TIME_STEP_MS: u64 = 60_000;
 /// Deleted images that a node remembers for their senders.

@@ -219,6 +219,8 @@ mutants! {
     EnableWhileDown = "enable-while-down",
     /// A version is enabled when all members run it, although an older program could still start with their directories (P4).
     EnableAboveFloor = "enable-above-floor",
+    /// An image is retained although it exceeds the limit alone, so that all others go before it (P10).
+    EvictInVain = "evict-in-vain",
     /// Images travel in batches before their version is enabled: an older node cannot read them (P4).
     BatchBeforeGate = "batch-before-gate",
     /// A node is admitted although it runs a version below the enabled one (P4).

@@ -45,6 +45,7 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
             let for_ms = random.chance(60).then(|| random.within(0, 10) * 1000);
             let bytes = random.chance(40).then(|| random.within(0, 6) * image.fingerprint.length);
             let retention = random.chance(80).then_some(Retention::new(for_ms, bytes));
+            let retention = retention.map(|own| own.check_meaning(None).map_or(Retention::OFF, |()| own));
             Task::change(name, inbox, HistoryAction::Retain { retention })
         }
         4 => Task::Ask(Question::Histories(InboxId(0))),

@@ -1,6 +1,6 @@
 //! Where each image waits or is retained, by a memory of its own that forgets nothing. The fuzz target `record` includes this file.
 //!
-//! - A received image is retained if and only if its inbox says so. A deleted one never is.
+//! - A received image is retained if and only if its inbox says so and can keep it. A deleted one never is.
 //! - It goes only when a limit says so, by log time, or when a record names it. Then it does go.
 //! - Bytes are freed with the last place that needs them, or when they are erased; never before.
 //! - A session forwards ascending places, and none after one that did not count.
@@ -228,11 +228,15 @@ impl Model {
             self.waiting.extract_if(.., |place| !state.inboxes().is_waiting(place.0, place.1)).collect();
         for place @ (inbox, seq) in left {
             let is_received = self.is_received(place, record, outcome);
-            let is_kept = is_received && self.retains(inbox, state) && self.is_intact(self.image_at(place).owner);
+            let image = self.image_at(place);
+            let is_kept = is_received && self.retains(inbox, image, state) && self.is_intact(image.owner);
+            // It may go at once, or with the next trimming.
+            let has_expired =
+                state.inboxes().rules_of(inbox).keep_ms.is_some_and(|ms| state.log_time_ms() - image.log_ms >= ms);
             // What an unregistered inbox retains is overdue, and nobody can read it.
             let is_retained = state.history().is_retained(inbox, seq);
             assert!(
-                is_retained == is_kept || state.inboxes().name_of(inbox).is_none(),
+                is_retained == is_kept || is_kept && has_expired || state.inboxes().name_of(inbox).is_none(),
                 "{place:?} should be retained: {is_kept}, after {record:?}"
             );
             if is_retained {
@@ -242,6 +246,10 @@ impl Model {
                 self.leave(place, state);
             }
             if !is_received {
+                let is_newest = state.inboxes().last_of(inbox) == Some(seq);
+                let is_tidied = matches!(record, RecordBody::ChangeInbox(change, _) if matches!(change.body, InboxAction::Tidy { .. }));
+                let may_go = has_expired || state.enabled() < Version::FAIR_LIMITS;
+                assert!(!(is_newest && is_tidied) || may_go, "a full inbox has dropped its newest image, at {place:?}");
                 self.deleted_upto.insert(inbox, seq);
             }
         }
@@ -259,10 +267,17 @@ impl Model {
         }
     }
 
-    fn retains(&self, inbox: InboxId, state: &State) -> bool {
+    fn retains(&self, inbox: InboxId, image: &Image, state: &State) -> bool {
+        let fits = |room: u64| image.fingerprint.length <= room || state.enabled() < Version::FAIR_LIMITS;
         match self.retentions.get(&inbox) {
-            Some(retention) => retention.for_ms != Some(0) && retention.bytes != Some(0),
-            None => self.default_ms > Some(0) && !state.inboxes().name_of(inbox).is_some_and(is_outbox),
+            Some(own) => own.for_ms != Some(0) && own.bytes != Some(0) && own.bytes.is_none_or(fits),
+            None => {
+                self.default_ms > Some(0)
+                    && !state.inboxes().name_of(inbox).is_some_and(is_outbox)
+                    && fits(
+                        state.histories_from(InboxId(0), None).0.default_bytes_max.saturating_sub(BLOCK_BYTES as u64),
+                    )
+            }
         }
     }
 

@@ -89,6 +89,18 @@ impl Run {
         self.receive_all();
     }
 
+    /// An image is larger than all that an inbox retains. The others stay.
+    pub fn large_image_meets_a_small_history(&mut self) {
+        let [_, attic, _] = self.hire_historian();
+        let retention = Some(Retention::new(None, Some(1000)));
+        self.carry_out([Task::change(ATTIC, attic, HistoryAction::Retain { retention })]);
+        self.scan(&[ATTIC], &[100, 100, 70_000]);
+        self.carry_out(receive(ATTIC, (attic, InboxSeq(3))));
+        self.pass(SECOND_US);
+        assert_eq!(self.world.checks.state().history().images(), 2);
+        self.receive_all();
+    }
+
     /// A replay stops at an image that does not fit, although the next one would. Two processes continue it at once, and a third
     /// repeats it when its sources are gone.
     pub fn replay_is_stopped_and_repeated(&mut self) {

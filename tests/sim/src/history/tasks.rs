@@ -64,6 +64,7 @@ impl Task {
             inbox: query.inbox,
             places: Vec::new(),
             receivers: receivers.iter().map(ToString::to_string).collect(),
+            is_guest: false,
         };
         Task::Plan(query, Replay { forwarding, upto: InboxSeq(0), missing: Vec::new() })
     }

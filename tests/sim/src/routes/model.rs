@@ -202,7 +202,10 @@ fn admits(rule: &RouteRule, sender: &str, description: &Description) -> bool {
         && [description.shown(), description.name()]
             .iter()
             .any(|path| allows(&rule.path.to_uppercase(), &path.to_uppercase()))
-        && rule.labels.labels().all(|(key, value)| details.label(key) == Some(value))
+        && rule
+            .labels
+            .labels()
+            .all(|(key, value)| details.label(key).is_some_and(|own| own.replace("e\u{301}", "é") == value))
 }
 
 /// For ASCII.

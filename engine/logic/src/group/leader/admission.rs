@@ -217,6 +217,13 @@ impl Desk for LeaderDesk<'_> {
                 self.admission.trimming.on_repair(self.state, bytes);
                 answer(self.out, asker, LeaderAnswer::InboxChanged(InboxChanged::default()));
             }
+            LeaderRequest::ChangeHistory(HistoryChange {
+                inbox,
+                body: HistoryAction::Retain { retention: Some(retention) },
+                ..
+            }) if let Err(text) = retention.check_meaning(self.state.inboxes().retention_of(inbox)) => {
+                refuse(self.out, asker, Refusal::BadRequest, text)
+            }
             LeaderRequest::ChangeHistory(change) => {
                 self.admission.propose(Some(asker), RecordBody::ChangeHistory(change))
             }
@@ -326,7 +333,7 @@ impl LeaderDesk<'_> {
             return Err((Refusal::ImageTooLarge, format!("this cluster accepts images up to {bytes_max} bytes")));
         }
         let addressed = self.state.address(intent)?;
-        if let Some(fault) = self.fault_of_inboxes(intent, &addressed.inboxes) {
+        if let Some(fault) = self.fault_of_input(intent) {
             return Err(fault);
         }
         if !self.admission.undecided.is_wanted(intent.image)

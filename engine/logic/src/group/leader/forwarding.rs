@@ -5,6 +5,7 @@ use proto::history::{Forward, Forwarded, Forwarding};
 use proto::ids::InboxSeq;
 use proto::peer::LeaderAnswer;
 use proto::record::RecordBody;
+use proto::versions::Version;
 
 use super::admission::LeaderDesk;
 use super::answers::{Asker, answer};
@@ -13,7 +14,7 @@ use crate::seam::mutant::Mutant;
 impl LeaderDesk<'_> {
     /// Proposes the places that the session has not passed. Opening it once more after them tells how far they have come.
     pub(super) fn forward_images(&mut self, asker: Asker, forwarding: Forwarding) -> Result<(), (Refusal, String)> {
-        let Forwarding { sender, key, name, inbox, mut places, receivers } = forwarding;
+        let Forwarding { sender, key, name, inbox, mut places, receivers, is_guest } = forwarding;
         let state = self.state;
         let Some(mut forwarded) = state.sessions().forwarded_by(key) else {
             state.check_session(&sender, true)?;
@@ -41,8 +42,9 @@ impl LeaderDesk<'_> {
                 answer(self.out, asker, LeaderAnswer::Forwarded(forwarded));
                 return Ok(());
             }
-            let mut forward = Forward { session, source: (inbox, first), previous: InboxSeq(0), receivers };
+            let mut forward = Forward { session, source: (inbox, first), previous: InboxSeq(0), receivers, is_guest };
             state.judge_forward(&forward)?;
+            forward.is_guest &= state.enabled() >= Version::ROUTED_REPLAYS;
             if let Some(name) = self.admission.full_there.find(&forward.receivers, self.now.mono_us) {
                 return Err((
                     Refusal::NoSpace,

@@ -18,6 +18,7 @@ fn repeated_forward_is_not_missing_although_its_source_has_gone() {
             inbox: site.id("a"),
             places: vec![InboxSeq(place)],
             receivers: vec!["b".into()],
+            is_guest: false,
         };
         let mut desk = LeaderDesk {
             admission: &mut Default::default(),

@@ -128,8 +128,8 @@ impl LeaderDesk<'_> {
         self.admission.workers.roster.hear(change.inbox, worker, node, self.now.mono_us + busy_us + IDLE_LAPSE_US);
     }
 
-    /// Why an image cannot be accepted, beside what the state knows.
-    pub(super) fn fault_of_inboxes(&self, intent: &Intent, inboxes: &[InboxId]) -> Option<(Refusal, String)> {
+    /// Why the input of a result is not the image that its worker has had.
+    pub(super) fn fault_of_input(&self, intent: &Intent) -> Option<(Refusal, String)> {
         let state = self.state;
         if let Some(input) =
             intent.input.as_ref().filter(|input| state.inboxes().name_of(input.inbox) != Some(&input.name))
@@ -144,11 +144,7 @@ impl LeaderDesk<'_> {
         {
             return Some((Refusal::NotWaiting, TEXT_OF_RESTORED.to_owned()));
         }
-        // The oldest image of an ordered inbox is not dropped while it is being delivered.
-        let is_kept = |inbox: &&InboxId| {
-            self.admission.tidying.is_receiving(**inbox) && !state.sessions().is_of_link(intent.image.session)
-        };
-        inboxes.iter().filter(is_kept).find_map(|&inbox| state.why_full(inbox, intent.fingerprint.length, None))
+        None
     }
 }
 
@@ -193,7 +189,7 @@ impl Admission {
             if matches!(body, InboxAction::Lease { .. }) {
                 self.workers.on_leased(*inbox);
             } else if matches!(body, InboxAction::Tidy { .. }) {
-                self.tidying.on_tidied(*inbox);
+                self.tidying.on_tidied(state, *inbox, now.mono_us);
             }
         }
         for &inbox in inboxes {

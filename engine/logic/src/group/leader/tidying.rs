@@ -1,19 +1,23 @@
 //! When the leader proposes to end leases and to delete images. The record judges again, by the log time that it carries.
+//!
+//! An ordered inbox that drops loses the very image that is being delivered. So that a slow receiver gets any, the next
+//! one is spared until it is acknowledged, or for `SPARE_US`.
 
 use std::collections::BTreeMap;
 
-use proto::ids::InboxId;
+use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{InboxAction, InboxChange};
 use proto::record::RecordBody;
 
 use crate::group::state::State;
-use crate::seam::limits::{LOG_TIME_STEP_MS, RECEIVING_KNOWN_US, REQUEST_RETRY_US, TIDY_LOOKS_MAX};
+use crate::seam::limits::{LOG_TIME_STEP_MS, RECEIVING_KNOWN_US, REQUEST_RETRY_US, SPARE_US, TIDY_LOOKS_MAX};
 
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Tidying {
     receiving: BTreeMap<InboxId, u64>, // ordered inboxes with a connected receiver, and until when that is believed
     proposed: BTreeMap<InboxId, u64>,  // records under way, and when they count as lost
+    spared: BTreeMap<InboxId, (InboxSeq, u64)>, // of `receiving`: the last place that was dropped, and until when
     since_us: Option<u64>,             // the first tick as leader
     looked_at: InboxId,
     stepped_ms: u64, // log time of the last record that only let the time pass
@@ -26,21 +30,23 @@ impl Tidying {
         self.receiving.extend(known.map(|&inbox| (inbox, now_us + RECEIVING_KNOWN_US)));
     }
 
-    /// Whether the oldest image of an inbox is being delivered.
-    pub fn is_receiving(&self, inbox: InboxId) -> bool {
-        self.receiving.contains_key(&inbox)
+    /// A record has tidied this inbox.
+    pub fn on_tidied(&mut self, state: &State, inbox: InboxId, now_us: u64) {
+        self.proposed.remove(&inbox);
+        let is_done = self.receiving.contains_key(&inbox) && !state.overflows(inbox);
+        self.spared
+            .extend(state.inboxes().acked_of(inbox).filter(|_| is_done).map(|last| (inbox, (last, now_us + SPARE_US))));
     }
 
-    /// A record has tidied this inbox.
-    pub fn on_tidied(&mut self, inbox: InboxId) {
-        self.proposed.remove(&inbox);
+    fn spares(&self, state: &State, inbox: InboxId) -> bool {
+        self.spared.get(&inbox).is_some_and(|(last, _)| state.inboxes().acked_of(inbox) == Some(*last))
     }
 
     /// The record that an inbox needs, if any.
     pub fn look_at(&mut self, state: &State, inbox: InboxId, (now_us, log_ms): (u64, u64)) -> Option<RecordBody> {
         // A new leader has not heard of the receivers yet.
         let knows = self.since_us.is_some_and(|since_us| now_us >= since_us + RECEIVING_KNOWN_US);
-        let may_drop = || state.inboxes().is_pool(inbox) || knows && !self.is_receiving(inbox);
+        let may_drop = || state.inboxes().is_pool(inbox) || knows && !self.spares(state, inbox);
         let is_due = state.leases().first_end().is_some_and(|(pool, until_ms)| pool == inbox && until_ms <= log_ms)
             || state.inboxes().deleting().contains(&inbox)
                 && (state.expiry_of(inbox).is_some_and(|expiry_ms| expiry_ms <= log_ms)
@@ -60,6 +66,7 @@ impl Tidying {
     pub fn on_tick(&mut self, state: &State, now @ (now_us, log_ms): (u64, u64)) -> Vec<RecordBody> {
         self.since_us.get_or_insert(now_us);
         self.receiving.retain(|_, until_us| now_us < *until_us);
+        self.spared.retain(|inbox, (_, until_us)| now_us < *until_us && self.receiving.contains_key(inbox));
         self.proposed.retain(|_, until_us| now_us < *until_us);
         let next: Vec<InboxId> = state.inboxes().deleting_after(self.looked_at).take(TIDY_LOOKS_MAX).collect();
         self.looked_at = next.last().copied().filter(|_| next.len() == TIDY_LOOKS_MAX).unwrap_or_default();
@@ -102,12 +109,17 @@ mod tests {
     }
 
     #[test]
-    fn ordered_inbox_drops_nothing_while_it_is_received_or_the_leader_cannot_know_that() {
+    fn receiver_of_an_inbox_that_drops_gets_time_for_one_image() {
         let rules = Rules { max_images: Some(1), drops_oldest: Some(true), ..Rules::default() };
-        let (feed, mut tidying) = (PoolFeed::of(false, rules).with(2), Tidying::default());
-        assert_eq!(tidying.on_tick(&feed.state, (0, 1000)), []);
-        tidying.on_receiving(&feed.state, &[feed.inbox], RECEIVING_KNOWN_US);
-        assert_eq!(tidying.on_tick(&feed.state, (RECEIVING_KNOWN_US, 1000)), []);
-        assert_eq!(tidying.on_tick(&feed.state, (2 * RECEIVING_KNOWN_US, 1000)).len(), 1);
+        let [tidy, full] = [1, 2].map(|images| PoolFeed::of(false, rules).with(images));
+        let mut tidying = Tidying::default();
+        assert_eq!(tidying.on_tick(&full.state, (0, 1000)), [], "a new leader has not heard of receivers");
+        let began_us = RECEIVING_KNOWN_US;
+        tidying.on_receiving(&tidy.state, &[tidy.inbox], began_us);
+        tidying.on_tidied(&tidy.state, tidy.inbox, began_us);
+        for (now_us, records) in [(began_us + SPARE_US - 1, 0), (began_us + SPARE_US, 1)] {
+            tidying.on_receiving(&full.state, &[full.inbox], now_us);
+            assert_eq!(tidying.on_tick(&full.state, (now_us, 1000)).len(), records);
+        }
     }
 }

@@ -69,6 +69,11 @@ impl Queries {
                 })
             }
             ClientRequest::Query { request, query } => {
+                if let Some(Err((refusal, text))) =
+                    query.missed().map(|missed| state.check_missed(missed, asker.grant.as_deref()))
+                {
+                    return asker.refuse(cx, request, refusal, &text);
+                }
                 let inbox = state.inboxes().inbox_of(&query.name).map(|(inbox, _)| inbox);
                 let wanted = if query.inbox.0 == 0 { inbox.unwrap_or_default() } else { query.inbox };
                 return match state.check_inbox(&query.name, wanted) {

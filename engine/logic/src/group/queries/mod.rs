@@ -254,6 +254,12 @@ impl Queries {
                 Some(tally) => asker.tell(cx, ClientReply::Previewed { request, tally }),
                 None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(state, &name)),
             },
+            ClientRequest::PreviewHistory { request, name, change, counted } => {
+                match state.preview_history(&name, change, counted) {
+                    Some(tally) => asker.tell(cx, ClientReply::Previewed { request, tally }),
+                    None => asker.refuse(cx, request, Refusal::UnknownReceiver, &text_of_unregistered(state, &name)),
+                }
+            }
             ClientRequest::Histories { request, first } => {
                 let (histories, next) = state.histories_from(first, asker.grant.as_deref());
                 asker.tell(cx, ClientReply::Histories { request, histories, next });

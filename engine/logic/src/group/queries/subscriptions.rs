@@ -61,7 +61,7 @@ impl Subscriptions {
         self.by_inbox.get(&inbox).map_or(0, |conns| conns.len() as u64)
     }
 
-    /// Tells the leader regularly from which full inboxes it must not drop the oldest image, since that is being delivered.
+    /// Tells the leader regularly which inboxes that drop have a receiver, who needs time for the oldest image.
     pub fn tell_leader(&mut self, cx: &mut Context<'_>, state: &State) {
         if cx.now.mono_us < self.tell_us || cx.view.leader == NodeId(0) {
             return;

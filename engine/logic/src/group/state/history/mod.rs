@@ -103,6 +103,13 @@ impl History {
         (found == inbox.0).then_some((log_ms, InboxSeq(place)))
     }
 
+    /// The images in the order in which they were received, each with the log time of that, from the one after `place`
+    /// on. From the first if that place is not retained.
+    pub(crate) fn received_after(&self, inbox: InboxId, place: InboxSeq) -> impl Iterator<Item = (u64, InboxSeq)> {
+        let first = self.table.get([inbox.0, place.0]).map_or([inbox.0, 0, 0], |row| [inbox.0, row[3], place.0 + 1]);
+        self.by_age.range(first, [inbox.0, u64::MAX, u64::MAX]).map(|[_, log_ms, place]| (log_ms, InboxSeq(place)))
+    }
+
     pub(crate) fn set_default_ms(&mut self, default_ms: u64) {
         self.default_ms = default_ms;
     }

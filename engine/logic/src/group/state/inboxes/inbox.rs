@@ -46,11 +46,18 @@ impl Inbox {
         self.seal.as_deref().unwrap_or_default()
     }
 
+    /// What waits, without the places of erased images.
+    pub fn load(&self) -> Amount {
+        let (images, bytes) = self.extra.as_ref().map_or((0, 0), |extra| (extra.erased_images, extra.erased_bytes));
+        Amount { images: self.images.saturating_sub(images), bytes: self.bytes.saturating_sub(bytes) }
+    }
+
     /// The limit that it would exceed with `more`, by its flag. A single image may have any size.
     pub fn exceeded_limit(&self, more: Amount, cluster_max: Amount) -> Option<(&'static str, u64)> {
         let rules = self.rules();
-        let images = self.images + more.images;
-        let bytes = if images > 1 { self.bytes.saturating_add(more.bytes) } else { 0 };
+        let load = self.load();
+        let images = load.images + more.images;
+        let bytes = if images > 1 { load.bytes.saturating_add(more.bytes) } else { 0 };
         let limits = [
             ("max-images", images, rules.max_images.unwrap_or(u64::MAX)),
             ("max-bytes", bytes, rules.max_bytes.unwrap_or(u64::MAX)),

@@ -257,6 +257,21 @@ impl Inboxes {
         self.remember_deleted(id, record);
     }
 
+    /// An image that waits was erased.
+    pub(crate) fn add_erased(&mut self, id: InboxId, length: u64, log_ms: u64) {
+        let extra = self.extra_to_change(id, log_ms);
+        extra.erased_images += 1;
+        extra.erased_bytes += length;
+    }
+
+    /// Such an image leaves. One that an earlier version erased was not counted.
+    pub(crate) fn remove_erased(&mut self, id: InboxId, length: u64) {
+        if let Some(extra) = &mut self.inbox_to_change(id).extra {
+            extra.erased_images = extra.erased_images.saturating_sub(1);
+            extra.erased_bytes = if extra.erased_images == 0 { 0 } else { extra.erased_bytes.saturating_sub(length) };
+        }
+    }
+
     pub(crate) fn remember_deleted(&mut self, id: InboxId, record: LogIndex) {
         self.deleted.insert(id, record);
     }

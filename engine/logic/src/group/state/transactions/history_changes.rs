@@ -10,6 +10,7 @@ use proto::error::Refusal;
 use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::pools::InboxChanged;
+use proto::versions::Version;
 
 use super::configuring::text_of_pool;
 use crate::group::state::State;
@@ -131,9 +132,11 @@ impl Removal<'_> {
     fn remove_everywhere(&mut self, record: LogIndex) {
         for &inbox in self.state.images.at(record).receivers.as_slice() {
             self.steps += 1;
-            if let Some(place) = self.state.find_place(inbox, record)
-                && !self.remove((inbox, place))
-            {
+            let Some(place) = self.state.find_place(inbox, record) else { continue };
+            if self.state.inboxes.is_waiting(inbox, place) && self.state.enabled() >= Version::FAIR_LIMITS {
+                self.state.inboxes.add_erased(inbox, self.state.images.length_of(record), self.state.log_time_ms);
+            }
+            if !self.remove((inbox, place)) {
                 self.state.withdraw((inbox, place), record);
                 self.state.inboxes.count_deleted(inbox, record, Deletion::Dropped, self.state.log_time_ms);
                 self.inboxes.insert(inbox);

@@ -13,12 +13,13 @@ use proto::description::{Description, Details};
 use proto::error::Refusal;
 use proto::finding::{Fate, FoundImage, Query};
 use proto::grants::Grant;
-use proto::history::{DEFAULT_RETAIN_MS, ERASED_TYPE, Forward, HistoryAction, HistoryChange, Retention};
+use proto::history::{DEFAULT_RETAIN_MS, ERASED_TYPE, Forward, HistoryAction, HistoryChange, HistoryLimit, Retention};
 use proto::ids::{
     Address, ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId,
     SessionId,
 };
 use proto::pools::{Back, InboxAction, InboxChange};
+use proto::postponing::{GRACE_MS, Tally};
 use proto::record::{Copies, Ready, Record, RecordBody};
 use proto::ring::Member;
 use proto::rules::Rules;
@@ -44,6 +45,12 @@ fn holder(node: u64) -> Holder {
 impl Site {
     pub fn new() -> Site {
         Site::formed(true)
+    }
+
+    fn upgraded() -> Site {
+        let mut site = Site::new();
+        site.apply(RecordBody::Enable { version: Version::OWN, is_new: false });
+        site
     }
 
     fn formed(is_new: bool) -> Site {
@@ -176,6 +183,7 @@ impl Site {
             source: (self.id(name), InboxSeq(place)),
             previous: InboxSeq(0),
             receivers: vec![to.into()],
+            is_guest: false,
         }
     }
 
@@ -542,4 +550,88 @@ fn these_tests_catch_the_mutants() {
     for (mutant, test) in cases {
         assert!(catch_unwind(|| mutant.while_planted(test)).is_err(), "{mutant:?}");
     }
+}
+
+#[test]
+fn nothing_is_evicted_for_an_image_that_would_go_at_once() {
+    let mut site = Site::upgraded();
+    site.retain("pool", None, Some(10));
+    site.configure("pool", Rules { keep_ms: Some(5000), ..Rules::default() });
+    site.send(&["pool"]);
+    site.lease(1);
+    site.time_ms += 5000;
+    site.send(&["pool"]);
+    site.receive("pool", 2);
+    site.work("pool", InboxAction::Done { places: vec![InboxSeq(1)] });
+    site.trim_after(0);
+    assert_eq!(site.show("pool"), "2r");
+
+    // The default history has a tenth of the room of three nodes for two copies.
+    site.tell_room(1 << 30, 27_400, false);
+    site.send(&["a"]);
+    let ready = site.ready(&["a"], None);
+    site.apply(RecordBody::Ready(Ready { fingerprint: Fingerprint { length: 900, checksum: 1 }, ..ready }));
+    site.stored.insert(site.state.applied);
+    site.receive("a", 2);
+    site.trim_after(0);
+    assert_eq!(site.show("a"), "1r");
+}
+
+#[test]
+fn full_pool_that_drops_keeps_its_newest_image_beside_leased_ones() {
+    let mut site = Site::upgraded();
+    site.configure("pool", Rules { max_images: Some(1), drops_oldest: Some(true), ..Rules::default() });
+    site.send(&["pool"]);
+    site.lease(1);
+    for expected in ["1l 2w", "1l 3w"] {
+        assert!(site.state.makes_room(site.id("pool")));
+        site.send(&["pool"]);
+        site.work("pool", InboxAction::Tidy { may_drop: true });
+        assert_eq!(site.show("pool"), expected);
+    }
+}
+
+#[test]
+fn count_of_what_a_retention_deletes_is_what_it_deletes_whatever_the_wall_clock_says() {
+    let minute = 60_000;
+    let by_time = |for_ms| (Some(Retention::new(Some(for_ms), None)), None);
+    let changes =
+        [by_time(1), by_time(13 * minute), by_time(60 * minute), (Some(Retention::new(None, Some(25))), None)];
+    for (retention, keep_ms) in changes.into_iter().chain([(None, Some(14 * minute))]) {
+        let mut site = Site::upgraded();
+        for _ in 0..6 {
+            site.send(&["pool"]);
+            site.time_ms += minute / 2;
+        }
+        for place in [3, 1, 2, 6, 5, 4] {
+            site.receive("pool", place);
+            site.time_ms += minute / 2;
+        }
+        site.ahead_ms = 100 * minute;
+        site.trim_after(0);
+        let change = HistoryLimit { retention, keep_ms };
+        let mut tally = Tally { is_unfinished: true, ..Tally::default() };
+        while tally.is_unfinished {
+            tally = with_tiny_pages(|| site.state.preview_history("pool", change, tally)).unwrap();
+        }
+        site.change("pool", HistoryAction::Retain { retention });
+        site.configure("pool", Rules { keep_ms, ..Rules::default() });
+        site.trim_after(GRACE_MS);
+        assert_eq!(tally.images, 6 - site.state.history().images(), "{change:?}");
+    }
+}
+
+#[test]
+fn place_of_an_erased_image_counts_for_no_limit() {
+    let mut site = Site::upgraded();
+    site.configure("a", Rules { max_images: Some(3), ..Rules::default() });
+    let records = [(); 3].map(|()| site.send(&["a"]));
+    let room = |site: &Site| 3 - site.state.inboxes().at(site.id("a")).load().images;
+    site.erase("", records[2]);
+    assert_eq!((room(&site), site.state.why_full(site.id("a"), 1, None)), (1, None));
+    site.erase("", records[0]);
+    site.send(&["a"]);
+    assert_eq!(room(&site), 1);
+    site.receive("a", 3);
+    assert_eq!(room(&site), 2);
 }

@@ -99,6 +99,13 @@ impl State {
 
     /// Removes an image from an inbox. Adds it to `freed` if no other one has it.
     pub(super) fn leave_inbox(&mut self, place: Place, freed: &mut Vec<Freed>) {
+        let inbox = self.inboxes.at(place.0);
+        if inbox.load().images < inbox.images
+            && let Some(image) = self.inboxes.record_at(place).and_then(|record| self.images.get(record))
+            && image.is_erased
+        {
+            self.inboxes.remove_erased(place.0, image.fingerprint.length);
+        }
         self.inboxes.remove(place, |record| self.images.end_wait(record, freed));
     }
 
@@ -154,7 +161,7 @@ impl State {
 
     fn retain(&mut self, place: Place) {
         let record = self.inboxes.record_at(place).expect("the caller found an image");
-        if self.images.is_damaged(record) {
+        if self.images.is_damaged(record) || self.is_beyond_history(place.0, record) {
             return;
         }
         let length = self.images.begin_retention(record);

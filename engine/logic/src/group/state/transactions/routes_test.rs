@@ -586,3 +586,58 @@ fn outputs_count_once_and_in_order_whoever_sends_them_until_their_input_is_gone(
     assert_eq!([1, 2].map(|number| send(&mut site, "gpu-2", number)), ["Repeated", "a"]);
     assert_eq!([site.pass_to("b"), send(&mut site, "gpu-1", 3)], ["b", "NotWaiting"]);
 }
+
+#[test]
+fn rules_take_other_spellings_once_all_nodes_do() {
+    let mut route = route("line", &[], "b");
+    let [mut by_path, mut by_label] = [(); 2].map(|()| RouteRule::to(["a"]));
+    by_path.path = "prüfung*".into();
+    by_label.labels = label("step=prüfung");
+    _ = [route.add(&by_path), route.add(&by_label)];
+    for (mut site, expected) in [(Site::new(), "b"), (Site::upgraded(), "a")] {
+        site.change_route(route.clone(), false);
+        for description in
+            [Description::named("PRU\u{308}FUNG.png"), Description::new("", label("step=pru\u{308}fung")).unwrap()]
+        {
+            let intent = Intent { description, ..site.intent("cam", "line") };
+            assert_eq!(site.deliver(&intent), expected);
+        }
+    }
+}
+
+#[test]
+fn guest_replays_to_a_taken_name_only_where_all_its_images_go() {
+    for (rules, default, may_replay) in [
+        (&[("cam", "a")][..], "b", false),
+        (&[("guest", "b")], "a", false),
+        (&[("", "b")], "a", false),
+        (&[("cam", "b")], "a", true),
+        (&[("gue*", "a b")], "b", true),
+    ] {
+        let mut site = Site::upgraded();
+        site.send(&["pool", "a"]);
+        // The route may change after the leader has made the record.
+        let [of_guest, back] = [("guest", "pool"), ("worker", "a")]
+            .map(|(sender, source)| Forward { is_guest: true, ..site.plan(sender, source, 1, "a") });
+        site.set_route("a", rules, default);
+        assert_eq!(site.counts(of_guest), may_replay, "{rules:?} {default}");
+        assert!(site.counts(back) && site.forward("admin", "pool", 1, "a"));
+    }
+}
+
+#[test]
+fn target_has_missed_what_the_rules_send_it_and_it_has_not_got() {
+    let mut site = Site::upgraded();
+    site.set_route("line", &[("", "a")], "");
+    for sender in ["cam", "other", "cam", "scanner", "cam"] {
+        site.send_as(sender, "line");
+    }
+    site.set_route("line", &[("", "a"), ("cam", "b")], "");
+    site.send_as("cam", "line");
+    assert!(site.forward("ops", "a", 3, "b") && site.forward("cam", "a", 2, "a") && site.forward("ops", "a", 5, "a"));
+    site.set_route("line", &[("", "a"), ("cam", "b"), ("scanner", "b")], "");
+    site.send_as("cam", "a");
+    let missed = site.find(Query::of("a").missed_by(&site.status("line"), "b"));
+    assert_eq!(Vec::from_iter(missed.iter().map(|image| image.place().0)), [1, 4, 5]);
+    assert!(site.state.check_missed(("line", "pool"), None).is_err());
+}

@@ -7,10 +7,10 @@ use proto::error::Refusal;
 use proto::history::Forward;
 use proto::ids::{InboxId, LogIndex, SessionId};
 use proto::limits::RECEIVERS_MAX;
-use proto::links::{is_outbox, link_of, queue_of};
+use proto::links::{is_outbox, is_remote, link_of, queue_of};
 use proto::peer::Intent;
 use proto::record::{Output, Ready};
-use proto::routes::{RULES_MAX, Routed, TEXT_OF_UNROUTED};
+use proto::routes::{RULES_MAX, Route, Routed, TEXT_OF_UNROUTED};
 use proto::seals::number_of;
 
 use crate::group::state::routing::{sender_of, text_of_unknown};
@@ -80,6 +80,9 @@ impl State {
         let length = self.images.length_of(record);
         let seals = self.seals_to_share(name, receivers)?;
         for receiver in receivers {
+            if forward.is_guest && receiver != &**name {
+                self.check_guest(&self.sessions.sender_of(session), receiver)?;
+            }
             let inbox = self
                 .inboxes
                 .id_of(receiver)
@@ -90,6 +93,19 @@ impl State {
             }
         }
         Ok((record, self.inboxes_for(session, receivers, (length, None), seals)?))
+    }
+
+    /// A replay reads no descriptions. So it may only go where the rules would lead any image of its sender.
+    fn check_guest(&self, sender: &str, receiver: &str) -> Result<(), Fault> {
+        let route = self.routes.rules().get(receiver).filter(|_| self.inboxes.id_of(receiver).is_some());
+        if route.is_none_or(|route| route.always_leads(sender, receiver)) {
+            return Ok(());
+        }
+        let text = format!(
+            "the route {receiver:?} decides which images of {sender:?} reach that inbox, and a replay follows no rules: \
+             save them with `helio find --out` and send them, or ask an administrator to replay them"
+        );
+        Err((Refusal::NotPermitted, text))
     }
 
     /// Receivers for whom no more images should come over a link, if the session is that of one.
@@ -176,11 +192,9 @@ impl State {
         for (position, name) in intent.receivers.iter().enumerate() {
             let mut targets = vec![name.as_str()];
             if let Some(route) = routes.get(name) {
-                let choice = route.choose(&sender, &intent.description);
+                let choice = route.choose_in(self.enabled(), &sender, &intent.description);
                 if choice.targets.is_empty() {
-                    return refused(format!(
-                        "no rule of {name:?} matches it; `helio route add {name} --default --to INBOX` takes such images"
-                    ));
+                    return refused(text_of_unmatched(route, &sender));
                 }
                 if let Some(input) = intent
                     .input
@@ -299,4 +313,15 @@ impl State {
 
 fn unknown(receiver: &str) -> Fault {
     (Refusal::UnknownReceiver, text_of_unknown(receiver))
+}
+
+fn text_of_unmatched(route: &Route, sender: &str) -> String {
+    let name = &route.name;
+    let remedy = format!("`helio route add {name} --default --to INBOX` takes such images");
+    if is_remote(sender) && route.targets().any(is_remote) {
+        return format!(
+            "it comes from another cluster, and no rule of {name:?} leads it to an inbox of this one; {remedy}"
+        );
+    }
+    format!("no rule of {name:?} matches it; {remedy}")
 }

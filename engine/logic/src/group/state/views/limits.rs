@@ -6,16 +6,19 @@ use proto::capacity::Memory;
 use proto::error::Refusal;
 use proto::history::Retention;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::limits::BLOCK_BYTES;
 use proto::links::{is_link, is_outbox};
 use proto::pools::Stage;
 use proto::postponing::{ALL_INBOXES, GRACE_MS, Tally};
 use proto::rules::Rules;
+use proto::versions::Version;
 
 use crate::group::state::State;
 use crate::group::state::cluster::{Usage, retained_images_max};
 use crate::group::state::history::Schedule;
 use crate::group::state::shared::{Amount, Fault, Place};
 use crate::seam::limits::SEARCH_LOOKS_MAX;
+use crate::seam::mutant::Mutant;
 
 /// From this use of the memory for images on, nothing is retained by default.
 const MEMORY_PERCENT_MAX: u64 = 95;
@@ -94,18 +97,20 @@ impl State {
     }
 
     /// The log time from which an image's age counts. If that is unknown, it counts from the inbox's first rules.
-    fn waiting_since_ms(&self, inbox: InboxId, record: LogIndex) -> u64 {
+    pub(super) fn waiting_since_ms(&self, inbox: InboxId, record: LogIndex) -> u64 {
         match self.images.at(record).log_ms {
             0 => self.inboxes.at(inbox).extra.as_ref().map_or(self.log_time_ms, |extra| extra.since_ms),
             accepted_ms => accepted_ms,
         }
     }
 
-    /// Whether an inbox that drops its oldest images has too many, and one that is not leased.
+    /// Whether an inbox that drops its oldest images has too many, and one that may go: not a leased one, and not the
+    /// newest, for which the others have gone.
     pub fn overflows(&self, inbox: InboxId) -> bool {
+        let may_go = |(place, _)| place < self.inboxes.at(inbox).last || self.enabled() < Version::FAIR_LIMITS;
         self.inboxes.rules_of(inbox).is_dropping()
             && self.lack_of_room(inbox, 0, 0).is_some()
-            && self.oldest_free(inbox).is_some()
+            && self.oldest_free(inbox).is_some_and(may_go)
     }
 
     /// Why an inbox is too full for an image; `None` if it has room. `input` leaves with that image.
@@ -117,9 +122,12 @@ impl State {
         }?;
         let name = &self.inboxes.at(inbox).name;
         let command = if flag.starts_with("inbox") { "cluster set".to_owned() } else { format!("register {name}") };
-        let text = format!(
-            "too much waits for {name:?} ({flag} {most}): it must receive some, or `helio {command} --{flag}` allows more"
-        );
+        let remedy = match self.leases.counts(inbox).failed {
+            0 => "it must receive some".to_owned(),
+            failed => format!("{failed} have failed, and stay until `helio retry` or `helio drop`"),
+        };
+        let text =
+            format!("too much waits for {name:?} ({flag} {most}): {remedy}, or `helio {command} --{flag}` allows more");
         Some((Refusal::NoSpace, text))
     }
 
@@ -131,14 +139,15 @@ impl State {
 
     /// Whether a full inbox makes room by itself.
     pub(crate) fn makes_room(&self, inbox: InboxId) -> bool {
-        self.inboxes.rules_of(inbox).is_dropping() && self.oldest_free(inbox).is_some()
+        self.inboxes.rules_of(inbox).is_dropping()
+            && (self.enabled() >= Version::FAIR_LIMITS || self.oldest_free(inbox).is_some())
     }
 
     /// Goes on counting the images that the tighter limits in `change` would delete within `GRACE_MS`, if nobody
     /// received any. Postponed changes count as made. `None` if there is no such inbox.
     pub fn preview(&self, name: &str, change: Rules, counted: Tally) -> Option<Tally> {
         let id = self.inboxes.id_of(name)?;
-        let inbox = self.inboxes.at(id);
+        let load = self.inboxes.at(id).load();
         let tighter = self.inboxes.rules_of(id).tightened_by(self.inboxes.postponed_change(id), change);
         let cluster = self.inboxes.postponed_change(ALL_INBOXES);
         let present = self.cluster.config().inbox_max;
@@ -153,14 +162,16 @@ impl State {
             }
             let age_ms = self.log_time_ms.saturating_sub(self.waiting_since_ms(id, record));
             let is_old = tighter.keep_ms.is_some_and(|keep_ms| age_ms.saturating_add(GRACE_MS) >= keep_ms);
-            let images = inbox.images.saturating_sub(tally.images);
-            let is_full = images > images_max || images > 1 && inbox.bytes.saturating_sub(tally.bytes) > bytes_max;
+            let images = load.images.saturating_sub(tally.images);
+            let is_full = images > images_max || images > 1 && load.bytes.saturating_sub(tally.bytes) > bytes_max;
             if !(is_old || tighter.is_dropping() && is_full) {
                 break;
             }
             tally.upto = place;
-            tally.images = tally.images.saturating_add(1);
-            tally.bytes = tally.bytes.saturating_add(self.images.length_of(record));
+            if !self.images.is_erased(record) {
+                tally.images = tally.images.saturating_add(1);
+                tally.bytes = tally.bytes.saturating_add(self.images.length_of(record));
+            }
         }
         Some(tally)
     }
@@ -205,6 +216,19 @@ impl State {
             Some(retention) => !retention.is_off(),
             None => self.history.default_ms() > 0 && !is_outbox(&inbox.name) && !self.is_short_of_memory(),
         }
+    }
+
+    /// Whether an image would go again at once if an inbox retained it. Others must not make room for such a one.
+    pub(crate) fn is_beyond_history(&self, inbox: InboxId, record: LogIndex) -> bool {
+        if self.enabled() < Version::FAIR_LIMITS || Mutant::EvictInVain.is_planted() {
+            return false;
+        }
+        let bytes_max = match self.inboxes.retention_of(inbox) {
+            Some(retention) => retention.bytes.unwrap_or(u64::MAX),
+            None => self.default_limits().bytes.saturating_sub(BLOCK_BYTES as u64),
+        };
+        let has_expired = |keep_ms| self.waiting_since_ms(inbox, record).saturating_add(keep_ms) <= self.log_time_ms;
+        self.images.length_of(record) > bytes_max || self.inboxes.rules_of(inbox).keep_ms.is_some_and(has_expired)
     }
 
     pub(crate) fn schedule_of(&self, inbox: InboxId) -> Schedule {

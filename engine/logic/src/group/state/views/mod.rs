@@ -3,15 +3,19 @@
 //! | file | decides |
 //! |---|---|
 //! | `limits` | when memory, an inbox or the history is full, and which image goes next |
+//! | `losses` | how many retained images a change would delete |
 //! | `addressing` | which inboxes get an image, or why none does |
 //! | `status` | lists of inboxes, histories and images |
 //! | `reader` | answers with descriptions, which may be on disk |
 //! | `search` | a search of the images that wait in one inbox |
 //! | `scan`, `fates` | a search of history, too; what has become of an image |
+//! | `missed` | which images a new rule has missed |
 
 mod addressing;
 mod fates;
 mod limits;
+mod losses;
+mod missed;
 mod reader;
 mod scan;
 mod search;

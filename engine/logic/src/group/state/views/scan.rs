@@ -8,12 +8,14 @@ use std::ops::RangeInclusive;
 
 use proto::description::{Description, Packed};
 use proto::finding::{Fate, Findings, Query};
-use proto::grants::{Grant, matches};
+use proto::grants::Grant;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::WAITING_PAGE;
 use proto::routes::has_type;
+use proto::spelling::{composed, fits_path, folded};
 
 use super::fates::{fate_at, first_sender, found_image, is_hidden};
+use super::missed::is_missed;
 use crate::group::state::State;
 use crate::group::state::images::Image;
 use crate::group::state::images::row::{ACCEPTED, ImageRow, MODIFIED, RECORD, SEQUENCE, SESSION};
@@ -42,9 +44,7 @@ pub struct Scan {
 impl Scan {
     /// `inbox` is that of the query's name.
     pub fn new(mut query: Query, inbox: Option<InboxId>) -> Scan {
-        if !query.is_exact {
-            query.path = query.path.to_lowercase();
-        }
+        query.path = if query.is_exact { composed(&query.path).into_owned() } else { folded(&query.path) };
         Scan { query, inbox, hits: Vec::new(), receivers: 0, reads: 0 }
     }
 
@@ -104,7 +104,7 @@ impl Scan {
                 return if self.reads > SCAN_READS_MAX { Ok(Some(position)) } else { Err(ready.described) };
             };
             bytes += packed.0.len();
-            if self.fits(state, &ready, packed) {
+            if self.fits(state, &ready, packed) && self.was_missed(state, record, packed, &mut looks_left) {
                 self.receivers += if self.inbox.is_some() { 1 } else { ready.receivers.as_slice().len() };
                 if self.receivers > WAITING_PAGE && !self.hits.is_empty() {
                     return Ok(Some(position));
@@ -204,16 +204,22 @@ impl Scan {
             && (query.path.is_empty() || self.has_path(packed.shown()))
     }
 
+    /// True unless the query asks for that.
+    fn was_missed(&self, state: &State, record: LogIndex, packed: Packed<'_>, looks_left: &mut usize) -> bool {
+        self.query.missed().zip(self.inbox).is_none_or(|(missed, inbox)| {
+            is_missed(state, missed, (inbox, record), Description::unpack(packed.0).unwrap_or_default(), looks_left)
+        })
+    }
+
     fn has_path(&self, path: &str) -> bool {
         let wanted = self.query.path.as_str();
         if self.query.is_exact {
-            return path.strip_suffix(wanted).is_some_and(|folders| folders.is_empty() || folders.ends_with('/'));
+            return composed(path)
+                .strip_suffix(wanted)
+                .is_some_and(|folders| folders.is_empty() || folders.ends_with('/'));
         }
-        let path = path.to_lowercase();
-        match wanted.contains('*') {
-            true => matches(wanted, &path) || path.rsplit_once('/').is_some_and(|(_, name)| matches(wanted, name)),
-            false => path.contains(wanted),
-        }
+        let path = folded(path);
+        if wanted.contains('*') { fits_path(wanted, &path) } else { path.contains(wanted) }
     }
 }
 

@@ -4,6 +4,7 @@ use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::WAITING_PAGE;
 use proto::pools::Stage;
 use proto::search::{Found, Search};
+use proto::spelling::folded;
 
 use super::reader::Reader;
 use crate::group::state::State;
@@ -25,7 +26,7 @@ impl Reader<'_> {
         } else {
             &mut candidates(state, inbox, search, (search.past.0, u64::MAX))
         };
-        let text = search.text.to_lowercase();
+        let text = folded(&search.text);
         let is_by_description = !text.is_empty() || !search.details.is_empty();
         let missing_max = if is_by_description { WAITING_PAGE } else { search.limit as usize };
         let mut bytes = 0;
@@ -51,7 +52,7 @@ impl Reader<'_> {
             if is_by_description {
                 bytes += path.len() + details.labels().map(|(key, value)| key.len() + value.len()).sum::<usize>();
             }
-            if details.has_labels_of(&search.details) && (text.is_empty() || path.to_lowercase().contains(&text)) {
+            if details.has_labels_of(&search.details) && (text.is_empty() || folded(path).contains(&text)) {
                 found.images.push(state.waiting_image((inbox, place), &ready, &description));
             }
         }

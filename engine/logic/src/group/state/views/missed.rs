@@ -1,0 +1,67 @@
+//! What a target of a route has missed: see `Query::missed_by`.
+//!
+//! Each image knows the inboxes that it was sent to. So the answer does not depend on how the rules were before.
+
+use proto::description::Description;
+use proto::error::Refusal;
+use proto::grants::Grant;
+use proto::ids::{InboxId, LogIndex};
+
+use super::fates::shown_description;
+use crate::group::state::State;
+use crate::group::state::images::Image;
+use crate::group::state::shared::Fault;
+
+impl State {
+    /// Whether a key may ask what this target of that route has missed.
+    pub fn check_missed(&self, (route, target): (&str, &str), grant: Option<&Grant>) -> Result<(), Fault> {
+        if grant.is_some_and(|grant| !grant.may_read(route)) {
+            let text = format!("this needs the rules of {route:?}, which the key may not read: ask an administrator");
+            return Err((Refusal::NotPermitted, text));
+        }
+        if self.routes.rules().get(route).is_none_or(|route| route.targets().all(|other| other != target)) {
+            let text = format!(
+                "the route {route:?} sends nothing to {target:?}: add the rule first, with `helio route add {route} --to {target}`"
+            );
+            return Err((Refusal::BadRequest, text));
+        }
+        Ok(())
+    }
+}
+
+/// Whether the rules send an image of `source` to the target, which has not got it. Each forward of the same bytes
+/// takes one of `looks_left`.
+pub(super) fn is_missed(
+    state: &State,
+    (route, target): (&str, &str),
+    (source, record): (InboxId, LogIndex),
+    stored: Description,
+    looks_left: &mut usize,
+) -> bool {
+    let Some(route) = state.routes.rules().get(route) else { return false };
+    let Some(inbox) = state.inboxes.id_of(target) else { return false };
+    let image = state.images.at(record);
+    // A forward of an earlier replay stands for the image that it was made of.
+    let first =
+        state.images.get(image.described).map_or_else(|| (record, image.clone()), |first| (image.described, first));
+    let sender = state.links.shown_sender(&first.1.sender);
+    let description = shown_description(state, first.0, &first.1, stored);
+    if !route.choose(&sender, &description).targets.contains(&target) || is_result_of(state, &first.1, inbox) {
+        return false;
+    }
+    let stands_in = |(at, other): &(LogIndex, Image)| {
+        other.described == image.described
+            && (other.receivers.as_slice().contains(&inbox) || *at < record && state.find_place(source, *at).is_some())
+    };
+    let forwards = state.images.forwards_of(image.owner).inspect(|_| *looks_left = looks_left.saturating_sub(1));
+    !(stands_in(&first) || forwards.map(|at| (at, state.images.at(at))).any(|other| stands_in(&other)))
+}
+
+/// A route leads no result back into its pool. Rows do not name that pool. But its workers usually send under its name,
+/// or else it is the only pool that had the input.
+fn is_result_of(state: &State, image: &Image, pool: InboxId) -> bool {
+    let Some(input) = image.input.filter(|_| state.inboxes.is_pool(pool)) else { return false };
+    let is_only_pool =
+        |input: Image| input.receivers.as_slice().iter().filter(|inbox| state.inboxes.is_pool(**inbox)).eq([&pool]);
+    state.inboxes.name_of(pool) == Some(&image.sender) || state.images.get(input).is_some_and(is_only_pool)
+}
