@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use client::shell::worker::{Outcome, Output};
 use client::{Batching, ClientError, DirectoryInbox, Fault, Job, KeySource, Options, SendError, Worker};
+use serde_json::{Map, Value, json};
 use signal_hook::consts::{SIGKILL, SIGTERM};
 
 const POLL: Duration = Duration::from_millis(200);
@@ -60,7 +61,12 @@ fn work(worker: &mut Worker) -> Result<(), SendError> {
         return worker.process(|job, bytes| note_call(job).and_then(|()| handle(job, bytes)));
     };
     let wait = setting("BATCH_WAIT_MS").parse().map(Duration::from_millis);
-    worker.process_batches(wait.map_or(batching, |wait| batching.wait(wait)), |images| {
+    let batching = wait.map_or(batching, |wait| batching.wait(wait));
+    if setting("TAKING") == "keyed" {
+        let work_on = |(job, bytes): (Job, Vec<u8>)| (job.clone(), note_call(&job).and_then(|()| handle(&job, bytes)));
+        return worker.process_batches_by_job(batching, |images| Ok(images.into_iter().rev().map(work_on).collect()));
+    }
+    worker.process_batches(batching, |images| {
         append("BATCHES", &Vec::from_iter(images.iter().map(|(job, _)| tag_of(job))).join(" "))?;
         images.iter().try_for_each(|(job, _)| note_call(job))?;
         let answered = images.into_iter().filter(|(job, _)| !job.head.name.contains(".short"));
@@ -106,6 +112,9 @@ fn handle(job: &Job, bytes: Vec<u8>) -> Result<Outcome, Fault> {
             "empty" => return Ok(Outcome::result(Vec::new())),
             "huge" => return Ok(Outcome::result(vec![0; 2 << 20])),
             "label" => outcome = outcome.label("score", 0.9).label("ok", true).label("line", 4),
+            "told" => outcome = serde_json::from_slice::<Map<_, _>>(&bytes)?.iter().fold(outcome, labelled),
+            "unlabel" => outcome = outcome.remove_label("line").remove_label("absent"),
+            "facts" => return Ok(Outcome::result(facts_of(job).to_string().into())),
             "mislabel" => outcome = outcome.label("no key", "x"),
             "rename" => outcome = outcome.name(format!("{tag}.json")),
             "crops" => outcome = outcome.output(crop(1)).output(crop(2)),
@@ -113,6 +122,37 @@ fn handle(job: &Job, bytes: Vec<u8>) -> Result<Outcome, Fault> {
         }
     }
     Ok(outcome)
+}
+
+fn labelled(outcome: Outcome, (key, value): (&String, &Value)) -> Outcome {
+    match value {
+        Value::String(text) => outcome.label(key, text),
+        Value::Number(number) if number.is_f64() => outcome.label(key, number.as_f64().unwrap_or_default()),
+        other => outcome.label(key, other),
+    }
+}
+
+fn facts_of(job: &Job) -> Value {
+    let head = &job.head;
+    let details = &head.details;
+    let labels: Map<_, _> = details.labels().map(|(key, value)| (key.to_owned(), value.into())).collect();
+    let checksum = format!("{:016x}", head.fingerprint.checksum);
+    let modified = details.modified_ns().map(|ns| ns / 1_000_000_000);
+    json!([
+        head.name,
+        details.path(),
+        head.sender,
+        job.first_sender(),
+        details.content_type(),
+        head.image.to_string(),
+        head.seq.0,
+        head.fingerprint.length,
+        checksum,
+        job.accepted_ms(),
+        job.attempt,
+        modified,
+        labels,
+    ])
 }
 
 /// An inbox outlasts outages by itself. After a refused key it must be opened anew.

@@ -260,7 +260,11 @@ fn refusal_line(refusal: Refusal, text: &str) -> String {
     let text = plain(text);
     match text.as_str() {
         "" => format!("{meaning}: {remedy}"),
-        text if text.contains("`helio ") => format!("{meaning}: {text}"), // It names the remedy.
+        // These have many causes, so only the text knows the remedy.
+        text if refusal == Refusal::BadRequest || text.contains("`helio ") => format!("{meaning}: {text}"),
+        text if text.contains(": ") && matches!(refusal, Refusal::NotPermitted | Refusal::WrongSeal) => {
+            format!("{meaning}: {text}")
+        }
         text => format!("{meaning} ({text}): {remedy}"),
     }
 }

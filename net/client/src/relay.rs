@@ -293,7 +293,8 @@ impl RelaySession {
             sender: head.sender.clone(),
             receivers: head.receivers.clone(),
             fingerprint: head.fingerprint,
-            description: Description::new(&head.name, head.details.clone()).expect("the own node has checked it"),
+            description: Description::new(&head.name, head.details.clone().known_in(self.enabled))
+                .expect("the own node has checked it"),
             resumes,
             origin: Some(head.image),
             seals: 0, // It was judged in the own cluster.
@@ -412,7 +413,7 @@ impl RelaySession {
         if needs > self.enabled {
             if self.status.without_details == 0 {
                 let link = &self.relay.link.name;
-                tracing::warn!(link, "the other cluster drops paths, times, types and labels: upgrade all its nodes");
+                tracing::warn!(link, "the other cluster drops paths, times, types or labels: upgrade all its nodes");
             }
             self.status.without_details += 1;
         }

@@ -15,7 +15,7 @@ use proto::client::{ClientReply, ClientRequest, NodeStatus};
 use proto::error::Refusal;
 use proto::finding::{Findings, Query};
 use proto::grants::{Grant, GrantPage, KeyId};
-use proto::history::{Forwarded, Forwarding, Histories, HistoryChange};
+use proto::history::{Forwarded, Forwarding, Histories, HistoryChange, HistoryLimit};
 use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex, RequestId};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, WaitingPage};
 use proto::limits::{PROBE_BYTES_MAX, RECEIVERS_MAX};
@@ -85,6 +85,8 @@ pub enum Question {
     Search(Search),
     /// Goes on counting what this change of a receiver's limits would delete. Only once `Version::EVIDENCE` is enabled.
     Preview(String, Rules, Tally),
+    /// The same for its retained images. Only once `Version::FAIR_LIMITS` is enabled.
+    PreviewHistory(String, HistoryLimit, Tally),
     /// Changes limits later. Only once `Version::EVIDENCE` is enabled.
     Postpone(Postponement),
     /// The postponed changes from this inbox on. Only once `Version::EVIDENCE` is enabled.
@@ -146,7 +148,7 @@ pub enum Answer {
     Slip(Option<proto::slips::Slip>),
     /// To `Search`.
     Found(Found),
-    /// To `Preview`.
+    /// To `Preview` and `PreviewHistory`.
     Previewed(Tally),
     /// To `Postponed`.
     Postponed(PostponedPage),
@@ -323,7 +325,9 @@ impl RequestSession {
                 | Question::PeekHistory(name, ..),
                 _,
             ) => check_inner_name(name).err().map(invalid),
-            (Question::Preview(name, ..), _) => check_name(name).err().map(invalid),
+            (Question::Preview(name, ..) | Question::PreviewHistory(name, ..), _) => {
+                check_name(name).err().map(invalid)
+            }
             (Question::Query(query), _) => query.check().err().map(bad),
             (Question::ChangeHistory(change), _) => change.check().err().map(bad),
             (Question::ChangeRoute(change), _) => change.route.check().err().map(bad),
@@ -452,7 +456,7 @@ impl RequestSession {
                     | (Question::Search(_), Answer::Found(_))
                     | (Question::Received(..), Answer::Received(_) | Answer::Deleted(..))
                     | (Question::ChangeInbox(_) | Question::Work(..) | Question::Postpone(_), Answer::InboxChanged(_))
-                    | (Question::Preview(..), Answer::Previewed(_))
+                    | (Question::Preview(..) | Question::PreviewHistory(..), Answer::Previewed(_))
                     | (Question::Postponed(_), Answer::Postponed(_))
             )
         };
@@ -562,6 +566,9 @@ impl RequestSession {
                     ClientRequest::Slip { request, sender: sender.clone(), name: name.clone(), path: path.clone() }
                 }
                 Question::Search(search) => ClientRequest::Search { request, search: search.clone() },
+                Question::PreviewHistory(name, change, counted) => {
+                    ClientRequest::PreviewHistory { request, name: name.clone(), change: *change, counted: *counted }
+                }
                 Question::Preview(name, change, counted) => {
                     ClientRequest::Preview { request, name: name.clone(), change: *change, counted: *counted }
                 }

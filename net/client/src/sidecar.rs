@@ -4,8 +4,10 @@
 //! {"heliograph":1,"name":"a.jpg","path":"day/a.jpg","modified":"2026-01-02T03:04:05Z","content_type":"image/jpeg",
 //!  "labels":{"line":"3"},"origin":null,"sender":"camera","image":"ID","place":7,"bytes":1234,"checksum":"CRC-64"}
 //! ```
-//! A sidecar is taken whole or refused. So whoever has sent its details may delete it.
+//! A sidecar is taken whole or refused, unless its user has named the fields that count. So whoever has sent its details may
+//! delete it.
 
+mod fields;
 mod labels;
 mod pairing;
 
@@ -18,18 +20,20 @@ use proto::description::{Description, Details, DetailsError};
 use proto::ids::Fingerprint;
 use proto::name::check_file_name;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use self::labels::Members;
+pub use self::fields::Fields;
 pub use self::labels::merge_label;
+use self::labels::{Members, Unfit, unwrapped};
 pub use self::pairing::{find, is_json, is_sidecar};
 use crate::file_name::{printable, safe_name};
 use crate::text_file;
 
 /// The largest sidecar. Far less fits into labels, but indentation, escapes and UTF-16 take room.
 pub const BYTES_MAX: u64 = 64 << 10;
+/// The largest one from which `Fields` are picked.
+pub const PICKED_BYTES_MAX: u64 = 1 << 20;
 const FORMAT: u32 = 1;
 
 /// What a sidecar says.
@@ -71,21 +75,44 @@ impl Sidecar {
     /// # Ok::<(), client::sidecar::SidecarError>(())
     /// ```
     pub fn read(source: impl Read) -> Result<Sidecar, SidecarError> {
+        Sidecar::read_fields(source, None)
+    }
+
+    /// The same, with only these fields of a camera's sidecar.
+    pub fn read_fields(source: impl Read, fields: Option<&Fields>) -> Result<Sidecar, SidecarError> {
+        let (bytes_max, remedy) = match fields {
+            None => (BYTES_MAX, "; pick some fields with --sidecar-fields"),
+            Some(_) => (PICKED_BYTES_MAX, ""),
+        };
         let mut bytes = Vec::new();
-        source.take(BYTES_MAX + 1).read_to_end(&mut bytes).map_err(refusal)?;
-        if bytes.len() as u64 > BYTES_MAX {
-            return Err(refusal(format!("it is too large: at most {BYTES_MAX} bytes are allowed")));
+        source.take(bytes_max + 1).read_to_end(&mut bytes).map_err(refusal)?;
+        if bytes.len() as u64 > bytes_max {
+            return Err(refusal(format!("it is too large: at most {bytes_max} bytes are allowed{remedy}")));
         }
         let text = text_file::decode(&bytes).map_err(refusal)?;
-        // ExifTool and PowerShell put even a single object into an array.
-        let text = serde_json::from_str::<[&RawValue; 1]>(&text).map_or(&*text, |[only]| only.get());
+        let text = unwrapped(&text);
         let members = Members::parse(text).map_err(refusal)?;
         if members.has("heliograph") {
             let unknown =
                 |error| refusal(format!("it is an archive's, but was changed or is of a newer version: {error}"));
             return serde_json::from_str::<Archived<_>>(text).map_err(unknown)?.into_sidecar();
         }
-        let details = members.into_labels().map_err(refusal)?;
+        let mut details = Details::default();
+        let walked = members.walk("", None, &mut |key, value| {
+            if fields.is_none_or(|fields| fields.pick(key)) {
+                details = std::mem::take(&mut details).with_label(key, value)?;
+            }
+            Ok(())
+        });
+        walked.map_err(|unfit| match unfit {
+            Unfit::Labels(DetailsError::Labels) => refusal(format!("{unfit}{remedy}")),
+            other => refusal(other),
+        })?;
+        let keys: Vec<&str> = details.labels().map(|(key, _)| key).collect();
+        if let Some(field) = fields.and_then(|fields| fields.missing(&keys)) {
+            let field = printable(field);
+            return Err(refusal(format!("it has no field '{field}'; in --sidecar-fields, '{field}*' may be missing")));
+        }
         Ok(Sidecar { description: Description::new("", details).map_err(refusal)?, content: None })
     }
 
@@ -108,7 +135,12 @@ impl Archived<Members<'_>> {
         check_file_name(&self.name).map_err(refusal)?;
         let checksum =
             u64::from_str_radix(&self.checksum, 16).map_err(|_| refusal("its checksum is not hexadecimal"))?;
-        let mut details = self.labels.into_labels().map_err(refusal)?;
+        let mut details = Details::default();
+        let walked = self.labels.walk("", None, &mut |key, value| {
+            details = std::mem::take(&mut details).with_worked_label(key, value)?;
+            Ok(())
+        });
+        walked.map_err(refusal)?;
         if let Some(path) = &self.path {
             details = details.with_path(path).map_err(refusal)?;
         }
@@ -124,6 +156,18 @@ impl Archived<Members<'_>> {
         let description = Description::new(&self.name, details).map_err(refusal)?;
         Ok(Sidecar { description, content: Some(Fingerprint { length: self.bytes, checksum }) })
     }
+}
+
+/// The keys and values of the labels that a JSON object gives, as in a camera's sidecar. They are not checked yet, and the
+/// object's own keys that begin with `@` stay as they are.
+pub fn labels_of_json(text: &str) -> Result<Vec<(String, String)>, SidecarError> {
+    let mut labels = Vec::new();
+    let members = Members::parse(unwrapped(text)).map_err(refusal)?;
+    let walked = members.walk("", Some('@'), &mut |key, value| {
+        labels.push((key.to_owned(), value.to_owned()));
+        Ok(())
+    });
+    walked.map(|()| labels).map_err(refusal)
 }
 
 /// The sidecar for an image whose file has this content. It is the same each time that the image is delivered.
@@ -184,6 +228,19 @@ mod tests {
     }
 
     #[test]
+    fn fields_are_picked_from_a_sidecar_that_would_not_fit() {
+        let text = format!(r#"{{"mask":"{}","Part No":7,"lens":{{"mm":8,"f":2}},"lenses":1}}"#, "x".repeat(100_000));
+        let pick = |fields: &str| {
+            let sidecar = Sidecar::read_fields(text.as_bytes(), Some(&fields.parse().unwrap()))
+                .map_err(|error| error.to_string())?;
+            Ok::<String, String>(sidecar.description().details().labels().map(|(key, _)| format!("{key};")).collect())
+        };
+        assert_eq!(pick("Part No, lens,note*").as_deref(), Ok("Part_x0020_No;lens.f;lens.mm;"));
+        assert!(pick("lens.mm,verdict").is_err_and(|said| said.contains("no field 'verdict'")));
+        assert!(read(text.as_bytes()).is_err_and(|said| said.contains("--sidecar-fields")));
+    }
+
+    #[test]
     fn sidecar_of_which_anything_would_be_lost_is_refused() {
         let many: String = (0..32).map(|key| format!(r#""{key}":1,"#)).collect();
         for (text, expected) in [
@@ -196,6 +253,9 @@ mod tests {
             (r#"{"a":"\u0000"}"#, "NUL"),
             (r#"{"a":"\ud800"}"#, "JSON"),
             (r#"{"":1}"#, "a key has"),
+            ("{\"a\": 1,\n \"b\": NaN}", "line 2 has NaN"),
+            (r#"[{"a":[-Infinity]}]"#, "has Infinity"),
+            (r#"{"a":nan}"#, "has nan"),
             (r#"{"heliograph":1,"note":2}"#, "unknown field"),
             (&format!(r#"{{{many}"a":1}}"#), "at most 32 labels"),
             (&format!("{}1{}", r#"{"":"#.repeat(5000), "}".repeat(5000)), "labels"),

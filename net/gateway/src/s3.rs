@@ -29,6 +29,7 @@ mod signature;
 mod sums;
 mod unfinished;
 mod uploads;
+mod words;
 mod xml;
 
 use std::sync::Arc;

@@ -292,7 +292,8 @@ impl<'a> Examiner<'a> {
         let described = describe(&own, Some(&path), Some(opened.metadata.modified()?), &given, warn);
         let mut description = described.map_err(|error| Verdict::Unfit(error.to_string()))?;
         if let Some(sidecar) = &sidecar {
-            description = sidecar.add_to(&description, &given, || Ok(file.entry.version))?;
+            description = sidecar
+                .add_to(&description, &given, self.settings.sidecar_fields.as_ref(), || Ok(file.entry.version))?;
             make_durable(self.shared, &sidecar.opened);
         }
         make_durable(self.shared, &opened);

@@ -65,5 +65,5 @@ pub use journal::JournalError;
 pub use path_labels::PathLabels;
 pub use patterns::Patterns;
 pub use settings::{AfterSending, JournalPlace, Settings};
-pub use sidecar::add_sidecar;
+pub use sidecar::{add_sidecar, add_sidecar_fields};
 pub use watcher::run;

@@ -1,12 +1,12 @@
 //! `--labels-from-path`.
 
+use std::ops::Range;
 use std::str::FromStr;
 
 use client::Details;
-use client::sidecar::merge_label;
 use proto::limits::PATH_BYTES_MAX;
+use proto::spelling::{composed, folded};
 use regex_automata::meta::Regex;
-use unicode_normalization::UnicodeNormalization;
 
 use crate::error::{Error, LabelError};
 
@@ -14,9 +14,17 @@ use crate::error::{Error, LabelError};
 #[derive(Clone, Debug)]
 pub struct PathLabels {
     text: String,
-    keys: Vec<String>,
-    /// In one, each field takes as much as it can; in the other, as little. If they disagree, the path is ambiguous.
+    fields: Vec<Field>,
+    /// For folded paths. In one, each field takes as much as it can; in the other, as little. If they disagree, the path is
+    /// ambiguous.
     readings: [Regex; 2],
+}
+
+/// It has a group in the expression, and after that one for each of its `words`.
+#[derive(Clone, Debug)]
+struct Field {
+    key: String,
+    words: Vec<String>, // what its choices have between their wildcards
 }
 
 impl FromStr for PathLabels {
@@ -33,43 +41,36 @@ impl FromStr for PathLabels {
         if text.contains("**") {
             return Err(wrong("leave out **: the pattern is for the end of a path, below any folders"));
         }
-        let mut keys = Vec::new();
+        let mut fields = Vec::new();
         let mut expression = String::new();
         let mut rest = text;
         while let Some(start) = rest.find(['{', '}']) {
             let field = rest[start..].strip_prefix('{').and_then(|field| field.split_once('}'));
             let (field, after) = field.ok_or_else(|| wrong("a brace is unmatched; write a label as {KEY}"))?;
             let (key, choices) = field.split_once(':').unwrap_or((field, "?*"));
-            let choices: Vec<_> = choices.split('|').map(expression_of).collect();
+            let mut field = Field { key: key.to_owned(), words: Vec::new() };
+            let choices: Vec<_> = choices.split('|').map(|choice| field.add_choice(choice)).collect();
             expression += &format!("{}({})", expression_of(&rest[..start]), choices.join("|"));
-            keys.push(key.to_owned());
+            fields.push(field);
             rest = after;
         }
         expression += &expression_of(rest);
-        if keys.is_empty() {
+        if fields.is_empty() {
             return Err(wrong("it names no label; write one as {KEY}, like {serial}.jpg"));
         }
-        let labels = keys.iter().try_fold(Details::default(), |details, key| merge_label(details, key, ""));
+        let labels = fields.iter().try_fold(Details::default(), |details, field| details.with_label(&field.key, ""));
         labels.map_err(|error| wrong(&error.to_string()))?;
         let reading =
             |flags| Regex::new(&format!("{flags}(?:^|/){expression}$")).map_err(|error| wrong(&error.to_string()));
-        Ok(PathLabels { text: text.to_owned(), keys, readings: [reading("")?, reading("(?U)")?] })
+        Ok(PathLabels { text: text.to_owned(), fields, readings: [reading("")?, reading("(?U)")?] })
     }
 }
 
 impl PathLabels {
     /// Adds the labels of a relative path. Fails unless its last parts fit the pattern in exactly one way.
     pub fn add_to(&self, details: Details, path: &str) -> Result<Details, LabelError> {
-        let path: String = path.nfc().collect();
-        let values = self.readings.each_ref().map(|reading| {
-            let mut captures = reading.create_captures();
-            reading.captures(&path, &mut captures);
-            (1..=self.keys.len())
-                .map(|group| Some(&path[captures.get_group(group)?.range()]))
-                .collect::<Option<Vec<_>>>()
-        });
         let pattern = &self.text;
-        let [Some(longest), Some(shortest)] = values else {
+        let [Some(longest), Some(shortest)] = self.readings.each_ref().map(|reading| self.values(reading, path)) else {
             return Err(LabelError(format!(
                 "the path {path} does not fit --labels-from-path '{pattern}'; rename the file, or leave it out with --exclude"
             )));
@@ -80,23 +81,57 @@ impl PathLabels {
                  like {{verdict:pass|fail}} or {{line:??}}"
             )));
         }
-        let merged =
-            self.keys.iter().zip(longest).try_fold(details, |details, (key, value)| merge_label(details, key, value));
+        let mut labels = self.fields.iter().zip(longest);
+        let merged = labels.try_fold(details, |details, (field, value)| details.with_label(&field.key, &value));
         merged.map_err(|error| LabelError(format!("--labels-from-path: {error}")))
+    }
+
+    /// What a wildcard has matched is spelled as in the path, and the rest as in the pattern.
+    fn values(&self, reading: &Regex, path: &str) -> Option<Vec<String>> {
+        let letters: Vec<char> = composed(path).chars().collect();
+        let path = folded(path);
+        let mut captures = reading.create_captures();
+        reading.captures(&path, &mut captures);
+        let letters_of = |bytes: Range<usize>| path[..bytes.start].chars().count()..path[..bytes.end].chars().count();
+        let mut groups = captures.iter().skip(1).map(|group| Some(letters_of(group?.range())));
+        let mut values = Vec::new();
+        for field in &self.fields {
+            let whole = groups.next()??;
+            let mut spelled = letters.clone();
+            for (word, found) in field.words.iter().zip(&mut groups) {
+                found.into_iter().for_each(|found| _ = spelled.splice(found, word.chars()));
+            }
+            let [given, spelled] = [&letters, &spelled].map(|all| String::from_iter(&all[whole.clone()]));
+            // Choices may differ only in case.
+            values.push(if field.words.contains(&given) { given } else { spelled });
+        }
+        Some(values)
+    }
+}
+
+impl Field {
+    /// Returns its expression.
+    fn add_choice(&mut self, choice: &str) -> String {
+        let mut expression = String::new();
+        for part in choice.split_inclusive(['*', '?']) {
+            let word = part.trim_end_matches(['*', '?']);
+            if !word.is_empty() {
+                expression += &format!("({})", expression_of(word));
+                self.words.push(composed(word).into_owned());
+            }
+            expression += &expression_of(&part[word.len()..]);
+        }
+        expression
     }
 }
 
 fn expression_of(text: &str) -> String {
-    let parts = text.nfc().map(|letter| match letter {
+    let part_of = |letter| match letter {
         '*' => "[^/]*".to_owned(),
         '?' => "[^/]".to_owned(),
-        _ => format!(
-            r"[\x{{{:x}}}\x{{{:x}}}]",
-            u32::from(letter.to_ascii_lowercase()),
-            u32::from(letter.to_ascii_uppercase())
-        ),
-    });
-    parts.collect()
+        _ => format!(r"\x{{{:x}}}", u32::from(letter)),
+    };
+    folded(text).chars().map(part_of).collect()
 }
 
 #[cfg(test)]
@@ -108,6 +143,9 @@ mod tests {
         for (pattern, path, expected) in [
             ("{day}/{serial}_{verdict}.jpg", "x/mon/Ü7_pass.JPG", "day=mon;serial=Ü7;verdict=pass;"),
             ("{a}_{b:pass|fail}.*", "1_2_fail.tar.gz", "a=1_2;b=fail;"),
+            ("{a}_{b:pass|fail}.jpg", "Ab_FAIL.JPG", "a=Ab;b=fail;"),
+            ("{a:L??-x|K}/{b:geprüft}", "lİb-X/GEPRU\u{308}FT", "a=Lİb-x;b=geprüft;"),
+            ("{a:x|X}{b:y|Y}", "Xy", "a=X;b=y;"),
             ("(ü)+{a:??}{b}", "(u\u{308})+123", "a=12;b=3;"),
             ("{a}_{b}.jpg", "7_not_ok.jpg", "and as"),
             ("{a}_{b}.jpg", "7_.jpg", "does not fit"),

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use client::file_name::printable;
 use globset::GlobBuilder;
+use proto::spelling::folded;
 use regex_automata::meta::Regex;
-use unicode_normalization::UnicodeNormalization;
 
 use crate::error::Error;
 
@@ -39,7 +39,7 @@ impl Patterns {
         if self.include.is_empty() && self.exclude.is_empty() {
             return true;
         }
-        let path = fold(&path.to_string_lossy());
+        let path = folded(&path.to_string_lossy());
         let is_included = is_folder || self.include.is_empty() || match_all(&self.include, &path);
         !match_all(&self.exclude, &path) && is_included
     }
@@ -108,7 +108,7 @@ fn readings_of(text: &str, directory: &Path) -> Result<Vec<String>, String> {
     let inner = below(text, directory);
     let mut readings = Vec::new();
     for (folders, rest) in [usual].into_iter().chain(inner.as_deref().map(|rest| ("", rest))) {
-        let rest = fold(rest);
+        let rest = folded(rest);
         let plain = globset::escape(&rest).replace('\\', r"\\");
         readings.push(expression_of(&format!("{folders}{rest}"))?);
         readings.extend(expression_of(&format!("{folders}{plain}")));
@@ -142,20 +142,6 @@ fn expression_of(glob: &str) -> Result<String, String> {
     }
     bytes.extend(rest.bytes());
     String::from_utf8(bytes).map_err(|error| error.to_string())
-}
-
-/// One spelling for names that differ only in case, or in how their accents are stored.
-fn fold(text: &str) -> String {
-    if text.is_ascii() {
-        return text.to_ascii_lowercase();
-    }
-    let lower = |letter: char| {
-        // Some letters share their capital, as σ and ς do.
-        let mut capital = letter.to_uppercase();
-        let capital = if capital.len() == 1 { capital.next() } else { None };
-        capital.unwrap_or(letter).to_lowercase().next().unwrap_or(letter)
-    };
-    text.nfc().map(lower).collect()
 }
 
 #[cfg(test)]

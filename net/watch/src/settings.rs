@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use client::Details;
+use client::sidecar::Fields;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::check_receiver;
 
@@ -29,6 +30,8 @@ pub struct Settings {
     pub labels_from_path: Option<PathLabels>,
     /// Each file waits for its [sidecar](client::sidecar), is sent with what that says, and is removed with it.
     pub sidecars: bool,
+    /// Only these fields of a camera's sidecar are sent. Removing the sidecar loses the others.
+    pub sidecar_fields: Option<Fields>,
     /// Also send the files in subdirectories.
     pub recursive: bool,
     /// Also send what has a name that begins with a dot.
@@ -95,6 +98,7 @@ impl Settings {
             details: Details::default(),
             labels_from_path: None,
             sidecars: false,
+            sidecar_fields: None,
             recursive: false,
             hidden: false,
             include: Vec::new(),

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use client::file_name::printable_path;
-use client::sidecar::{self, BYTES_MAX, Sidecar, merge_label};
+use client::sidecar::{self, Fields, PICKED_BYTES_MAX, Sidecar};
 use client::{Description, Details};
 use proto::checksum::crc64;
 use proto::ids::Fingerprint;
@@ -27,9 +27,19 @@ pub struct Reading {
 /// Adds the sidecar of `file` to what [`describe`](crate::describe) has made of the details `given`. A camera's sidecar adds
 /// labels. An archive's replaces all that was not given, if it is for this file's bytes. Links are followed.
 pub fn add_sidecar(described: &Description, given: &Details, file: &Path) -> Result<Description, LabelError> {
+    add_sidecar_fields(described, given, file, None)
+}
+
+/// The same, with only these fields of a camera's sidecar.
+pub fn add_sidecar_fields(
+    described: &Description,
+    given: &Details,
+    file: &Path,
+    fields: Option<&Fields>,
+) -> Result<Description, LabelError> {
     let path = locate(file)?;
     let reading = path.canonicalize().and_then(|real| Reading::new(&real)).map_err(|error| unusable(&path, error))?;
-    reading.add_to(described, given, || Opened::new(&file.canonicalize()?)?.version())
+    reading.add_to(described, given, fields, || Opened::new(&file.canonicalize()?)?.version())
 }
 
 impl Reading {
@@ -40,7 +50,7 @@ impl Reading {
         }
         let opened = Opened::new(path)?;
         let stamp = opened.stamp();
-        let mut bytes = vec![0; stamp.bytes.min(BYTES_MAX + 1) as usize];
+        let mut bytes = vec![0; stamp.bytes.min(PICKED_BYTES_MAX + 1) as usize];
         opened.file.read_exact_at(&mut bytes, 0)?;
         if opened.has_changed()? {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it is still being written"));
@@ -53,9 +63,10 @@ impl Reading {
         &self,
         described: &Description,
         given: &Details,
+        fields: Option<&Fields>,
         picture: impl FnOnce() -> io::Result<Version>,
     ) -> Result<Description, LabelError> {
-        let sidecar = Sidecar::read(&self.bytes[..]).map_err(|error| unusable(&self.path, error))?;
+        let sidecar = Sidecar::read_fields(&self.bytes[..], fields).map_err(|error| unusable(&self.path, error))?;
         let (base, more) = match sidecar.content() {
             None => (described, sidecar.description().details()),
             Some(content) => {
@@ -69,8 +80,10 @@ impl Reading {
                 (sidecar.description(), given)
             }
         };
+        // An archived image may have the labels of workers.
+        let with_label = if sidecar.content().is_some() { Details::with_worked_label } else { Details::with_label };
         more.labels()
-            .try_fold(base.details().clone(), |details, (key, value)| merge_label(details, key, value))
+            .try_fold(base.details().clone(), |details, (key, value)| with_label(details, key, value))
             .and_then(|details| more.content_type().into_iter().try_fold(details, Details::with_content_type))
             .and_then(|details| Description::new(base.name(), details))
             .map_err(|error| unusable(&self.path, format!("together with --label and --labels-from-path, {error}")))

@@ -102,6 +102,8 @@ enum Phase {
 
 const TEXT_OF_NO_DETAILS: &str = "this cluster cannot keep the path, time, type or labels of an image until all its nodes \
     are upgraded and up; `helio status` shows their versions";
+const TEXT_OF_MANY_LABELS: &str = "an image has at most 32 labels, with 2048 bytes, until all nodes are upgraded; \
+    `helio status` shows their versions";
 
 type Actions = Vec<Action<SenderEvent>>;
 
@@ -670,8 +672,12 @@ impl SenderSession {
             Some((Refusal::ImageTooLarge, too_large(length, self.image_bytes_max)))
         } else {
             // An older node would drop the details without a word.
-            let is_kept = waiting.description.details().needs() <= self.enabled;
-            (!is_kept).then(|| (Refusal::VersionUnsupported, TEXT_OF_NO_DETAILS.to_owned()))
+            match waiting.description.details().needs() {
+                needs if needs <= self.enabled => None,
+                // Workers know this refusal as the fault of one image.
+                Version::MORE_LABELS => Some((Refusal::ImageTooLarge, TEXT_OF_MANY_LABELS.to_owned())),
+                _ => Some((Refusal::VersionUnsupported, TEXT_OF_NO_DETAILS.to_owned())),
+            }
         };
         if let Some((refusal, text)) = fault {
             self.waiting.pop_front();

@@ -34,7 +34,8 @@ use proto::workers::fault_of_name;
 
 pub use self::content_type::{TYPE_BYTES, content_type_of};
 pub use self::describing::{
-    Changes, DescribeError, INPUT_LABEL, Lineage, OUTPUT_LABEL, OUTPUT_OF_LABEL, OUTPUTS_MAX, description_of_result,
+    Changes, DescribeError, INPUT_LABEL, Lineage, OUTPUT_LABEL, OUTPUT_OF_LABEL, OUTPUTS_MAX, REMOVE_KEY,
+    description_of_result,
 };
 pub use self::job::{Ending, Fault, Job};
 use self::job::{jobs_of, new_lease, span_of};

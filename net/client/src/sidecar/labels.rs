@@ -4,47 +4,72 @@ use std::fmt;
 
 use proto::description::{Details, DetailsError};
 use proto::limits::NAME_BYTES_MAX;
+use proto::spelling::composed;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 /// The members of an object. A map would drop those whose key is repeated.
 pub(super) struct Members<'a>(Vec<(String, &'a RawValue)>);
 
+/// What Python and others write for numbers that JSON does not have.
+const NO_NUMBERS: [&str; 4] = ["NaN", "Infinity", "nan", "inf"];
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Unfit {
     #[error("it is not one whole JSON object: {0}")]
     Json(#[from] serde_json::Error),
+    #[error("line {1} has {0}, which is no number in JSON: write null, or \"{0}\" in quotes")]
+    NoNumber(&'static str, usize),
     #[error("it does not fit into labels: {0}")]
     Labels(#[from] DetailsError),
 }
 
+/// Takes the key and the value of a label.
+pub(super) type Take<'a> = &'a mut dyn FnMut(&str, &str) -> Result<(), DetailsError>;
+
 impl<'a> Members<'a> {
     pub fn parse(text: &'a str) -> Result<Members<'a>, Unfit> {
-        Ok(serde_json::from_str(text)?)
+        serde_json::from_str(text).map_err(|error| no_number(text, &error).unwrap_or(Unfit::Json(error)))
     }
 
     pub fn has(&self, key: &str) -> bool {
         self.0.iter().any(|(own, _)| own == key)
     }
 
-    pub fn into_labels(self) -> Result<Details, Unfit> {
-        self.add_to(Details::default(), "")
-    }
-
-    fn add_to(self, mut details: Details, prefix: &str) -> Result<Details, Unfit> {
+    /// Gives each label to `take`. A key of the outermost object stays as it is if it begins with `mark`.
+    pub fn walk(self, prefix: &str, mark: Option<char>, take: Take<'_>) -> Result<(), Unfit> {
         for (key, value) in self.0 {
-            let key = format!("{prefix}{}", escaped(&key));
+            let is_marked = mark.is_some_and(|mark| key.starts_with(mark));
+            let key = if is_marked { key } else { format!("{prefix}{}", escaped(&key)) };
             let text = compact(value.get());
             // Each level lengthens the key, so its limit bounds the depth.
-            details = if text.starts_with("{\"") && key.len() <= NAME_BYTES_MAX {
-                Members::parse(&text)?.add_to(details, &format!("{key}."))?
+            if text.starts_with("{\"") && key.len() <= NAME_BYTES_MAX {
+                Members::parse(&text)?.walk(&format!("{key}."), None, take)?;
             } else if text.starts_with('"') {
-                merge_label(details, &key, &serde_json::from_str::<String>(&text)?)?
+                take(&key, &serde_json::from_str::<String>(&text)?)?;
             } else {
-                merge_label(details, &key, &text)?
-            };
+                take(&key, &text)?;
+            }
         }
-        Ok(details)
+        Ok(())
+    }
+}
+
+/// The parser stops in or just before such a word.
+fn no_number(text: &str, error: &serde_json::Error) -> Option<Unfit> {
+    let line = text.split('\n').nth(error.line().checked_sub(1)?)?;
+    let near = line.as_bytes().get(error.column().saturating_sub(2)..)?;
+    let word =
+        NO_NUMBERS.into_iter().find(|word| near.windows(word.len()).take(3).any(|some| some == word.as_bytes()))?;
+    Some(Unfit::NoNumber(word, error.line()))
+}
+
+/// ExifTool and PowerShell put even a single object into an array.
+pub(super) fn unwrapped(text: &str) -> &str {
+    let inner = text.trim().strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    match serde_json::from_str::<[&RawValue; 1]>(text) {
+        Ok([only]) => only.get(),
+        Err(error) => inner.filter(|_| no_number(text, &error).is_some()).unwrap_or(text),
     }
 }
 
@@ -69,15 +94,16 @@ impl<'a> Visitor<'a> for Members<'a> {
     }
 }
 
-/// Adds a label. Unlike `Details::with_label`, it accepts a key twice if the value is the same.
+/// The same as `Details::with_label`.
 pub fn merge_label(details: Details, key: &str, value: &str) -> Result<Details, DetailsError> {
-    if details.label(key) == Some(value) { Ok(details) } else { details.with_label(key, value) }
+    details.with_label(key, value)
 }
 
 /// Writes each character that a label's key cannot have by its code point.
-fn escaped(key: &str) -> String {
+pub(super) fn escaped(key: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
-    key.chars()
+    composed(key)
+        .chars()
         .map(|letter| if is_plain(letter) { letter.into() } else { format!("_x{:04X}_", u32::from(letter)) })
         .collect()
 }

@@ -408,6 +408,7 @@ impl Connection {
             | ClientRequest::Slip { .. }
             | ClientRequest::Search { .. }
             | ClientRequest::Preview { .. }
+            | ClientRequest::PreviewHistory { .. }
             | ClientRequest::Postpone { .. }
             | ClientRequest::Postponed { .. }
             | ClientRequest::Query { .. }

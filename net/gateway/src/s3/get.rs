@@ -3,8 +3,6 @@
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use client::Details;
 use futures_lite::StreamExt;
 use headers::{
@@ -17,6 +15,7 @@ use super::object::{self, Found, Object, seconds_of};
 use super::put::{META, TIME_LABEL};
 use super::rclone;
 use super::sums;
+use super::words::encoded;
 use super::xml::time_of;
 use crate::shared::reader::{Reader, Scope, open, range_of};
 use crate::shared::viewer::is_erased;
@@ -154,19 +153,14 @@ pub fn precondition_failed() -> Fault {
 }
 
 fn describe(details: &Details, headers: &mut HeaderMap) {
-    let value_of = |text: &str| {
-        let is_plain = text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
-        let text = if is_plain { text.to_owned() } else { format!("=?UTF-8?B?{}?=", STANDARD.encode(text)) };
-        HeaderValue::try_from(text).expect("it is printable")
-    };
-    headers.insert(header::CONTENT_TYPE, value_of(details.content_type().unwrap_or("application/octet-stream")));
+    headers.insert(header::CONTENT_TYPE, encoded(details.content_type().unwrap_or("application/octet-stream")));
     // The sender chooses the type, so a browser must not run what it gets.
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("default-src 'none'; sandbox"));
     if let Some(origin) = details.origin() {
-        headers.insert("heliograph-origin", value_of(origin));
+        headers.insert("heliograph-origin", encoded(origin));
     }
     let time = details.modified_ns().filter(|ns| *ns >= 0).map(seconds_of);
     for (key, value) in time.as_deref().map(|time| (TIME_LABEL, time)).into_iter().chain(details.labels()) {
-        headers.insert(HeaderName::try_from(format!("{META}{key}")).expect("a label's key is a word"), value_of(value));
+        headers.insert(HeaderName::try_from(format!("{META}{key}")).expect("a label's key is a word"), encoded(value));
     }
 }

@@ -10,6 +10,7 @@ use super::fault::Fault;
 use super::folders;
 use super::payload;
 use super::sums::{self, Sums};
+use super::words::decoded;
 use super::xml::hex;
 use crate::shared::description::Described;
 use crate::shared::problem::Notes;
@@ -55,10 +56,7 @@ pub fn details_of(call: &Call) -> Result<Details, Fault> {
     for (name, value) in call.extensions() {
         let Some(key) = name.strip_prefix(META) else { continue };
         let value = str::from_utf8(value).map_err(|_| Fault::invalid(format!("the header {name} is not UTF-8")))?;
-        // A signature of version 2 repeats the header in the address.
-        if details.label(key) != Some(value) {
-            details = details.with_label(key, value).map_err(invalid)?;
-        }
+        details = details.with_label(key, decoded(value).as_deref().unwrap_or(value)).map_err(invalid)?;
     }
     Ok(match details.label(TIME_LABEL).and_then(nanoseconds_of) {
         Some(ns) => details.with_modified_ns(ns),

@@ -198,6 +198,16 @@ pub fn filter_of(uri: &Uri) -> Result<Details, Problem> {
     labels.try_fold(Details::default(), |wanted, (key, value)| with_label(wanted, &key, &value))
 }
 
+/// The keys and values of the labels in a query. They are not checked yet.
+pub fn label_pairs(uri: &Uri) -> Result<Vec<(String, String)>, Problem> {
+    let pair_of = |bytes: Vec<u8>| {
+        let text = str::from_utf8(&bytes).map_err(|_| invalid("label", &bytes, "a label must be UTF-8"))?;
+        let (key, value) = text.split_once('=').ok_or_else(|| invalid("label", &bytes, "expected KEY=VALUE"))?;
+        Ok((key.to_owned(), value.to_owned()))
+    };
+    parameters(uri).filter(|(key, _)| key == "label").map(|(_, value)| pair_of(value)).collect()
+}
+
 /// Adds `label`, whose value is `KEY=VALUE`, or `label.KEY`.
 fn with_label(details: Details, key: &str, value: &[u8]) -> Result<Details, Problem> {
     let text = str::from_utf8(value).map_err(|_| invalid(key, value, "a label must be UTF-8"))?;

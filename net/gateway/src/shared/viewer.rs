@@ -64,6 +64,8 @@ pub struct Image {
 /// What is the same for all receivers of an image.
 #[derive(Serialize, ToSchema)]
 pub struct Facts {
+    /// As `image` in its receipt, and in the label `input` of its results.
+    id: String,
     from: String,
     name: String,
     #[serde(flatten)]
@@ -80,6 +82,7 @@ pub struct Facts {
 impl Facts {
     pub fn of(image: &WaitingImage) -> Facts {
         Facts {
+            id: image.image.to_string(),
             from: image.sender.clone(),
             name: image.name.clone(),
             details: Shown::of(&image.details),

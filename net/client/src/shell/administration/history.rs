@@ -42,8 +42,22 @@ impl AsyncClient {
         }
     }
 
-    /// Sets what an inbox retains; `None` for the cluster's default. What is over the new limits is deleted at once.
+    /// Sets what an inbox retains; `None` for the cluster's default. What is over the new limits is deleted at once. A
+    /// limit of 0 beside another one is refused as a contradiction.
     pub async fn retain(&mut self, inbox: &InboxStatus, retention: Option<Retention>) -> Result<(), ClientError> {
+        self.change_retention(inbox, None, retention).await
+    }
+
+    /// As `retain`, for a change of one limit of the retention `before`. The other may then stay beside a limit of 0.
+    pub async fn change_retention(
+        &mut self,
+        inbox: &InboxStatus,
+        before: Option<Retention>,
+        retention: Option<Retention>,
+    ) -> Result<(), ClientError> {
+        if let Some(Err(text)) = retention.map(|retention| retention.check_meaning(before)) {
+            return Err(ClientError::Refused { refusal: Refusal::BadRequest, text: text.to_owned() });
+        }
         self.change_history(change_of(inbox, HistoryAction::Retain { retention })).await.map(drop)
     }
 
@@ -56,6 +70,9 @@ impl AsyncClient {
     /// The next images that fit. `Query::after` goes on from there, also after an empty answer.
     pub async fn find(&mut self, query: &Query) -> Result<Findings, ClientError> {
         self.require_history().await?;
+        if query.missed().is_some() {
+            self.require(Version::ROUTED_REPLAYS, "finding what a rule has missed").await?;
+        }
         let Answer::Findings(findings) = self.ask("searching", Question::Query(Box::new(query.clone()))).await? else {
             unmatched()
         };
@@ -128,13 +145,17 @@ impl AsyncClient {
         Ok(self.change_history(change_of(inbox, action)).await? > 0)
     }
 
-    /// An older node would close the connection without a word.
     pub(in crate::shell) async fn require_history(&mut self) -> Result<(), ClientError> {
-        if self.enabled >= Version::HISTORY || self.ask_enabled().await? >= Version::HISTORY {
+        self.require(Version::HISTORY, "history").await
+    }
+
+    /// An older node would close the connection without a word, or ignore what it does not know.
+    pub(in crate::shell) async fn require(&mut self, version: Version, what: &str) -> Result<(), ClientError> {
+        if self.enabled >= version || self.ask_enabled().await? >= version {
             return Ok(());
         }
-        let text = "history needs a newer version on all nodes: upgrade those that `helio status` names";
-        Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text: text.to_owned() })
+        let text = format!("{what} needs a newer version on all nodes: upgrade those that `helio status` names");
+        Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text })
     }
 
     async fn change_history(&mut self, change: HistoryChange) -> Result<u64, ClientError> {

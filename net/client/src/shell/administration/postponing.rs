@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use client_macros::blocking;
 use proto::error::Refusal;
+use proto::history::{HistoryLimit, Retention};
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
 use proto::postponing::{ALL_INBOXES, Postponement, Tally};
@@ -16,7 +17,7 @@ use crate::error::ClientError;
 use crate::request::{Answer, Question};
 use crate::shell::administration::client::{AsyncClient, Client, unmatched};
 
-/// The waiting images that a change of limits would delete.
+/// The images that a change of limits would delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LimitsPreview {
@@ -42,12 +43,37 @@ pub struct PostponedLimits {
 impl AsyncClient {
     /// What the new or tighter limits in `change` would delete within ten minutes, if nobody received anything. Changes nothing.
     pub async fn preview_limits(&mut self, name: &str, change: Rules) -> Result<LimitsPreview, ClientError> {
-        self.require_postponing().await?;
+        self.require(Version::EVIDENCE, "postponing limits").await?;
         change.check().map_err(bad_request)?;
+        self.count_losses(|counted| Question::Preview(name.to_owned(), change, counted)).await
+    }
+
+    /// The same for the retained images, and a new retention; `None` is the cluster's default. It needs protocol 10.
+    pub async fn preview_retention(
+        &mut self,
+        name: &str,
+        retention: Option<Retention>,
+    ) -> Result<LimitsPreview, ClientError> {
+        self.preview_history(name, HistoryLimit { retention, keep_ms: None }).await
+    }
+
+    /// The same for the retained images, and a new `Rules::keep_ms`. It needs protocol 10.
+    pub async fn preview_expiry(&mut self, name: &str, keep_ms: u64) -> Result<LimitsPreview, ClientError> {
+        self.preview_history(name, HistoryLimit { retention: None, keep_ms: Some(keep_ms) }).await
+    }
+
+    async fn preview_history(&mut self, name: &str, change: HistoryLimit) -> Result<LimitsPreview, ClientError> {
+        self.require(Version::FAIR_LIMITS, "counting retained images").await?;
+        self.count_losses(|counted| Question::PreviewHistory(name.to_owned(), change, counted)).await
+    }
+
+    async fn count_losses(
+        &mut self,
+        question: impl Fn(Tally) -> Question + Send,
+    ) -> Result<LimitsPreview, ClientError> {
         let mut counted = Tally::default();
         loop {
-            let question = Question::Preview(name.to_owned(), change, counted);
-            let Answer::Previewed(tally) = self.ask("counting what the limits delete", question).await? else {
+            let Answer::Previewed(tally) = self.ask("counting what the limits delete", question(counted)).await? else {
                 unmatched()
             };
             if !tally.is_unfinished {
@@ -65,7 +91,7 @@ impl AsyncClient {
         change: Rules,
         delay: Duration,
     ) -> Result<(), ClientError> {
-        self.require_postponing().await?;
+        self.require(Version::EVIDENCE, "postponing limits").await?;
         let postponement = Postponement {
             name: inbox.map(|inbox| inbox.name.clone()).unwrap_or_default(),
             inbox: inbox.map_or(ALL_INBOXES, |inbox| inbox.inbox),
@@ -98,15 +124,6 @@ impl AsyncClient {
             }
             first = page.next;
         }
-    }
-
-    /// An older node would close the connection without a word.
-    async fn require_postponing(&mut self) -> Result<(), ClientError> {
-        if self.enabled >= Version::EVIDENCE || self.ask_enabled().await? >= Version::EVIDENCE {
-            return Ok(());
-        }
-        let text = "postponing limits needs a newer version on all nodes: upgrade those that `helio status` names";
-        Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text: text.to_owned() })
     }
 }
 

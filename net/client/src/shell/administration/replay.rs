@@ -39,6 +39,7 @@ impl Forward {
             inbox: source.inbox,
             places: Vec::new(),
             receivers,
+            is_guest: false,
         })
     }
 }

@@ -1,13 +1,14 @@
 //! What a result or a further output says about itself. The gateway describes those of its workers with this, too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use proto::client::ImageHead;
 use proto::description::{Description, Details, DetailsError};
 use proto::ids::ImageId;
 use proto::limits::FILE_NAME_BYTES_MAX;
-use proto::name::check_file_name;
+use proto::links::link_of;
+use proto::name::{check_file_name, check_name};
 
 use super::content_type::content_type_of;
 
@@ -17,6 +18,8 @@ pub const INPUT_LABEL: &str = "input";
 pub const OUTPUT_LABEL: &str = "output";
 /// The label that lists the pools from whose outputs an image descends. None of them makes outputs of it again.
 pub const OUTPUT_OF_LABEL: &str = "output_of";
+/// In place of a label's key, where labels are text: its value is the key of an inherited label that is left out.
+pub const REMOVE_KEY: &str = "@remove";
 /// The most outputs of one image.
 pub const OUTPUTS_MAX: usize = 10_000;
 /// What stands for the name of a sealed image in a plain result.
@@ -34,6 +37,7 @@ pub struct Changes {
     pub labels: BTreeMap<String, String>,
     /// Without it, the first bytes decide, and then a new name.
     pub content_type: Option<String>,
+    removed: BTreeSet<String>,
 }
 
 /// Why a result or output cannot be sent.
@@ -61,22 +65,29 @@ pub struct Lineage {
     name: String,
     origin: String,
     details: Details,
+    /// The value of `OUTPUT_OF_LABEL`, which no worker changes. A pool behind a link is `NAME@LINK`.
+    pools: Vec<String>,
 }
 
 impl Lineage {
     /// Of the image with this id, sender, name and details.
     pub fn new(image: ImageId, sender: &str, name: &str, details: &Details) -> Lineage {
         let origin = details.origin().unwrap_or(sender).to_owned();
-        Lineage { image, name: name.to_owned(), origin, details: details.clone() }
+        let known_here = |pool: &str| match link_of(sender).filter(|_| !pool.contains('@')) {
+            Some(link) => format!("{pool}@{link}"),
+            None => pool.to_owned(),
+        };
+        let pools = details.label(OUTPUT_OF_LABEL).into_iter().flat_map(|pools| pools.split(',')).map(known_here);
+        Lineage { image, name: name.to_owned(), origin, details: details.clone(), pools: pools.collect() }
     }
 
     pub(super) fn of(head: &ImageHead) -> Lineage {
         Lineage::new(head.image, &head.sender, &head.name, &head.details)
     }
 
-    /// With only the id and the origin.
-    pub(super) fn hidden(self) -> Lineage {
-        Lineage { name: HIDDEN_NAME.to_owned(), details: Details::default(), ..self }
+    /// With only the id and the origin, and the pools that the `opened` image names.
+    pub(super) fn hidden(self, opened: &Lineage) -> Lineage {
+        Lineage { name: HIDDEN_NAME.to_owned(), details: Details::default(), pools: opened.pools.clone(), ..self }
     }
 
     /// Describes a result that begins with these bytes. `TYPE_BYTES` of them are enough.
@@ -103,19 +114,18 @@ impl Lineage {
         if !(1..=OUTPUTS_MAX).contains(&number) {
             return Err(DescribeError::Number);
         }
-        let pools = match self.details.label(OUTPUT_OF_LABEL) {
-            Some(pools) if pools.split(',').any(|earlier| earlier == pool) => {
-                return Err(DescribeError::Circle(pool.to_owned()));
-            }
-            Some(pools) => format!("{pools},{pool}"),
-            None => pool.to_owned(),
-        };
+        // A pool of this name in another cluster is probably another one. Twice, it is this one after a round trip.
+        let namesakes = self.pools.iter().filter(|earlier| earlier.split('@').next() == Some(pool));
+        if namesakes.count() > 1 || self.pools.iter().any(|earlier| earlier == pool) {
+            return Err(DescribeError::Circle(pool.to_owned()));
+        }
         let mut changes = changes.clone();
         changes.set_label(OUTPUT_LABEL, number);
-        changes.set_label(OUTPUT_OF_LABEL, pools);
         let name = self.new_name(&changes)?;
         let content_type = content_type_of(first_bytes, name.as_deref().filter(|name| *name != self.name));
-        Ok(self.describe(&name.unwrap_or_else(|| numbered(&self.name, number)), &changes, content_type)?)
+        let mut lineage = self.clone();
+        lineage.pools.push(pool.to_owned());
+        Ok(lineage.describe(&name.unwrap_or_else(|| numbered(&self.name, number)), &changes, content_type)?)
     }
 
     fn new_name(&self, changes: &Changes) -> Result<Option<String>, DescribeError> {
@@ -143,11 +153,14 @@ impl Lineage {
             details = details.with_origin(&self.origin)?;
         }
         let input = self.image.to_string();
+        let pools = self.pools.join(",");
         let mut labels: BTreeMap<&str, &str> = self.details.labels().collect();
+        labels.retain(|key, _| !changes.removed.contains(*key));
         labels.extend(changes.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())));
         labels.insert(INPUT_LABEL, &input);
+        labels.extend((!pools.is_empty()).then_some((OUTPUT_OF_LABEL, pools.as_str())));
         for (key, value) in labels {
-            details = details.with_label(key, value)?;
+            details = details.with_worked_label(key, value)?;
         }
         Description::new(name, details)
     }
@@ -157,6 +170,29 @@ impl Changes {
     /// Adds a label, or replaces the one of this key.
     pub fn set_label(&mut self, key: &str, value: impl Display) {
         self.labels.insert(key.to_owned(), value.to_string());
+    }
+
+    /// Leaves out the inherited label of this key, if there is one. `OUTPUT_OF_LABEL` stays, since it prevents circles.
+    pub fn remove_label(&mut self, key: &str) {
+        self.removed.insert(key.to_owned());
+    }
+
+    /// Adds what one source says, such as a query or a file: labels, and `REMOVE_KEY` with keys between commas. Within it, a
+    /// key has one value.
+    pub fn add_labels<'a>(&mut self, said: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<(), DetailsError> {
+        let mut labels = Details::default();
+        for (key, value) in said {
+            if key != REMOVE_KEY {
+                labels = labels.with_worked_label(key, value)?;
+                continue;
+            }
+            for key in value.split(',') {
+                check_name(key).map_err(|_| DetailsError::Label(format!("{REMOVE_KEY}={key}")))?;
+                self.remove_label(key);
+            }
+        }
+        labels.labels().for_each(|(key, value)| self.set_label(key, value));
+        Ok(())
     }
 }
 

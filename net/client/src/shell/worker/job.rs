@@ -20,12 +20,25 @@ pub struct Job {
     pub attempt: u32,
     /// It may have crashed its last worker: see `Shift`.
     pub is_suspect: bool,
+    accepted_ms: u64,
     pub(super) lease: u64,
     pub(super) witness: Witness,
     pub(super) is_shared: bool, // see `Taken::is_shared`
     pub(super) pool: (ClusterId, InboxId),
     pub(super) outer: Option<Box<ImageHead>>, // what the nodes know, once a sealed image is opened
     pub(super) unread: Option<Ending>,        // how it ended, if the last attempt to read it failed
+}
+
+impl Job {
+    /// The image's first sender, also after other pools or a replay.
+    pub fn first_sender(&self) -> &str {
+        self.head.details.origin().unwrap_or(&self.head.sender)
+    }
+
+    /// When the image was accepted, in milliseconds since 1970.
+    pub fn accepted_ms(&self) -> u64 {
+        self.accepted_ms
+    }
 }
 
 /// Why a worker's function has no result. Any error becomes `Failed` with `?`.
@@ -64,13 +77,14 @@ pub(super) fn jobs_of(pool: (ClusterId, InboxId), taken: Taken) -> Vec<Job> {
 
 fn job_of((cluster, inbox): (ClusterId, InboxId), LeasedImage { lease, image }: LeasedImage, is_shared: bool) -> Job {
     let witness = Witness::of(&image);
-    let WaitingImage { seq, image, fingerprint, sender, name, details, is_damaged, work, .. } = image;
+    let WaitingImage { seq, image, fingerprint, sender, name, details, accepted_ms, is_damaged, work } = image;
     let (receivers, index) = (Vec::new(), LogIndex(0));
     let head = ImageHead { inbox, seq, image, fingerprint, receivers, sender, name, details, index, is_damaged };
     Job {
         head,
         is_suspect: work.as_ref().is_some_and(Work::is_suspect),
         attempt: work.map_or(1, |work| work.attempts),
+        accepted_ms,
         lease,
         witness,
         is_shared,

@@ -79,6 +79,12 @@ impl Outcome {
         self
     }
 
+    /// The result does not inherit the label of this key.
+    pub fn remove_label(mut self, key: &str) -> Outcome {
+        self.changes.remove_label(key);
+        self
+    }
+
     /// The result's content type, instead of what its first bytes or its new name say.
     pub fn content_type(mut self, content_type: impl Into<String>) -> Outcome {
         self.changes.content_type = Some(content_type.into());
@@ -141,6 +147,12 @@ impl Output {
     /// A label. It replaces one of the same key.
     pub fn label(mut self, key: &str, value: impl Display) -> Output {
         self.changes.set_label(key, value);
+        self
+    }
+
+    /// It does not inherit the label of this key.
+    pub fn remove_label(mut self, key: &str) -> Output {
+        self.changes.remove_label(key);
         self
     }
 

@@ -51,14 +51,25 @@ impl Worker {
         block_on(self.0.process_until_idle(idle, |job, bytes| ready(work(&job, bytes))))
     }
 
-    /// As `process`, for a function that takes several images, and returns an outcome or a fault for each. If the call fails as a
-    /// whole, that costs no attempt: each of its images comes again, alone.
+    /// As `process`, for a function that takes several images, and returns an outcome or a fault for each, in their order. If the
+    /// call fails as a whole, that costs no attempt: each of its images comes again, alone.
+    ///
+    /// A function that sorts or takes apart its list needs `process_batches_by_job`.
     pub fn process_batches(
         &mut self,
         batching: Batching,
         mut work: impl FnMut(Vec<(Job, Vec<u8>)>) -> Result<Vec<Result<Outcome, Fault>>, Fault>,
     ) -> Result<(), SendError> {
         block_on(self.0.process_batches(batching, |images| ready(work(images))))
+    }
+
+    /// As `process_batches`, for a function that returns each job with its outcome or fault, in any order.
+    pub fn process_batches_by_job(
+        &mut self,
+        batching: Batching,
+        mut work: impl FnMut(Vec<(Job, Vec<u8>)>) -> Result<Vec<(Job, Result<Outcome, Fault>)>, Fault>,
+    ) -> Result<(), SendError> {
+        block_on(self.0.process_batches_by_job(batching, |images| ready(work(images))))
     }
 }
 
@@ -123,6 +134,20 @@ impl AsyncWorker {
         let settled = self.settle(&warn).await;
         self.retrying.is_endless = was_endless;
         ended.and(settled)
+    }
+
+    /// As [`Worker::process_batches_by_job`]. A future that outlasts the pool's time for an attempt is dropped.
+    pub async fn process_batches_by_job<F: Future<Output = Worked<Vec<(Job, Worked<Outcome>)>>>>(
+        &mut self,
+        batching: Batching,
+        mut work: impl FnMut(Vec<(Job, Vec<u8>)>) -> F,
+    ) -> Result<(), SendError> {
+        let in_order = move |images: Vec<(Job, Vec<u8>)>| {
+            let leases: Vec<u64> = images.iter().map(|(job, _)| job.lease).collect();
+            let worked = work(images);
+            async move { ordered_by(&leases, worked.await?) }
+        };
+        self.process_batches(batching, in_order).await
     }
 
     async fn work_on_each<T: Into<Outcome>, F: Future<Output = Worked<T>>>(
@@ -255,6 +280,14 @@ impl AsyncWorker {
         };
         AssertUnwindSafe(work).catch_unwind().or(hung).await.unwrap_or_else(|panic| Err(fault_of(&*panic)))
     }
+}
+
+fn ordered_by(leases: &[u64], mut outcomes: Vec<(Job, Worked<Outcome>)>) -> Worked<Vec<Worked<Outcome>>> {
+    outcomes.sort_by_key(|(job, _)| leases.iter().position(|lease| *lease == job.lease));
+    if !outcomes.iter().map(|(job, _)| &job.lease).eq(leases) {
+        return Err(Fault::Failed("the function must return each of its jobs once, and no other".to_owned()));
+    }
+    Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
 }
 
 fn fault_of(panic: &(dyn Any + Send)) -> Fault {

@@ -37,7 +37,8 @@ impl Shipment {
     /// Checks all of the outcome, so that nothing is sent of an invalid one. It reads the first bytes of each source.
     pub fn new(job: &Job, outcome: &Outcome, terms: &Terms) -> Result<Shipment, Fault> {
         let outer = job.outer.as_deref().filter(|_| !terms.reveals_details);
-        let views = Views { whole: Lineage::of(&job.head), plain: outer.map(|outer| Lineage::of(outer).hidden()) };
+        let whole = Lineage::of(&job.head);
+        let views = Views { plain: outer.map(|outer| Lineage::of(outer).hidden(&whole)), whole };
         let place = PoolPlace { name: terms.pool.clone(), inbox: job.head.inbox, place: job.head.seq };
         let mut outputs = BTreeMap::new();
         for (number, output) in (1..).zip(&outcome.outputs) {

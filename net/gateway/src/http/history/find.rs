@@ -84,11 +84,9 @@ struct HistoryImage {
     since_ms: Option<u64>,
 }
 
-/// Which image it is, what it was made from, and what was made from it.
+/// The record of an image, what it was made from, and what was made from it.
 #[derive(Serialize, ToSchema)]
 pub struct Lineage {
-    /// As `image` in its receipt.
-    id: String,
     /// The log record that accepted it.
     record: u64,
     /// The id of the image whose bytes it has: its own, unless it was forwarded.
@@ -179,7 +177,6 @@ impl HistoryImage {
 impl Lineage {
     pub fn of(found: &FoundImage) -> Lineage {
         Lineage {
-            id: found.image.to_string(),
             record: found.record.0,
             original: found.original.to_string(),
             input: found.input.map(|record| record.0),

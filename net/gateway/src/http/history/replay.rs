@@ -55,6 +55,10 @@ struct Target {
     /// Who receives: at most 16 inboxes, with the same public key as this inbox, if any.
     #[param(value_type = Receivers)]
     to: String,
+    /// Only what a new rule of this route has missed: the images that its rules now send to the one receiver in `to`, and
+    /// that this has not got.
+    #[param(nullable = false, value_type = Option<Name>)]
+    before_route: Option<String>,
     /// Only count what the filter finds.
     #[serde(default)]
     dry_run: bool,
@@ -128,8 +132,11 @@ async fn replay(
 ) -> Result<Json<ReplayProgress>, Problem> {
     let names_inbox = meant.inbox.is_some();
     let mut viewer = Viewer::of(&door, &headers, name, meant)?;
-    let query = selection.into_query(&viewer.name, &uri)?;
+    let mut query = selection.into_query(&viewer.name, &uri)?;
     let receivers = target.receivers()?;
+    if let Some(route) = &target.before_route {
+        query = missed_by(&viewer, query, route, &receivers).await?;
+    }
     let key = key_of(&headers)?.or(target.dry_run.then(String::new)).ok_or_else(|| {
         Problem::bad("a replay needs the header Idempotency-Key: a new one, or an earlier one to continue that replay")
     })?;
@@ -169,7 +176,7 @@ async fn replay(
 
 impl Step {
     async fn search(&mut self, mut query: client::Query) -> Result<(), Problem> {
-        query.before = Some(LogIndex(self.plan.before));
+        query.before = query.before.into_iter().chain([LogIndex(self.plan.before)]).min();
         query.seen = LogIndex(self.plan.before.saturating_sub(1));
         while let Some(place) = self.plan.search_from.filter(|_| self.may_go_on()) {
             query.continue_at(place);
@@ -282,7 +289,21 @@ fn key_of_selection(key: &str, query: &client::Query, places: Option<&BTreeSet<u
         query.fates,
         places
     ]);
-    format!("{others}{}", query.content_type)
+    let missed = query.missed().map(|(route, _)| json!([route, query.before.map(|revision| revision.0)]).to_string());
+    format!("{others}{}{}", query.content_type, missed.unwrap_or_default())
+}
+
+async fn missed_by(
+    viewer: &Viewer,
+    query: client::Query,
+    route: &str,
+    receivers: &[String],
+) -> Result<client::Query, Problem> {
+    let [receiver] = receivers else {
+        return Err(Problem::bad("with before_route, each receiver has missed other images: make a replay for each"));
+    };
+    let unknown = || Problem::new(StatusCode::NOT_FOUND, format!("before_route: {} is no route", quoted(route)));
+    Ok(query.missed_by(&viewer.caller.client()?.route(route).await?.ok_or_else(unknown)?, receiver))
 }
 
 /// Those of the receivers, as far as the key may know: one that is registered anew has got nothing yet. It also checks a dry run.

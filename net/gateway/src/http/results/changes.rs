@@ -8,7 +8,7 @@ use client::shell::worker::Changes;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::shared::description::{Offered, filter_of};
+use crate::shared::description::{Offered, label_pairs};
 use crate::shared::problem::{Notes, Problem};
 
 #[derive(Deserialize, IntoParams)]
@@ -26,7 +26,7 @@ pub struct Naming {
 #[into_params(parameter_in = Query)]
 #[allow(dead_code)] // Only its declaration is used.
 pub struct Labelling {
-    /// `KEY=VALUE`, once for each label. It replaces an inherited label with that key.
+    /// `KEY=VALUE`, once for each label. It replaces an inherited label with that key, and `@remove=KEY` leaves one out.
     #[param(nullable = false)]
     label: Option<Vec<String>>,
 }
@@ -65,9 +65,9 @@ pub fn changes_of(uri: &Uri) -> Result<Changes, Problem> {
     let mut changes = Changes::default();
     changes.name = naming.file_name;
     changes.content_type = naming.content_type;
-    for (key, value) in filter_of(uri).map_err(of_image)?.labels() {
-        changes.set_label(key, value);
-    }
+    let labels = label_pairs(uri).map_err(of_image)?;
+    let added = changes.add_labels(labels.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    added.map_err(|error| of_image(Problem::bad(format!("label: {error}"))))?;
     Ok(changes)
 }
 

@@ -1,0 +1,52 @@
+//! Which fields of a camera's sidecar become labels.
+
+use std::str::FromStr;
+
+use proto::grants::matches;
+
+use super::labels::escaped;
+use super::{SidecarError, refusal};
+
+/// Fields between commas, such as `verdict,lens.mm,sensor*`. A name also stands for all that is nested in it, and `*` for any
+/// text. A sidecar must have each field that has no `*`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fields(Vec<Field>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Field {
+    typed: String,
+    keys: [String; 2], // patterns for its own label, and for those nested in it
+}
+
+impl FromStr for Fields {
+    type Err = SidecarError;
+
+    fn from_str(text: &str) -> Result<Fields, SidecarError> {
+        let field_of = |typed: &str| {
+            if typed.is_empty() {
+                return Err(refusal("a field is empty: write them like verdict,lens.mm"));
+            }
+            let key = Vec::from_iter(typed.split('*').map(escaped)).join("*");
+            Ok(Field { typed: typed.to_owned(), keys: [format!("{key}.*"), key] })
+        };
+        text.split(',').map(str::trim).map(field_of).collect::<Result<_, _>>().map(Fields)
+    }
+}
+
+impl Fields {
+    pub(super) fn pick(&self, key: &str) -> bool {
+        self.0.iter().any(|field| field.picks(key))
+    }
+
+    /// One that is needed, and has none of these keys.
+    pub(super) fn missing(&self, keys: &[&str]) -> Option<&str> {
+        let is_missing = |field: &&Field| !field.typed.contains('*') && !keys.iter().any(|key| field.picks(key));
+        self.0.iter().find(is_missing).map(|field| &*field.typed)
+    }
+}
+
+impl Field {
+    fn picks(&self, key: &str) -> bool {
+        self.keys.iter().any(|pattern| matches(pattern, key))
+    }
+}
