@@ -1,8 +1,8 @@
 //! The path, time, content type and labels of an image, as commands take and show them.
 
 use clap::ValueEnum;
-use client::Details;
 use client::file_name::printable;
+use client::{Details, DetailsError};
 use proto::history::ERASED_TYPE;
 use serde_json::{Map, Value, json};
 use time::OffsetDateTime;
@@ -21,6 +21,17 @@ pub fn of_labels(labels: &[String]) -> Result<Details, Failure> {
     labels.iter().try_fold(Details::default(), |details, label| {
         details.with_label_text(label).map_err(|error| Failure::new(Cause::Usage, format!("--label {label}: {error}")))
     })
+}
+
+/// The same for an image that workers may have labelled.
+pub fn of_worked_labels(labels: &[String]) -> Result<Details, Failure> {
+    labels
+        .iter()
+        .try_fold(Details::default(), |details, label| {
+            let (key, value) = label.split_once('=').ok_or_else(|| DetailsError::Label(label.clone()))?;
+            details.with_worked_label(key, value)
+        })
+        .map_err(|error| Failure::new(Cause::Usage, format!("--label: {error}")))
 }
 
 /// Adds the details to a JSON object. `path_field` names the field of the image's path.

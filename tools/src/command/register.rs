@@ -7,7 +7,7 @@ use client::{Client, ClientError, PostponedLimits, Query, Retention, Rules};
 use proto::error::Refusal;
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
-use proto::name::{check_name, check_receiver};
+use proto::name::check_receiver;
 use seal::Keys;
 use serde_json::json;
 
@@ -15,7 +15,7 @@ use super::retention::{self, RetentionArguments};
 use super::rules::{self, RuleArguments};
 use super::tightening::{GRACE, Loss, Start, note_grace, postponed_of};
 use crate::connect::{self, Nodes};
-use crate::exit::Failure;
+use crate::exit::{Cause, Failure};
 use crate::history;
 use crate::secret_file::{Draft, file_failure, make_folder};
 
@@ -81,9 +81,14 @@ pub fn run(arguments: &RegisterArguments) -> Result<(), Failure> {
     arguments.retention.check()?;
     let is_local = arguments.seal || arguments.has_rules() || arguments.retention.is_given();
     for name in &arguments.names {
-        // A receiver in another cluster gets its key there.
-        let checked = if is_local { check_name(name) } else { check_receiver(name) };
-        checked.map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
+        check_receiver(name).map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
+        if is_local && let Some((there, link)) = name.split_once('@') {
+            let text = format!(
+                "{name} gets its rules and its key in its own cluster: run `helio register {there}` with these flags in {link}, \
+                 and `helio register {name}` without them here"
+            );
+            return Err(Failure::new(Cause::Usage, text));
+        }
     }
     let (watch, mut client) = connect::watched(&arguments.nodes)?;
     for name in &arguments.names {
@@ -110,8 +115,12 @@ fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> R
         fields["deletes"] = json!(loss.images);
         fields["postponed"] = json!(postponed.as_ref().map(rules::json_of_postponed));
     }
-    if let Some(retention) = retention {
-        client.retain(&InboxStatus { name: name.to_owned(), inbox, ..InboxStatus::default() }, retention)?;
+    if let Some([before, retention]) = retention {
+        client.change_retention(
+            &InboxStatus { name: name.to_owned(), inbox, ..InboxStatus::default() },
+            before,
+            retention,
+        )?;
         fields["retention"] = retention::json_of(retention);
         words.push(retention::text_of(retention));
     }
@@ -162,16 +171,16 @@ fn explain_limits(client: &mut Client, name: &str, change: Rules) -> Result<Loss
     Ok(loss)
 }
 
-/// Returns the new retention. Says what it replaces, and adds what it deletes.
+/// Returns the former retention and the new one. Says both, and adds what the change deletes.
 fn explain_retention(
     client: &mut Client,
     arguments: &RegisterArguments,
     name: &str,
     loss: &mut Loss,
-) -> Result<Option<Retention>, Failure> {
+) -> Result<[Option<Retention>; 2], Failure> {
     // A cluster that is not upgraded refuses this, before anything has changed.
     client.find(&Query::everywhere().at(0))?;
-    let Some(inbox) = history::of_inbox(client, name)? else { return Ok(arguments.retention.applied_to(None)) };
+    let Some(inbox) = history::of_inbox(client, name)? else { return Ok([None, arguments.retention.applied_to(None)]) };
     let after = arguments.retention.applied_to(inbox.retention);
     if after != inbox.retention {
         note!(
@@ -189,9 +198,8 @@ fn explain_retention(
             rules::time_in_words(keep_ms)
         );
     }
-    let all = client.histories()?;
-    loss.add_trimmed(client, &all, &inbox, after)?;
-    Ok(after)
+    loss.add_trimmed(client, &inbox, after)?;
+    Ok([inbox.retention, after])
 }
 
 #[derive(Default)]

@@ -1,6 +1,7 @@
 //! `helio replay`: sends images of an inbox again, without moving their bytes.
 
 mod journal;
+mod report;
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -18,9 +19,10 @@ use proto::inboxes::InboxStatus;
 use proto::name::{check_name, check_receiver};
 use proto::pools::PLACES_MAX;
 use proto::timelines::Past;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use self::journal::{Journal, Places, Plan};
+use self::report::Report;
 use super::filters::{self, Filters};
 use crate::connect::{self, Nodes, Watch};
 use crate::exit::{Cause, Failure};
@@ -40,7 +42,8 @@ Sends what `helio find` finds with the same filters, in order. Each becomes a ne
 labels, and with its first sender as its origin. Images that arrive after the start are not replayed.
 
 If the command is killed or fails, run it again with the same filters and receivers: it continues, and sends nothing twice. Its \
-journal is in ~/.local/state/heliograph/replays. Once it has finished, the same command is a new replay.
+journal is in ~/.local/state/heliograph/replays. Once it has finished, the same command is a new replay; with --before-route, it \
+sends only what is still missing.
 
 A full receiver is waited for, until it has taken nothing for --timeout. Images that left the history before their turn are \
 listed, and the exit code is 16.
@@ -48,7 +51,8 @@ listed, and the exit code is 16.
 Examples:
   helio replay detect --since yesterday --until today --to detect --dry-run
   helio replay detect --since 2026-12-26T08:00 --until 2026-12-26T12:00 --to detect
-  helio replay gallery --place 17 --to review")]
+  helio replay gallery --place 17 --to review
+  helio replay archive --before-route line --to review")]
 pub struct ReplayArguments {
     /// The receiver that has the images.
     pub name: String,
@@ -58,7 +62,7 @@ pub struct ReplayArguments {
     /// Send under this name; the filter is --sender [default: that of your key, else `helio`]
     #[arg(long, value_name = "NAME")]
     pub from: Option<String>,
-    /// Only images that were accepted before this route was last changed: those that a new rule has missed.
+    /// Only what this route's rules now send to a receiver, and it has not got: those that a new rule has missed.
     #[arg(long, value_name = "ROUTE")]
     pub before_route: Option<String>,
     /// Only say what a new replay would send.
@@ -79,26 +83,43 @@ pub struct ReplayArguments {
     pub filters: Filters,
 }
 
-/// Plans or continues the replay, and carries it out.
+/// Carries out the replay. With a route, each receiver has missed other images, and gets a replay of its own.
 pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
-    let mut query = arguments.filters.query(&arguments.name)?;
+    let query = arguments.filters.query(&arguments.name)?;
     if let Some(time) = arguments.filters.relative_time().filter(|_| arguments.idempotency_key.is_some()) {
         let text = format!(
             "with --idempotency-key, each run must mean the same images: write '{time}' as a date, like 2026-12-26T08:00"
         );
         return Err(Failure::new(Cause::Usage, text));
     }
-    let mut replayer = Replayer::connect(arguments)?;
-    query.inbox = replayer.source.inbox;
-    if let Some(name) = &arguments.before_route {
-        let unknown = || {
-            Failure::new(Cause::Usage, format!("--before-route: {name:?} is none of the routes in `helio route list`"))
-        };
-        query.before = Some(replayer.client.route(name)?.ok_or_else(unknown)?.revision);
+    let receivers = Vec::from_iter(BTreeSet::from_iter(arguments.to.clone()));
+    if receivers.len() > FORWARD_RECEIVERS_MAX {
+        let text = format!("--to: a replay has at most {FORWARD_RECEIVERS_MAX} receivers; run several");
+        return Err(Failure::new(Cause::Usage, text));
     }
-    if arguments.dry_run {
-        return replayer.rehearse(query);
+    let together = if arguments.before_route.is_some() { 1 } else { receivers.len() };
+    // All are checked before any gets an image.
+    let replays: Vec<_> =
+        receivers.chunks(together).map(|some| Replayer::connect(arguments, some, &query)).collect::<Result<_, _>>()?;
+    let mut total = Report { is_dry: arguments.dry_run, ..Report::default() };
+    let mut journals = Vec::new();
+    for (mut replayer, query) in replays {
+        let report =
+            if arguments.dry_run { replayer.rehearse(query)? } else { carry_out(replayer, query, &mut journals)? };
+        if !arguments.json {
+            report.print(&arguments.name);
+        }
+        total.add(report);
     }
+    if arguments.json {
+        total.print_json(&arguments.name);
+    }
+    journals.into_iter().try_for_each(Journal::remove).and(total.outcome())
+}
+
+/// Plans or continues one replay. Adds its journal, which must stay until the outcome is told.
+fn carry_out(mut replayer: Replayer<'_>, query: Query, journals: &mut Vec<Journal>) -> Result<Report, Failure> {
+    let arguments = replayer.arguments;
     let homeless = || Failure::new(Cause::File, "you have no home folder for the journal: set XDG_STATE_HOME");
     let folder = connect::own_folder("XDG_STATE_HOME", ".local/state").ok_or_else(homeless)?.join("replays");
     let mut journal = Journal::lock(&folder, &replayer.identity(&query))?;
@@ -133,8 +154,19 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
         let left = counted(replay.left().len() as u64, "image");
         return Err(Failure::new(failure.cause, format!("{failure}; {left} left: the same command continues")));
     }
-    let outcome = replayer.report(images, replay.forwarded(), plan.skipped, journal.missing());
-    journal.remove().and(outcome)
+    let missing = journal.missing().clone();
+    let replayed = images - plan.skipped - missing.len() as u64;
+    journals.push(journal);
+    let earlier = replayed - replay.forwarded();
+    Ok(Report {
+        to: replayer.receivers,
+        images,
+        replayed,
+        earlier,
+        skipped: plan.skipped,
+        missing,
+        ..Report::default()
+    })
 }
 
 struct Replayer<'a> {
@@ -149,21 +181,28 @@ struct Replayer<'a> {
 }
 
 impl Replayer<'_> {
-    fn connect(arguments: &ReplayArguments) -> Result<Replayer<'_>, Failure> {
+    /// Also returns the query for these receivers.
+    fn connect<'a>(
+        arguments: &'a ReplayArguments,
+        receivers: &[String],
+        query: &Query,
+    ) -> Result<(Replayer<'a>, Query), Failure> {
         let own = connect::options(&arguments.nodes)?.key.and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
         let sender = arguments.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
         check_name(&sender).map_err(|reason| ClientError::NameInvalid { name: sender.clone(), reason })?;
-        let receivers = Vec::from_iter(BTreeSet::from_iter(arguments.to.clone()));
-        if receivers.len() > FORWARD_RECEIVERS_MAX {
-            return Err(Failure::new(
-                Cause::Usage,
-                format!("--to: a replay has at most {FORWARD_RECEIVERS_MAX} receivers; run several"),
-            ));
-        }
         let (watch, mut client) = connect::watched(&arguments.nodes)?;
         let source = routes::need_inbox(&mut client, &arguments.name)?;
-        let inboxes = check_receivers(&mut client, &source.name, &receivers)?;
-        Ok(Replayer { is_restored: false, arguments, client, watch, source, sender, receivers, inboxes })
+        let inboxes = check_receivers(&mut client, &source.name, receivers)?;
+        let mut query = query.clone();
+        query.inbox = source.inbox;
+        if let Some(name) = &arguments.before_route {
+            let text = format!("--before-route: {name:?} is none of the routes in `helio route list`");
+            query =
+                query.missed_by(&client.route(name)?.ok_or_else(|| Failure::new(Cause::Usage, text))?, &receivers[0]);
+            client.find(&query.clone().at(0))?;
+        }
+        let receivers = receivers.to_vec();
+        Ok((Replayer { is_restored: false, arguments, client, watch, source, sender, receivers, inboxes }, query))
     }
 
     /// Equal for all replays between the same inboxes.
@@ -174,43 +213,47 @@ impl Replayer<'_> {
 
     /// Equal for the same command, whenever it runs. With a key, also for other spellings of its filters.
     fn identity(&self, query: &Query) -> String {
+        match &self.arguments.idempotency_key {
+            Some(key) => self.identity_under(key, query),
+            None => self.identity_of(&json!(self.arguments.filters), query),
+        }
+    }
+
+    fn identity_under(&self, key: &str, query: &Query) -> String {
         let times = [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms];
-        let Query { first, last, sender, path, details, fates, content_type, .. } = query;
-        let command = match &self.arguments.idempotency_key {
-            Some(key) => json!([key, times, first, last, sender, path, details.to_fields(), details.origin(), fates]),
-            None => json!(self.arguments.filters),
-        };
-        let command = json!([command, content_type, self.arguments.before_route]).to_string();
+        let Query { first, last, sender, path, details, fates, .. } = query;
+        let command = json!([key, times, first, last, sender, path, details.to_fields(), details.origin(), fates]);
+        self.identity_of(&command, query)
+    }
+
+    fn identity_of(&self, command: &Value, query: &Query) -> String {
+        let command = json!([command, query.content_type, self.arguments.before_route]).to_string();
         format!("{}-{:032x}", self.route(), session_key(&self.sender, &command))
+    }
+
+    /// The key under which the cluster remembers the progress. The user's alone would share that with other filters, and
+    /// skip their images.
+    fn key(&self, query: &Query) -> Result<String, Failure> {
+        let ReplayArguments { idempotency_key, restart, .. } = self.arguments;
+        // What a rule has missed arrives once, even if the receiver retains nothing of it. States change, so they cannot share.
+        let is_once = query.missed().is_some() && query.fates == 0 && !restart;
+        let Some(key) = idempotency_key.as_deref().or(is_once.then_some("")) else { return random_key() };
+        let revision = query.before.map(|revision| format!("-{revision}"));
+        Ok(self.identity_under(key, query) + &revision.unwrap_or_default())
     }
 
     fn forward(&self, key: &str) -> Forward {
         Forward::new(&self.source, &self.sender, &self.receivers, key)
     }
 
-    fn rehearse(&mut self, query: Query) -> Result<(), Failure> {
+    fn rehearse(&mut self, query: Query) -> Result<Report, Failure> {
         let (places, bytes) = self.select(query)?;
         let images = places.iter().count() as u64;
-        let name = &self.source.name;
-        if self.arguments.json {
-            say!(
-                "{}",
-                json!({ "name": name, "to": self.receivers, "dry_run": true, "images": images, "bytes": bytes })
-            );
-        } else {
-            say!(
-                "{name}: {} ({}) would be replayed to {}",
-                counted(images, "image"),
-                counted(bytes, "byte"),
-                self.receivers.join(", ")
-            );
-        }
-        Ok(())
+        Ok(Report { is_dry: true, to: self.receivers.clone(), images, bytes, ..Report::default() })
     }
 
     fn plan(&mut self, mut query: Query) -> Result<Plan, Failure> {
-        // The user's key alone would share its progress with other filters, and skip their images.
-        let key = if self.arguments.idempotency_key.is_some() { self.identity(&query) } else { random_key()? };
+        let key = self.key(&query)?;
         // A session's id is the record that opened it. So the end stays the same if this key is used again.
         let earlier = self.client.forward(&self.forward(&key), &[])?;
         let session = earlier.session.0;
@@ -325,49 +368,6 @@ impl Replayer<'_> {
             thread::sleep(FULL_PAUSE);
         }
         Ok(())
-    }
-
-    /// Of so many planned images, this run has sent `sent`.
-    fn report(&self, images: u64, sent: u64, skipped: u64, missing: &BTreeSet<u64>) -> Result<(), Failure> {
-        let name = &self.source.name;
-        let replayed = images - skipped - missing.len() as u64;
-        let earlier = replayed - sent;
-        if self.arguments.json {
-            let line = json!({ "name": name, "to": self.receivers, "dry_run": false, "images": images, "replayed": replayed,
-                "earlier": earlier, "skipped": skipped, "missing": missing });
-            say!("{line}");
-        } else {
-            let part = (earlier > 0).then(|| format!(", {} of them by an earlier run", grouped(earlier)));
-            say!(
-                "{name}: {} replayed to {}{}",
-                counted(replayed, "image"),
-                self.receivers.join(", "),
-                part.unwrap_or_default()
-            );
-            let mut runs = Places::default();
-            missing.iter().for_each(|place| runs.push(*place));
-            for (first, last) in runs.0 {
-                say!(
-                    "missing: {}",
-                    if first == last { format!("place {first}") } else { format!("places {first}-{last}") }
-                );
-            }
-        }
-        if skipped > 0 {
-            let count = counted(skipped, "image");
-            let text = format!(
-                "{count} not replayed: an earlier run with this key passed over them, since they did not fit then. Use --place for them"
-            );
-            return Err(Failure::new(Cause::Damaged, text));
-        }
-        if missing.is_empty() {
-            return Ok(());
-        }
-        let count = counted(missing.len() as u64, "image");
-        Err(Failure::new(
-            Cause::Damaged,
-            format!("{count} not replayed: deleted or lost meanwhile. The replay is finished, so do not repeat it"),
-        ))
     }
 }
 

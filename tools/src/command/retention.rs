@@ -1,17 +1,14 @@
 //! What an inbox retains, as commands take and show it, and which retained images a change would delete.
 
 use clap::Args;
-use client::{Client, Histories, InboxHistory, Retention};
-use proto::limits::BLOCK_BYTES;
-use proto::postponing::GRACE_MS;
+use client::{Client, ClientError, InboxHistory, Retention};
+use proto::error::Refusal;
 use proto::rules::KEEP_MS_MAX;
 use serde_json::{Value, json};
 use units::size;
 
 use super::rules::{milliseconds, time_in_words};
 use crate::exit::{Cause, Failure};
-use crate::history::{self, Search};
-use crate::moment::now_ms;
 use crate::table::counted;
 
 /// A retention that deletes nothing.
@@ -102,54 +99,25 @@ pub fn json_of(retention: Option<Retention>) -> Value {
     json!(retention.map(|retention| json!({ "for_ms": retention.for_ms, "bytes": retention.bytes })))
 }
 
-/// The limits of `after` that are tighter than those that the inbox has.
-pub fn tightened(all: &Histories, inbox: &InboxHistory, after: Option<Retention>) -> Retention {
-    if inbox.retention.is_some() && after.is_none() {
-        let (images, bytes) =
-            history::total(all.inboxes.iter().filter(|other| other.retention.is_none()).chain([inbox]));
-        if images > all.default_images_max || bytes + images * BLOCK_BYTES as u64 > all.default_bytes_max {
-            return Retention::OFF; // The default history cannot hold them, so any may go.
+/// How many retained images another retention deletes within ten minutes. A cluster that is not upgraded cannot count
+/// them, so there any tighter limit may delete all.
+pub fn count_over(client: &mut Client, inbox: &InboxHistory, after: Option<Retention>) -> Result<u64, Failure> {
+    match client.preview_retention(&inbox.name, after) {
+        Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }) => {
+            let default = Retention::new(Some(client.histories()?.default_ms), None);
+            let [before, limits] = [inbox.retention, after].map(|own| own.unwrap_or(default));
+            let is_shorter = limits.for_ms.is_some_and(|new| new < before.for_ms.unwrap_or(u64::MAX));
+            let is_smaller = limits.bytes.is_some_and(|most| most < inbox.bytes);
+            Ok(if is_shorter || is_smaller || after.is_none() && inbox.retention.is_some() { inbox.images } else { 0 })
         }
+        preview => Ok(preview?.images),
     }
-    let [before, after] = [inbox.retention, after].map(|own| own.unwrap_or(Retention::new(Some(all.default_ms), None)));
-    let lower = |new: Option<u64>, old: Option<u64>| new.filter(|new| *new < old.unwrap_or(u64::MAX));
-    Retention::new(lower(after.for_ms, before.for_ms), lower(after.bytes, before.bytes))
-}
-
-/// How many retained images these limits delete within ten minutes. An upper bound: outages do not make images older.
-pub fn count_over(client: &mut Client, inbox: &InboxHistory, limits: Retention) -> Result<u64, Failure> {
-    let soon_ms = now_ms() + GRACE_MS;
-    let is_over = |received_ms: u64, bytes: u64| {
-        limits.for_ms.is_some_and(|for_ms| received_ms + for_ms <= soon_ms)
-            || limits.bytes.is_some_and(|most| bytes > most)
-    };
-    if limits.is_off() || limits.for_ms.is_some_and(|for_ms| for_ms <= GRACE_MS) {
-        return Ok(inbox.images);
-    }
-    if !is_over(inbox.oldest_ms, inbox.bytes) {
-        return Ok(0);
-    }
-    // A pool's images are not received in the order of their places.
-    let mut images = Vec::new();
-    let mut search = Search::new(history::retained_by(inbox));
-    while let Some(image) = search.next(client)? {
-        images.extend(image.receivers.first().map(|at| (at.since_ms, image.fingerprint.length)));
-    }
-    images.sort_by_key(|(received_ms, _)| *received_ms);
-    let mut bytes = 0;
-    let staying = images.iter().rev().take_while(|(received_ms, length)| {
-        bytes += length;
-        !is_over(*received_ms, bytes)
-    });
-    Ok((images.len() - staying.count()) as u64)
 }
 
 /// The same for the age of `--keep-for`, which counts from the acceptance.
 pub fn count_older(client: &mut Client, inbox: &InboxHistory, keep_ms: u64) -> Result<u64, Failure> {
-    if keep_ms <= GRACE_MS {
-        return Ok(inbox.images);
+    match client.preview_expiry(&inbox.name, keep_ms) {
+        Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }) => Ok(inbox.images),
+        preview => Ok(preview?.images),
     }
-    let mut query = history::retained_by(inbox);
-    query.until_ms = Some((now_ms() + GRACE_MS) as i64 - keep_ms as i64);
-    Ok(Search::new(query).total(client)?.0)
 }

@@ -13,6 +13,7 @@ use crate::routes;
 use crate::table::counted;
 
 #[derive(Args, Debug)]
+#[command(override_usage = "helio retry [OPTIONS] <NAME> <PLACE... | --all>")]
 #[command(after_help = "\
 `helio peek NAME --failed` shows the failed images and their places. Each gets all its attempts again.
 

@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::time::Duration;
 
-use client::{Client, ClientError, Histories, InboxHistory, PostponedLimits, Retention, Rules};
+use client::{Client, ClientError, InboxHistory, PostponedLimits, Retention, Rules};
 use proto::error::Refusal;
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
@@ -74,11 +74,10 @@ impl Loss {
     pub fn add_trimmed(
         &mut self,
         client: &mut Client,
-        all: &Histories,
         inbox: &InboxHistory,
         after: Option<Retention>,
     ) -> Result<(), Failure> {
-        let images = retention::count_over(client, inbox, retention::tightened(all, inbox, after))?;
+        let images = retention::count_over(client, inbox, after)?;
         note_retained(inbox, "the new retention", images);
         self.trimmed += images;
         Ok(())
@@ -156,7 +155,7 @@ pub fn explain_default_retention(client: &mut Client, for_ms: u64, loss: &mut Lo
     note!("An inbox without a retention of its own {}.", retention::text_of(after));
     let all = client.histories()?;
     let mut following = all.inboxes.iter().filter(|inbox| inbox.retention.is_none());
-    following.try_for_each(|inbox| loss.add_trimmed(client, &all, inbox, after))
+    following.try_for_each(|inbox| loss.add_trimmed(client, inbox, after))
 }
 
 fn note_retained(inbox: &InboxHistory, limit: &str, images: u64) {

@@ -111,10 +111,10 @@ fn trimmed(client: &mut Client, plan: &Plan<'_>, default_ms: u64) -> Result<u64,
         });
         let after = planned.unwrap_or(inbox.retention);
         if after != inbox.retention {
-            loss.add_trimmed(client, &all, inbox, after)?;
+            loss.add_trimmed(client, inbox, after)?;
         }
         if after.is_none() && default_ms < all.default_ms {
-            loss.add_trimmed(client, &all, inbox, Some(Retention::new(Some(default_ms), None)))?;
+            loss.add_trimmed(client, inbox, Some(Retention::new(Some(default_ms), None)))?;
         }
     }
     Ok(loss.retained())

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use client::limits::RATE_MIN;
+use client::sidecar::Fields;
 use client::{ClientError, Options, Sender};
 use watch::{PathLabels, Settings};
 
@@ -32,8 +33,8 @@ file has its name, a single directory stands for its contents, and one among sev
 --keep-paths` restores them. Whatever is left out or renamed is reported. A file that is being written is waited for briefly.
 
 With --wait received the command waits until every receiver has acknowledged the images. If that takes longer than --timeout \
-after they were accepted, the exit code is 17: they are accepted, and not yet received by all. An image counts as received, \
-too, when an operator deletes it or unregisters its receiver.
+after they were accepted, the exit code is 17: they are accepted, and not yet received by all. It is 17, too, if an image \
+is deleted or its receiver is unregistered before that.
 
 With --watch the command sends the files of one directory, now and as they appear, until it is interrupted. Each is sent \
 exactly once, when it has been unchanged for --settle and no program has it open for writing. A journal remembers what was \
@@ -80,13 +81,17 @@ pub struct SendArguments {
     #[arg(long = "label", value_name = "KEY=VALUE")]
     pub labels: Vec<String>,
     /// Make labels of the end of each path, as with '{day}/{serial}_{verdict}.jpg'. * and ? match without making a label, and
-    /// {verdict:pass|fail} allows only these values. A file that does not fit is reported, and not sent.
+    /// {verdict:pass|fail} gives only these values, also for FAIL. A file that does not fit is reported, and not sent.
     #[arg(long, value_name = "PATTERN")]
     pub labels_from_path: Option<PathLabels>,
     /// Take the labels of a.jpg from a.jpg.json or a.json, or all details if `helio inbox` wrote that file. A picture is sent only
     /// with its whole sidecar, and --remove removes both.
     #[arg(long, value_enum, ignore_case = true, value_name = "FORMAT", conflicts_with = "name")]
     pub sidecar: Option<SidecarFormat>,
+    /// Take only these fields of each sidecar, as verdict,lens.mm,'sensor*'. It must have those without a *. The others are not
+    /// sent, and --remove deletes them with the sidecar.
+    #[arg(long, requires = "sidecar", value_name = "FIELD,...")]
+    pub sidecar_fields: Option<Fields>,
     /// Content type of every image [default: by the extension of its name]
     #[arg(long, value_name = "TYPE")]
     pub content_type: Option<String>,

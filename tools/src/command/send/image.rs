@@ -141,7 +141,9 @@ impl Image {
         let described = watch::describe(&self.subject.name, path, modified, &given, warn)
             .map_err(|error| Failure::new(Cause::Usage, error))?;
         match self.subject.path.as_ref().filter(|_| arguments.sidecar.is_some()) {
-            Some(file) => watch::add_sidecar(&described, &given, file).map_err(unfit),
+            Some(file) => {
+                watch::add_sidecar_fields(&described, &given, file, arguments.sidecar_fields.as_ref()).map_err(unfit)
+            }
             None => Ok(described),
         }
     }

@@ -65,6 +65,7 @@ fn settings_of(arguments: &SendArguments, given: Details) -> Result<Settings, Fa
     settings.details = given;
     settings.labels_from_path = arguments.labels_from_path.clone();
     settings.sidecars = arguments.sidecar.is_some();
+    settings.sidecar_fields.clone_from(&arguments.sidecar_fields);
     settings.recursive = arguments.recursive;
     settings.hidden = arguments.hidden;
     settings.include = arguments.include.clone();

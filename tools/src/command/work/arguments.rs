@@ -4,7 +4,8 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use client::{Details, DetailsError};
+use client::DetailsError;
+use client::shell::worker::{Changes, REMOVE_KEY};
 use proto::name::check_file_name;
 
 use crate::connect::Nodes;
@@ -15,7 +16,8 @@ use crate::exit::{Cause, Failure};
 #[command(after_help = "\
 COMMAND runs without a shell, once for each image. {} in its arguments becomes the image's file, which is also its standard \
 input. The environment has HELIO_IMAGE_PATH (or the name, if it has no path), HELIO_IMAGE_SENDER, HELIO_IMAGE_LABELS (JSON), \
-HELIO_IMAGE_ORIGIN (the first sender, also after other pools or a replay), HELIO_IMAGE_TYPE, HELIO_IMAGE_ID and HELIO_IMAGE_ATTEMPT.
+HELIO_IMAGE_ORIGIN (the first sender, also after other pools or a replay), HELIO_IMAGE_TYPE, HELIO_IMAGE_ID, HELIO_IMAGE_ATTEMPT, \
+HELIO_IMAGE_NAME, HELIO_IMAGE_MODIFIED, HELIO_IMAGE_PLACE, HELIO_IMAGE_BYTES, HELIO_IMAGE_CHECKSUM and HELIO_IMAGE_ACCEPTED_MS.
 
 Exit code 0 of COMMAND means done, and 65 rejects the image. Anything else is a failed attempt, whose reason is the end of \
 standard error, the code or signal, and the worker. A worker on which 8 images in a row fail slows down until one succeeds. Children that keep its output open are waited for. A command that takes longer than the pool's --attempt-time is killed.
@@ -24,7 +26,8 @@ With --result-to, standard output is a pipe that takes the result. It has the na
 `input`. COMMAND may run twice for one image, but only one result is delivered.
 
 COMMAND may write labels for the result into the file $HELIO_RESULT_LABELS, as KEY=VALUE lines or a JSON object; with --pass-on, \
-also to standard output. The keys @name and @type set its file name and content type. Files that it puts into the folder \
+also to standard output. The keys @name and @type set its file name and content type, and @remove=KEY leaves out an \
+inherited label. Files that it puts into the folder \
 $HELIO_OUTPUTS are sent before the result, once; FILE.labels has the labels of FILE.
 
 Without --follow it ends when only failed images are left. SIGTERM and SIGINT let running jobs finish.
@@ -60,6 +63,9 @@ pub struct WorkArguments {
     /// A label for every result and output; may be repeated.
     #[arg(long = "label", requires = "receivers", value_name = "KEY=VALUE", value_parser = parse_label)]
     pub labels: Vec<(String, String)>,
+    /// No result or output inherits these labels.
+    #[arg(long = "remove-label", requires = "receivers", value_name = "KEY,...")]
+    pub removed_labels: Vec<String>,
     /// The file name of results. {name}, {stem} and {ext} are those of the image, as in {stem}.json
     #[arg(long, requires = "result_to", value_name = "TEMPLATE", value_parser = parse_template)]
     pub result_name: Option<String>,
@@ -102,8 +108,17 @@ impl WorkArguments {
             let text = format!("images would come back into {name} without end: name another receiver");
             return Err(Failure::new(Cause::Usage, text));
         }
-        let labels = self.labels.iter().try_fold(Details::default(), |all, (key, value)| all.with_label(key, value));
-        labels.map(drop).map_err(|error| Failure::new(Cause::Usage, format!("--label: {error}")))
+        self.changes()
+            .map(drop)
+            .map_err(|error| Failure::new(Cause::Usage, format!("--label or --remove-label: {error}")))
+    }
+
+    /// What the flags say about every result and output.
+    pub(super) fn changes(&self) -> Result<Changes, DetailsError> {
+        let mut changes = Changes::default();
+        changes.add_labels(self.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())))?;
+        changes.add_labels(self.removed_labels.iter().map(|keys| (REMOVE_KEY, keys.as_str())))?;
+        Ok(changes)
     }
 }
 

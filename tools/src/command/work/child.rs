@@ -15,6 +15,7 @@ use super::collecting::{LABELS, OUTPUTS};
 use super::guard::Guard;
 use super::running::{End, Output, Running};
 use super::scratch::Scratch;
+use crate::details;
 
 /// `EX_DATAERR` of sysexits.h.
 const REJECTED: i32 = 65;
@@ -64,11 +65,17 @@ impl Task<'_> {
         let environment = [
             ("HELIO_IMAGE_PATH", head.details.path().unwrap_or(&head.name).replace('\0', "\u{fffd}")),
             ("HELIO_IMAGE_SENDER", head.sender.clone()),
-            ("HELIO_IMAGE_ORIGIN", head.details.origin().unwrap_or(&head.sender).to_owned()),
+            ("HELIO_IMAGE_ORIGIN", self.job.first_sender().to_owned()),
             ("HELIO_IMAGE_LABELS", Value::from(labels).to_string()),
             ("HELIO_IMAGE_TYPE", head.details.content_type().unwrap_or_default().to_owned()),
             ("HELIO_IMAGE_ID", head.image.to_string()),
             ("HELIO_IMAGE_ATTEMPT", self.job.attempt.to_string()),
+            ("HELIO_IMAGE_NAME", head.name.replace('\0', "\u{fffd}")),
+            ("HELIO_IMAGE_MODIFIED", details::modified(&head.details).unwrap_or_default()),
+            ("HELIO_IMAGE_PLACE", head.seq.to_string()),
+            ("HELIO_IMAGE_BYTES", head.fingerprint.length.to_string()),
+            ("HELIO_IMAGE_CHECKSUM", format!("{:016x}", head.fingerprint.checksum)),
+            ("HELIO_IMAGE_ACCEPTED_MS", self.job.accepted_ms().to_string()),
         ];
         let mut command = Command::new(&self.command[0]);
         command.args(self.command[1..].iter().map(|argument| with_file(argument, self.input))).envs(environment);

@@ -35,8 +35,7 @@ pub struct Unusable {
 pub fn outcome(arguments: &WorkArguments, scratch: &Scratch, printed: Option<FileSource>) -> Result<Outcome, Unusable> {
     let refused = |summary| Err(Unusable { summary, detail: None });
     let because = |summary| move |detail| Unusable { summary, detail: Some(detail) };
-    let mut changes = Changes::default();
-    changes.labels.extend(arguments.labels.iter().cloned());
+    let mut changes = arguments.changes().expect("they were checked at the start");
     let outputs = outputs(&scratch.path(OUTPUTS), &changes).map_err(because("HELIO_OUTPUTS cannot be sent"))?;
     if !outputs.is_empty() && !arguments.sends() {
         return refused("the command wrote into HELIO_OUTPUTS, which needs --result-to or --outputs-to");

@@ -1,56 +1,59 @@
 //! What a command says about a result or an output: `KEY=VALUE` lines, or one JSON object.
 
-use std::collections::BTreeMap;
-use std::error::Error;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use client::shell::worker::Changes;
-use client::sidecar::{BYTES_MAX, Sidecar};
+use client::shell::worker::{Changes, REMOVE_KEY};
+use client::sidecar::{BYTES_MAX, labels_of_json};
 use client::text_file;
-use serde_json::value::RawValue;
 
 /// These keys are no labels.
 const NAME: &str = "@name";
 const TYPE: &str = "@type";
 
+type Pairs = Vec<(String, String)>;
+
 /// Adds what this file says, if it exists.
 pub fn read(path: &Path, changes: &mut Changes) -> Result<(), String> {
-    match path.metadata() {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+    let text = match path.metadata() {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         // Opening a pipe would wait for ever.
-        Ok(found) if !found.is_file() => Err("it is not a regular file".to_owned()),
-        _ => parse(&text_file::read_at_most(path, BYTES_MAX).map_err(|error| error.to_string())?, changes),
-    }
-}
-
-fn parse(text: &str, changes: &mut Changes) -> Result<(), String> {
-    if text.trim_start().starts_with('{') {
-        return parse_json(text, changes).map_err(|error| error.to_string());
-    }
-    for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
-        let (key, value) = line.split_once('=').ok_or_else(|| format!("line {number} has no '='"))?;
-        add(key.trim(), value.trim().to_owned(), changes);
-    }
-    Ok(())
-}
-
-fn parse_json(text: &str, changes: &mut Changes) -> Result<(), Box<dyn Error>> {
-    let mut members: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
-    for key in [NAME, TYPE] {
-        if let Some(value) = members.remove(key) {
-            add(key, serde_json::from_str(value.get())?, changes);
+        Ok(found) if !found.is_file() => return Err("it is not a regular file".to_owned()),
+        _ => text_file::read_at_most(path, BYTES_MAX).map_err(|error| error.to_string())?,
+    };
+    let pairs = if text.trim_start().starts_with(['{', '[']) { pairs_of_json(&text) } else { pairs_of_lines(&text) }?;
+    let mut labels = Vec::new();
+    for (key, value) in &pairs {
+        match key.as_str() {
+            NAME => changes.name = Some(value.clone()),
+            TYPE => changes.content_type = Some(value.clone()),
+            key => labels.push((key, value.as_str())),
         }
     }
-    let rest = Sidecar::read(serde_json::to_string(&members)?.as_bytes())?;
-    rest.description().details().labels().for_each(|(key, value)| changes.set_label(key, value));
-    Ok(())
+    changes.add_labels(labels).map_err(|error| error.to_string())
 }
 
-fn add(key: &str, value: String, changes: &mut Changes) {
-    match key {
-        NAME => changes.name = Some(value),
-        TYPE => changes.content_type = Some(value),
-        _ => changes.set_label(key, value),
+fn pairs_of_lines(text: &str) -> Result<Pairs, String> {
+    let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
+    let pair_of = |(number, line): (u32, &str)| {
+        let (key, value) = line.split_once('=').ok_or_else(|| format!("line {number} has no '='"))?;
+        Ok((key.trim().to_owned(), value.trim().to_owned()))
+    };
+    lines.map(pair_of).collect()
+}
+
+fn pairs_of_json(text: &str) -> Result<Pairs, String> {
+    let mut pairs = Pairs::new();
+    for (key, value) in labels_of_json(text).map_err(|error| error.to_string())? {
+        match key.as_str() {
+            NAME | TYPE if value == "null" => return Err(format!("{key} must be a text, not null")),
+            NAME | TYPE => pairs.push((key, value)),
+            REMOVE_KEY => {
+                let removed = serde_json::from_str::<Vec<String>>(&value).unwrap_or_else(|_| vec![value]);
+                pairs.extend(removed.into_iter().map(|label| (key.clone(), label)));
+            }
+            _ => pairs.push((key.replace('@', "_x0040_"), value)),
+        }
     }
+    Ok(pairs)
 }

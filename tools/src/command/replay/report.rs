@@ -1,0 +1,82 @@
+//! What a replay has sent, or would send.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::journal::Places;
+use crate::exit::{Cause, Failure};
+use crate::table::{counted, grouped};
+
+/// Of one replay, or the sum of several.
+#[derive(Default)]
+pub struct Report {
+    pub is_dry: bool,
+    pub to: Vec<String>,
+    /// Those that were planned.
+    pub images: u64,
+    /// Only of a dry run.
+    pub bytes: u64,
+    pub replayed: u64,
+    /// Those of `replayed` that an earlier run has sent.
+    pub earlier: u64,
+    pub skipped: u64,
+    pub missing: BTreeSet<u64>,
+}
+
+impl Report {
+    pub fn add(&mut self, other: Report) {
+        self.to.extend(other.to);
+        self.images += other.images;
+        self.bytes += other.bytes;
+        self.replayed += other.replayed;
+        self.earlier += other.earlier;
+        self.skipped += other.skipped;
+        self.missing.extend(other.missing);
+    }
+
+    /// `name` is that of the source.
+    pub fn print(&self, name: &str) {
+        let to = self.to.join(", ");
+        if self.is_dry {
+            return say!(
+                "{name}: {} ({}) would be replayed to {to}",
+                counted(self.images, "image"),
+                counted(self.bytes, "byte")
+            );
+        }
+        let part = (self.earlier > 0).then(|| format!(", {} of them by an earlier run", grouped(self.earlier)));
+        say!("{name}: {} replayed to {to}{}", counted(self.replayed, "image"), part.unwrap_or_default());
+        let mut runs = Places::default();
+        self.missing.iter().for_each(|place| runs.push(*place));
+        for (first, last) in runs.0 {
+            say!(
+                "missing: {}",
+                if first == last { format!("place {first}") } else { format!("places {first}-{last}") }
+            );
+        }
+    }
+
+    pub fn print_json(&self, name: &str) {
+        let Report { is_dry, to, images, bytes, replayed, earlier, skipped, missing } = self;
+        let line = match is_dry {
+            true => json!({ "name": name, "to": to, "dry_run": true, "images": images, "bytes": bytes }),
+            false => json!({ "name": name, "to": to, "dry_run": false, "images": images, "replayed": replayed,
+                "earlier": earlier, "skipped": skipped, "missing": missing }),
+        };
+        say!("{line}");
+    }
+
+    /// Fails if some images were not replayed.
+    pub fn outcome(&self) -> Result<(), Failure> {
+        let (count, why) = match (self.skipped, self.missing.len() as u64) {
+            (0, 0) => return Ok(()),
+            (0, missing) => (missing, "deleted or lost meanwhile. The replay is finished, so do not repeat it"),
+            (skipped, _) => (
+                skipped,
+                "an earlier run with this key passed over them, since they did not fit then. Use --place for them",
+            ),
+        };
+        Err(Failure::new(Cause::Damaged, format!("{} not replayed: {why}", counted(count, "image"))))
+    }
+}
