@@ -11,7 +11,7 @@ import os
 import tempfile
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Callable, Iterable, Iterator, Mapping, Optional, Union, overload
+from typing import TYPE_CHECKING, Any, Callable, Iterable, Iterator, Optional, Union, overload
 
 from . import _calls, _history, _work
 from ._blocking import Blocking, run
@@ -22,6 +22,7 @@ from ._door import Door
 from ._errors import HeliographError, RejectedError, SupersededError
 from ._history import Delivery, Filter, Retention, Trace
 from ._image import BaseImage
+from ._labels import Labels
 from ._outage import Stop
 from ._outcome import Output, PassOn, Result
 from ._receive import Receiver
@@ -113,7 +114,7 @@ class SendStream:
         path: Union[str, "os.PathLike[str]", None] = None,
         modified: Union[datetime, float, None] = None,
         content_type: Optional[str] = None,
-        labels: Optional[Mapping[str, str]] = None,
+        labels: Optional[Labels] = None,
     ) -> Pending:
         """As `Heliograph.send`, but it copies the image, and waits only while the window is full. It waits for one over 1 MiB."""
         parcel = _calls.Parcel(sender, to, name, key, path, modified, content_type, labels)
@@ -198,8 +199,8 @@ class Heliograph:
         `handle` may also return a `Result`, which adds a name, labels or outputs, or a `PassOn`, which sends the image itself.
 
         For a quick function, up to `prefetch` images are leased at once, and results are committed behind it; 0 turns that off.
-        With `batch`, `handle` gets a list of up to so many images, and returns a list with an outcome or exception for each, or None.
-        A short batch waits `batch_wait` seconds for more. One that fails is tried image by image.
+        With `batch`, `handle` gets a list of up to so many images, and returns an outcome or exception for each, or None: in a
+        list in their order, or as {image: outcome}. A short batch waits `batch_wait` seconds for more. One that fails is tried image by image.
         """
         options = _work.Options(result_to, sender, forever, worker, stop, prefetch, batch, batch_wait)
         image_of = partial(Image, self)
@@ -217,7 +218,7 @@ class Heliograph:
         path: Union[str, "os.PathLike[str]", None] = None,
         modified: Union[datetime, float, None] = None,
         content_type: Optional[str] = None,
-        labels: Optional[Mapping[str, str]] = None,
+        labels: Optional[Labels] = None,
     ) -> Receipt:
         """Sends a file, bytes or an open file, and returns once the image is accepted.
 
@@ -238,7 +239,7 @@ class Heliograph:
             raise
         run(window.close(None))
 
-    def waiting(self, name: str, after: Optional[Image] = None, *, labels: Optional[Mapping[str, str]] = None) -> list[Image]:
+    def waiting(self, name: str, after: Optional[Image] = None, *, labels: Optional[Labels] = None) -> list[Image]:
         """The first images that wait for a receiver, or those that follow an image. They stay.
 
         With `labels`, only images that have all of them. The list is empty only if no such image waits.
@@ -273,6 +274,7 @@ class Heliograph:
         sender: str,
         to: str | Iterable[str],
         key: str | None = None,
+        before_route: str | None = None,
         dry_run: bool = False,
         on_progress: Callable[[Replay], object] | None = None,
         resume: Replay | None = None,
@@ -282,8 +284,10 @@ class Heliograph:
 
         The same call with the same `key` continues the replay, also in another process. Images that are gone when it is their turn
         raise `MissingError` at the end. That includes those lost between two calls if `resume` is the last progress of the first.
+
+        With `before_route`, only what that route's rules now send to the one receiver, and this has not got.
         """
-        replayer = Replayer(self._door, source, Order(sender, to, key, dry_run, wanted), resume)
+        replayer = Replayer(self._door, source, Order(sender, to, key, before_route, dry_run, wanted), resume)
         while progress := run(replayer.step()):
             if on_progress:
                 on_progress(progress)

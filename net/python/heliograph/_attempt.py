@@ -8,6 +8,7 @@ import time
 import traceback
 from collections.abc import Iterator, Sequence
 
+from ._batch import collect_batch
 from ._errors import HeliographError, UnreadError
 from ._floor import Shift
 from ._folders import ReplacedError
@@ -16,7 +17,7 @@ from ._job import Job
 from ._lease import SINGLED_OUT, Ending
 from ._log import LOG, summary_of, traced, warn
 from ._outage import Outages
-from ._outcome import Part, collect, collect_batch, parts_of
+from ._outcome import Part, collect, parts_of
 
 
 class Attempts:

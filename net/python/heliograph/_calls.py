@@ -10,9 +10,10 @@ from datetime import datetime
 from typing import Any, BinaryIO, NamedTuple, Union
 from urllib.parse import quote, urlencode
 
-from ._details import Details, label_pairs, ns_of, text_of, type_of
+from ._details import Details, ns_of, text_of, type_of
 from ._door import Door
 from ._image import AnyImage, BaseImage, ImageOf, proof_of
+from ._labels import Labels, label_pairs
 from ._reads import Reads, inbox_path
 from ._runtime import Body, Runtime
 from ._source import picture_of
@@ -45,7 +46,7 @@ class Parcel(NamedTuple):
     path: str | os.PathLike[str] | None
     modified: datetime | float | None
     content_type: str | None
-    labels: Mapping[str, str] | None
+    labels: Labels | None
 
 
 async def register(door: Door, name: str) -> None:
@@ -82,7 +83,7 @@ def receipt_of(answer: Mapping[str, Any]) -> Receipt:
 
 
 async def waiting(
-    door: Door, image_of: ImageOf[AnyImage], name: str, after: BaseImage | None, labels: Mapping[str, str] | None = None
+    door: Door, image_of: ImageOf[AnyImage], name: str, after: BaseImage | None, labels: Labels | None = None
 ) -> list[AnyImage]:
     wanted = urlencode(label_pairs(labels))
     start = f"?inbox={after.inbox}&after={after.place}{proof_of(after)}" if after else ""

@@ -5,9 +5,10 @@ from __future__ import annotations
 import mimetypes
 import os
 import re
-from collections.abc import Mapping
 from datetime import datetime, timedelta, timezone
 from urllib.parse import urlencode
+
+from ._labels import Labels, label_pairs
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _SECOND_NS = 10**9
@@ -18,9 +19,7 @@ _SECONDS_MIN, _SECONDS_MAX = -62_135_596_800, 253_402_300_799
 class Details:
     """What is sent with a picture, beside its name."""
 
-    def __init__(
-        self, path: str | None, modified_ns: int | None, content_type: str | None, labels: Mapping[str, str] | None
-    ) -> None:
+    def __init__(self, path: str | None, modified_ns: int | None, content_type: str | None, labels: Labels | None) -> None:
         given = {
             "path": None if path is None else text_of(path),
             "modified": None if modified_ns is None else moment_of(modified_ns),
@@ -31,14 +30,6 @@ class Details:
         self.query = urlencode(pairs + label_pairs(labels))
         #: The picture must not be sent without them.
         self.is_demanded = path is not None or bool(labels)
-
-
-def label_pairs(labels: Mapping[str, str] | None) -> list[tuple[str, str]]:
-    """Labels as parameters of a query."""
-    for key in labels or {}:
-        if "=" in key:
-            raise ValueError(f"{key!r} is not the key of a label: use letters, digits, '.', '_' and '-'")
-    return [("label", f"{key}={value}") for key, value in (labels or {}).items()]
 
 
 def text_of(name: str) -> str:

@@ -9,10 +9,11 @@ from typing import Any, Generic, TypedDict
 from urllib.parse import quote, urlencode
 
 from ._calls import Receipt, names_of
-from ._details import label_pairs, moment_of, ns_of
+from ._details import moment_of, ns_of
 from ._door import Door, Retries
 from ._errors import HeliographError
 from ._image import AnyImage, BaseImage, ImageOf, proof_of
+from ._labels import Labels, label_pairs
 from ._reads import Reads, inbox_path
 from ._runtime import Body
 
@@ -33,7 +34,7 @@ class Filter(TypedDict, total=False):
     path: str | None
     #: Such as "image/png" or "image/*".
     content_type: str | None
-    labels: Mapping[str, str] | None
+    labels: Labels | None
     #: Some of "waiting", "leased", "failed" and "received".
     state: str | Iterable[str] | None
 

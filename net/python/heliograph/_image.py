@@ -33,6 +33,7 @@ class BaseImage:
     _prefetched: builtins.bytes | None = None
     #: For a copy that an earlier release has pickled.
     _proof = ""
+    image_id: str | None = None
 
     def __init__(self, helio: Client, page: Mapping[str, Any], facts: Mapping[str, Any], reads: Reads | None = None) -> None:
         self._door = helio._door
@@ -47,6 +48,8 @@ class BaseImage:
         self._progress = Progress()
         #: Its place in the inbox.
         self.place: int = facts["place"]
+        #: As in its receipt, and in the label `input` of its results. None if the gateway is too old to tell it.
+        self.image_id = facts.get("id")
         #: Who sent it.
         self.sender: str = facts["from"]
         #: Its first sender, if it comes from a worker or a replay.
@@ -83,6 +86,11 @@ class BaseImage:
     def id(self) -> str:
         """The same when the image comes again. No other image has it."""
         return f"{self.inbox}-{self.place}"
+
+    @property
+    def first_sender(self) -> str:
+        """Its origin, or else its sender."""
+        return self.origin or self.sender
 
     @property
     def safe_name(self) -> str:

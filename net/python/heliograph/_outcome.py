@@ -6,17 +6,16 @@ Outcomes copy all that they are given: the function may use it again for the nex
 from __future__ import annotations
 
 import io
-import numbers
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from itertools import islice
 from typing import NamedTuple
 from urllib.parse import urlencode
 
 from ._calls import names_of
-from ._details import label_pairs
 from ._handler import Handler
+from ._labels import Labels, label_pairs, removal_pairs
 from ._source import BYTES, IMAGE_BYTES_MAX
 
 _OUTPUTS_MAX = 10_000
@@ -30,13 +29,16 @@ class Output:
 
     data: bytes | bytearray | memoryview
     name: str | None = None
-    labels: Mapping[str, str | float | bool] | None = None
+    labels: Labels | None = None
     content_type: str | None = None
     to: str | Iterable[str] | None = None
+    #: Keys of inherited labels that it leaves out.
+    remove_labels: str | Iterable[str] = ()
 
     def __post_init__(self) -> None:
         self.data = _bytes_of(self.data, "an output")
         self.labels = _copy_of(self.labels)
+        self.remove_labels = _keys_of(self.remove_labels)
         if isinstance(self.to, Iterable) and not isinstance(self.to, str):
             self.to = list(self.to)
 
@@ -47,13 +49,16 @@ class Result:
 
     data: bytes | bytearray | memoryview
     name: str | None = None
-    labels: Mapping[str, str | float | bool] | None = None
+    labels: Labels | None = None
     content_type: str | None = None
     outputs: Iterable[Output] = ()
+    #: Keys of inherited labels that it leaves out.
+    remove_labels: str | Iterable[str] = ()
 
     def __post_init__(self) -> None:
         self.data = bytes(self.data) if isinstance(self.data, BYTES) else self.data
         self.labels = _copy_of(self.labels)
+        self.remove_labels = _keys_of(self.remove_labels)
         self.outputs = _list_of(self.outputs)
 
 
@@ -61,12 +66,15 @@ class Result:
 class PassOn:
     """The input is its own result, and is not uploaded. `labels` replace those with the same key."""
 
-    labels: Mapping[str, str | float | bool] | None = None
+    labels: Labels | None = None
     name: str | None = None
     outputs: Iterable[Output] = ()
+    #: Keys of inherited labels that it leaves out.
+    remove_labels: str | Iterable[str] = ()
 
     def __post_init__(self) -> None:
         self.labels = _copy_of(self.labels)
+        self.remove_labels = _keys_of(self.remove_labels)
         self.outputs = _list_of(self.outputs)
 
 
@@ -106,30 +114,6 @@ async def collect(handler: Handler, image: object, has_receivers: bool) -> objec
     return pieces.getvalue() if has_yielded else value
 
 
-async def collect_batch(handler: Handler, images: list[object]) -> Sequence[object]:
-    """What the function returns for each image."""
-
-    def refuse(_: object) -> None:
-        raise TypeError("a function for batches returns a list, and yields nothing")
-
-    given = images.copy()
-    values = await handler.run(given, refuse)
-    if values is None:
-        return [None] * len(images)
-    if not isinstance(values, (list, tuple)):
-        raise TypeError(f"a function for batches returns a list or None, not {type(values).__name__}")
-    if len(values) != len(images):
-        raise ValueError(f"the function returned {len(values)} outcomes for {len(images)} images: return one for each")
-    # Nobody could tell which result belongs to which image.
-    if given is not values and any(found is not image for found, image in zip(given, images)):
-        raise ValueError("the function changed its list of images: keep their order")
-    owners = [memoryview(value).obj for value in values if isinstance(value, BYTES)]
-    buffers = [id(owner) for owner in owners if not isinstance(owner, bytes)]
-    if len(set(buffers)) < len(buffers):
-        raise ValueError("the function returned one buffer for several images: return bytes(buffer)")
-    return values
-
-
 def parts_of(value: object) -> list[Part]:
     """The outputs, and then the result. Empty if there is no result."""
     if value is None:
@@ -137,9 +121,9 @@ def parts_of(value: object) -> list[Part]:
     if isinstance(value, BYTES):
         value = Result(value)
     if isinstance(value, Result):
-        last = Part("result", _bytes_of(value.data, "the result"), _query_of(value.name, value.labels, value.content_type))
+        last = Part("result", _bytes_of(value.data, "the result"), _query_of(value, value.content_type))
     elif isinstance(value, PassOn):
-        last = Part("forward", None, _query_of(value.name, value.labels, None))
+        last = Part("forward", None, _query_of(value, None))
     else:
         raise TypeError(f"a worker's function returns a Result, a PassOn, bytes or None, not {type(value).__name__}")
     if last.query:
@@ -153,13 +137,23 @@ def _part_of(output: object, number: int) -> Part:
         raise TypeError(f"output {number} has the type {type(output).__name__}: write Output(data)")
     if number > _OUTPUTS_MAX:
         raise ValueError(f"an image has at most {_OUTPUTS_MAX} outputs")
-    query = _query_of(output.name, output.labels, output.content_type)
+    query = _query_of(output, output.content_type)
     to = None if output.to is None else names_of(output.to)
     return Part(f"outputs/{number}", bytes(output.data), query, to)
 
 
-def _copy_of(labels: Mapping[str, str | float | bool] | None) -> Mapping[str, str | float | bool] | None:
-    return dict(labels) if isinstance(labels, Mapping) else labels
+def _copy_of(labels: Labels | None) -> Labels | None:
+    return {key: _frozen(value) for key, value in labels.items()} if isinstance(labels, Mapping) else labels
+
+
+def _frozen(value: object) -> object:
+    if isinstance(value, (list, tuple)):
+        return [_frozen(member) for member in value]
+    return _copy_of(value) if isinstance(value, Mapping) else value
+
+
+def _keys_of(keys: str | Iterable[str]) -> list[str]:
+    return [keys] if isinstance(keys, str) else list(keys)
 
 
 def _list_of(outputs: Iterable[Output]) -> list[Output]:
@@ -175,29 +169,23 @@ def _bytes_of(data: object, what: str) -> bytes:
     return copy
 
 
-def _query_of(name: str | None, labels: Mapping[str, object] | None, content_type: str | None) -> str:
+def _query_of(outcome: Result | PassOn | Output, content_type: str | None) -> str:
     """Refuses the usual mistakes before any output is sent. The gateway checks the rest."""
+    name = outcome.name
+    labels = outcome.labels
     pairs = [(key, text) for key, text in (("file_name", name), ("content_type", content_type)) if text is not None]
     if not all(isinstance(text, str) for _, text in pairs) or not isinstance(labels or {}, Mapping):
         raise TypeError("`name` and `content_type` are texts, and `labels` is a dict: pass them by keyword")
     if name is not None and (name in ("", ".", "..") or "/" in name):
         raise ValueError(f"the name {name!r} must be a file name, without a folder")
-    query = urlencode(pairs + label_pairs({key: _text_of(key, value) for key, value in (labels or {}).items()}))
+    for key in [*(labels or {}), *outcome.remove_labels]:
+        if not isinstance(key, str) or not re.fullmatch(r"[A-Za-z0-9._-]+", key):
+            raise ValueError(f"{key!r} is not the key of a label: use a text of letters, digits, '.', '_' and '-'")
+    query = urlencode(pairs + label_pairs(labels, _refuse) + removal_pairs(outcome.remove_labels))
     if len(query) > _QUERY_BYTES_MAX:
-        raise ValueError("the name or the labels are too long: a name has at most 255 bytes, and all labels 2 KiB")
+        raise ValueError("the name or the labels are too long: a name has at most 255 bytes, and the labels that a worker adds 2 KiB")
     return query
 
 
-def _text_of(key: str, value: object) -> str:
-    if not isinstance(key, str) or not re.fullmatch(r"[A-Za-z0-9._-]+", key):
-        raise ValueError(f"{key!r} is not the key of a label: use a text of letters, digits, '.', '_' and '-'")
-    # NumPy's booleans and a tensor's single values are no `Number`.
-    if not isinstance(value, (str, numbers.Number)) and hasattr(value, "item"):
-        value = value.item()
-    if isinstance(value, bool):
-        return "true" if value else "false"
-    if isinstance(value, str):
-        return str.__str__(value)  # Of an enum, its value.
-    if isinstance(value, numbers.Number):
-        return str(value)
-    raise TypeError(f"the label {key!r} must be a text, a number or a boolean, not {type(value).__name__}")
+def _refuse(value: object) -> str:
+    raise TypeError(f"must be a text, a number, a boolean, None, a list or a dict, not {type(value).__name__}")

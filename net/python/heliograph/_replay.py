@@ -49,6 +49,7 @@ class Order(NamedTuple):
     sender: str
     to: str | Iterable[str]
     key: str | None
+    before_route: str | None
     dry_run: bool
     wanted: Filter
 
@@ -65,6 +66,8 @@ class Replayer:
         self._places: list[int] | None = None
         self._progress = resume or Replay()
         pairs = [("from", order.sender), ("to", names_of(order.to)), ("dry_run", "true" if order.dry_run else "false")]
+        if order.before_route is not None:
+            pairs.append(("before_route", order.before_route))
         if not isinstance(source, str):
             images = list(source)
             if not images:

@@ -6,7 +6,7 @@ import contextlib
 import inspect
 import os
 import tempfile
-from collections.abc import AsyncIterable, AsyncIterator, Callable, Coroutine, Iterable, Mapping
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Coroutine, Iterable
 from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, Union, overload
@@ -20,6 +20,7 @@ from ._door import Door
 from ._errors import HeliographError
 from ._history import Filter, Retention, Trace
 from ._image import BaseImage
+from ._labels import Labels
 from ._outage import Stop
 from ._receive import Receiver
 from ._replay import Order, Replay, Replayer
@@ -102,7 +103,7 @@ class AsyncSendStream:
         path: str | os.PathLike[str] | None = None,
         modified: datetime | float | None = None,
         content_type: str | None = None,
-        labels: Mapping[str, str] | None = None,
+        labels: Labels | None = None,
     ) -> AsyncPending:
         """As `AsyncHeliograph.send`, but it copies the image, and waits only while the window is full. It waits for one over 1 MiB."""
         parcel = _calls.Parcel(sender, to, name, key, path, modified, content_type, labels)
@@ -211,7 +212,7 @@ class AsyncHeliograph:
         path: str | os.PathLike[str] | None = None,
         modified: datetime | float | None = None,
         content_type: str | None = None,
-        labels: Mapping[str, str] | None = None,
+        labels: Labels | None = None,
     ) -> Receipt:
         """As `Heliograph.send`. It also takes an async file, such as FastAPI's `UploadFile`, and an async iterable of bytes.
 
@@ -232,7 +233,7 @@ class AsyncHeliograph:
             raise
         await window.close(None)
 
-    async def waiting(self, name: str, after: AsyncImage | None = None, *, labels: Mapping[str, str] | None = None) -> list[AsyncImage]:
+    async def waiting(self, name: str, after: AsyncImage | None = None, *, labels: Labels | None = None) -> list[AsyncImage]:
         """The first images that wait for a receiver, or those that follow an image. They stay.
 
         With `labels`, only images that have all of them. The list is empty only if no such image waits.
@@ -263,13 +264,14 @@ class AsyncHeliograph:
         sender: str,
         to: str | Iterable[str],
         key: str | None = None,
+        before_route: str | None = None,
         dry_run: bool = False,
         on_progress: Callable[[Replay], object] | None = None,
         resume: Replay | None = None,
         **wanted: Unpack[Filter],
     ) -> Replay:
         """As `Heliograph.replay`. `on_progress` may be a coroutine function."""
-        replayer = Replayer(self._door, source, Order(sender, to, key, dry_run, wanted), resume)
+        replayer = Replayer(self._door, source, Order(sender, to, key, before_route, dry_run, wanted), resume)
         while progress := await replayer.step():
             if on_progress and inspect.isawaitable(reporting := on_progress(progress)):
                 await reporting

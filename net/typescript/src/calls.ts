@@ -93,8 +93,9 @@ export class Calls {
       return this.#hasReceivers || value === undefined ? partsOf(value) : undefined;
     };
     if (!this.#pace.batch) return Promise.allSettled([partsFrom(() => (handle as ImageHandler)(images[0]!))]);
-    // A list that was sorted in place would give each image the result of another.
-    return collectEach((handle as BatchHandler)(Object.freeze(images)), images.length, signal, (member) => partsFrom(() => member));
+    // A list that was sorted in place would give each image the result of another. One image has no other.
+    const given = images.length > 1 ? Object.freeze(images) : [...images];
+    return collectEach((handle as BatchHandler)(given), images, signal, (member) => partsFrom(() => member));
   }
 
   async #judge({ input, image, reading }: Job, outcome: Outcome): Promise<Verdict> {

@@ -1,12 +1,10 @@
 // The path, time, content type and labels of an image, as a gateway takes them.
 
+import { type LabelValues, labelQuery } from "./labels.js";
 import type { Picture } from "./source.js";
 
 /** The years 1 to 9999, which RFC 3339 can write. A gateway reports that it leaves such a time out. */
 const [MS_MIN, MS_MAX] = [-62_135_596_800_000, 253_402_300_799_000];
-
-/** Keys and their values. */
-export type Labels = Readonly<Record<string, string>> | ReadonlyMap<string, string>;
 
 /** What is sent with a picture, beside its name. */
 export interface Details {
@@ -17,7 +15,7 @@ export interface Details {
   /** Otherwise a `Blob` tells it. */
   contentType?: string;
   /** Up to 32, and 2 KiB in all. */
-  labels?: Labels;
+  labels?: LabelValues;
 }
 
 /** The details as parameters of a query, each with its `&`, and whether the picture must not be sent without them. */
@@ -28,13 +26,4 @@ export function described(picture: Picture, details: Details): { query: string; 
   const query = given.map(([name, text]) => (text === undefined ? "" : `&${new URLSearchParams({ [name]: text })}`));
   const labels = labelQuery(details.labels);
   return { query: query.join("") + labels, isDemanded: path !== undefined || labels !== "" };
-}
-
-/** Labels as parameters of a query, each with its `&`. */
-export function labelQuery(labels: Labels = {}): string {
-  const pairs: [string, string][] = labels instanceof Map ? [...labels] : Object.entries(labels);
-  const wrong = pairs.find(([key]) => key.includes("="));
-  if (wrong) throw new TypeError(`${JSON.stringify(wrong[0])} is not the key of a label: use letters, digits, '.', '_' and '-'`);
-  // Unlike `URLSearchParams`, this refuses half a character instead of replacing it.
-  return pairs.map(([key, value]) => `&label=${encodeURIComponent(`${key}=${value}`)}`).join("");
 }

@@ -1,6 +1,6 @@
 // The requests about history: retaining, finding, tracing and deleting.
 
-import { type Labels, labelQuery } from "./details.js";
+import { type LabelValues, labelQuery } from "./labels.js";
 import type { Asking, Door } from "./door.js";
 import { HeliographError, ours } from "./errors.js";
 import { proofQuery, proofs } from "./proof.js";
@@ -23,7 +23,7 @@ export interface Filter {
   path?: string;
   /** Such as `image/png` or `image/*`. */
   contentType?: string;
-  labels?: Labels;
+  labels?: LabelValues;
   state?: State | State[];
 }
 

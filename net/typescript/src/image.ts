@@ -23,6 +23,7 @@ export const filtered = new WeakSet<Image>();
 /** An image as the gateway describes it. */
 export interface Facts {
   place: number;
+  id?: string;
   proof?: string;
   from: string;
   name: string;
@@ -58,10 +59,14 @@ export class Image {
   readonly inbox: string;
   /** Its place in the inbox. */
   readonly place: number;
+  /** As in its receipt, and in the label `input` of its results. Missing if the gateway is too old to tell it. */
+  readonly imageId: string | undefined;
   /** Who sent it. */
   readonly from: string;
   /** Its first sender, if it comes from a worker or a replay. */
   readonly origin: string | undefined;
+  /** Its origin, or else its sender. */
+  readonly firstSender: string;
   /** Only from `find`. */
   readonly state: State | undefined;
   /** The sender's file name: a hint. Use `safeName` for files. */
@@ -104,6 +109,8 @@ export class Image {
     this.place = facts.place;
     this.from = facts.from;
     this.origin = facts.origin ?? undefined;
+    this.firstSender = facts.origin ?? facts.from;
+    this.imageId = facts.id;
     this.state = facts.state;
     this.name = facts.name;
     this.path = facts.path ?? undefined;

@@ -6,7 +6,8 @@
 import { Bundles } from "./bundles.js";
 import type { BatchHandler, ImageHandler } from "./calls.js";
 import { Claim } from "./claim.js";
-import { type Details, type Labels, labelQuery } from "./details.js";
+import type { Details } from "./details.js";
+import { type LabelValue, type LabelValues, type Labels, labelQuery } from "./labels.js";
 import { Door } from "./door.js";
 import { HeliographError } from "./errors.js";
 import { finish, isUncalled } from "./handler.js";
@@ -30,7 +31,7 @@ export { Image } from "./image.js";
 export { Output, type OutputOptions, PassOn, type PassOnOptions, Result, type ResultOptions } from "./outcome.js";
 export type { Pending } from "./pending.js";
 export { MissingError } from "./replay.js";
-export type { BatchWorking, Details, Labels, Receipt, Replay, Replaying, Rules, SendStream, Sending, Source, Working };
+export type { BatchWorking, Details, LabelValue, LabelValues, Labels, Receipt, Replay, Replaying, Rules, SendStream, Sending, Source, Working };
 
 /** Images are acknowledged together, but none waits for longer than this. */
 const ACKNOWLEDGE_MS = 500;
@@ -46,7 +47,7 @@ export interface Options {
 
 export interface Listing {
   /** Only images that have all these labels. */
-  labels?: Labels;
+  labels?: LabelValues;
 }
 
 export interface Receiving {

@@ -1,7 +1,7 @@
 // What a worker's function gives, and which requests that takes. The gateway adds what is inherited from the input.
 
-import { labelQuery } from "./details.js";
 import { finish, finishOne } from "./handler.js";
+import { type LabelValues, isPlain, labelQuery } from "./labels.js";
 
 /** No cluster takes a larger image. */
 const RESULT_BYTES_MAX = 1 << 30;
@@ -13,7 +13,9 @@ const QUERY_BYTES_MAX = 8 << 10;
 interface Changes {
   name?: string;
   /** They replace inherited labels with the same key. */
-  labels?: Readonly<Record<string, string | number | boolean>> | ReadonlyMap<string, string | number | boolean>;
+  labels?: LabelValues;
+  /** Keys of inherited labels that it leaves out. */
+  removeLabels?: string | readonly string[];
 }
 
 export interface OutputOptions extends Changes {
@@ -38,7 +40,7 @@ export class Output {
 
   constructor(data: Uint8Array, options: OutputOptions = {}) {
     this.data = bytesOf(data, "an output");
-    this.options = optionsOf(options, ["name", "labels", "contentType", "to"]);
+    this.options = optionsOf(options, ["name", "labels", "contentType", "to", "removeLabels"]);
   }
 }
 
@@ -49,7 +51,7 @@ export class Result {
 
   constructor(data: Uint8Array, options: ResultOptions = {}) {
     this.data = bytesOf(data, "the result");
-    this.options = optionsOf(options, ["name", "labels", "contentType", "outputs"]);
+    this.options = optionsOf(options, ["name", "labels", "contentType", "outputs", "removeLabels"]);
   }
 }
 
@@ -58,7 +60,7 @@ export class PassOn {
   readonly options: PassOnOptions;
 
   constructor(options: PassOnOptions = {}) {
-    this.options = optionsOf(options, ["name", "labels", "outputs"]);
+    this.options = optionsOf(options, ["name", "labels", "outputs", "removeLabels"]);
   }
 }
 
@@ -97,17 +99,26 @@ export async function collect(run: () => unknown, signal: AbortSignal, hasReceiv
   return new Uint8Array(await new Blob(pieces as BlobPart[]).arrayBuffer());
 }
 
-/** The outcomes in what a function has returned for `count` images. Each member of its list ends or fails by itself. */
+/** The outcomes in the array or `Map` that a function has returned for these images. Each ends or fails by itself. */
 export async function collectEach<T>(
   returned: unknown,
-  count: number,
+  images: readonly unknown[],
   signal: AbortSignal,
   outcomeOf: (member: unknown) => Promise<T>,
 ): Promise<PromiseSettledResult<T>[]> {
+  const count = images.length;
   const refuse = (): never => {
-    throw new TypeError(`the function must return an array of length ${count}, with one outcome for each image, or nothing`);
+    throw new TypeError(`the function must return an array of length ${count} or a Map, with one outcome for each image, or nothing`);
   };
-  const list = (await finishOne(returned, { onYield: refuse, signal })) ?? new Array<undefined>(count);
+  let list = (await finishOne(returned, { onYield: refuse, signal })) ?? new Array<undefined>(count);
+  if (list instanceof Map) {
+    const byImage: Map<unknown, unknown> = list;
+    if (byImage.size !== count || !images.every((image) => byImage.has(image))) {
+      await Promise.allSettled(byImage.values());
+      return refuse();
+    }
+    list = images.map((image) => byImage.get(image));
+  }
   if (!Array.isArray(list)) return refuse();
   const outcomes = await Promise.allSettled(Array.from(list, outcomeOf));
   if (outcomes.length !== count) return refuse();
@@ -154,17 +165,19 @@ function bytesOf(data: unknown, what: string): Uint8Array {
 }
 
 /** Refuses the usual mistakes before any output is sent. The gateway checks the rest. */
-function queryOf({ name, contentType, labels = {} }: ResultOptions): string {
+function queryOf({ name, contentType, labels = {}, removeLabels = [] }: ResultOptions): string {
   if (!(labels instanceof Map) && !isRecord(labels)) throw new TypeError("`labels` is an object or a Map: await promises first");
-  const pairs: [string, unknown][] = labels instanceof Map ? [...labels] : Object.entries(labels);
-  const wrong = pairs.find(([key]) => !/^[\w.-]+$/.test(key));
-  if (wrong) throw new TypeError(`${JSON.stringify(wrong[0])} is not the key of a label: use letters, digits, '.', '_' and '-'`);
+  const removed = [removeLabels].flat();
+  const keys: string[] = labels instanceof Map ? [...labels.keys()] : Object.keys(labels);
+  const wrong = [...keys, ...removed].find((key) => !/^[\w.-]+$/.test(key));
+  if (wrong !== undefined) throw new TypeError(`${JSON.stringify(wrong)} is not the key of a label: use letters, digits, '.', '_' and '-'`);
   if (name !== undefined && /^\.{0,2}$|\//.test(name)) throw new TypeError(`the name ${JSON.stringify(name)} must be a file name, without a folder`);
-  let query = labelQuery(new Map(pairs.map(([key, value]) => [key, textOf(value, `the label ${JSON.stringify(key)}`)])));
+  let query = labelQuery(labels, (value, key) => textOf(value, `the label ${JSON.stringify(key)}`));
+  query += removed.map((key) => labelQuery({ "@remove": key })).join("");
   if (name !== undefined) query += `&file_name=${encodeURIComponent(textOf(name, "the name"))}`;
   if (contentType !== undefined) query += `&content_type=${encodeURIComponent(textOf(contentType, "the content type"))}`;
   if (query.length <= QUERY_BYTES_MAX) return query;
-  throw new RangeError("the name or the labels are too long: a name has at most 255 bytes, and all labels 2 KiB");
+  throw new RangeError("the name or the labels are too long: a name has at most 255 bytes, and the labels that a worker adds 2 KiB");
 }
 
 function textOf(value: unknown, what: string): string {
@@ -179,11 +192,17 @@ function optionsOf<Options extends OutputOptions & PassOnOptions>(options: Optio
   if (unknown !== undefined) throw new TypeError(`there is no option \`${unknown}\`: use { ${known.join(", ")} }`);
   const copies = known.filter((name) => name in options).map((name) => [name, options[name as keyof Options]]);
   const copy = Object.fromEntries(copies) as Options;
-  if (copy.labels instanceof Map) copy.labels = new Map(copy.labels);
-  else if (copy.labels && isRecord(copy.labels)) copy.labels = { ...copy.labels };
+  if (copy.labels instanceof Map) copy.labels = new Map([...copy.labels].map(([key, value]) => [key, copyOf(value)]));
+  else if (copy.labels && isRecord(copy.labels)) copy.labels = copyOf({ ...copy.labels });
+  if (copy.removeLabels != null) copy.removeLabels = [copy.removeLabels].flat();
   if (Array.isArray(copy.to)) copy.to = [...copy.to];
   if (copy.outputs != null) copy.outputs = listOf(copy.outputs);
   return copy;
+}
+
+function copyOf<T>(value: T): T {
+  if (Array.isArray(value)) return value.map(copyOf) as T;
+  return isPlain(value) ? (Object.fromEntries(Object.entries(value).map(([key, member]) => [key, copyOf(member)])) as T) : value;
 }
 
 /** Runs a generator now, while its variables are still those of this image. One output too many is enough to refuse them. */

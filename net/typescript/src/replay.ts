@@ -10,6 +10,8 @@ export interface Replaying extends Filter {
   to: string | string[];
   /** Needed, except for a dry run. The same call with the same key continues the replay, also in another process. */
   key?: string;
+  /** Only what this route's rules now send to the one receiver, and this has not got. */
+  beforeRoute?: string;
   /** Only count what the filter finds. */
   dryRun?: boolean;
   /** Is awaited after each step. */
@@ -43,12 +45,12 @@ export class MissingError extends HeliographError {
 }
 
 export async function replay(door: Door, source: string | readonly Placed[], replaying: Replaying): Promise<Replay> {
-  const { from, to, key, dryRun, onProgress, resume, signal, ...filter } = replaying;
+  const { from, to, key, beforeRoute, dryRun, onProgress, resume, signal, ...filter } = replaying;
   if (!key && !dryRun) throw new TypeError("a replay needs a `key`: a new one, or an earlier one to continue that replay");
   let progress: Replay = resume ?? { stage: "finding", found: 0, bytes: null, replayed: 0, missing: [], next: null };
   if (Array.isArray(source) && !source.length) return { ...progress, stage: "done" };
   const { name, inbox, places } = selectionOf(source);
-  const path = `${inboxPath(name)}/replay?${query({ from, to, inbox, dry_run: dryRun })}${filterQuery(filter)}`;
+  const path = `${inboxPath(name)}/replay?${query({ from, to, inbox, before_route: beforeRoute, dry_run: dryRun })}${filterQuery(filter)}`;
   const headers = key ? { "Idempotency-Key": key } : undefined;
   while (progress.stage !== "done") {
     const body = new TextEncoder().encode(JSON.stringify({ places, next: progress.next }));
