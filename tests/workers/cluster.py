@@ -1,5 +1,6 @@
 """Nodes in a given shape, on loopback addresses of their own, and their administrator."""
 
+import contextlib
 import http.client
 import json
 import os
@@ -77,8 +78,7 @@ class Cluster:
         members = [f"--member={number}={host}:7400,{host}:7500" for number, host in enumerate(self.hosts, 1)]
         for number, host in enumerate(self.hosts, 1):
             own = [f"--id={number}", *self.shape.flags(f"data-{number}"), f"--http={host}:7480"]
-            if self.shape.keys:
-                own.append(f"--key=heliograph-keys/node-{number}.pem")
+            own.append(f"--key=heliograph-keys/node-{number}.pem" if self.shape.keys else f"--s3={host}:7490")
             command = [self.helio, "node", *own, *members, "--segment-bytes=4M", "--image-bytes-max=1M"]
             with open(self.folder / f"node-{number}.log", "a") as log:
                 self.nodes.append(subprocess.Popen(command, cwd=self.folder, env=self.environment, stdout=log, stderr=log))
@@ -89,10 +89,30 @@ class Cluster:
         while self.nodes:
             self.nodes.pop().wait()
 
+    def attempt(self, *arguments, **environment):
+        """Runs `helio` as the administrator, and returns how it ended."""
+        key = {"HELIO_KEY": "heliograph-keys/admin.pem"} if self.shape.keys else {}
+        options = {"cwd": self.folder, "env": {**self.environment, **key, **environment}, "stdin": subprocess.DEVNULL}
+        return subprocess.run([self.helio, *arguments], **options, capture_output=True, text=True, timeout=TIMEOUT)
+
     def run(self, *arguments):
-        environment = {**self.environment, **({"HELIO_KEY": "heliograph-keys/admin.pem"} if self.shape.keys else {})}
-        ended = subprocess.run([self.helio, *arguments], cwd=self.folder, env=environment, capture_output=True, text=True)
+        """The same for a command that must succeed. Returns its output."""
+        ended = self.attempt(*arguments)
         assert ended.returncode == 0, f"helio {arguments}: {ended.stderr}"
+        return ended.stdout
+
+    def find(self, name, *filters):
+        return [json.loads(line) for line in self.run("find", name, *filters, "--json").splitlines()]
+
+    def exchange(self, method, target, body=None, headers=(), port=7480):
+        """The status and body of one request, whose headers are pairs."""
+        with contextlib.closing(http.client.HTTPConnection(self.hosts[0], port, timeout=TIMEOUT)) as connection:
+            connection.putrequest(method, target)
+            for name, value in [*self.headers.items(), *headers, ("Content-Length", len(body or b""))]:
+                connection.putheader(name, value)
+            connection.endheaders(body)
+            answer = connection.getresponse()
+            return answer.status, answer.read()
 
     def request(self, method, path, body=None, /, **query):
         """The body of the answer, as soon as the cluster is there."""
@@ -101,7 +121,7 @@ class Cluster:
         def attempt():
             connection = http.client.HTTPConnection(self.hosts[0], 7480, timeout=TIMEOUT)
             try:
-                connection.request(method, f"/v1/{path}?{urlencode(query)}", body, headers)
+                connection.request(method, f"/v1/{path}?{urlencode(query, doseq=True)}", body, headers)
                 answer = connection.getresponse()
                 return answer.status not in (429, 503, 504) and (answer.status, answer.read())
             except ConnectionError:

@@ -278,9 +278,8 @@ def label_of_a_worker_does_not_open_a_circle_of_outputs(stage):
     cluster.run("register", other, "--pool", "--attempts=1")
     stage.send("cat")
     equal(work(cluster, stage.pool, "--outputs-to", other), [])
-    # The label may fail the attempt, or be ignored.
-    if not work(cluster, other, "--pass-on", "--result-to", stage.pool, script="echo output_of=camera"):
-        matches(str(work(cluster, stage.pool, "--outputs-to", other)), "would never end")
+    equal(work(cluster, other, "--pass-on", "--result-to", stage.pool, script="echo output_of=camera"), [])
+    matches(str(work(cluster, stage.pool, "--outputs-to", other)), "would never end")
 
 
 @scenario(["command"])
@@ -358,17 +357,14 @@ def replay_crosses_a_link_and_each_cluster_has_its_own_history_and_limits(stage,
     equal(east.images("again")[0]["origin"], "camera")
 
 
-def replay_over_a_link_drops_no_unread_image(stage, west, east):
+def replay_over_a_link_does_not_wait_for_an_inbox_that_drops(stage, west, east):
     [archive] = names(stage, "old")
     west.run("register", archive)
     there = register_there(west, east, "preview", "--max-images=1", "--when-full=drop-oldest")
     send(east, "preview", "live")
     send(west, archive, "old")
-    west.attempt("replay", archive, "--to", there, "--from=operator", "--timeout=2")
-    pause(2)
-    unread = waiting(east, "preview")
-    east.run("register", "preview", "--max-images=0")
-    assert "live" in unread, unread
+    west.run("replay", archive, "--to", there, "--from=operator")
+    becomes(waiting, east, "preview", expected=["old"])
 
 
 def target_in_another_cluster_is_backfilled_once(stage, west, east):
@@ -419,7 +415,7 @@ def outage_of_a_link_holds_no_lease_and_erased_images_do_not_cross_afterwards(st
 LINK_PAIRS = [
     results_and_outputs_cross_a_link_with_all_their_labels_also_sealed,
     replay_crosses_a_link_and_each_cluster_has_its_own_history_and_limits,
-    replay_over_a_link_drops_no_unread_image,
+    replay_over_a_link_does_not_wait_for_an_inbox_that_drops,
     target_in_another_cluster_is_backfilled_once,
     pool_of_the_same_name_in_another_cluster_is_no_circle,
     outage_of_a_link_holds_no_lease_and_erased_images_do_not_cross_afterwards,

@@ -10,6 +10,8 @@ steps, and returns "seen " and the image's bytes.
     empty, huge, number    results that no cluster takes
     label    score=0.9, ok=true and line=4         mislabel       an invalid label
     rename   to TAG.json                           crops          two outputs "crop N of attempt A", with kind=crop
+    told     labels from the image's JSON          unlabel        removes the label line
+    facts    the result is a JSON list of what the image offers
     pass     passes the image on; the command does so with all images, if PASS_ON is set
 
 The environment has ROLE (work or receive), INBOX, RESULTS, JOBS, WORKER (its name), ALWAYS (steps for every image), PATIENCE (the
@@ -17,6 +19,7 @@ timeout of ordinary calls), PREFETCH, SEAL_KEY and REVEAL. SIGTERM makes the pro
 
 With BATCH, and perhaps BATCH_WAIT_MS, the handler takes batches. It appends a line of their tags to $BATCHES, and all their lines to
 $CALLS, before it takes any steps. The errors of fail, ramble and reject are elements of its list. The step "short" leaves one out.
+With TAKING, it takes its list apart: shift (from the front), pop, sort, or keyed (from the back, and returns outcomes by image).
 """
 
 import contextlib

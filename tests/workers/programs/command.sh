@@ -16,6 +16,14 @@ for step in $HELIO_IMAGE_PATH$ALWAYS; do
         empty) exit 0 ;;
         huge) exec head -c 2097152 /dev/zero ;;
         label) printf 'score=0.9\nok=true\nline=4\n' >>"$HELIO_RESULT_LABELS" ;;
+        told) cat "$1" >"$HELIO_RESULT_LABELS" ;;
+        unlabel) echo "@remove=line,absent" >>"$HELIO_RESULT_LABELS" ;;
+        facts)
+            printf '["%s","%s","%s","%s","%s","%s",' "$HELIO_IMAGE_NAME" "$HELIO_IMAGE_PATH" "$HELIO_IMAGE_SENDER" \
+                "$HELIO_IMAGE_ORIGIN" "$HELIO_IMAGE_TYPE" "$HELIO_IMAGE_ID"
+            exec printf '%s,%s,"%s",%s,%s,%s,%s]' "$HELIO_IMAGE_PLACE" "$HELIO_IMAGE_BYTES" "$HELIO_IMAGE_CHECKSUM" \
+                "$HELIO_IMAGE_ACCEPTED_MS" "$HELIO_IMAGE_ATTEMPT" "$(date -d "$HELIO_IMAGE_MODIFIED" +%s)" "$HELIO_IMAGE_LABELS"
+            ;;
         mislabel) echo "no key=x" >>"$HELIO_RESULT_LABELS" ;;
         rename) echo "@name=$tag.json" >>"$HELIO_RESULT_LABELS" ;;
         crops)

@@ -1,6 +1,7 @@
 """What the plain and the asyncio program share: the steps of an image, which stage.py explains, and their options."""
 
 import asyncio
+import json
 import os
 import signal
 import sys
@@ -34,7 +35,20 @@ def must_wait(tag, steps):
     return "hang" in steps or "wait" in steps and not os.path.exists(f"go-{tag}")
 
 
-def conclude(tag, attempt, steps, picture):
+def facts_of(image):
+    told = [image.name, image.path, image.sender, image.first_sender, image.content_type, image.image_id, image.place, image.bytes]
+    return [*told, image.checksum, round(image.accepted * 1000), image.attempt, image.modified_ns // 10**9, image.labels]
+
+
+def emptied(images, way):
+    """Takes a batch's list apart, and returns its images in the order in which they were taken."""
+    if way == "sort":
+        images.sort(key=lambda image: image.name, reverse=True)
+    return [images.pop(-1 if way in ("pop", "keyed") else 0) for _ in range(len(images))]
+
+
+def conclude(tag, image, steps, picture):
+    attempt = image.attempt
     for step in steps:
         if step == "fail":
             raise ValueError("no model")
@@ -53,6 +67,12 @@ def conclude(tag, attempt, steps, picture):
     changes = {}
     if "label" in steps:
         changes["labels"] = {"score": 0.9, "ok": True, "line": "4"}
+    if "told" in steps:
+        changes["labels"] = json.loads(picture)
+    if "unlabel" in steps:
+        changes["remove_labels"] = ["line", "absent"]
+    if "facts" in steps:
+        return json.dumps(facts_of(image)).encode()
     if "mislabel" in steps:
         changes["labels"] = {"no key": "x"}
     if "rename" in steps:

@@ -6,7 +6,7 @@ from os import environ
 from pathlib import Path
 
 from heliograph.aio import AsyncHeliograph
-from steps import ADDRESSES, CLIENT, WORK, begin, conclude, must_wait, note_batch
+from steps import ADDRESSES, CLIENT, WORK, begin, conclude, emptied, must_wait, note_batch
 
 
 async def prepare(image):
@@ -17,11 +17,13 @@ async def handle(image, prepared=None):
     picture, tag, steps = prepared or await prepare(image)
     while must_wait(tag, steps):
         await asyncio.sleep(0.2)
-    return conclude(tag, image.attempt, steps, picture or await image.read())
+    return conclude(tag, image, steps, picture or await image.read())
 
 
 async def handle_batch(images):
     note_batch(images)
+    if "TAKING" in environ:
+        images = emptied(images, environ["TAKING"])
     outcomes = []
     for image, prepared in [(image, await prepare(image)) for image in images]:
         try:
@@ -29,7 +31,7 @@ async def handle_batch(images):
                 outcomes.append(await handle(image, prepared))
         except Exception as error:
             outcomes.append(error)
-    return outcomes
+    return dict(zip(images, outcomes)) if environ.get("TAKING") == "keyed" else outcomes
 
 
 HANDLE = handle_batch if "batch" in WORK else handle

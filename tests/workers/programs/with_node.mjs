@@ -12,6 +12,18 @@ async function begin(image) {
   return { image, picture, tag, steps };
 }
 
+function factsOf(image) {
+  const told = [image.name, image.path, image.from, image.firstSender, image.contentType, image.imageId, image.place, image.length];
+  return [...told, image.checksum, +image.accepted, image.attempt, image.modified / 1000, image.labels];
+}
+
+/** Returns a batch's images in the order in which they were taken from its list. */
+function emptied(images, way) {
+  if (way === "keyed") return images.toReversed();
+  if (way === "sort") images.sort((one, other) => other.name.localeCompare(one.name));
+  return Array.from({ length: images.length }, () => (way === "pop" ? images.pop() : images.shift()));
+}
+
 async function handleSteps({ image, picture, tag, steps }) {
   const changes = {};
   const crop = (number) => new Output(Buffer.from(`crop ${number} of attempt ${image.attempt}`), { labels: { kind: "crop" } });
@@ -28,6 +40,9 @@ async function handleSteps({ image, picture, tag, steps }) {
     if (step === "huge") return new Uint8Array(2 << 20);
     if (step === "number") return 7;
     if (step === "label") changes.labels = { score: 0.9, ok: true, line: "4" };
+    if (step === "told") changes.labels = JSON.parse(Buffer.from(picture));
+    if (step === "unlabel") changes.removeLabels = ["line", "absent"];
+    if (step === "facts") return Buffer.from(JSON.stringify(factsOf(image)));
     if (step === "mislabel") changes.labels = { "no key": "x" };
     if (step === "rename") changes.name = `${tag}.json`;
     if (step === "crops") changes.outputs = [1, 2].map(crop);
@@ -43,6 +58,7 @@ async function handle(image) {
 
 async function handleBatch(images) {
   appendFileSync(env.BATCHES, `${images.map((image) => image.name.split(".")[0]).join(" ")}\n`);
+  if (env.TAKING) images = emptied(images, env.TAKING);
   const jobs = [];
   for (const image of images) jobs.push(await begin(image));
   const outcomes = [];
@@ -50,7 +66,7 @@ async function handleBatch(images) {
     const outcome = await handleSteps(job).catch((error) => error ?? Promise.reject(error));
     if (!job.steps.includes("short")) outcomes.push(outcome);
   }
-  return outcomes;
+  return env.TAKING === "keyed" ? new Map(images.map((image, index) => [image, outcomes[index]])) : outcomes;
 }
 
 async function store(image) {

@@ -7,7 +7,7 @@ from os import environ
 from pathlib import Path
 
 from heliograph import Heliograph
-from steps import ADDRESSES, CLIENT, WORK, begin, conclude, must_wait, note_batch
+from steps import ADDRESSES, CLIENT, WORK, begin, conclude, emptied, must_wait, note_batch
 
 
 def prepare(image):
@@ -18,11 +18,13 @@ def handle(image, prepared=None):
     picture, tag, steps = prepared or prepare(image)
     while must_wait(tag, steps):
         time.sleep(0.2)
-    return conclude(tag, image.attempt, steps, picture or image.read())
+    return conclude(tag, image, steps, picture or image.read())
 
 
 def handle_batch(images):
     note_batch(images)
+    if "TAKING" in environ:
+        images = emptied(images, environ["TAKING"])
     outcomes = []
     for image, prepared in [(image, prepare(image)) for image in images]:
         try:
@@ -30,7 +32,7 @@ def handle_batch(images):
                 outcomes.append(handle(image, prepared))
         except Exception as error:
             outcomes.append(error)
-    return outcomes
+    return dict(zip(images, outcomes)) if environ.get("TAKING") == "keyed" else outcomes
 
 
 HANDLE = handle_batch if "batch" in WORK else handle
