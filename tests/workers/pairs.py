@@ -108,6 +108,7 @@ def erased_image_of_a_running_job_gets_no_result_and_stops_no_worker(stage):
 def receiver_goes_on_if_its_image_is_dropped_before_or_after_it_is_read(stage):
     stage.cluster.request("PUT", f"inboxes/{stage.receiver}/rules", max_images=1, drops_oldest="true")
     stage.send("unread.lazy.wait", to=stage.receiver)
+    stage.allow("--receive", stage.receiver)
     receiver = stage.start_receiver()
     stage.begun("unread")
     for former, name in [("unread", "read.wait"), ("read", "last")]:
