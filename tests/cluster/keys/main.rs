@@ -12,6 +12,7 @@ mod attacks;
 mod capture;
 mod confined;
 mod files;
+mod former_keys;
 mod ground;
 mod history;
 mod lagging;
@@ -33,7 +34,7 @@ fn main() -> ExitCode {
     let is_full = arguments.iter().any(|argument| argument == "--full");
     let only = arguments.iter().position(|argument| argument == "--only").and_then(|at| arguments.get(at + 1));
     type Part = fn(bool) -> Result<String, Problem>;
-    let parts: [(&str, Part, bool); 14] = [
+    let parts: [(&str, Part, bool); 15] = [
         ("admission", admission::run, false),
         ("rights", rights::run, false),
         ("restricted", restricted::run, false),
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
         ("outages", outages::run, false),
         ("confined", confined::run, false),
         ("revocation", revocation::run, false),
+        ("former_keys", former_keys::run, false),
         ("lagging", lagging::run, false),
         ("files", files::run, false),
         ("capture", capture::run, false),

@@ -2,6 +2,7 @@
 
 mod arguments;
 mod client_files;
+mod former_keys;
 mod s3;
 mod twin;
 
@@ -20,6 +21,7 @@ use serde_json::json;
 pub use self::arguments::KeysCommand;
 use self::arguments::{AuthorityStep, KeysClientArguments};
 use self::client_files::{ClientFiles, credentials_path};
+use self::former_keys::Rights;
 use self::twin::twin_of;
 use crate::authority::{Folder, KeysError};
 use crate::command::list::warn_if_outdated;
@@ -194,17 +196,19 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
     } else {
         client.change_cluster(change)?;
     }
-    files.publish()?;
+    let replaced = files.publish()?;
+    let id = short(&grant.key);
     let restriction = if *no_manage { TEXT_OF_RESTRICTION } else { "" };
-    say!("{}: the key of {name}, who {}{restriction}", path.display(), rights(&grant));
+    say!("{}: the key {id} of {name}, who {}{restriction}", path.display(), rights(&grant));
     say!("Copy it to ~/.config/heliograph/key.pem on the client's machine, or name it there in HELIO_KEY.");
     if *s3 {
         let path = credentials_path(&path);
         say!(
-            "{}: its credentials for S3 tools, with the same rights. `helio keys revoke {name}` ends both.",
+            "{}: its credentials for S3 tools, with the same rights. `helio keys revoke {id}` ends both.",
             path.display()
         );
     }
+    former_keys::report(&mut client, nodes, Rights { grant: &grant, is_restricted: *no_manage }, replaced);
     Ok(())
 }
 

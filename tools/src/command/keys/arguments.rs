@@ -129,7 +129,10 @@ To replace the authority, too, because somebody else may have its file, take thr
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Without options, a client may send to everybody under its own name, and receive for that name. In patterns, * stands for any \
-characters. A client may have several keys: make a new one, give it to the client, then revoke the former one.
+characters.
+
+To rotate a key, make it again with the same options, give it to the client, then revoke the former one by its id. \
+The command shows how, and warns if the new key has more rights.
 
 Examples:
   helio keys client camera-1 --send-to gallery

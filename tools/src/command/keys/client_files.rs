@@ -5,10 +5,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use client::{Credentials, text_file};
+use node::keys::key_id;
+use proto::grants::KeyId;
 
-use super::s3;
+use super::{s3, short};
 use crate::exit::{Cause, Failure};
 use crate::key_file::{Content, client_file, trusts_any};
+use crate::moment::{self, now_ms};
 use crate::secret_file::{Draft, file_failure, keep_copy};
 
 /// Files that are written, but do not have their names yet. So the cluster gets no key that cannot be stored.
@@ -28,8 +31,9 @@ impl<'a> ClientFiles<'a> {
         administrator: &'a Credentials,
     ) -> Result<ClientFiles<'a>, Failure> {
         former_key(path)?;
-        let key =
-            Draft::new(path, client_file(name, token, administrator.authorities())).map_err(file_failure(path))?;
+        let comment = format!("Id: {}\nMade: {}\n", short(&key_id(token)), moment::show(now_ms()));
+        let text = comment + &client_file(name, token, administrator.authorities());
+        let key = Draft::new(path, text).map_err(file_failure(path))?;
         Ok(ClientFiles { path, name, administrator, key, credentials: None })
     }
 
@@ -43,21 +47,22 @@ impl<'a> ClientFiles<'a> {
         Ok(())
     }
 
-    pub fn publish(self) -> Result<(), Failure> {
+    /// Returns this client's former key, if the file had one.
+    pub fn publish(self) -> Result<Option<KeyId>, Failure> {
         let ClientFiles { path, name, administrator, key, credentials } = self;
-        let mut is_renewal = false;
+        let mut replaced = None;
         if let Some(key) = key.create().map_err(file_failure(path))? {
             let former = former_key(path)?;
-            is_renewal =
-                former.iter().any(|key| key.name() == Some(name) && trusts_any(key, administrator.authorities()));
-            replace(key, path, former.is_some() && !is_renewal).map_err(file_failure(path))?;
+            let is_own = |key: &&Credentials| key.name() == Some(name) && trusts_any(key, administrator.authorities());
+            replaced = former.as_ref().filter(is_own).map(|key| key_id(key.token()));
+            replace(key, path, former.is_some() && replaced.is_none()).map_err(file_failure(path))?;
         }
         let path = credentials_path(path);
         if let Some(credentials) = credentials.map_or(Ok(None), Draft::create).map_err(file_failure(&path))? {
-            let is_former = is_renewal && text_file::read(&path).is_ok_and(|text| s3::is_only_for(&text, name));
+            let is_former = replaced.is_some() && text_file::read(&path).is_ok_and(|text| s3::is_only_for(&text, name));
             replace(credentials, &path, !is_former).map_err(file_failure(&path))?;
         }
-        Ok(())
+        Ok(replaced)
     }
 }
 

@@ -1,0 +1,52 @@
+//! Making a client's key again names the former keys, the command that ends only them, and the rights that it gains.
+
+use std::fs;
+
+use cluster::{Problem, problem};
+
+use crate::ground::{Ground, HELIO, ensure, ensure_refused, eventually};
+
+const NARROW: &str = "--receive gallery --no-manage --days 30";
+
+pub fn run(_: bool) -> Result<String, Problem> {
+    let ground = Ground::make(&[])?;
+    let (first, said) = make(&ground, NARROW)?;
+    ensure(!said.contains("former"), || format!("the first key: {said}"))?;
+    fs::copy(ground.file("gallery.pem"), ground.file("first.pem")).map_err(problem("copy"))?;
+
+    let (second, said) = make(&ground, NARROW)?;
+    ensure(said.contains(&format!("  helio keys revoke {first}\n")), || format!("no command: {said}"))?;
+    ensure(!said.contains("more rights"), || format!("the same rights: {said}"))?;
+    ground.run("first", "register gallery")?;
+
+    let (third, said) = make(&ground, "")?;
+    let gains = "it may send as gallery; it may send to *; it may change or unregister gallery (no --no-manage); \
+                 it never expires (no --days)\n";
+    ensure(said.contains(gains), || format!("no gains: {said}"))?;
+    let listed = ground.run("admin", "keys list")?;
+    ensure([&first, &second, &third].iter().all(|id| listed.contains(id.as_str())), || listed.clone())?;
+
+    let command = said.lines().find_map(|line| line.strip_prefix("  helio ")).unwrap_or_default();
+    let revoked = ground.run("admin", command)?;
+    ensure(revoked.contains(&first) && revoked.contains(&second) && !revoked.contains(&third), || revoked.clone())?;
+    eventually(|| ensure_refused(ground.run("first", "register gallery"), "revoked"))?;
+    ground.run("gallery", "register gallery")?;
+
+    ground.run("admin", "keys revoke gallery")?;
+    let (_, said) = make(&ground, "")?;
+    ensure(said.contains(&format!("{third} is revoked")) && !said.contains("still work"), || said.clone())?;
+    Ok("former keys were named, and ended alone".to_owned())
+}
+
+/// Makes the key of `gallery`. Returns its id, which the file and the output must have, and all that the command says.
+fn make(ground: &Ground, flags: &str) -> Result<(String, String), Problem> {
+    let mut command = ground.command(HELIO, &ground.file("admin.pem"));
+    command.args(["keys", "client", "gallery"]).args(flags.split_whitespace());
+    let output = command.output().map_err(problem("cannot run helio"))?;
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    ensure(output.status.success(), || said.clone())?;
+    let file = fs::read_to_string(ground.file("gallery.pem")).map_err(problem("read"))?;
+    let id = file.lines().find_map(|line| line.strip_prefix("Id: ")).unwrap_or_default();
+    ensure(id.len() == 16 && said.contains(id), || format!("the id {id:?} is not in: {said}"))?;
+    Ok((id.to_owned(), said))
+}

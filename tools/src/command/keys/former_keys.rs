@@ -1,0 +1,156 @@
+//! Tells whoever makes a client's key again which former keys still work, and which rights the new one gains.
+
+use std::collections::BTreeMap;
+use std::env;
+
+use client::{Client, KnownKey};
+use proto::grants::{Grant, KeyId, matches};
+use proto::links::is_link;
+
+use super::short;
+use crate::connect::{NODES_DEFAULT, Nodes};
+use crate::moment::now_ms;
+
+/// A key's rights.
+#[derive(Clone, Copy)]
+pub struct Rights<'a> {
+    pub grant: &'a Grant,
+    pub is_restricted: bool,
+}
+
+/// `replaced` is the client's key that was in the file. The new key is made already, so nothing here fails the command.
+pub fn report(client: &mut Client, nodes: &Nodes, new: Rights<'_>, replaced: Option<KeyId>) {
+    let name = &new.grant.name;
+    let mut former = match client.keys() {
+        Ok(keys) => keys,
+        Err(error) => {
+            note!("warning: former keys of {name} may still work; see `helio keys list`: {error}");
+            return;
+        }
+    };
+    // A sign-in ends with the key that made it.
+    former.retain(|KnownKey { grant, parent, .. }| {
+        grant.name == *name && grant.key != new.grant.key && parent.is_none() && !grant.is_revoked()
+    });
+    tell_valid(&former, name, nodes);
+    warn_of_gains(&former, new);
+    if let Some(replaced) = replaced.filter(|replaced| former.iter().all(|key| key.grant.key != *replaced)) {
+        let id = short(&replaced);
+        note!("warning: the former key {id} is revoked, so its rights are unknown: check those of the new key");
+    }
+}
+
+fn tell_valid(former: &[KnownKey], name: &str, nodes: &Nodes) {
+    let now_ms = now_ms();
+    let valid = former.iter().filter(|key| !(1..=now_ms).contains(&key.grant.until_ms));
+    let ids: Vec<String> = valid.map(|key| short(&key.grant.key)).collect();
+    match &ids[..] {
+        [] => return,
+        [id] => say!("\nThe former key {id} of {name} still works. When the client has the new one, revoke it:"),
+        _ => say!("\n{} former keys of {name} still work. When no client needs them, revoke them:", ids.len()),
+    }
+    say!("  helio keys revoke {}{}", ids.join(" "), flags_of(nodes));
+}
+
+fn warn_of_gains(former: &[KnownKey], new: Rights<'_>) {
+    let mut ids_by_gains: BTreeMap<Vec<String>, Vec<String>> = BTreeMap::new();
+    for KnownKey { grant, is_restricted, .. } in former {
+        let gains = gains(Rights { grant, is_restricted: *is_restricted }, new);
+        if !gains.is_empty() {
+            ids_by_gains.entry(gains).or_default().push(short(&grant.key));
+        }
+    }
+    for (gains, ids) in &ids_by_gains {
+        note!("warning: the new key has more rights than {}: it {}", ids.join(", "), gains.join("; it "));
+    }
+}
+
+/// What `new` allows and `former` does not. A later end is no gain, since that is why keys are made again.
+fn gains(former: Rights<'_>, new: Rights<'_>) -> Vec<String> {
+    let mut gains = match (former.grant.administer, new.grant.administer) {
+        (true, _) => Vec::new(),
+        (false, true) => vec!["may do everything (--admin)".to_owned()],
+        (false, false) => gained_patterns(former, new),
+    };
+    if former.grant.until_ms > 0 && new.grant.until_ms == 0 {
+        gains.push("never expires (no --days)".to_owned());
+    }
+    gains
+}
+
+fn gained_patterns(former: Rights<'_>, new: Rights<'_>) -> Vec<String> {
+    let managed = |key: Rights<'_>| if key.is_restricted { Vec::new() } else { key.grant.receive.clone() };
+    let kinds = [
+        ("send as", uncovered(&former.grant.send_as, &new.grant.send_as), ""),
+        ("send to", uncovered(&former.grant.send_to, &new.grant.send_to), ""),
+        ("receive for", uncovered(&former.grant.receive, &new.grant.receive), ""),
+        ("change or unregister", uncovered(&managed(former), &managed(new)), " (no --no-manage)"),
+    ];
+    let gained = kinds.into_iter().filter(|(_, patterns, _)| !patterns.is_empty());
+    gained.map(|(verb, patterns, cause)| format!("may {verb} {}{cause}", patterns.join(", "))).collect()
+}
+
+/// The `new` patterns that match more than the `former` ones. Only a * matches a *, so patterns compare like names.
+fn uncovered(former: &[String], new: &[String]) -> Vec<String> {
+    let is_covered = |new: &str| former.iter().any(|former| matches(former, new) && is_link(former) == is_link(new));
+    new.iter().filter(|new| !is_covered(new)).cloned().collect()
+}
+
+/// The flags with which another command in the same shell reaches the same cluster.
+fn flags_of(nodes: &Nodes) -> String {
+    let usual_nodes = env::var("HELIO_NODES").unwrap_or_else(|_| NODES_DEFAULT.to_owned());
+    let usual_key = env::var_os("HELIO_KEY");
+    let key = nodes.key.as_ref().filter(|key| usual_key.as_deref() != Some(key.as_os_str()));
+    let flags = [
+        ("nodes", Some(nodes.nodes.join(",")).filter(|given| *given != usual_nodes)),
+        ("key", key.map(|key| key.display().to_string())),
+        ("cluster", nodes.cluster.clone()),
+    ];
+    flags.into_iter().filter_map(|(flag, value)| Some(format!(" --{flag} {}", shell_word(&value?)))).collect()
+}
+
+fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || "/.,:_-".contains(letter));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each key is given by words: `as:`, `to:` or `for:` with a pattern, `admin`, `days` and `no-manage`.
+    fn check(former: &str, new: &str, expected: &str) {
+        let grants = [former, new].map(|words| {
+            let patterns = |kind: &str| -> Vec<String> {
+                words.split(' ').filter_map(|word| word.strip_prefix(kind)).map(str::to_owned).collect()
+            };
+            Grant {
+                send_as: patterns("as:"),
+                send_to: patterns("to:"),
+                receive: patterns("for:"),
+                administer: words.contains("admin"),
+                until_ms: words.contains("days").into(),
+                ..Grant::default()
+            }
+        });
+        let former = Rights { grant: &grants[0], is_restricted: former.contains("no-manage") };
+        let new = Rights { grant: &grants[1], is_restricted: new.contains("no-manage") };
+        assert_eq!(gains(former, new).join("; "), expected);
+    }
+
+    #[test]
+    fn equal_or_narrower_key_gains_nothing() {
+        check("as:a to:b for:c no-manage days", "as:a to:b for:c no-manage days", "");
+        check("as:* to:line-* for:*", "as:a to:line-1* for:c no-manage days", "");
+        check("admin", "as:* to:* for:*", "");
+    }
+
+    #[test]
+    fn each_gain_is_named() {
+        check("as:a to:line-1*", "as:a to:line-* to:line-12", "may send to line-*");
+        check("as:* to:*", "as:@* to:*", "may send as @*");
+        check("for:a no-manage", "for:a", "may change or unregister a (no --no-manage)");
+        check("for:a", "for:a for:b no-manage", "may receive for b");
+        check("for:a days", "admin", "may do everything (--admin); never expires (no --days)");
+    }
+}
