@@ -1,6 +1,9 @@
 //! Decodes pictures, and makes small copies of them.
 
+#[cfg(test)]
+mod previews_test;
 mod samples;
+mod tiff_tags;
 mod tiffs;
 mod tones;
 
@@ -8,9 +11,9 @@ use std::io::Cursor;
 
 use image::codecs::jpeg::JpegEncoder;
 use image::metadata::Orientation;
-use image::{DynamicImage, ImageDecoder, ImageError, ImageFormat, ImageReader, Limits, Rgb, RgbImage};
+use image::{DynamicImage, ImageDecoder, ImageError, ImageFormat, ImageReader, Limits, RgbImage};
 
-use self::samples::{BACKGROUND, blend, shallow};
+use self::samples::flatten;
 use self::tiffs::Tiff;
 
 /// Bytes of a file that is decoded.
@@ -66,9 +69,10 @@ pub fn decode(file: &[u8], side: u32) -> Result<RgbImage, PictureError> {
         picture = picture.thumbnail(side, side);
     }
     orientation.into_iter().for_each(|orientation| picture.apply_orientation(orientation));
-    Ok(opaque(picture))
+    Ok(picture.into_rgb8())
 }
 
+/// The opaque picture in 8 bits. All sizes are made from it, so they agree.
 fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), PictureError> {
     let format = format_of(file)?;
     if file.len() as u64 > FILE_BYTES_MAX {
@@ -90,8 +94,10 @@ fn whole(file: &[u8]) -> Result<(DynamicImage, Option<Orientation>), PictureErro
     if format == ImageFormat::Jpeg && !has_end(file) {
         return Err(PictureError::Cut);
     }
-    let orientation = decoder.orientation().ok();
-    Ok((shallow(DynamicImage::from_decoder(decoder)?), orientation))
+    let exif = decoder.exif_metadata().ok().flatten().unwrap_or_default();
+    // Some programs keep the prefix that it has in a JPEG.
+    let orientation = Orientation::from_exif_chunk(exif.strip_prefix(b"Exif\0\0").unwrap_or(&exif));
+    Ok((flatten(DynamicImage::from_decoder(decoder)?), orientation))
 }
 
 fn check_size((width, height): (u32, u32), bytes: u64) -> Result<(), PictureError> {
@@ -128,30 +134,20 @@ fn has_end(file: &[u8]) -> bool {
     }
 }
 
-fn opaque(picture: DynamicImage) -> RgbImage {
-    if !picture.color().has_alpha() {
-        return picture.into_rgb8();
-    }
-    let picture = picture.into_rgba8();
-    RgbImage::from_fn(picture.width(), picture.height(), |x, y| {
-        let [colour @ .., alpha] = picture.get_pixel(x, y).0;
-        Rgb(colour.map(|part| blend(part, BACKGROUND, alpha)))
-    })
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use image::{ImageEncoder, RgbaImage};
+    use image::{ImageEncoder, Rgb, RgbaImage};
     use tiff::encoder::colortype::{ColorType, Gray8, Gray32Float, GrayI16, YCbCr8};
     use tiff::encoder::{TiffEncoder, TiffKind, TiffKindBig, TiffKindStandard, TiffValue};
     use tiff::tags::Tag;
 
+    use super::samples::BACKGROUND;
     use super::*;
 
     const PHOTOGRAPH: &[u8] = include_bytes!("../../images/grace_hopper.jpg");
 
-    fn saved(picture: impl Into<DynamicImage>, format: ImageFormat) -> Vec<u8> {
+    pub fn saved(picture: impl Into<DynamicImage>, format: ImageFormat) -> Vec<u8> {
         let mut file = Cursor::new(Vec::new());
         picture.into().write_to(&mut file, format).unwrap();
         file.into_inner()

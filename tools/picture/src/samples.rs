@@ -7,6 +7,9 @@ use super::tones::{Range, Survey};
 /// The grey behind transparent pixels. Both black and white drawings show on it.
 pub const BACKGROUND: u8 = 200;
 
+/// Full opacity in a picture whose samples use only 8, 10, 12 or 14 bits of a wider type.
+const NARROW_OPAQUES: [f64; 4] = [255.0, 1023.0, 4095.0, 16383.0];
+
 /// What the first channels of a pixel mean.
 pub enum Model {
     Grey,
@@ -33,6 +36,7 @@ impl Model {
         let tone = |channel: usize| range.tone(pixel[channel]);
         match self {
             Model::Grey => [tone(0); 3],
+            Model::InvertedGrey if pixel[0].is_nan() => [0; 3],
             Model::InvertedGrey => [255 - tone(0); 3],
             Model::Palette(colours) => colours.get(pixel[0] as usize).copied().unwrap_or_default(),
             Model::Rgb => [tone(0), tone(1), tone(2)],
@@ -42,13 +46,21 @@ impl Model {
     }
 }
 
+/// How colours relate to the opacity.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Alpha {
+    Plain,
+    /// They are stored multiplied by it.
+    Premultiplied,
+}
+
 /// How the samples of a picture are to be read.
 pub struct Layout {
     pub width: u32,
     pub height: u32,
     pub model: Model,
     /// Opacity follows the channels of the model.
-    pub has_alpha: bool,
+    pub alpha: Option<Alpha>,
     /// The range of their type.
     pub nominal: Range,
     /// The range that they use must be found.
@@ -58,21 +70,28 @@ pub struct Layout {
 impl Layout {
     /// Samples of one pixel.
     pub fn channels(&self) -> usize {
-        self.model.channels() + usize::from(self.has_alpha)
+        self.model.channels() + usize::from(self.alpha.is_some())
     }
 
     /// The opaque picture. `read_row` fills in the samples of the row with that number, pixel by pixel.
     pub fn render(&self, read_row: &dyn Fn(usize, &mut [f64])) -> DynamicImage {
+        let read_row = &|y: usize, row: &mut [f64]| {
+            read_row(y, row);
+            self.undo_premultiplying(row);
+        };
         let mut row = vec![0.0; self.width as usize * self.channels()];
-        let (range, opacity) =
-            if self.is_measured { self.measure(&mut row, read_row) } else { (self.nominal, self.nominal) };
+        let (range, opacity) = if self.is_measured {
+            self.measure(&mut row, read_row)
+        } else {
+            (self.nominal, Range::up_to(self.nominal.white))
+        };
         let parts = if matches!(self.model, Model::Grey | Model::InvertedGrey) { 1 } else { 3 };
         let mut tones = Vec::with_capacity(self.width as usize * self.height as usize * parts);
         for y in 0..self.height as usize {
             read_row(y, &mut row);
             for pixel in row.chunks_exact(self.channels()) {
                 let mut colour = self.model.colour(pixel, range);
-                if self.has_alpha {
+                if self.alpha.is_some() {
                     let alpha = opacity.tone(pixel[pixel.len() - 1]);
                     colour = colour.map(|part| blend(part, BACKGROUND, alpha));
                 }
@@ -86,6 +105,21 @@ impl Layout {
         picture.expect("every pixel was written")
     }
 
+    fn undo_premultiplying(&self, row: &mut [f64]) {
+        if self.alpha != Some(Alpha::Premultiplied) || matches!(self.model, Model::Palette(_)) {
+            return;
+        }
+        // The chroma of black is in the middle of its range.
+        let chroma = if matches!(self.model, Model::YCbCr) { (self.nominal.white + 1.0) / 2.0 } else { 0.0 };
+        for pixel in row.chunks_exact_mut(self.channels()) {
+            let (colours, alpha) = pixel.split_at_mut(self.model.channels());
+            let factor = self.nominal.white / alpha[0];
+            for (value, zero) in colours.iter_mut().zip([0.0, chroma, chroma, 0.0]) {
+                *value = zero + (*value - zero) * factor;
+            }
+        }
+    }
+
     /// The ranges of the colours and of the opacity, which may have as few bits as they have.
     fn measure(&self, row: &mut [f64], read_row: &dyn Fn(usize, &mut [f64])) -> (Range, Range) {
         let mut survey = Survey::new(self.width as usize * self.height as usize * self.model.channels());
@@ -96,24 +130,36 @@ impl Layout {
                 // In a Bayer pattern, every second pixel has the same colour.
                 let left = &row[x.saturating_sub(2) * pixel.len()..];
                 let (colours, alpha) = pixel.split_at(self.model.channels());
-                colours.iter().zip(left).for_each(|(value, left)| survey.add(*value, *left));
                 if let [alpha] = alpha {
                     opaque = alpha.max(opaque);
                 }
+                // What nobody sees does not count.
+                if alpha != [0.0] {
+                    colours.iter().zip(left).for_each(|(value, left)| survey.add(*value, *left));
+                }
             }
         }
-        (survey.range(self.nominal), Range::up_to(opaque))
+        let white = if NARROW_OPAQUES.contains(&opaque) { opaque } else { opaque.max(self.nominal.white) };
+        (survey.range(self.nominal), Range::up_to(white))
     }
 }
 
-/// A picture of 16 bits in 8. Any other stays as it is.
-pub fn shallow(picture: DynamicImage) -> DynamicImage {
-    let Some(deep) = picture.as_flat_samples_u16() else { return picture };
+/// The picture in 8 bits, on the background. Only then may it be shrunk, or the colours of transparent pixels would
+/// show in small copies.
+pub fn flatten(mut picture: DynamicImage) -> DynamicImage {
+    let Some(deep) = picture.as_flat_samples_u16() else {
+        match &mut picture {
+            DynamicImage::ImageLumaA8(samples) => make_opaque::<2>(samples),
+            DynamicImage::ImageRgba8(samples) => make_opaque::<4>(samples),
+            _ => {}
+        }
+        return picture;
+    };
     let layout = Layout {
         width: picture.width(),
         height: picture.height(),
         model: if picture.color().has_color() { Model::Rgb } else { Model::Grey },
-        has_alpha: picture.color().has_alpha(),
+        alpha: picture.color().has_alpha().then_some(Alpha::Plain),
         nominal: Range::up_to(u16::MAX.into()),
         is_measured: true,
     };
@@ -123,8 +169,16 @@ pub fn shallow(picture: DynamicImage) -> DynamicImage {
     })
 }
 
+/// It works in place, since a large picture does not fit into memory twice.
+fn make_opaque<const CHANNELS: usize>(samples: &mut [u8]) {
+    for pixel in samples.as_chunks_mut::<CHANNELS>().0 {
+        let alpha = std::mem::replace(&mut pixel[CHANNELS - 1], u8::MAX);
+        pixel[..CHANNELS - 1].iter_mut().for_each(|part| *part = blend(*part, BACKGROUND, alpha));
+    }
+}
+
 /// `front` with this opacity, over `back`.
-pub fn blend(front: u8, back: u8, alpha: u8) -> u8 {
+fn blend(front: u8, back: u8, alpha: u8) -> u8 {
     ((u32::from(front) * u32::from(alpha) + u32::from(back) * u32::from(255 - alpha)) / 255) as u8
 }
 

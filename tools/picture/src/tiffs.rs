@@ -1,36 +1,43 @@
 //! Reads the first page of a TIFF.
 //!
-//! The crate `tiff` refuses much that cameras and scanners write: palettes, packed samples of 10 to 14 bits, planes in tiles. So it
-//! gets a copy of the file that claims to hold plain greys, and only decompresses the *chunks*, which are strips or tiles.
+//! The crate `tiff` refuses much that cameras and scanners write: Bayer patterns, palettes, packed samples of 10 to 14
+//! bits, planes in tiles. So it gets a copy of the file that claims to hold plain greys, and only decompresses the
+//! *chunks*, which are strips or tiles.
 
 use std::io::Cursor;
 
 use image::DynamicImage;
 use image::metadata::Orientation;
 use tiff::decoder::{ChunkType, Decoder, DecodingResult, Limits};
-use tiff::tags::{ByteOrder, CompressionMethod, PhotometricInterpretation as Photometric, SampleFormat, Tag, Type};
+use tiff::tags::{CompressionMethod, PhotometricInterpretation as Photometric, SampleFormat, Tag};
 use tiff::{TiffError, TiffResult, TiffUnsupportedError};
 
-use super::samples::{Layout, Model};
+use super::samples::{Alpha, Layout, Model};
+use super::tiff_tags;
 use super::tones::Range;
 
-type Head<'a> = Decoder<Cursor<&'a [u8]>>;
+/// It owns the copy.
+type Head = Decoder<Cursor<Vec<u8>>>;
+
+const PLAIN_GREYS: (Tag, usize) = (Tag::PhotometricInterpretation, 1);
+/// The value of `Tag::ExtraSamples` for premultiplied alpha. Zero is a band, and any other value plain alpha.
+const ASSOCIATED_ALPHA: u16 = 1;
 
 /// A file of which only the head is read.
-pub struct Tiff<'a> {
-    file: &'a [u8],
-    head: Head<'a>,
+pub struct Tiff {
+    head: Head,
     layout: Layout,
-    bits: usize, // of a sample
+    shown: Vec<usize>, // for each channel of `layout`, its position among the samples of a pixel
+    bits: usize,       // of a sample
     is_signed: bool,
     interleaved: usize, // samples of a pixel in one chunk: all, or 1 if each channel has a plane
     chunk_width: usize,
     chunk_height: usize,
 }
 
-impl<'a> Tiff<'a> {
-    pub fn open(file: &'a [u8]) -> TiffResult<Tiff<'a>> {
-        let mut head = Decoder::new(Cursor::new(file))?;
+impl Tiff {
+    pub fn open(file: &[u8]) -> TiffResult<Tiff> {
+        let mut head = head_of(file)?;
         let (width, height) = head.dimensions()?;
         let (chunk_width, chunk_height) = head.chunk_dimensions();
         let bits = first(&mut head, Tag::BitsPerSample, 1)?;
@@ -42,19 +49,23 @@ impl<'a> Tiff<'a> {
             return Err(TiffUnsupportedError::UnsupportedSampleDepth(bits as u8).into());
         }
         let is_signed = format == SampleFormat::Int;
+        let alpha = alpha_of(&mut head, channels)?.filter(|(position, _)| *position >= model.channels());
+        let shown = (0..model.channels()).chain(alpha.map(|(position, _)| position)).collect();
+        let values = f64::from(bits).exp2();
+        let black = if is_signed { -values / 2.0 } else { 0.0 };
         let layout = Layout {
             width,
             height,
-            has_alpha: channels > model.channels() && first(&mut head, Tag::ExtraSamples, 0)? != 0,
-            nominal: Range::up_to(if is_float { 1.0 } else { f64::from(bits).exp2() - 1.0 }),
+            alpha: alpha.map(|(_, alpha)| alpha),
+            nominal: Range { black, white: if is_float { 1.0 } else { black + values - 1.0 } },
             is_measured: (bits > 8 || is_signed) && matches!(model, Model::Grey | Model::InvertedGrey | Model::Rgb),
             model,
         };
         Ok(Tiff {
             interleaved: if first(&mut head, Tag::PlanarConfiguration, 1)? == 1 { channels } else { 1 },
-            file,
             head,
             layout,
+            shown,
             bits: bits.into(),
             is_signed,
             chunk_width: chunk_width as usize,
@@ -69,7 +80,7 @@ impl<'a> Tiff<'a> {
     /// The bytes of all chunks that `read` decompresses.
     pub fn decoded_bytes(&self) -> u64 {
         let rows = if self.is_tiled() { self.down() * self.chunk_height } else { self.layout.height as usize };
-        [self.across(), rows, self.planes()].into_iter().fold(self.row_bytes(), usize::saturating_mul) as u64
+        [self.across(), rows, self.planes().len()].into_iter().fold(self.row_bytes(), usize::saturating_mul) as u64
     }
 
     pub fn orientation(&mut self) -> Option<Orientation> {
@@ -80,12 +91,13 @@ impl<'a> Tiff<'a> {
     pub fn read(mut self) -> TiffResult<DynamicImage> {
         let chunks = self.decompress()?;
         let channels = self.layout.channels();
+        let is_planar = self.interleaved == 1;
         Ok(self.layout.render(&|y, row| {
             for (column, pixels) in row.chunks_mut(self.chunk_width * channels).enumerate() {
-                for channel in 0..channels {
-                    let plane = channel / self.interleaved;
+                for (channel, position) in self.shown.iter().enumerate() {
+                    let plane = if is_planar { channel } else { 0 };
                     let chunk = &chunks[(plane * self.down() + y / self.chunk_height) * self.across() + column];
-                    let first = channel % self.interleaved;
+                    let first = position % self.interleaved;
                     let y = y % self.chunk_height;
                     for (x, pixel) in pixels.chunks_exact_mut(channels).enumerate() {
                         pixel[channel] = self.sample(chunk, y, first + x * self.interleaved);
@@ -96,7 +108,7 @@ impl<'a> Tiff<'a> {
     }
 
     fn decompress(&mut self) -> TiffResult<Vec<DecodingResult>> {
-        let mut tags = vec![(Tag::PhotometricInterpretation, Photometric::BlackIsZero.to_u16().into())];
+        let mut tags = vec![PLAIN_GREYS];
         let mut chunk_width = self.chunk_width;
         if self.is_packed() {
             if first(&mut self.head, Tag::Predictor, 1)? != 1 || is_jpeg(&mut self.head)? {
@@ -108,51 +120,32 @@ impl<'a> Tiff<'a> {
         }
         // With the padding of the last tiles, all rows of all chunks are equally long.
         tags.extend([(Tag::TileWidth, chunk_width), (Tag::ImageWidth, chunk_width * self.across())]);
-        let mut copy = self.with_tags(&tags).ok_or(TiffError::IntSizeError)?;
         if first(&mut self.head, Tag::FillOrder, 1)? == 2 && !is_jpeg(&mut self.head)? {
-            self.reverse_bits(&mut copy)?;
+            self.reverse_bits()?;
         }
-        let mut decoder = Decoder::new(Cursor::new(&copy[..]))?.with_limits(Limits::unlimited());
-        (0..self.planes() * self.down() * self.across()).map(|chunk| decoder.read_chunk(chunk as u32)).collect()
-    }
-
-    /// A copy of the file, with a single other value for each of these tags that it has.
-    fn with_tags(&mut self, tags: &[(Tag, usize)]) -> Option<Vec<u8>> {
-        let is_big_endian = self.head.byte_order() == ByteOrder::BigEndian;
-        let encode = |number: u32, width: usize| {
-            let mut bytes = u64::from(number).to_le_bytes()[..width].to_vec();
-            if is_big_endian {
-                bytes.reverse();
-            }
-            bytes
-        };
-        // A directory is a count and its entries: tag (2 bytes), type (2), number of values (a word), value (a word).
-        let (count, word) = if self.file[2..4].contains(&b'+') { (8, 8) } else { (2, 4) };
-        let directory = usize::try_from(self.head.ifd_pointer()?.0).ok()?;
-        let mut copy = self.file.to_vec();
-        for &(tag, value) in tags {
-            if self.head.find_tag(tag).ok()?.is_none() {
-                continue;
-            }
-            let name = encode(tag.to_u16().into(), 2);
-            let mut entries = copy.get_mut(directory + count..)?.chunks_exact_mut(4 + 2 * word);
-            let entry = entries.find(|entry| entry.starts_with(&name))?;
-            let rest = [encode(Type::LONG.to_u16().into(), 2), encode(1, word), encode(value.try_into().ok()?, 4)];
-            entry[2..8 + word].copy_from_slice(&rest.concat());
-        }
-        Some(copy)
+        let count = self.down() * self.across();
+        let chunks = self.planes().into_iter().flat_map(|plane| plane * count..(plane + 1) * count);
+        let mut copy = std::mem::take(self.head.inner().get_mut());
+        tiff_tags::overwrite(&mut copy, &tags).ok_or(TiffError::IntSizeError)?;
+        let mut decoder = Decoder::new(Cursor::new(copy))?.with_limits(Limits::unlimited());
+        chunks.map(|chunk| decoder.read_chunk(chunk as u32)).collect()
     }
 
     /// Fax software stores the lowest bit of each byte first.
-    fn reverse_bits(&mut self, copy: &mut [u8]) -> TiffResult<()> {
+    fn reverse_bits(&mut self) -> TiffResult<()> {
         let [starts, lengths] = if self.is_tiled() {
             [Tag::TileOffsets, Tag::TileByteCounts]
         } else {
             [Tag::StripOffsets, Tag::StripByteCounts]
         };
-        for (start, length) in self.head.get_tag_u64_vec(starts)?.into_iter().zip(self.head.get_tag_u64_vec(lengths)?) {
-            let chunk = copy.iter_mut().zip(self.file).skip(start as usize).take(length as usize);
-            chunk.for_each(|(target, source)| *target = source.reverse_bits());
+        let starts = self.head.get_tag_u64_vec(starts)?;
+        let mut chunks: Vec<(u64, u64)> = starts.into_iter().zip(self.head.get_tag_u64_vec(lengths)?).collect();
+        // Equal chunks may share their bytes, which must be reversed only once.
+        chunks.sort_unstable();
+        chunks.dedup();
+        for (start, length) in chunks {
+            let chunk = self.head.inner().get_mut().iter_mut().skip(start as usize).take(length as usize);
+            chunk.for_each(|byte| *byte = byte.reverse_bits());
         }
         Ok(())
     }
@@ -207,21 +200,39 @@ impl<'a> Tiff<'a> {
     }
 
     /// Those that are shown.
-    fn planes(&self) -> usize {
-        self.layout.channels().div_ceil(self.interleaved)
+    fn planes(&self) -> Vec<usize> {
+        if self.interleaved == 1 { self.shown.clone() } else { vec![0] }
     }
 }
 
+/// Colour models that the crate does not know, such as a Bayer pattern, become greys.
+fn head_of(file: &[u8]) -> TiffResult<Head> {
+    let mut copy = file.to_vec();
+    let refusal = Decoder::new(Cursor::new(file)).err();
+    if matches!(refusal, Some(TiffError::UnsupportedError(TiffUnsupportedError::UnknownInterpretation))) {
+        tiff_tags::overwrite(&mut copy, &[PLAIN_GREYS]).ok_or(TiffError::IntSizeError)?;
+    }
+    Decoder::new(Cursor::new(copy))
+}
+
+/// Which of a pixel's `channels` samples is its opacity. Extra samples come last, and some may be bands.
+fn alpha_of(head: &mut Head, channels: usize) -> TiffResult<Option<(usize, Alpha)>> {
+    let extras: Vec<u16> = head.find_tag_unsigned_vec(Tag::ExtraSamples)?.unwrap_or_default();
+    let found = (channels.saturating_sub(extras.len())..channels).zip(extras).find(|(_, kind)| *kind != 0);
+    let meaning = |kind| if kind == ASSOCIATED_ALPHA { Alpha::Premultiplied } else { Alpha::Plain };
+    Ok(found.map(|(position, kind)| (position, meaning(kind))))
+}
+
 /// The first value of a tag.
-fn first(head: &mut Head<'_>, tag: Tag, default: u16) -> TiffResult<u16> {
+fn first(head: &mut Head, tag: Tag, default: u16) -> TiffResult<u16> {
     Ok(head.find_tag_unsigned_vec(tag)?.and_then(|all| all.first().copied()).unwrap_or(default))
 }
 
-fn is_jpeg(head: &mut Head<'_>) -> TiffResult<bool> {
+fn is_jpeg(head: &mut Head) -> TiffResult<bool> {
     Ok(first(head, Tag::Compression, 1)? == CompressionMethod::ModernJPEG.to_u16())
 }
 
-fn model_of(head: &mut Head<'_>) -> TiffResult<Model> {
+fn model_of(head: &mut Head) -> TiffResult<Model> {
     Ok(match Photometric::from_u16(head.get_tag_unsigned(Tag::PhotometricInterpretation)?) {
         Some(Photometric::WhiteIsZero) => Model::InvertedGrey,
         Some(Photometric::RGB) => Model::Rgb,
