@@ -117,7 +117,7 @@ fn changes(nodes: u64, receivers: u64) -> Result<Vec<Vec<String>>, String> {
     let mut apply = |body| {
         let index = LogIndex(state.applied().0 + 1);
         let start = Instant::now();
-        state.apply(index, &Record { time_ms: 1, behind_s: 0, body });
+        state.apply(index, &Record { time_ms: 1, behind_s: 0, body, by: None });
         let view = View { ring: state.ring().clone(), contact: true, ..View::default() };
         (start.elapsed(), Arc::new(view))
     };

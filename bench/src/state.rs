@@ -55,7 +55,10 @@ struct Growing {
 impl Growing {
     fn apply(&mut self, body: RecordBody) -> Outcome {
         self.index += 1;
-        self.state.apply(LogIndex(self.index), &Record { time_ms: 1_763_800_000_000 + self.index, behind_s: 0, body })
+        self.state.apply(
+            LogIndex(self.index),
+            &Record { time_ms: 1_763_800_000_000 + self.index, behind_s: 0, body, by: None },
+        )
     }
 }
 

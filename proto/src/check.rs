@@ -4,6 +4,7 @@
 //! Each message has one `check`. The codecs call it after decoding, so that no invalid value comes in from outside, and
 //! before encoding, since it is our own mistake to send a message that the other end would refuse.
 
+mod audit;
 mod client;
 mod history;
 mod peer;

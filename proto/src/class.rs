@@ -111,6 +111,7 @@ impl ClientRequest {
             }
             Self::Histories { request, .. } => (Some(request), Query(Applied), Right::Any),
             Self::Routes { request, is_fresh, .. } => (Some(request), query(*is_fresh, Applied), Right::Any),
+            Self::Audit { request, .. } => (Some(request), Query(CommittedIfLed), Right::Administer),
             Self::Timelines { request, is_whole } => (Some(request), query(*is_whole, Applied), Right::Any),
             Self::ChangeRoute { request, .. } => (Some(request), Leader, Right::Administer),
             Self::Forward { request, forwarding } => (Some(request), Leader, Right::Forward(forwarding)),

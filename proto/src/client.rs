@@ -427,6 +427,14 @@ pub enum ClientRequest {
         /// The last answer; empty at first.
         counted: Tally,
     },
+    /// Reads the audit trail. Needs `Version::AUDIT`. Answered by `Audit`.
+    #[wire(kind = 0x012a)]
+    Audit {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// The `AuditEvent::record` before the first one that is wanted.
+        after: LogIndex,
+    },
 }
 
 /// See `ClientRequest::Begin`.
@@ -826,6 +834,14 @@ pub enum ClientReply {
         /// The last entry that the node has applied.
         applied: LogIndex,
     },
+    /// To `Audit`.
+    #[wire(kind = 0x0226)]
+    Audit {
+        /// Of the request.
+        request: RequestId,
+        /// The events.
+        page: crate::audit::AuditPage,
+    },
 }
 
 impl ClientReply {
@@ -879,6 +895,7 @@ impl ClientReply {
             | ClientReply::Forwarded { .. }
             | ClientReply::Routes { .. }
             | ClientReply::Timelines { .. }
+            | ClientReply::Audit { .. }
             | ClientReply::Previewed { .. }
             | ClientReply::Postponed { .. }
             | ClientReply::Guide(_)

@@ -49,7 +49,7 @@ fn refuse(message: Message, expected: &str) {
 
 fn refuse_record(body: RecordBody, expected: &str) {
     let mut encoder = Encoder::new();
-    let bytes = write(&mut encoder, &Record { time_ms: 1, behind_s: 0, body }, None).to_vec();
+    let bytes = write(&mut encoder, &Record { time_ms: 1, behind_s: 0, body, by: None }, None).to_vec();
     check_refused(decode_record(&bytes), expected);
 }
 
@@ -233,10 +233,11 @@ fn raft_entries_with_a_wrong_length_are_refused() {
 
 #[test]
 fn broken_rules_of_other_peer_messages_are_named() {
-    let ask = |body| Message::Peer(PeerMessage::Request { origin: SOURCE, request: RequestId(1), hops: 0, body });
+    let ask =
+        |body| Message::Peer(PeerMessage::Request { origin: SOURCE, request: RequestId(1), hops: 0, body, by: None });
     let origin = Address { node: NodeId(0), core: CoreId(0) };
     let body = LeaderRequest::Probe { payload: Vec::new() };
-    let message = PeerMessage::Request { origin, request: RequestId(1), hops: 0, body };
+    let message = PeerMessage::Request { origin, request: RequestId(1), hops: 0, body, by: None };
     refuse(Message::Peer(message), "origin is 0, expected 1 to 18446744073709551615");
     refuse(
         ask(LeaderRequest::Register { name: "ä".to_owned(), seal: String::new() }),
@@ -310,5 +311,6 @@ fn encoding_an_invalid_record_panics() {
         time_ms: 1,
         behind_s: 0,
         body: RecordBody::Probe { payload: vec![0; PROBE_BYTES_MAX + 1] },
+        by: None,
     });
 }

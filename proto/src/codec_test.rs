@@ -186,7 +186,8 @@ fn frames_are_appended_to_the_buffer() {
 
 #[test]
 fn typical_ready_record_is_small() {
-    let record = Record { time_ms: 1_763_803_380_000, behind_s: 0, body: RecordBody::Ready(samples::ready()) };
+    let record =
+        Record { time_ms: 1_763_803_380_000, behind_s: 0, body: RecordBody::Ready(samples::ready()), by: None };
     let bytes = encode_record(&record).len();
     assert_eq!(bytes, 192, "the goal is at most 200");
 }
@@ -327,6 +328,7 @@ fn table_without_its_required_fields_is_refused() {
         Kind::RequestPostponed,
         Kind::RequestHistories,
         Kind::RequestTimelines,
+        Kind::RequestAudit,
         Kind::ReplyCredit,
         Kind::ReplyProbeDone,
         Kind::ReplyPong,
@@ -391,7 +393,7 @@ fn unknown_codes_are_refused() {
     let body = Some(ask::Register::create(b, &ask::RegisterArgs { name, seal: None }).as_union_value());
     let origin = generated::ids::Address::new(1, 1);
     let body_type = ask::LeaderRequest(99);
-    let args = peer::RequestArgs { origin: Some(&origin), request: 1, hops: 1, body_type, body };
+    let args = peer::RequestArgs { origin: Some(&origin), request: 1, hops: 1, body_type, body, by: None };
     let root = peer::Request::create(b, &args);
     check(b, root, Kind::PeerRequest, "body has the unknown code 99");
 
@@ -488,7 +490,7 @@ fn largest_messages_fit_into_a_frame() {
         image_bytes_max: 1,
         is_new: false,
     };
-    let record = Record { time_ms: 1, behind_s: 0, body: genesis };
+    let record = Record { time_ms: 1, behind_s: 0, body: genesis, by: None };
     let bytes = encode_record(&record);
     assert!(bytes.len() <= RAFT_MESSAGE_BYTES_MAX, "{}", bytes.len());
     assert_eq!(decode_record(&bytes).expect("a record"), record);

@@ -216,8 +216,8 @@ pub enum DetailsError {
     ContentType,
     /// This label breaks the rules.
     #[error(
-        "the label {0:?} is not KEY=VALUE: a key has 1 to {NAME_BYTES_MAX} ASCII letters, digits, '.', '_' and '-', and a \
-         value is any text without NUL"
+        "the label {0:?} is not valid: in KEY=VALUE, a key has 1 to {NAME_BYTES_MAX} ASCII letters, digits, '.', '_' and '-', \
+         without patterns or comparisons, and a value is any text without NUL. A sidecar's 'Part No' is Part_x0020_No"
     )]
     Label(String),
     /// Two labels have this key, and different values.
@@ -235,7 +235,7 @@ pub enum DetailsError {
     /// With those of workers, there are too many labels, or they are too long.
     #[error(
         "with those of workers, an image has at most {WORKED_LABELS_MAX} labels, with {WORKED_LABEL_BYTES_MAX} bytes \
-         in all their keys and values: remove some that it inherits"
+         in all their keys and values: add fewer, or remove some that it inherits"
     )]
     WorkedLabels,
 }

@@ -61,6 +61,11 @@ pub struct Query {
     #[wire(with = sparse)]
     pub content_type: String,
     pub(crate) missed: Option<Missed>,
+    /// Only the images of these records, their forwards, results and outputs. Of an image that is no result, also all
+    /// that was made of those. At most `WAITING_PAGE`, and only in a search of the cluster, from the oldest image on.
+    /// Needs `Version::FAMILIES`.
+    #[wire(with = sparse)]
+    pub made_of: Vec<LogIndex>,
 }
 
 /// See `Query::missed_by`.
@@ -94,6 +99,14 @@ impl Query {
     pub fn missed_by(self, route: &RouteStatus, target: &str) -> Query {
         let missed = Missed { route: route.route.name.clone(), target: target.to_owned() };
         Query { before: self.before.into_iter().chain([route.revision]).min(), missed: Some(missed), ..self }
+    }
+
+    /// Whether it asks for something that sealing hides.
+    pub fn needs_details(&self) -> bool {
+        !self.path.is_empty()
+            || !self.content_type.is_empty()
+            || self.details.labels().next().is_some()
+            || self.modified_since_ms.or(self.modified_until_ms).is_some()
     }
 
     /// The route and the target of `missed_by`.
@@ -157,9 +170,9 @@ pub struct FoundImage {
     pub is_damaged: bool,
     /// That is because it was erased.
     pub is_erased: bool,
-    /// If it is a result: the record of its input.
+    /// If it is a result or an output: the record of its input.
     pub input: Option<LogIndex>,
-    /// The records of its first `RELATED_MAX` results that the cluster still has.
+    /// The records of its first `RELATED_MAX` results and outputs that the cluster still has.
     pub results: Vec<LogIndex>,
     /// The same for the forwards that have its bytes.
     pub forwards: Vec<LogIndex>,
@@ -191,7 +204,7 @@ pub struct Whereabouts {
     pub since_ms: u64,
     /// Attempts that workers have begun, while it is in a pool.
     pub attempts: u32,
-    /// The worker that has it, or had it last.
+    /// The worker that has it, or had it last. Of a received image: the reviewer who finished it, if any.
     #[wire(with = sparse)]
     pub worker: String,
     /// Why the last attempt failed.

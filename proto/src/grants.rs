@@ -13,6 +13,13 @@ pub const TEXT_OF_HIDDEN_TROUBLE: &str = "images do not get through; `helio stat
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct KeyId(pub [u8; 32]);
 
+impl KeyId {
+    /// The digits by which people know it.
+    pub fn short(&self) -> String {
+        self.to_string()[..8].to_owned()
+    }
+}
+
 impl fmt::Display for KeyId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
@@ -21,7 +28,7 @@ impl fmt::Display for KeyId {
 
 impl fmt::Debug for KeyId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "key {}", &self.to_string()[..8])
+        write!(f, "key {}", self.short())
     }
 }
 

@@ -11,6 +11,8 @@ pub const DEFAULT_RETAIN_MS: u64 = 86_400_000;
 pub const HISTORIES_PAGE: usize = 1024;
 /// Receivers of a forward. Each record has their names.
 pub const FORWARD_RECEIVERS_MAX: usize = 16;
+/// Images in one `HistoryAction::EraseAll`.
+pub const ORIGINALS_MAX: usize = 256;
 /// The content type of an erased image that keeps its place in an ordered inbox. It is delivered as damaged.
 pub const ERASED_TYPE: &str = "application/x-heliograph-erased";
 
@@ -82,6 +84,8 @@ pub struct InboxHistory {
     pub bytes: u64,
     /// When the first of them was received, in milliseconds since 1970; 0 if there is none.
     pub oldest_ms: u64,
+    /// Of the failed images of a pool, those that reviewers have rejected.
+    pub rejected: u64,
 }
 
 /// What the cluster retains.
@@ -97,7 +101,8 @@ pub struct Histories {
     pub default_bytes_max: u64,
     /// Retained images of which no node has the bytes any more.
     pub damaged: u64,
-    /// The inboxes that the key may read, if they retain images or have a retention of their own. Ordered by id.
+    /// The inboxes that the key may read, if they retain images, or have rejected ones or a retention of their own.
+    /// Ordered by id.
     pub inboxes: Vec<InboxHistory>,
 }
 
@@ -118,6 +123,15 @@ impl HistoryChange {
     /// A change of the whole cluster.
     pub fn of_cluster(body: HistoryAction) -> HistoryChange {
         HistoryChange { name: String::new(), inbox: InboxId(0), body }
+    }
+
+    /// The images that it names for erasing, in its inbox or in the cluster.
+    pub fn erased(&self) -> Vec<Original> {
+        match self.body {
+            HistoryAction::Erase { record, original } => vec![Original { record, image: original }],
+            HistoryAction::EraseAll { ref originals, .. } => originals.clone(),
+            _ => Vec::new(),
+        }
     }
 }
 
@@ -157,6 +171,26 @@ pub enum HistoryAction {
         /// So much of the default history gives way besides.
         bytes: u64,
     },
+    /// Of the cluster: as `Erase`, for several images. Needs `Version::FAMILIES`. The answer counts images, not places.
+    EraseAll {
+        /// At most `ORIGINALS_MAX`.
+        originals: Vec<Original>,
+        /// Their results and outputs go first, and whatever was made of those.
+        #[wire(name = derived)]
+        takes_derived: bool,
+        /// What the audit trail says that was asked for; at most `audit::DETAIL_BYTES_MAX`.
+        order: String,
+    },
+}
+
+/// An image that has bytes of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::Original)]
+pub struct Original {
+    /// Its record.
+    pub record: LogIndex,
+    /// Its id.
+    pub image: ImageId,
 }
 
 /// Asks that images of an inbox be sent to receivers again, in the order of their places.

@@ -5,6 +5,7 @@
 
 use crate::description::Details;
 use crate::error::Refusal;
+use crate::history::{HistoryAction, HistoryChange};
 use crate::ids::ImageId;
 use crate::members::ClusterChange;
 use crate::peer::LeaderRequest;
@@ -17,7 +18,8 @@ impl RecordBody {
         match self {
             RecordBody::Forward(forward) if forward.is_guest => Version::ROUTED_REPLAYS,
             RecordBody::Ready(ready) if ready.description.details().has_many_labels() => Version::MORE_LABELS,
-            RecordBody::ChangeHistory(_) | RecordBody::Forward(_) => Version::HISTORY,
+            RecordBody::ChangeHistory(change) => change.needs(),
+            RecordBody::Forward(_) => Version::HISTORY,
             RecordBody::ChangeRoute(_) => Version::ROUTES,
             RecordBody::Ready(ready) if ready.routed.is_some() || ready.passes() || ready.output.is_some() => {
                 Version::ROUTES
@@ -69,7 +71,8 @@ impl LeaderRequest {
             LeaderRequest::ChangeCluster(change) => change.needs(),
             // The leader leaves the worker out until it may record it.
             LeaderRequest::ChangeInbox(..) => Version::POOLS,
-            LeaderRequest::ChangeHistory(_) | LeaderRequest::Forward(_) => Version::HISTORY,
+            LeaderRequest::ChangeHistory(change) => change.needs(),
+            LeaderRequest::Forward(_) => Version::HISTORY,
             LeaderRequest::ChangeRoute(_) => Version::ROUTES,
             LeaderRequest::Intent(intent) if intent.description.details().has_many_labels() => Version::MORE_LABELS,
             LeaderRequest::Intent(intent) if intent.passes || intent.output > 0 => Version::ROUTES,
@@ -91,6 +94,12 @@ impl LeaderRequest {
             | LeaderRequest::ChangeLink(_)
             | LeaderRequest::Copied(_) => Version::FIRST,
         }
+    }
+}
+
+impl HistoryChange {
+    fn needs(&self) -> Version {
+        if matches!(self.body, HistoryAction::EraseAll { .. }) { Version::FAMILIES } else { Version::HISTORY }
     }
 }
 

@@ -147,6 +147,8 @@ pub enum PeerMessage {
         /// What is asked.
         #[wire(union)]
         body: LeaderRequest,
+        /// See `Record::by`.
+        by: Option<Box<crate::audit::Author>>,
     },
     /// The leader's answer, to the origin.
     #[wire(kind = 0x0405)]

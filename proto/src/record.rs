@@ -2,6 +2,7 @@
 
 use wire_derive::Wire;
 
+use crate::audit::Author;
 use crate::capacity::Capacity;
 use crate::description::Description;
 use crate::error::Refusal;
@@ -32,13 +33,15 @@ pub struct Record {
     /// What happens.
     #[wire(union)]
     pub body: RecordBody,
+    /// Who asked for it: see `LeaderRequest::needs_author`.
+    pub by: Option<Box<Author>>,
 }
 
 impl Record {
     /// A record that is proposed at this log time, while the leader's wall clock shows `wall_ms`.
     pub fn at(time_ms: u64, wall_ms: u64, body: RecordBody) -> Record {
         let behind_s = i32::try_from((i128::from(wall_ms) - i128::from(time_ms)) / 1000).unwrap_or(0);
-        Record { time_ms, behind_s, body }
+        Record { time_ms, behind_s, body, by: None }
     }
 
     /// The leader's wall clock, to within a second. It may be wrong, so nothing is deleted by it.

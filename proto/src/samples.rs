@@ -3,6 +3,7 @@
 //! Compiled for tests and with the feature `samples`. The values keep every rule of `check`, and differ in every field,
 //! so that a codec that mixes up two fields does not survive its round trip.
 
+mod audit;
 mod health;
 mod history;
 mod pages;
@@ -388,6 +389,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
         ClientRequest::ChangeInbox { request: REQUEST, change: pools::renewal(INBOX), worker: Some(pools::worker()) },
     ])
     .chain(history::later_requests(REQUEST))
+    .chain(audit::requests(REQUEST))
     .collect()
 }
 
@@ -541,6 +543,7 @@ pub fn client_replies() -> Vec<ClientReply> {
         all,
         history::replies(REQUEST),
         timelines::replies(REQUEST),
+        vec![audit::reply(REQUEST)],
         vec![
             ClientReply::Routes { request: REQUEST, page: routes::page() },
             ClientReply::Leased { request: REQUEST, leases: pools::leases(waiting_image()) },
@@ -828,6 +831,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
         request: REQUEST,
         hops: 1,
         body,
+        by: None,
     }));
     all.extend(health::peer_messages());
     all.extend(pages::peer_messages());
@@ -1008,8 +1012,12 @@ pub fn records() -> Vec<Record> {
         RecordBody::Enable { version: Version(8), is_new: false },
         RecordBody::Ready(Ready { origin: Some(origin()), ..ready() }),
     ];
-    let with_time =
-        |(position, body)| Record { time_ms: 1_763_803_380_000 + position as u64, behind_s: position as i32 - 1, body };
+    let with_time = |(position, body)| Record {
+        time_ms: 1_763_803_380_000 + position as u64,
+        behind_s: position as i32 - 1,
+        body,
+        by: None,
+    };
     let detailed = |details| RecordBody::Ready(Ready { description: described(details), ..ready() });
     let following = RecordBody::Ready(Ready { after: Some(origin().image), ..ready() });
     let slow = RecordBody::Slow { node: NodeId(2), incarnation: Incarnation(3), slow: true };
@@ -1044,6 +1052,7 @@ pub fn records() -> Vec<Record> {
         ])
         .enumerate()
         .map(with_time)
+        .chain([audit::record()])
         .collect()
 }
 
@@ -1079,6 +1088,8 @@ pub fn pieces() -> Vec<Piece> {
         directory: 0,
         restored: 0,
         timelines: Vec::new(),
+        forgotten: 0,
+        forgotten_ms: 0,
     };
     let chained = Head { chain: Some(9), checkpoints: vec![health::CHECKPOINT], ..head.clone() };
     let inbox = InboxItem {
@@ -1137,6 +1148,7 @@ pub fn pieces() -> Vec<Piece> {
         },
         pages::piece(holders()),
         Piece { route: routes::page().routes.pop().map(Into::into), ..Piece::default() },
+        audit::piece(),
     ]
 }
 

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! head; routes by name; grants by key; inboxes by id; sessions by id; images that sessions remember, by id;
-//! images of pools that are not fresh, by place; spent leases by id; slips by key; undelivered images by record
+//! images of pools that are not fresh, by place; spent leases by id; slips by key; events by record;
+//! finishers by place; undelivered images by record
 //! ```
 //! A piece has items of one or more of these lists. The images that wait in an inbox are not listed again: they are the
 //! undelivered images for that inbox whose record is above `acked_record`, in order.
@@ -13,6 +14,7 @@ use std::sync::Arc;
 
 use wire_derive::Wire;
 
+use crate::audit::AuditEvent;
 use crate::capacity::Capacity;
 use crate::chain::Checkpoint;
 use crate::description::Description;
@@ -86,6 +88,12 @@ pub struct Piece {
     pub pages: Vec<PageRef>,
     /// A route. It may be large, so it has a piece of its own.
     pub route: Option<Arc<RouteStatus>>,
+    /// The audit trail, ascending.
+    #[wire(with = sparse)]
+    pub events: Vec<AuditEvent>,
+    /// The reviewers who have finished retained images.
+    #[wire(with = sparse)]
+    pub finishers: Vec<FinisherItem>,
 }
 
 /// See `Piece::head`.
@@ -160,6 +168,10 @@ pub struct Head {
     pub directory: u64,
     /// The last timeline that began in another directory; 0 if none did.
     pub restored: u64,
+    /// See `AuditPage::forgotten`.
+    pub forgotten: u64,
+    /// See `AuditPage::forgotten_ms`.
+    pub forgotten_ms: u64,
 }
 
 /// What a member said last about its version.
@@ -319,6 +331,23 @@ pub struct OutItem {
     pub outputs: u32,
     /// It is leased together with other images.
     pub is_shared: bool,
+    /// Who has it, if the lease named its place; otherwise empty.
+    #[wire(with = sparse)]
+    pub reviewer: String,
+    /// A reviewer has rejected it, who is its `worker` since.
+    pub is_rejected: bool,
+}
+
+/// Who has finished a retained image, under a lease that named its place.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = snapshot::Finisher)]
+pub struct FinisherItem {
+    /// The pool.
+    pub inbox: InboxId,
+    /// The image's place.
+    pub place: InboxSeq,
+    /// The reviewer.
+    pub name: String,
 }
 
 /// The last image with an ETag from one sender to one receiver under one path.

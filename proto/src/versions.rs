@@ -56,6 +56,10 @@ impl Version {
     pub const FAIR_LIMITS: Version = Version(10);
     /// Replays respect routes: `Query::missed_by` and `Forwarding::is_guest`.
     pub const ROUTED_REPLAYS: Version = Version(10);
+    /// Records name their authors: the audit trail, and reviews.
+    pub const AUDIT: Version = Version(10);
+    /// The cluster knows all that was made of an image, and erases it together.
+    pub const FAMILIES: Version = Version(10);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

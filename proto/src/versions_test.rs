@@ -17,7 +17,7 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 42] = [
+const LATER_KINDS: [(Kind, &str); 44] = [
     (Kind::RequestChangeInbox, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSlip, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSearch, "nothing: a client sends it only to a node of version 8"),
@@ -35,6 +35,8 @@ const LATER_KINDS: [(Kind, &str); 42] = [
     (Kind::RequestChangeRoute, "nothing: a client sends it only once version 9 is enabled"),
     (Kind::RequestTimelines, "nothing: a client sends it only to a node of version 10"),
     (Kind::RequestPreviewHistory, "nothing: a client sends it only once version 10 is enabled"),
+    (Kind::RequestAudit, "nothing: a client sends it only once version 10 is enabled"),
+    (Kind::ReplyAudit, "nothing: it answers `Audit`"),
     (Kind::ReplyInboxChanged, "nothing: it answers `ChangeInbox`"),
     (Kind::ReplySlip, "nothing: it answers `Slip`"),
     (Kind::ReplyFound, "nothing: it answers `Search`"),
@@ -105,6 +107,7 @@ fn every_reply_reaches_protocol_7_in_a_frame_and_with_codes_that_it_knows() {
                 | ClientReply::Routes { .. }
                 | ClientReply::Leased { .. }
                 | ClientReply::Timelines { .. }
+                | ClientReply::Audit { .. }
         ) {
             continue; // Protocol 7 cannot ask for it.
         }

@@ -15,6 +15,7 @@
 //! | `leader`, `queries` | the leader's duties; answers from the state |
 //! | `histories` | whom this node may follow, and when a majority contradicts it |
 //! | `claims` | which image bytes the cores of this node keep |
+//! | `scribe` | when an event of the audit trail gets its line in the log of the process |
 //! | `forecast`, `mending` | what a start would do to the files, for `helio log verify` and `repair` |
 
 mod claims;
@@ -28,6 +29,7 @@ pub mod mending;
 mod queries;
 mod recovery;
 mod running;
+mod scribe;
 pub mod snapshot;
 pub mod state;
 
@@ -228,8 +230,8 @@ impl Group {
         match (&mut self.phase, message) {
             (_, PeerMessage::Bootstrap(message)) => self.on_bootstrap(cx, from, message),
             (Phase::Running(running), message) => running.on_peer(cx, source, message),
-            (_, PeerMessage::Request { origin, request, hops, body }) => {
-                let request = Request { origin, request, hops, body };
+            (_, PeerMessage::Request { origin, request, hops, body, by }) => {
+                let request = Request { origin, request, hops, body, by };
                 refuse_all(cx.out, &request, Refusal::NotReady, "the cluster is being formed");
             }
             _ => cx.discard(Discard::NotMember),

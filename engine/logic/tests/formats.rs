@@ -121,7 +121,7 @@ fn record(index: u64) -> Option<Record> {
             output: None,
         }),
     };
-    Some(Record { time_ms: 1_763_800_000_000 + index, behind_s: 0, body })
+    Some(Record { time_ms: 1_763_800_000_000 + index, behind_s: 0, body, by: None })
 }
 
 fn vote() -> Vote {

@@ -72,7 +72,7 @@ impl ClientRequest {
             }
             ClientRequest::ChangeInbox { request: _, change, worker } => change.check_with(worker.as_deref()),
             ClientRequest::Drop { request: _, drop, witness: _ } => inner_name("name", &drop.name),
-            ClientRequest::Timelines { request: _, is_whole: _ } => Ok(()),
+            ClientRequest::Timelines { request: _, is_whole: _ } | ClientRequest::Audit { .. } => Ok(()),
             ClientRequest::ChangeCluster { request: _, change } => cluster_change(change),
             ClientRequest::ChangeLink { request: _, change } => link_change(change),
             ClientRequest::Received { request: _, records, wait_ms: _ } => {
@@ -183,6 +183,7 @@ impl ClientReply {
             }
             ClientReply::Slip { request: _, slip } => slip.iter().try_for_each(crate::slips::Slip::check),
             ClientReply::Findings { request: _, findings } => findings.check(),
+            ClientReply::Audit { page, .. } => page.check(),
             ClientReply::Timelines { timelines, .. } => {
                 length("timelines", timelines.len(), 0, crate::timelines::TIMELINES_MAX)
             }

@@ -4,8 +4,9 @@ use super::{
     CheckError, at_least_one, client_name, file_name, fingerprint, image, inbox, inner_name, length, range,
     receiver_names,
 };
+use crate::audit::DETAIL_BYTES_MAX;
 use crate::finding::{Findings, Query};
-use crate::history::{FORWARD_RECEIVERS_MAX, Forward, Forwarding, HistoryAction, HistoryChange};
+use crate::history::{FORWARD_RECEIVERS_MAX, Forward, Forwarding, HistoryAction, HistoryChange, ORIGINALS_MAX};
 use crate::limits::{CONTENT_TYPE_BYTES_MAX, INNER_NAME_BYTES_MAX, PATH_BYTES_MAX, SEQUENCE_MAX, WAITING_PAGE};
 use crate::pools::PLACES_MAX;
 use crate::rules::KEEP_MS_MAX;
@@ -26,6 +27,10 @@ impl HistoryChange {
             HistoryAction::DeleteWaiting { .. } | HistoryAction::DeleteRetained { .. } => of_inbox(),
             HistoryAction::Erase { .. } => of_cluster().or_else(|_| of_inbox()),
             HistoryAction::Trim { .. } => of_cluster(),
+            HistoryAction::EraseAll { ref originals, ref order, .. } => {
+                length("originals", originals.len(), 0, ORIGINALS_MAX)?;
+                length("order", order.len(), 0, DETAIL_BYTES_MAX).and(of_cluster())
+            }
         }
     }
 }
@@ -65,6 +70,8 @@ impl Query {
         range("limit", self.limit.into(), 1, WAITING_PAGE as u64)?;
         length("sender", self.sender.len(), 0, INNER_NAME_BYTES_MAX)?;
         length("content_type", self.content_type.len(), 0, CONTENT_TYPE_BYTES_MAX)?;
+        let is_of_cluster = self.name.is_empty() && !self.is_backwards;
+        length("made_of", self.made_of.len(), 0, if is_of_cluster { WAITING_PAGE } else { 0 })?;
         if let Some((route, target)) = self.missed() {
             client_name("name", &self.name)?;
             client_name("route", route)?;

@@ -47,8 +47,9 @@ impl PeerMessage {
         match self {
             PeerMessage::Bootstrap(bootstrap) => bootstrap.check(),
             PeerMessage::Raft(message) => message.check(),
-            PeerMessage::Request { origin, request: _, hops: _, body } => {
+            PeerMessage::Request { origin, request: _, hops: _, body, by } => {
                 shard("origin", *origin)?;
+                by.iter().try_for_each(|by| by.check())?;
                 body.check()
             }
             PeerMessage::Answer { request: _, body } => body.check(),

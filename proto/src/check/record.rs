@@ -11,7 +11,7 @@ use crate::record::{Copies, Ready, Record, RecordBody};
 impl Record {
     /// Whether the record keeps the rules.
     pub fn check(&self) -> Result<(), CheckError> {
-        self.body.check()
+        self.by.iter().try_for_each(|by| by.check()).and_then(|()| self.body.check())
     }
 }
 

@@ -4,6 +4,7 @@ use super::{
     CheckError, distinct, file_name, fingerprint, grant, holders, image, inbox, inner_name, length, link, members,
     range, seal,
 };
+use crate::audit::AuditEvent;
 use crate::limits::{HOLDERS_MAX, IMAGE_BYTES_MAX, LINKS_MAX, NODES_MAX, NODES_REMOVED_MAX, READY_INBOXES_MAX};
 use crate::pages::{PAGE_BYTES_MAX, PageRef, PartiesItem};
 use crate::snapshot::{Head, ImageItem, InboxItem, PIECE_ITEMS_MAX, Piece, SessionItem, UndeliveredItem};
@@ -17,7 +18,7 @@ impl crate::slips::Slip {
 impl Piece {
     /// The number of items in all its lists.
     pub fn items(&self) -> usize {
-        let of_pools = self.outs.len() + self.spent.len();
+        let of_pools = self.outs.len() + self.spent.len() + self.finishers.len();
         let of_root =
             self.senders.len() + self.parties.len() + self.holders.len() + self.described.len() + self.pages.len();
         self.grants.len()
@@ -26,6 +27,7 @@ impl Piece {
             + self.images.len()
             + self.undelivered.len()
             + self.slips.len()
+            + self.events.len()
             + of_pools
             + of_root
             + usize::from(self.route.is_some())
@@ -43,6 +45,10 @@ impl Piece {
         self.images.iter().try_for_each(ImageItem::check)?;
         self.slips.iter().try_for_each(|item| item.slip.check())?;
         self.outs.iter().try_for_each(|out| out.work.check().and(super::pools::worker_name(&out.worker)))?;
+        let mut reviewers =
+            self.outs.iter().map(|out| &out.reviewer).chain(self.finishers.iter().map(|item| &item.name));
+        reviewers.try_for_each(|name| super::pools::worker_name(name))?;
+        self.events.iter().try_for_each(AuditEvent::check)?;
         self.senders.iter().chain(&self.parties).try_for_each(PartiesItem::check)?;
         for item in &self.holders {
             holders(&item.whole, 0, HOLDERS_MAX)?;

@@ -124,10 +124,10 @@ pub struct InboxActionUnionTableOffset {}
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_HISTORY_ACTION: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_HISTORY_ACTION: u8 = 6;
+pub const ENUM_MAX_HISTORY_ACTION: u8 = 7;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_HISTORY_ACTION: [HistoryAction; 7] = [
+pub const ENUM_VALUES_HISTORY_ACTION: [HistoryAction; 8] = [
   HistoryAction::NONE,
   HistoryAction::Retain,
   HistoryAction::RetainByDefault,
@@ -135,6 +135,7 @@ pub const ENUM_VALUES_HISTORY_ACTION: [HistoryAction; 7] = [
   HistoryAction::DeleteRetained,
   HistoryAction::Erase,
   HistoryAction::Trim,
+  HistoryAction::EraseAll,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -149,9 +150,10 @@ impl HistoryAction {
   pub const DeleteRetained: Self = Self(4);
   pub const Erase: Self = Self(5);
   pub const Trim: Self = Self(6);
+  pub const EraseAll: Self = Self(7);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 6;
+  pub const ENUM_MAX: u8 = 7;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Retain,
@@ -160,6 +162,7 @@ impl HistoryAction {
     Self::DeleteRetained,
     Self::Erase,
     Self::Trim,
+    Self::EraseAll,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -171,6 +174,7 @@ impl HistoryAction {
       Self::DeleteRetained => Some("DeleteRetained"),
       Self::Erase => Some("Erase"),
       Self::Trim => Some("Trim"),
+      Self::EraseAll => Some("EraseAll"),
       _ => None,
     }
   }
@@ -8206,6 +8210,7 @@ impl<'a> InboxHistory<'a> {
   pub const VT_IMAGES: ::flatbuffers::VOffsetT = 10;
   pub const VT_BYTES: ::flatbuffers::VOffsetT = 12;
   pub const VT_OLDEST_MS: ::flatbuffers::VOffsetT = 14;
+  pub const VT_REJECTED: ::flatbuffers::VOffsetT = 16;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -8217,6 +8222,7 @@ impl<'a> InboxHistory<'a> {
     args: &'args InboxHistoryArgs<'args>
   ) -> ::flatbuffers::WIPOffset<InboxHistory<'bldr>> {
     let mut builder = InboxHistoryBuilder::new(_fbb);
+    builder.add_rejected(args.rejected);
     builder.add_oldest_ms(args.oldest_ms);
     builder.add_bytes(args.bytes);
     builder.add_images(args.images);
@@ -8269,6 +8275,13 @@ impl<'a> InboxHistory<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(InboxHistory::VT_OLDEST_MS, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn rejected(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(InboxHistory::VT_REJECTED, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for InboxHistory<'_> {
@@ -8283,6 +8296,7 @@ impl ::flatbuffers::Verifiable for InboxHistory<'_> {
      .visit_field::<u64>("images", Self::VT_IMAGES, false)?
      .visit_field::<u64>("bytes", Self::VT_BYTES, false)?
      .visit_field::<u64>("oldest_ms", Self::VT_OLDEST_MS, false)?
+     .visit_field::<u64>("rejected", Self::VT_REJECTED, false)?
      .finish();
     Ok(())
   }
@@ -8294,6 +8308,7 @@ pub struct InboxHistoryArgs<'a> {
     pub images: u64,
     pub bytes: u64,
     pub oldest_ms: u64,
+    pub rejected: u64,
 }
 impl<'a> Default for InboxHistoryArgs<'a> {
   #[inline]
@@ -8305,6 +8320,7 @@ impl<'a> Default for InboxHistoryArgs<'a> {
       images: 0,
       bytes: 0,
       oldest_ms: 0,
+      rejected: 0,
     }
   }
 }
@@ -8339,6 +8355,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InboxHistoryBuilder<'a, 'b, A
     self.fbb_.push_slot::<u64>(InboxHistory::VT_OLDEST_MS, oldest_ms, 0);
   }
   #[inline]
+  pub fn add_rejected(&mut self, rejected: u64) {
+    self.fbb_.push_slot::<u64>(InboxHistory::VT_REJECTED, rejected, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> InboxHistoryBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     InboxHistoryBuilder {
@@ -8363,6 +8383,7 @@ impl ::core::fmt::Debug for InboxHistory<'_> {
       ds.field("images", &self.images());
       ds.field("bytes", &self.bytes());
       ds.field("oldest_ms", &self.oldest_ms());
+      ds.field("rejected", &self.rejected());
       ds.finish()
   }
 }
@@ -9125,6 +9146,252 @@ impl ::core::fmt::Debug for Trim<'_> {
       ds.finish()
   }
 }
+pub enum OriginalOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Original<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Original<'a> {
+  type Inner = Original<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Original<'a> {
+  pub const VT_RECORD: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGE: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Original { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args OriginalArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Original<'bldr>> {
+    let mut builder = OriginalBuilder::new(_fbb);
+    builder.add_record(args.record);
+    if let Some(x) = args.image { builder.add_image(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn record(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Original::VT_RECORD, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn image(&self) -> &'a ImageId {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<ImageId>(Original::VT_IMAGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Original<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("record", Self::VT_RECORD, false)?
+     .visit_field::<ImageId>("image", Self::VT_IMAGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct OriginalArgs<'a> {
+    pub record: u64,
+    pub image: Option<&'a ImageId>,
+}
+impl<'a> Default for OriginalArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    OriginalArgs {
+      record: 0,
+      image: None, // required field
+    }
+  }
+}
+
+pub struct OriginalBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OriginalBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_record(&mut self, record: u64) {
+    self.fbb_.push_slot::<u64>(Original::VT_RECORD, record, 0);
+  }
+  #[inline]
+  pub fn add_image(&mut self, image: &ImageId) {
+    self.fbb_.push_slot_always::<&ImageId>(Original::VT_IMAGE, image);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> OriginalBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    OriginalBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Original<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Original::VT_IMAGE,"image");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Original<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Original");
+      ds.field("record", &self.record());
+      ds.field("image", &self.image());
+      ds.finish()
+  }
+}
+pub enum EraseAllOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct EraseAll<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for EraseAll<'a> {
+  type Inner = EraseAll<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> EraseAll<'a> {
+  pub const VT_ORIGINALS: ::flatbuffers::VOffsetT = 4;
+  pub const VT_DERIVED: ::flatbuffers::VOffsetT = 6;
+  pub const VT_ORDER: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    EraseAll { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args EraseAllArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<EraseAll<'bldr>> {
+    let mut builder = EraseAllBuilder::new(_fbb);
+    if let Some(x) = args.order { builder.add_order(x); }
+    if let Some(x) = args.originals { builder.add_originals(x); }
+    builder.add_derived(args.derived);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn originals(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Original<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Original>>>>(EraseAll::VT_ORIGINALS, None).unwrap()}
+  }
+  #[inline]
+  pub fn derived(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(EraseAll::VT_DERIVED, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn order(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(EraseAll::VT_ORDER, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for EraseAll<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Original>>>>("originals", Self::VT_ORIGINALS, true)?
+     .visit_field::<bool>("derived", Self::VT_DERIVED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("order", Self::VT_ORDER, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct EraseAllArgs<'a> {
+    pub originals: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Original<'a>>>>>,
+    pub derived: bool,
+    pub order: Option<::flatbuffers::WIPOffset<&'a str>>,
+}
+impl<'a> Default for EraseAllArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    EraseAllArgs {
+      originals: None, // required field
+      derived: false,
+      order: None, // required field
+    }
+  }
+}
+
+pub struct EraseAllBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> EraseAllBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_originals(&mut self, originals: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Original<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(EraseAll::VT_ORIGINALS, originals);
+  }
+  #[inline]
+  pub fn add_derived(&mut self, derived: bool) {
+    self.fbb_.push_slot::<bool>(EraseAll::VT_DERIVED, derived, false);
+  }
+  #[inline]
+  pub fn add_order(&mut self, order: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(EraseAll::VT_ORDER, order);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> EraseAllBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    EraseAllBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<EraseAll<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, EraseAll::VT_ORIGINALS,"originals");
+    self.fbb_.required(o, EraseAll::VT_ORDER,"order");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for EraseAll<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("EraseAll");
+      ds.field("originals", &self.originals());
+      ds.field("derived", &self.derived());
+      ds.field("order", &self.order());
+      ds.finish()
+  }
+}
 pub enum HistoryChangeOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -9276,6 +9543,20 @@ impl<'a> HistoryChange<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_erase_all(&self) -> Option<EraseAll<'a>> {
+    if self.body_type() == HistoryAction::EraseAll {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { EraseAll::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for HistoryChange<'_> {
@@ -9294,6 +9575,7 @@ impl ::flatbuffers::Verifiable for HistoryChange<'_> {
           HistoryAction::DeleteRetained => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<DeleteRetained>>("HistoryAction::DeleteRetained", pos),
           HistoryAction::Erase => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Erase>>("HistoryAction::Erase", pos),
           HistoryAction::Trim => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Trim>>("HistoryAction::Trim", pos),
+          HistoryAction::EraseAll => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<EraseAll>>("HistoryAction::EraseAll", pos),
           _ => Ok(()),
         }
      })?
@@ -9401,6 +9683,13 @@ impl ::core::fmt::Debug for HistoryChange<'_> {
         },
         HistoryAction::Trim => {
           if let Some(x) = self.body_as_trim() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        HistoryAction::EraseAll => {
+          if let Some(x) = self.body_as_erase_all() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
@@ -10046,6 +10335,7 @@ impl<'a> Query<'a> {
   pub const VT_FATES: ::flatbuffers::VOffsetT = 38;
   pub const VT_CONTENT_TYPE: ::flatbuffers::VOffsetT = 40;
   pub const VT_MISSED: ::flatbuffers::VOffsetT = 42;
+  pub const VT_MADE_OF: ::flatbuffers::VOffsetT = 44;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -10066,6 +10356,7 @@ impl<'a> Query<'a> {
     if let Some(x) = args.last { builder.add_last(x); }
     builder.add_first(args.first);
     builder.add_inbox(args.inbox);
+    if let Some(x) = args.made_of { builder.add_made_of(x); }
     if let Some(x) = args.missed { builder.add_missed(x); }
     if let Some(x) = args.content_type { builder.add_content_type(x); }
     if let Some(x) = args.details { builder.add_details(x); }
@@ -10221,6 +10512,13 @@ impl<'a> Query<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Missed>>(Query::VT_MISSED, None)}
   }
+  #[inline]
+  pub fn made_of(&self) -> Option<::flatbuffers::Vector<'a, u64>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Query::VT_MADE_OF, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Query<'_> {
@@ -10249,6 +10547,7 @@ impl ::flatbuffers::Verifiable for Query<'_> {
      .visit_field::<u8>("fates", Self::VT_FATES, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("content_type", Self::VT_CONTENT_TYPE, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Missed>>("missed", Self::VT_MISSED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("made_of", Self::VT_MADE_OF, false)?
      .finish();
     Ok(())
   }
@@ -10274,6 +10573,7 @@ pub struct QueryArgs<'a> {
     pub fates: u8,
     pub content_type: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub missed: Option<::flatbuffers::WIPOffset<Missed<'a>>>,
+    pub made_of: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
 }
 impl<'a> Default for QueryArgs<'a> {
   #[inline]
@@ -10299,6 +10599,7 @@ impl<'a> Default for QueryArgs<'a> {
       fates: 0,
       content_type: None,
       missed: None,
+      made_of: None,
     }
   }
 }
@@ -10389,6 +10690,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> QueryBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Missed>>(Query::VT_MISSED, missed);
   }
   #[inline]
+  pub fn add_made_of(&mut self, made_of: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Query::VT_MADE_OF, made_of);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> QueryBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     QueryBuilder {
@@ -10429,6 +10734,7 @@ impl ::core::fmt::Debug for Query<'_> {
       ds.field("fates", &self.fates());
       ds.field("content_type", &self.content_type());
       ds.field("missed", &self.missed());
+      ds.field("made_of", &self.made_of());
       ds.finish()
   }
 }
@@ -12379,6 +12685,486 @@ impl ::core::fmt::Debug for Leases<'_> {
       ds.field("images", &self.images());
       ds.field("lease_ms", &self.lease_ms());
       ds.field("over", &self.over());
+      ds.finish()
+  }
+}
+pub enum AuthorOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+/// See src/audit.rs.
+pub struct Author<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Author<'a> {
+  type Inner = Author<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Author<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_KEY: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Author { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args AuthorArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Author<'bldr>> {
+    let mut builder = AuthorBuilder::new(_fbb);
+    if let Some(x) = args.key { builder.add_key(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Author::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn key(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Author::VT_KEY, None)}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Author<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("key", Self::VT_KEY, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct AuthorArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub key: Option<::flatbuffers::WIPOffset<&'a str>>,
+}
+impl<'a> Default for AuthorArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    AuthorArgs {
+      name: None, // required field
+      key: None,
+    }
+  }
+}
+
+pub struct AuthorBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AuthorBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Author::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_key(&mut self, key: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Author::VT_KEY, key);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> AuthorBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    AuthorBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Author<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Author::VT_NAME,"name");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Author<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Author");
+      ds.field("name", &self.name());
+      ds.field("key", &self.key());
+      ds.finish()
+  }
+}
+pub enum AuditEventOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct AuditEvent<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for AuditEvent<'a> {
+  type Inner = AuditEvent<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> AuditEvent<'a> {
+  pub const VT_RECORD: ::flatbuffers::VOffsetT = 4;
+  pub const VT_TIME_MS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_LAST_RECORD: ::flatbuffers::VOffsetT = 8;
+  pub const VT_LAST_MS: ::flatbuffers::VOffsetT = 10;
+  pub const VT_BY: ::flatbuffers::VOffsetT = 12;
+  pub const VT_ACTION: ::flatbuffers::VOffsetT = 14;
+  pub const VT_SUBJECT: ::flatbuffers::VOffsetT = 16;
+  pub const VT_DETAIL: ::flatbuffers::VOffsetT = 18;
+  pub const VT_IMAGES: ::flatbuffers::VOffsetT = 20;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    AuditEvent { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args AuditEventArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<AuditEvent<'bldr>> {
+    let mut builder = AuditEventBuilder::new(_fbb);
+    builder.add_images(args.images);
+    builder.add_last_ms(args.last_ms);
+    builder.add_last_record(args.last_record);
+    builder.add_time_ms(args.time_ms);
+    builder.add_record(args.record);
+    if let Some(x) = args.detail { builder.add_detail(x); }
+    if let Some(x) = args.subject { builder.add_subject(x); }
+    if let Some(x) = args.action { builder.add_action(x); }
+    if let Some(x) = args.by { builder.add_by(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn record(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(AuditEvent::VT_RECORD, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn time_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(AuditEvent::VT_TIME_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn last_record(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(AuditEvent::VT_LAST_RECORD, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn last_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(AuditEvent::VT_LAST_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn by(&self) -> Author<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Author>>(AuditEvent::VT_BY, None).unwrap()}
+  }
+  #[inline]
+  pub fn action(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(AuditEvent::VT_ACTION, None).unwrap()}
+  }
+  #[inline]
+  pub fn subject(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(AuditEvent::VT_SUBJECT, None)}
+  }
+  #[inline]
+  pub fn detail(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(AuditEvent::VT_DETAIL, None)}
+  }
+  #[inline]
+  pub fn images(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(AuditEvent::VT_IMAGES, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for AuditEvent<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("record", Self::VT_RECORD, false)?
+     .visit_field::<u64>("time_ms", Self::VT_TIME_MS, false)?
+     .visit_field::<u64>("last_record", Self::VT_LAST_RECORD, false)?
+     .visit_field::<u64>("last_ms", Self::VT_LAST_MS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Author>>("by", Self::VT_BY, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("action", Self::VT_ACTION, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("subject", Self::VT_SUBJECT, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("detail", Self::VT_DETAIL, false)?
+     .visit_field::<u64>("images", Self::VT_IMAGES, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct AuditEventArgs<'a> {
+    pub record: u64,
+    pub time_ms: u64,
+    pub last_record: u64,
+    pub last_ms: u64,
+    pub by: Option<::flatbuffers::WIPOffset<Author<'a>>>,
+    pub action: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub subject: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub detail: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub images: u64,
+}
+impl<'a> Default for AuditEventArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    AuditEventArgs {
+      record: 0,
+      time_ms: 0,
+      last_record: 0,
+      last_ms: 0,
+      by: None, // required field
+      action: None, // required field
+      subject: None,
+      detail: None,
+      images: 0,
+    }
+  }
+}
+
+pub struct AuditEventBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AuditEventBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_record(&mut self, record: u64) {
+    self.fbb_.push_slot::<u64>(AuditEvent::VT_RECORD, record, 0);
+  }
+  #[inline]
+  pub fn add_time_ms(&mut self, time_ms: u64) {
+    self.fbb_.push_slot::<u64>(AuditEvent::VT_TIME_MS, time_ms, 0);
+  }
+  #[inline]
+  pub fn add_last_record(&mut self, last_record: u64) {
+    self.fbb_.push_slot::<u64>(AuditEvent::VT_LAST_RECORD, last_record, 0);
+  }
+  #[inline]
+  pub fn add_last_ms(&mut self, last_ms: u64) {
+    self.fbb_.push_slot::<u64>(AuditEvent::VT_LAST_MS, last_ms, 0);
+  }
+  #[inline]
+  pub fn add_by(&mut self, by: ::flatbuffers::WIPOffset<Author<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Author>>(AuditEvent::VT_BY, by);
+  }
+  #[inline]
+  pub fn add_action(&mut self, action: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(AuditEvent::VT_ACTION, action);
+  }
+  #[inline]
+  pub fn add_subject(&mut self, subject: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(AuditEvent::VT_SUBJECT, subject);
+  }
+  #[inline]
+  pub fn add_detail(&mut self, detail: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(AuditEvent::VT_DETAIL, detail);
+  }
+  #[inline]
+  pub fn add_images(&mut self, images: u64) {
+    self.fbb_.push_slot::<u64>(AuditEvent::VT_IMAGES, images, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> AuditEventBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    AuditEventBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<AuditEvent<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, AuditEvent::VT_BY,"by");
+    self.fbb_.required(o, AuditEvent::VT_ACTION,"action");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for AuditEvent<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("AuditEvent");
+      ds.field("record", &self.record());
+      ds.field("time_ms", &self.time_ms());
+      ds.field("last_record", &self.last_record());
+      ds.field("last_ms", &self.last_ms());
+      ds.field("by", &self.by());
+      ds.field("action", &self.action());
+      ds.field("subject", &self.subject());
+      ds.field("detail", &self.detail());
+      ds.field("images", &self.images());
+      ds.finish()
+  }
+}
+pub enum AuditPageOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct AuditPage<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for AuditPage<'a> {
+  type Inner = AuditPage<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> AuditPage<'a> {
+  pub const VT_EVENTS: ::flatbuffers::VOffsetT = 4;
+  pub const VT_FORGOTTEN: ::flatbuffers::VOffsetT = 6;
+  pub const VT_FORGOTTEN_MS: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    AuditPage { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args AuditPageArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<AuditPage<'bldr>> {
+    let mut builder = AuditPageBuilder::new(_fbb);
+    builder.add_forgotten_ms(args.forgotten_ms);
+    builder.add_forgotten(args.forgotten);
+    if let Some(x) = args.events { builder.add_events(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn events(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<AuditEvent<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<AuditEvent>>>>(AuditPage::VT_EVENTS, None).unwrap()}
+  }
+  #[inline]
+  pub fn forgotten(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(AuditPage::VT_FORGOTTEN, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn forgotten_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(AuditPage::VT_FORGOTTEN_MS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for AuditPage<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<AuditEvent>>>>("events", Self::VT_EVENTS, true)?
+     .visit_field::<u64>("forgotten", Self::VT_FORGOTTEN, false)?
+     .visit_field::<u64>("forgotten_ms", Self::VT_FORGOTTEN_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct AuditPageArgs<'a> {
+    pub events: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<AuditEvent<'a>>>>>,
+    pub forgotten: u64,
+    pub forgotten_ms: u64,
+}
+impl<'a> Default for AuditPageArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    AuditPageArgs {
+      events: None, // required field
+      forgotten: 0,
+      forgotten_ms: 0,
+    }
+  }
+}
+
+pub struct AuditPageBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AuditPageBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_events(&mut self, events: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<AuditEvent<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(AuditPage::VT_EVENTS, events);
+  }
+  #[inline]
+  pub fn add_forgotten(&mut self, forgotten: u64) {
+    self.fbb_.push_slot::<u64>(AuditPage::VT_FORGOTTEN, forgotten, 0);
+  }
+  #[inline]
+  pub fn add_forgotten_ms(&mut self, forgotten_ms: u64) {
+    self.fbb_.push_slot::<u64>(AuditPage::VT_FORGOTTEN_MS, forgotten_ms, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> AuditPageBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    AuditPageBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<AuditPage<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, AuditPage::VT_EVENTS,"events");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for AuditPage<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("AuditPage");
+      ds.field("events", &self.events());
+      ds.field("forgotten", &self.forgotten());
+      ds.field("forgotten_ms", &self.forgotten_ms());
       ds.finish()
   }
 }

@@ -5978,6 +5978,7 @@ impl<'a> Request<'a> {
   pub const VT_HOPS: ::flatbuffers::VOffsetT = 8;
   pub const VT_BODY_TYPE: ::flatbuffers::VOffsetT = 10;
   pub const VT_BODY: ::flatbuffers::VOffsetT = 12;
+  pub const VT_BY: ::flatbuffers::VOffsetT = 14;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -5990,6 +5991,7 @@ impl<'a> Request<'a> {
   ) -> ::flatbuffers::WIPOffset<Request<'bldr>> {
     let mut builder = RequestBuilder::new(_fbb);
     builder.add_request(args.request);
+    if let Some(x) = args.by { builder.add_by(x); }
     if let Some(x) = args.body { builder.add_body(x); }
     if let Some(x) = args.origin { builder.add_origin(x); }
     builder.add_body_type(args.body_type);
@@ -6032,6 +6034,13 @@ impl<'a> Request<'a> {
     // Created from valid Table for this object
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Table<'a>>>(Request::VT_BODY, None).unwrap()}
+  }
+  #[inline]
+  pub fn by(&self) -> Option<super::ids::Author<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Author>>(Request::VT_BY, None)}
   }
   #[inline]
   #[allow(non_snake_case)]
@@ -6379,6 +6388,7 @@ impl ::flatbuffers::Verifiable for Request<'_> {
           _ => Ok(()),
         }
      })?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Author>>("by", Self::VT_BY, false)?
      .finish();
     Ok(())
   }
@@ -6389,6 +6399,7 @@ pub struct RequestArgs<'a> {
     pub hops: u8,
     pub body_type: super::ask::LeaderRequest,
     pub body: Option<::flatbuffers::WIPOffset<::flatbuffers::UnionWIPOffset>>,
+    pub by: Option<::flatbuffers::WIPOffset<super::ids::Author<'a>>>,
 }
 impl<'a> Default for RequestArgs<'a> {
   #[inline]
@@ -6399,6 +6410,7 @@ impl<'a> Default for RequestArgs<'a> {
       hops: 0,
       body_type: super::ask::LeaderRequest::NONE,
       body: None, // required field
+      by: None,
     }
   }
 }
@@ -6427,6 +6439,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RequestBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_body(&mut self, body: ::flatbuffers::WIPOffset<::flatbuffers::UnionWIPOffset>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Request::VT_BODY, body);
+  }
+  #[inline]
+  pub fn add_by(&mut self, by: ::flatbuffers::WIPOffset<super::ids::Author<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Author>>(Request::VT_BY, by);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RequestBuilder<'a, 'b, A> {
@@ -6612,6 +6628,7 @@ impl ::core::fmt::Debug for Request<'_> {
           ds.field("body", &x)
         },
       };
+      ds.field("by", &self.by());
       ds.finish()
   }
 }

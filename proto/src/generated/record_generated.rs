@@ -5058,6 +5058,7 @@ impl<'a> Record<'a> {
   pub const VT_BODY_TYPE: ::flatbuffers::VOffsetT = 6;
   pub const VT_BODY: ::flatbuffers::VOffsetT = 8;
   pub const VT_BEHIND_S: ::flatbuffers::VOffsetT = 10;
+  pub const VT_BY: ::flatbuffers::VOffsetT = 12;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -5066,10 +5067,11 @@ impl<'a> Record<'a> {
   #[allow(unused_mut)]
   pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
     _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
-    args: &'args RecordArgs
+    args: &'args RecordArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Record<'bldr>> {
     let mut builder = RecordBuilder::new(_fbb);
     builder.add_time_ms(args.time_ms);
+    if let Some(x) = args.by { builder.add_by(x); }
     builder.add_behind_s(args.behind_s);
     if let Some(x) = args.body { builder.add_body(x); }
     builder.add_body_type(args.body_type);
@@ -5104,6 +5106,13 @@ impl<'a> Record<'a> {
     // Created from valid Table for this object
     // which contains a valid value in this slot
     unsafe { self._tab.get::<i32>(Record::VT_BEHIND_S, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn by(&self) -> Option<super::ids::Author<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Author>>(Record::VT_BY, None)}
   }
   #[inline]
   #[allow(non_snake_case)]
@@ -5690,17 +5699,19 @@ impl ::flatbuffers::Verifiable for Record<'_> {
         }
      })?
      .visit_field::<i32>("behind_s", Self::VT_BEHIND_S, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Author>>("by", Self::VT_BY, false)?
      .finish();
     Ok(())
   }
 }
-pub struct RecordArgs {
+pub struct RecordArgs<'a> {
     pub time_ms: u64,
     pub body_type: RecordBody,
     pub body: Option<::flatbuffers::WIPOffset<::flatbuffers::UnionWIPOffset>>,
     pub behind_s: i32,
+    pub by: Option<::flatbuffers::WIPOffset<super::ids::Author<'a>>>,
 }
-impl<'a> Default for RecordArgs {
+impl<'a> Default for RecordArgs<'a> {
   #[inline]
   fn default() -> Self {
     RecordArgs {
@@ -5708,6 +5719,7 @@ impl<'a> Default for RecordArgs {
       body_type: RecordBody::NONE,
       body: None, // required field
       behind_s: 0,
+      by: None,
     }
   }
 }
@@ -5732,6 +5744,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RecordBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_behind_s(&mut self, behind_s: i32) {
     self.fbb_.push_slot::<i32>(Record::VT_BEHIND_S, behind_s, 0);
+  }
+  #[inline]
+  pub fn add_by(&mut self, by: ::flatbuffers::WIPOffset<super::ids::Author<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Author>>(Record::VT_BY, by);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RecordBuilder<'a, 'b, A> {
@@ -6027,6 +6043,7 @@ impl ::core::fmt::Debug for Record<'_> {
         },
       };
       ds.field("behind_s", &self.behind_s());
+      ds.field("by", &self.by());
       ds.finish()
   }
 }

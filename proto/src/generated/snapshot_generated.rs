@@ -645,6 +645,8 @@ impl<'a> Head<'a> {
   pub const VT_TIMELINES: ::flatbuffers::VOffsetT = 56;
   pub const VT_DIRECTORY: ::flatbuffers::VOffsetT = 58;
   pub const VT_RESTORED: ::flatbuffers::VOffsetT = 60;
+  pub const VT_FORGOTTEN: ::flatbuffers::VOffsetT = 62;
+  pub const VT_FORGOTTEN_MS: ::flatbuffers::VOffsetT = 64;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -656,6 +658,8 @@ impl<'a> Head<'a> {
     args: &'args HeadArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Head<'bldr>> {
     let mut builder = HeadBuilder::new(_fbb);
+    builder.add_forgotten_ms(args.forgotten_ms);
+    builder.add_forgotten(args.forgotten);
     builder.add_restored(args.restored);
     builder.add_directory(args.directory);
     builder.add_routes_revision(args.routes_revision);
@@ -892,6 +896,20 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Head::VT_RESTORED, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn forgotten(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Head::VT_FORGOTTEN, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn forgotten_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Head::VT_FORGOTTEN_MS, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -929,6 +947,8 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Timeline>>>("timelines", Self::VT_TIMELINES, false)?
      .visit_field::<u64>("directory", Self::VT_DIRECTORY, false)?
      .visit_field::<u64>("restored", Self::VT_RESTORED, false)?
+     .visit_field::<u64>("forgotten", Self::VT_FORGOTTEN, false)?
+     .visit_field::<u64>("forgotten_ms", Self::VT_FORGOTTEN_MS, false)?
      .finish();
     Ok(())
   }
@@ -963,6 +983,8 @@ pub struct HeadArgs<'a> {
     pub timelines: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Timeline>>>,
     pub directory: u64,
     pub restored: u64,
+    pub forgotten: u64,
+    pub forgotten_ms: u64,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -997,6 +1019,8 @@ impl<'a> Default for HeadArgs<'a> {
       timelines: None,
       directory: 0,
       restored: 0,
+      forgotten: 0,
+      forgotten_ms: 0,
     }
   }
 }
@@ -1123,6 +1147,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Head::VT_RESTORED, restored, 0);
   }
   #[inline]
+  pub fn add_forgotten(&mut self, forgotten: u64) {
+    self.fbb_.push_slot::<u64>(Head::VT_FORGOTTEN, forgotten, 0);
+  }
+  #[inline]
+  pub fn add_forgotten_ms(&mut self, forgotten_ms: u64) {
+    self.fbb_.push_slot::<u64>(Head::VT_FORGOTTEN_MS, forgotten_ms, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -1171,6 +1203,8 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("timelines", &self.timelines());
       ds.field("directory", &self.directory());
       ds.field("restored", &self.restored());
+      ds.field("forgotten", &self.forgotten());
+      ds.field("forgotten_ms", &self.forgotten_ms());
       ds.finish()
   }
 }
@@ -2273,6 +2307,8 @@ impl<'a> Out<'a> {
   pub const VT_LAPSED: ::flatbuffers::VOffsetT = 22;
   pub const VT_OUTPUTS: ::flatbuffers::VOffsetT = 24;
   pub const VT_SHARED: ::flatbuffers::VOffsetT = 26;
+  pub const VT_REVIEWER: ::flatbuffers::VOffsetT = 28;
+  pub const VT_REJECTED: ::flatbuffers::VOffsetT = 30;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2291,9 +2327,11 @@ impl<'a> Out<'a> {
     builder.add_record(args.record);
     builder.add_place(args.place);
     builder.add_inbox(args.inbox);
+    if let Some(x) = args.reviewer { builder.add_reviewer(x); }
     builder.add_outputs(args.outputs);
     if let Some(x) = args.worker { builder.add_worker(x); }
     if let Some(x) = args.work { builder.add_work(x); }
+    builder.add_rejected(args.rejected);
     builder.add_shared(args.shared);
     builder.add_was_failed(args.was_failed);
     builder.finish()
@@ -2384,6 +2422,20 @@ impl<'a> Out<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(Out::VT_SHARED, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn reviewer(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Out::VT_REVIEWER, None)}
+  }
+  #[inline]
+  pub fn rejected(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Out::VT_REJECTED, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Out<'_> {
@@ -2404,6 +2456,8 @@ impl ::flatbuffers::Verifiable for Out<'_> {
      .visit_field::<u64>("lapsed", Self::VT_LAPSED, false)?
      .visit_field::<u32>("outputs", Self::VT_OUTPUTS, false)?
      .visit_field::<bool>("shared", Self::VT_SHARED, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("reviewer", Self::VT_REVIEWER, false)?
+     .visit_field::<bool>("rejected", Self::VT_REJECTED, false)?
      .finish();
     Ok(())
   }
@@ -2421,6 +2475,8 @@ pub struct OutArgs<'a> {
     pub lapsed: u64,
     pub outputs: u32,
     pub shared: bool,
+    pub reviewer: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub rejected: bool,
 }
 impl<'a> Default for OutArgs<'a> {
   #[inline]
@@ -2438,6 +2494,8 @@ impl<'a> Default for OutArgs<'a> {
       lapsed: 0,
       outputs: 0,
       shared: false,
+      reviewer: None,
+      rejected: false,
     }
   }
 }
@@ -2496,6 +2554,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OutBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<bool>(Out::VT_SHARED, shared, false);
   }
   #[inline]
+  pub fn add_reviewer(&mut self, reviewer: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Out::VT_REVIEWER, reviewer);
+  }
+  #[inline]
+  pub fn add_rejected(&mut self, rejected: bool) {
+    self.fbb_.push_slot::<bool>(Out::VT_REJECTED, rejected, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> OutBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     OutBuilder {
@@ -2526,6 +2592,139 @@ impl ::core::fmt::Debug for Out<'_> {
       ds.field("lapsed", &self.lapsed());
       ds.field("outputs", &self.outputs());
       ds.field("shared", &self.shared());
+      ds.field("reviewer", &self.reviewer());
+      ds.field("rejected", &self.rejected());
+      ds.finish()
+  }
+}
+pub enum FinisherOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Finisher<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Finisher<'a> {
+  type Inner = Finisher<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Finisher<'a> {
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 4;
+  pub const VT_PLACE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Finisher { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args FinisherArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Finisher<'bldr>> {
+    let mut builder = FinisherBuilder::new(_fbb);
+    builder.add_place(args.place);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Finisher::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn place(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Finisher::VT_PLACE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Finisher::VT_NAME, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Finisher<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<u64>("place", Self::VT_PLACE, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct FinisherArgs<'a> {
+    pub inbox: u64,
+    pub place: u64,
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+}
+impl<'a> Default for FinisherArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    FinisherArgs {
+      inbox: 0,
+      place: 0,
+      name: None, // required field
+    }
+  }
+}
+
+pub struct FinisherBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FinisherBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(Finisher::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_place(&mut self, place: u64) {
+    self.fbb_.push_slot::<u64>(Finisher::VT_PLACE, place, 0);
+  }
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Finisher::VT_NAME, name);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FinisherBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    FinisherBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Finisher<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Finisher::VT_NAME,"name");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Finisher<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Finisher");
+      ds.field("inbox", &self.inbox());
+      ds.field("place", &self.place());
+      ds.field("name", &self.name());
       ds.finish()
   }
 }
@@ -3269,6 +3468,8 @@ impl<'a> Piece<'a> {
   pub const VT_DESCRIBED: ::flatbuffers::VOffsetT = 30;
   pub const VT_PAGES: ::flatbuffers::VOffsetT = 32;
   pub const VT_ROUTE: ::flatbuffers::VOffsetT = 34;
+  pub const VT_EVENTS: ::flatbuffers::VOffsetT = 36;
+  pub const VT_FINISHERS: ::flatbuffers::VOffsetT = 38;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3280,6 +3481,8 @@ impl<'a> Piece<'a> {
     args: &'args PieceArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Piece<'bldr>> {
     let mut builder = PieceBuilder::new(_fbb);
+    if let Some(x) = args.finishers { builder.add_finishers(x); }
+    if let Some(x) = args.events { builder.add_events(x); }
     if let Some(x) = args.route { builder.add_route(x); }
     if let Some(x) = args.pages { builder.add_pages(x); }
     if let Some(x) = args.described { builder.add_described(x); }
@@ -3412,6 +3615,20 @@ impl<'a> Piece<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::RouteStatus>>(Piece::VT_ROUTE, None)}
   }
+  #[inline]
+  pub fn events(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::AuditEvent<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::AuditEvent>>>>(Piece::VT_EVENTS, None)}
+  }
+  #[inline]
+  pub fn finishers(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Finisher<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Finisher>>>>(Piece::VT_FINISHERS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Piece<'_> {
@@ -3436,6 +3653,8 @@ impl ::flatbuffers::Verifiable for Piece<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Described>>>>("described", Self::VT_DESCRIBED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::PageRef>>>>("pages", Self::VT_PAGES, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::RouteStatus>>("route", Self::VT_ROUTE, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::AuditEvent>>>>("events", Self::VT_EVENTS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Finisher>>>>("finishers", Self::VT_FINISHERS, false)?
      .finish();
     Ok(())
   }
@@ -3457,6 +3676,8 @@ pub struct PieceArgs<'a> {
     pub described: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Described<'a>>>>>,
     pub pages: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::PageRef<'a>>>>>,
     pub route: Option<::flatbuffers::WIPOffset<super::ids::RouteStatus<'a>>>,
+    pub events: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::AuditEvent<'a>>>>>,
+    pub finishers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Finisher<'a>>>>>,
 }
 impl<'a> Default for PieceArgs<'a> {
   #[inline]
@@ -3478,6 +3699,8 @@ impl<'a> Default for PieceArgs<'a> {
       described: None,
       pages: None,
       route: None,
+      events: None,
+      finishers: None,
     }
   }
 }
@@ -3552,6 +3775,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PieceBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::RouteStatus>>(Piece::VT_ROUTE, route);
   }
   #[inline]
+  pub fn add_events(&mut self, events: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<super::ids::AuditEvent<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_EVENTS, events);
+  }
+  #[inline]
+  pub fn add_finishers(&mut self, finishers: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<Finisher<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_FINISHERS, finishers);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PieceBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PieceBuilder {
@@ -3585,6 +3816,8 @@ impl ::core::fmt::Debug for Piece<'_> {
       ds.field("described", &self.described());
       ds.field("pages", &self.pages());
       ds.field("route", &self.route());
+      ds.field("events", &self.events());
+      ds.field("finishers", &self.finishers());
       ds.finish()
   }
 }

@@ -79,6 +79,7 @@ pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
         images: 1,
         bytes: 2,
         oldest_ms: 3,
+        rejected: 0,
     };
     let details = Details::default().with_origin("camera@west").expect("it is a name");
     let image = FoundImage {

@@ -77,6 +77,8 @@ pub(super) fn piece(inbox: InboxItem, image: UndeliveredItem) -> Piece {
             lapsed: 0,
             outputs: 0,
             is_shared: false,
+            is_rejected: false,
+            reviewer: String::new(),
         }],
         spent: vec![SpentItem { inbox: id, lease: 7, until_ms: 15 }],
         undelivered: vec![UndeliveredItem { log_ms: 10, ..image }],

@@ -43,6 +43,7 @@ use proto::versions::Version;
 
 use crate::census;
 use crate::history::model::Model;
+use crate::history::trail::TrailChecks;
 use crate::key_checks::KeyChecks;
 use crate::pool_checks::PoolChecks;
 use crate::query_checks::QueryChecks;
@@ -80,6 +81,7 @@ pub struct Checks {
     /// What is checked about pools.
     pub pools: PoolChecks,
     pub(crate) history: Model,
+    trail: TrailChecks,
     pub(crate) routes: RouteModel,
     pub(crate) keys: KeyChecks,
     pub(crate) queries: QueryChecks,
@@ -149,6 +151,7 @@ impl Checks {
             replaced: 0,
             pools: PoolChecks::default(),
             history: Model::default(),
+            trail: TrailChecks::default(),
             routes: RouteModel::default(),
             keys: KeyChecks::default(),
             queries: QueryChecks::default(),
@@ -336,6 +339,7 @@ impl Checks {
         self.keys.after(&record.body, &outcome, &self.state);
         self.pools.after(&record, &outcome, &self.state);
         self.history.after(&record, &outcome, &self.state);
+        self.trail.after(&record, &outcome, &self.state, &self.history);
         assert!(record.body.needs() <= self.state.enabled(), "record {index} needs a version that is not enabled");
         if matches!(record.body, RecordBody::Enable { .. } | RecordBody::RingChange { rejoin: Some(_), .. }) {
             self.check_floors(index, disks);

@@ -10,7 +10,8 @@ use crate::shrink::{Failure, try_run, try_with};
 use crate::world::Plan;
 
 /// They need schedules that are seldom drawn: tests of `logic` have them.
-pub const CAUGHT_BY_LOGIC: [Mutant; 6] = [
+pub const CAUGHT_BY_LOGIC: [Mutant; 7] = [
+    Mutant::EraseStopsAtGaps,
     Mutant::InputWithoutResult,
     Mutant::VotersTwice,
     Mutant::ReadyWithFormerLife,
@@ -57,7 +58,7 @@ pub fn focus(mutant: Mutant) -> Mask {
         }
         Mutant::RejoinBeforeCommit => &[Fault::Emptied, Fault::Isolate],
         Mutant::AgeByWallClock | Mutant::GraceByWallClock | Mutant::SlipByLogTime => &[Fault::ClockJump],
-        Mutant::SnapshotForgetsAttempts => &[Fault::Kill, Fault::Overload],
+        Mutant::SnapshotForgetsAttempts | Mutant::SnapshotForgetsEvents => &[Fault::Kill, Fault::Overload],
         Mutant::ConfirmOnFailedDrive => &[Fault::FailedDrive, Fault::Overload],
         Mutant::SettledBeforeRoot => &[Fault::FullDisk, Fault::Isolate, Fault::Kill, Fault::Overload],
         Mutant::AdmitOlder => &[Fault::Join],

@@ -5,6 +5,7 @@
 //! - A result is accepted if and only if its input goes with the same record. Of its outputs, exactly the next one is.
 //! - A lease has one image, and an image one lease. Only its worker or its time ends a lease.
 //! - Attempts never exceed the limit, and fall only when they are given back or renewed. A lease that ran out is refunded once at most.
+//! - A reviewer's lease that runs out costs no attempt. History names the reviewer who has finished an image.
 //! - A batch has only untried images, and charges none when it runs out or fails as a whole.
 //! - A worker that the leader has passed over gets no retry before that is overdue.
 
@@ -28,7 +29,8 @@ type Place = (InboxId, InboxSeq);
 struct Image {
     work: Option<Work>,
     accepted_ms: u64,
-    is_shared: bool, // its last lease is one of a batch
+    is_shared: bool,          // its last lease is one of a batch
+    reviewer: Option<String>, // who has that lease, if it named its place
     outputs: u32,
     lease: u64,         // the last one
     lapsed: u64,        // the last one that ran out, until its worker speaks
@@ -43,7 +45,8 @@ impl Image {
         let is_failed = work.as_ref().is_some_and(|work| work.stage == Stage::Failed);
         self.work = work;
         let RecordBody::ChangeInbox(InboxChange { body, .. }, _) = record else { return };
-        if has_ended && self.is_spared_by(record) {
+        let was_reviewed = has_ended && self.reviewer.take().is_some();
+        if was_reviewed || has_ended && self.is_spared_by(record) {
             return;
         }
         if has_ended && !matches!(body, InboxAction::GiveBack { how: Back::Untouched, .. }) {
@@ -105,6 +108,7 @@ impl PoolChecks {
     /// `state` has just applied the record.
     pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
         self.slips.after(record, outcome, state);
+        let by = record.by.as_ref();
         let record = &record.body;
         self.limits.after(record, outcome, state);
         if let Outcome::Inbox(Ok(changed), _) = outcome
@@ -144,7 +148,9 @@ impl PoolChecks {
             );
             match now.get(place) {
                 None => {
-                    assert!(self.may_go(*place, record, outcome, state), "{place:?} is gone by {record:?}: {image:?}")
+                    assert!(self.may_go(*place, record, outcome, state), "{place:?} is gone by {record:?}: {image:?}");
+                    let finisher = image.reviewer.as_ref().filter(|_| state.history().is_retained(place.0, place.1));
+                    assert_eq!(state.history().finisher_of(*place), finisher, "who has finished {image:?}");
                 }
                 Some(work) if *work != image.work => {
                     self.check_change(image, work.as_ref(), record, state.log_time_ms())
@@ -172,6 +178,9 @@ impl PoolChecks {
         }
         self.note_lease(record, outcome, &taken, state.log_time_ms());
         self.note_batch(record, &taken, state);
+        for place in &taken {
+            self.images.entry(*place).and_modify(|image| image.reviewer = by.map(|by| by.name.clone()));
+        }
     }
 
     /// The record has leased the images that are `taken`.
@@ -282,7 +291,12 @@ impl PoolChecks {
             is_own || is_corrected && work.stage == Stage::Leased || !self.is_held(image, now_ms),
             "{record:?} ends the lease of {image:?}"
         );
-        let may_fall = is_spared || is_own || is_corrected || matches!(change.body, InboxAction::Revive { .. });
+        let has_closed = image.reviewer.is_some() && matches!(change.body, InboxAction::Tidy { .. });
+        let is_charged =
+            |was: &Work| work.stage == Stage::Waiting && work.attempts >= was.attempts || work.reason != was.reason;
+        assert!(!has_closed || !image.work.as_ref().is_some_and(is_charged), "a closed tab has charged {image:?}");
+        let may_fall =
+            has_closed || is_spared || is_own || is_corrected || matches!(change.body, InboxAction::Revive { .. });
         assert!(
             may_fall || image.work.as_ref().is_none_or(|was| was.attempts <= work.attempts),
             "{image:?} loses attempts"

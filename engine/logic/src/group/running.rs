@@ -39,6 +39,7 @@ use crate::group::membership::revoking::Revoking;
 use crate::group::membership::room::RoomReports;
 use crate::group::queries::Queries;
 use crate::group::recovery::{Recovered, apply};
+use crate::group::scribe::Scribe;
 use crate::group::snapshot::{Preloaded, Snapshots};
 use crate::group::state::{Outcome, State};
 use crate::seam::context::Context;
@@ -73,6 +74,7 @@ pub(super) struct Running {
     revoking: Revoking,
     is_removed: bool, // this node: its process ends
     copied: Copied,
+    scribe: Scribe,
 }
 
 impl Running {
@@ -99,6 +101,7 @@ impl Running {
         let running = Running {
             claims: Claims::new((identity.node, membership.incarnation), config.cores, &state, out),
             revoking: Revoking::of(&manager.ahead()),
+            scribe: Scribe::resume(state.trail()),
             membership: membership.clone(),
             manager,
             state,
@@ -166,8 +169,8 @@ impl Running {
             PeerMessage::HealAnswer { nonce, term, last_term, last, leads, voters } => {
                 manager.on_heal_answer(from.node, nonce, HealAnswer { term, extent: (last_term, last), leads, voters });
             }
-            PeerMessage::Request { origin, request, hops, body } => {
-                self.on_request(cx, Request { origin, request, hops, body })
+            PeerMessage::Request { origin, request, hops, body, by } => {
+                self.on_request(cx, Request { origin, request, hops, body, by })
             }
             // The next leader is told again.
             PeerMessage::Stored { .. } | PeerMessage::FullThere { .. } | PeerMessage::Receiving { .. }
@@ -262,6 +265,7 @@ impl Running {
             self.state.forget_reports();
         }
         self.gate.on_tick(cx, &self.state);
+        self.scribe.on_tick(self.state.trail(), cx.now.mono_us);
         self.reach.on_tick(cx, &self.state);
         self.histories.on_tick(cx, &self.state, self.manager.voters());
         self.led_us = self.led_us.filter(|_| !cx.view.contact).or(Some(cx.now.mono_us));
@@ -536,7 +540,7 @@ impl Running {
         let other = members[(cx.now.mono_us / GREETING_US) as usize % members.len()].node;
         let asked: BTreeSet<NodeId> = self.manager.voters().iter().copied().chain([other]).collect();
         for node in asked.into_iter().filter(|node| *node != origin.node) {
-            cx.send(group_address(node), PeerMessage::Request { origin, request, hops, body: body.clone() });
+            cx.send(group_address(node), PeerMessage::Request { origin, request, hops, body: body.clone(), by: None });
         }
     }
 

@@ -16,6 +16,7 @@
 //! | `pools` | leases and attempts |
 //! | `history` | which received images are retained |
 //! | `routing` | routes and links |
+//! | `trail` | who did what |
 //!
 //! | what spans parts | |
 //! |---|---|
@@ -35,9 +36,11 @@ mod pools;
 mod routing;
 mod sessions;
 mod shared;
+mod trail;
 mod transactions;
 mod views;
 
+use proto::audit::{Author, CLUSTER_NAME};
 use proto::history::DEFAULT_RETAIN_MS;
 use proto::ids::LogIndex;
 use proto::record::{Record, RecordBody};
@@ -61,6 +64,7 @@ use self::sessions::Deduplication;
 pub use self::sessions::{Sessions, content_of, earlier_content_of, with_input};
 use self::shared::Moment;
 pub use self::shared::{Freed, Outcome};
+pub use self::trail::Trail;
 pub use self::transactions::{Standing, Wanting, text_of_pool};
 pub(crate) use self::views::Fetched;
 pub use self::views::{Addressed, Reader, Remembered, Scan};
@@ -83,6 +87,7 @@ pub struct State {
     history: History,
     routes: RouteTable,
     links: Links,
+    trail: Trail,
     log_time_ms: u64, // never falls
     wall_ms: u64,     // of the record that is being applied, or was last; 0 after a snapshot without pages
     applied: LogIndex,
@@ -97,9 +102,19 @@ impl State {
         self.advance(index);
         self.log_time_ms = self.log_time_ms.max(record.time_ms);
         self.wall_ms = record.wall_ms();
-        let Moment { log_ms, wall_ms, enabled } = self.now();
-        self.deduplication.sweep(log_ms);
+        self.deduplication.sweep(self.log_time_ms);
         self.begin_postponed();
+        let step = self.step_of(record);
+        let outcome = self.carry_out(index, record);
+        if let Some(step) = step.and_then(|step| step.ended_by(&outcome)) {
+            let cluster = Author::new(CLUSTER_NAME, "");
+            self.trail.add((index, self.wall_ms), record.by.as_deref().unwrap_or(&cluster), step);
+        }
+        outcome
+    }
+
+    fn carry_out(&mut self, index: LogIndex, record: &Record) -> Outcome {
+        let Moment { log_ms, wall_ms, enabled } = self.now();
         match &record.body {
             // The cluster.
             RecordBody::Genesis { .. } => self.cluster.found(index, &record.body),
@@ -154,7 +169,9 @@ impl State {
             // Receiving.
             RecordBody::Acked { upto } => self.acknowledge(upto),
             RecordBody::Dropped { inbox, upto, unregister } => self.drop_images(*inbox, *upto, *unregister),
-            RecordBody::ChangeInbox(change, worker) => self.change_inbox(index, change, worker.as_deref()),
+            RecordBody::ChangeInbox(change, worker) => {
+                self.change_inbox(index, change, worker.as_deref(), record.by.as_deref())
+            }
             RecordBody::ChangeHistory(change) => self.change_history(change),
             // Copies.
             RecordBody::Lost(lost) => self.lose(index, lost),
@@ -262,6 +279,11 @@ impl State {
     /// The links to other clusters.
     pub fn links(&self) -> &Links {
         &self.links
+    }
+
+    /// Who did what.
+    pub fn trail(&self) -> &Trail {
+        &self.trail
     }
 
     pub(crate) fn descriptions(&self) -> &Descriptions {

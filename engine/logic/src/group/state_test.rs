@@ -281,7 +281,12 @@ fn marks_at_the_end_of_the_number_range_are_judged_and_do_not_overflow() {
     let mut state = State::default();
     state.apply(
         LogIndex(1),
-        &Record { time_ms: 1, behind_s: 0, body: RecordBody::OpenSession { sender: "cam".to_owned(), key: 1 } },
+        &Record {
+            time_ms: 1,
+            behind_s: 0,
+            body: RecordBody::OpenSession { sender: "cam".to_owned(), key: 1 },
+            by: None,
+        },
     );
     let genesis = RecordBody::Genesis {
         cluster: ClusterId(1),
@@ -290,7 +295,7 @@ fn marks_at_the_end_of_the_number_range_are_judged_and_do_not_overflow() {
         image_bytes_max: 100,
         is_new: false,
     };
-    state.apply(LogIndex(2), &Record { time_ms: 1, behind_s: 0, body: genesis });
+    state.apply(LogIndex(2), &Record { time_ms: 1, behind_s: 0, body: genesis, by: None });
     let image = ImageId { session: SessionId(1), sequence: Sequence(u64::MAX) };
     assert_eq!(state.standing(image, Sequence(u64::MAX), BYTES, None), Standing::Open);
 }

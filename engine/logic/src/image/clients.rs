@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use proto::audit::{ADMIN_NAME, ANONYMOUS_NAME, Author};
 use proto::class::{Class, Freshness, RequestKind};
 use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
 use proto::condition::Condition;
@@ -12,7 +13,7 @@ use proto::grants::Grant;
 use proto::ids::{ClusterId, CoreId, RequestId, RingEpoch, SessionId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
 use proto::peer::{LeaderAnswer, LeaderRequest};
-use proto::terms::{Secret, SignIn, SignInStep, Terms};
+use proto::terms::{SIGN_IN_NAME, Secret, SignIn, SignInStep, Terms};
 use proto::versions::Report;
 
 use crate::image::ingest::NO_LEADER;
@@ -53,6 +54,12 @@ impl Guest {
     /// A derived key has no account of its own, since a client can make many.
     fn payer(&self, conn: ConnId) -> Payer {
         self.terms.parent.map_or(Payer::of(self.caller, conn), Payer::Key)
+    }
+
+    fn author(&self) -> Author {
+        let Some(key) = self.terms.parent.or(key_of(self.caller)) else { return Author::new(ANONYMOUS_NAME, "") };
+        let name = self.grant.as_ref().map(|grant| &*grant.name).filter(|name| *name != SIGN_IN_NAME);
+        Author::new(name.unwrap_or(ADMIN_NAME), &key.short())
     }
 }
 
@@ -292,7 +299,10 @@ impl Clients {
         if !cx.requests.has_room() {
             return cx.fail(conn, request, Refusal::Busy, "too many requests wait for the leader; try again");
         }
-        cx.requests.ask(cx.me, cx.now, Purpose::Client { conn, request }, body, cx.out);
+        let by = self.conns.get(&conn).filter(|_| body.needs_author()).map(Guest::author);
+        let request = cx.requests.defer(cx.now, Purpose::Client { conn, request }, body);
+        by.into_iter().for_each(|by| cx.requests.sign(request, by));
+        cx.requests.send_deferred(cx.me, cx.now, request, cx.out);
     }
 
     /// Passes a step of signing in to the leader, with the caller's key.

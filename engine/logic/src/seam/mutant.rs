@@ -221,6 +221,10 @@ mutants! {
     EnableAboveFloor = "enable-above-floor",
     /// An image is retained although it exceeds the limit alone, so that all others go before it (P10).
     EvictInVain = "evict-in-vain",
+    /// The audit trail is not read from a snapshot.
+    SnapshotForgetsEvents = "snapshot-forgets-events",
+    /// Erasing an image with all that was made of it misses what is beyond a result that has gone (P10).
+    EraseStopsAtGaps = "erase-stops-at-gaps",
     /// Images travel in batches before their version is enabled: an older node cannot read them (P4).
     BatchBeforeGate = "batch-before-gate",
     /// A node is admitted although it runs a version below the enabled one (P4).

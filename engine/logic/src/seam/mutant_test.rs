@@ -40,7 +40,7 @@ fn founded() -> State {
 }
 
 fn apply(state: &mut State, body: RecordBody) -> Outcome {
-    state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1, behind_s: 0, body })
+    state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1, behind_s: 0, body, by: None })
 }
 
 fn holder(node: u64) -> Holder {
@@ -95,7 +95,7 @@ fn intent(key: u128) -> Intent {
 fn admit(state: &State, admission: &mut Admission, out: &mut Vec<Effect>, intent: Intent) {
     let mut desk = LeaderDesk { admission, state, now: Now::default(), out };
     let body = LeaderRequest::Intent(intent);
-    desk.admit(Request { origin: Address::default(), request: RequestId(1), hops: 0, body });
+    desk.admit(Request { origin: Address::default(), request: RequestId(1), hops: 0, body, by: None });
 }
 
 /// The leader's answers when a sender wants bytes with checksum 1 accepted and these nodes have bytes with these
@@ -108,8 +108,8 @@ fn answers(stored: &[(u64, u64)]) -> (Vec<LeaderAnswer>, usize) {
         admission.on_stored(&state, intent(1).image, fingerprint, holder(node), Now::default());
     }
     let mut proposed = 0;
-    admission.turn(&mut out, LogRoom::Enough, |bodies| {
-        proposed = bodies.len();
+    admission.turn(&mut out, (LogRoom::Enough, 0), |records| {
+        proposed = records.len();
         Ok((Term(1), LogIndex(5)))
     });
     let answers = out.into_iter().filter_map(|effect| match effect {
@@ -139,7 +139,7 @@ fn records_applied_again_open_a_session_that_ended() {
     let again: fn(&mut State) = |state| {
         apply(state, RecordBody::EndSession { session: SESSION });
         let open = RecordBody::OpenSession { sender: "cam".into(), key: 1 };
-        state.apply(LogIndex(SESSION.0), &Record { time_ms: 1, behind_s: 0, body: open });
+        state.apply(LogIndex(SESSION.0), &Record { time_ms: 1, behind_s: 0, body: open, by: None });
     };
     assert!(is_ready_again(Mutant::ApplyTwice, again));
 }
@@ -221,7 +221,7 @@ fn lost_proposal_is_answered_by_what_took_its_place() {
     for (mutant, expected) in [(Mutant::None, false), (Mutant::AnswerByIndex, true)] {
         let (mut admission, mut out) = (Admission::default(), Vec::new());
         admission.propose(Some((Address::default(), RequestId(1))), ready(1, &[InboxId(2)]));
-        admission.turn(&mut out, LogRoom::Enough, |_| Ok((Term(1), LogIndex(5))));
+        admission.turn(&mut out, (LogRoom::Enough, 0), |_| Ok((Term(1), LogIndex(5))));
         let applied = Outcome::Registered(InboxId(5));
         mutant.while_planted(|| admission.on_applied(&mut out, &Default::default(), LogIndex(5), Term(2), &applied));
         let is_answered = matches!(

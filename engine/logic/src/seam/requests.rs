@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::audit::Author;
 use proto::ids::{Address, CoreId, LogIndex, ObjectId, RequestId};
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 
@@ -69,6 +70,7 @@ impl Answer {
 struct Open {
     purpose: Purpose,
     body: LeaderRequest,
+    by: Option<Box<Author>>,
     asked_us: u64,
     sent_us: u64,
     is_sent: bool,
@@ -77,7 +79,7 @@ struct Open {
 impl Open {
     fn send(&mut self, me: Address, now: Now, request: RequestId, out: &mut Vec<Effect>) {
         (self.sent_us, self.is_sent) = (now.mono_us, true);
-        out.push(send(me, request, self.body.clone()));
+        out.push(send(me, request, self.body.clone(), self.by.clone()));
     }
 }
 
@@ -112,7 +114,7 @@ impl Requests {
 
     /// Sends such a request, once.
     pub fn tell(&mut self, me: Address, body: LeaderRequest, out: &mut Vec<Effect>) {
-        out.push(send(me, self.number(), body));
+        out.push(send(me, self.number(), body, None));
     }
 
     /// Sends a request. The caller must check `has_room`.
@@ -132,8 +134,14 @@ impl Requests {
     /// Opens a request that is to travel in a batch. It is sent alone whenever any other one would be repeated.
     pub fn defer(&mut self, now: Now, purpose: Purpose, body: LeaderRequest) -> RequestId {
         let (request, asked_us) = (self.number(), now.mono_us);
-        self.open.insert(request, Box::new(Open { purpose, body, asked_us, sent_us: asked_us, is_sent: false }));
+        self.open
+            .insert(request, Box::new(Open { purpose, body, by: None, asked_us, sent_us: asked_us, is_sent: false }));
         request
+    }
+
+    /// Names the author of a request that was not sent yet.
+    pub fn sign(&mut self, request: RequestId, by: Author) {
+        self.open.get_mut(&request).expect("the caller has just opened it").by = Some(Box::new(by));
     }
 
     /// Sends a request alone, unless it was sent before.
@@ -201,9 +209,9 @@ impl Requests {
     }
 }
 
-fn send(me: Address, request: RequestId, body: LeaderRequest) -> Effect {
+fn send(me: Address, request: RequestId, body: LeaderRequest, by: Option<Box<Author>>) -> Effect {
     let to = Address { node: me.node, core: CoreId(0) };
-    let message = PeerMessage::Request { origin: me, request, hops: REQUEST_HOPS, body };
+    let message = PeerMessage::Request { origin: me, request, hops: REQUEST_HOPS, body, by };
     Effect::Send { to, lane: Lane::Control, message, body: None }
 }
 

@@ -4,11 +4,12 @@
 
 use client::request::Question;
 use proto::finding::{Fate, Query};
-use proto::history::{DEFAULT_RETAIN_MS, HistoryAction, Retention};
-use proto::ids::InboxId;
+use proto::history::{DEFAULT_RETAIN_MS, HistoryAction, Original, Retention};
+use proto::ids::{InboxId, LogIndex};
 use proto::inboxes::InboxDrop;
 use proto::pools::{InboxAction, InboxChange};
 use proto::rules::Rules;
+use proto::versions::Version;
 
 use super::model::{Image, Place};
 use super::tasks::Task;
@@ -36,7 +37,8 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
     let owner = &model.images[&image.owner];
     let may_delete =
         |place: &Place| !model.waiting.contains(place) || state.inboxes().name_of(place.0).is_some_and(is_open);
-    Some(match random.within(0, 30) {
+    let has_version = |version| state.enabled() >= version;
+    Some(match random.within(0, 35) {
         0 => {
             let for_ms = *random.pick(&[0, 2000, 8000, DEFAULT_RETAIN_MS, DEFAULT_RETAIN_MS]);
             Task::change_cluster(HistoryAction::RetainByDefault { for_ms })
@@ -62,7 +64,19 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
         17..=20 => Task::read(name, place),
         21 => Task::Find(draw_query(random, "", InboxId(0), image), None),
         22..=24 => Task::Find(draw_query(random, name, inbox, image), None),
-        25.. => {
+        31 | 32 if has_version(Version::FAMILIES) => {
+            let takes_derived = random.chance(70);
+            let record = owner.parent.filter(|_| takes_derived).unwrap_or(image.owner);
+            let mut places = model.family_of(record).into_iter().flat_map(|member| &model.images[&member].places);
+            let originals = vec![Original { record, image: model.images[&record].id }];
+            let order = format!("order {}", random.within(0, 2));
+            places
+                .all(may_delete)
+                .then(|| Task::change_cluster(HistoryAction::EraseAll { originals, takes_derived, order }))?
+        }
+        33 | 34 if name == TRIAGE && has_version(Version::AUDIT) => Task::review(name, place, random.draw() | 1),
+        35 if has_version(Version::AUDIT) => Task::Ask(Question::Audit(LogIndex(0))),
+        25..=30 => {
             let same = if is_open(name) { name } else { ARCHIVE };
             let mut receivers = vec![*random.pick(&[same, ARCHIVE, ATTIC, TRIAGE])];
             receivers.extend(random.chance(30).then_some(ARCHIVE));

@@ -1,4 +1,5 @@
 //! History. `model` follows the committed records of every run, and `answers` compares with it what clients are told.
+//! `trail` does that for the audit trail.
 //! The `historian` carries out `tasks`, which come from `draws` in a seed, and from `runs` in a directed schedule.
 
 mod answers;
@@ -7,3 +8,4 @@ pub(crate) mod historian;
 pub(crate) mod model;
 mod runs;
 pub(crate) mod tasks;
+pub(crate) mod trail;

@@ -5,6 +5,7 @@
 //! - Bytes are freed with the last place that needs them, or when they are erased; never before.
 //! - A session forwards ascending places, and none after one that did not count.
 //! - An image that is passed on has the bytes of its input, and a description of its own.
+//! - Erasing an image with all that was made of it takes nothing else. Of a first image, it leaves nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,6 +31,9 @@ pub(crate) struct Image {
     pub description: Description,
     pub accepted_s: u64,
     pub places: Vec<Place>,
+    /// The owner of the bytes that it was made of, if it has others.
+    pub parent: Option<LogIndex>,
+    is_traced: bool, // the cluster knew families when it came
     log_ms: u64,
 }
 
@@ -82,6 +86,7 @@ impl Model {
             }
             (RecordBody::ChangeHistory(applied), Outcome::History(..)) => {
                 self.note_change(applied, state.applied());
+                self.note_erasures(applied, outcome, state);
                 change = Some(applied);
             }
             _ => self.note_arrival(record, outcome, state),
@@ -144,6 +149,42 @@ impl Model {
         }
     }
 
+    /// This owner, and those that were made of it. Ascending.
+    pub fn family_of(&self, owner: LogIndex) -> BTreeSet<LogIndex> {
+        let mut family = BTreeSet::from([owner]);
+        for (record, image) in self.images.range(owner..) {
+            if image.owner == *record && image.parent.is_some_and(|parent| family.contains(&parent)) {
+                family.insert(*record);
+            }
+        }
+        family
+    }
+
+    fn note_erasures(&mut self, change: &HistoryChange, outcome: &Outcome, state: &State) {
+        let HistoryAction::EraseAll { originals, takes_derived, .. } = &change.body else { return };
+        let Outcome::History(changed, ..) = outcome else { return };
+        let named = originals.iter().filter_map(|original| self.images.get(&original.record).map(|image| image.owner));
+        let named: Vec<LogIndex> =
+            named.filter(|owner| self.needed.contains_key(owner) || self.erased.contains_key(owner)).collect();
+        let mut count = 0;
+        for owner in named {
+            let was_intact = self.needed.contains_key(&owner) && self.images[&owner].parent.is_none();
+            let family = if *takes_derived { self.family_of(owner) } else { BTreeSet::from([owner]) };
+            let is_traced = was_intact && family.iter().all(|member| self.images[member].is_traced);
+            for member in family {
+                let is_gone = state.images().is_erased(member) || state.images().image_at(member).is_none();
+                let is_due = !changed.is_unfinished && (member == owner || is_traced);
+                assert!(is_gone || !is_due, "record {member} is left after {change:?}");
+                if is_gone && self.needed.remove(&member).is_some() {
+                    self.erased.insert(member, state.applied());
+                    self.released.push(member);
+                    count += 1;
+                }
+            }
+        }
+        assert_eq!(changed.images, count, "images that {change:?} has erased");
+    }
+
     fn note_arrival(&mut self, record: &Record, outcome: &Outcome, state: &State) {
         let index = state.applied();
         let accepted_s = record.wall_ms() / 1000;
@@ -158,6 +199,11 @@ impl Model {
                     description: ready.description.clone(),
                     accepted_s,
                     places: Vec::new(),
+                    parent: ready
+                        .input
+                        .or(ready.output.as_ref().map(|output| output.input))
+                        .map(|input| self.image_at(input).owner),
+                    is_traced: state.enabled() >= Version::FAMILIES,
                     log_ms: 0,
                 };
                 let image = match ready.input {
@@ -175,7 +221,7 @@ impl Model {
             (_, _, Outcome::Lost(changed, Some(sender))) => {
                 let damaged = changed.iter().find(|freed| state.images().holders_of(freed.index) == Some(&[]));
                 let damaged = &self.images[&damaged.expect("a sender is told of a damaged image").index];
-                self.enter(Image { owner: index, ..damaged.clone() }, &[*sender], state);
+                self.enter(Image { owner: index, parent: None, ..damaged.clone() }, &[*sender], state);
             }
             _ => {}
         }
@@ -306,6 +352,10 @@ impl Model {
         let is_erased = self.erased.contains_key(&owner);
         match change.body {
             HistoryAction::Trim { .. } => is_erased,
+            HistoryAction::EraseAll { ref originals, takes_derived, .. } => {
+                let takes = |named: LogIndex| named == owner || takes_derived && self.family_of(named).contains(&owner);
+                is_erased && originals.iter().any(|original| takes(original.record))
+            }
             HistoryAction::Erase { original, .. } if change.name.is_empty() => {
                 is_erased && self.images[&owner].id == original
             }
@@ -343,7 +393,9 @@ impl Model {
         let must_go = |place: &Place| {
             let is_waiting = self.waiting.contains(place);
             let may_stay = change.name.is_empty() && is_waiting && !state.inboxes().is_pool(place.0);
-            !may_stay && self.is_named(*place, change, is_waiting)
+            let is_of_another_order = matches!(change.body, HistoryAction::EraseAll { .. })
+                && self.erased.get(&self.image_at(*place).owner) != Some(&state.applied());
+            !may_stay && !is_of_another_order && self.is_named(*place, change, is_waiting)
         };
         assert_eq!(self.places().find(must_go), None, "an image is left after {change:?}");
         if matches!(change.body, HistoryAction::Trim { .. }) {

@@ -6,7 +6,7 @@ use proto::error::Refusal;
 use proto::finding::Query;
 use proto::history::{Forwarded, Forwarding, HistoryAction, HistoryChange};
 use proto::ids::{Fingerprint, InboxId, InboxSeq, LogIndex};
-use proto::pools::{InboxAction, InboxChange};
+use proto::pools::{Back, InboxAction, InboxChange};
 use proto::rules::Rules;
 
 use super::model::{Model, Place};
@@ -52,6 +52,12 @@ impl Task {
         Task::Ask(Question::ChangeHistory(HistoryChange::of_cluster(body)))
     }
 
+    /// A reviewer takes an image by its place. The lease's number says how that ends: see `decision`.
+    pub fn review(name: &str, (inbox, place): Place, lease: u64) -> Task {
+        let body = InboxAction::Lease { lease, lease_ms: 1000, place, done: InboxSeq(0), wait_ms: 0 };
+        Task::Ask(Question::ChangeInbox(InboxChange { name: name.to_owned(), inbox, body }))
+    }
+
     pub fn read(name: &str, place: Place) -> Task {
         Task::Read(name.to_owned(), place, Fingerprint { length: 0, checksum: CRC64_EMPTY })
     }
@@ -84,6 +90,9 @@ impl Task {
     /// Returns what is left to do. `asked_at` was committed before the question.
     pub fn on_answer(self, answer: Answer, caller: &Caller, asked_at: LogIndex, model: &Model) -> Option<Task> {
         match (self, answer) {
+            (Task::Ask(Question::ChangeInbox(change)), Answer::InboxChanged(changed)) if changed.leased.is_some() => {
+                Some(Task::Ask(Question::ChangeInbox(InboxChange { body: decision(&change.body)?, ..change })))
+            }
             (task @ Task::Ask(_), Answer::InboxChanged(changed)) => changed.is_unfinished.then_some(task),
             (Task::Ask(_), _) => None,
             (Task::Plan(mut query, replay), Answer::Forwarded(forwarded)) => {
@@ -155,6 +164,16 @@ impl Task {
             Task::Read(_, place, _) => Some(place.0),
             Task::Replay(replay) => Some(replay.forwarding.inbox),
         }
+    }
+}
+
+/// The reviewer finishes the image, rejects it, or closes the tab.
+fn decision(lease: &InboxAction) -> Option<InboxAction> {
+    let &InboxAction::Lease { lease, place, .. } = lease else { return None };
+    match lease % 3 {
+        0 => Some(InboxAction::Done { places: vec![place] }),
+        1 => Some(InboxAction::GiveBack { lease, how: Back::Reject, reason: "blurred".to_owned() }),
+        _ => None,
     }
 }
 

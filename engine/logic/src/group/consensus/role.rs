@@ -44,6 +44,8 @@ pub struct Request {
     pub hops: u8,
     /// What is asked.
     pub body: LeaderRequest,
+    /// Who asks, if its records must say that.
+    pub by: Option<Box<proto::audit::Author>>,
 }
 
 /// Where requests go once the role has decided. Implemented by the owner of the `RaftManager`.

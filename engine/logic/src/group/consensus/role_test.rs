@@ -28,6 +28,7 @@ fn request(id: u64, hops: u8) -> Request {
         request: RequestId(id),
         hops,
         body: LeaderRequest::Probe { payload: Vec::new() },
+        by: None,
     }
 }
 

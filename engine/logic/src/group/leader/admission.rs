@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use proto::audit::Author;
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::history::{HistoryAction, HistoryChange};
@@ -15,7 +16,7 @@ use proto::links::{self, LinkAction, LinkChange, OUTBOXES, link_of};
 use proto::members::ClusterChange;
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::pools::{InboxAction, InboxChange, InboxChanged};
-use proto::record::{Copies, Ready, RecordBody};
+use proto::record::{Copies, Ready, Record, RecordBody};
 use proto::ring::Member;
 use proto::runs::Run;
 use proto::terms::SignInStep;
@@ -68,6 +69,7 @@ struct Waiter {
     change: Option<Change>,
     forwards: Option<Box<u128>>, // the secret of the session whose progress is the answer
     of_run: Option<Proposed>,
+    by: Option<Box<Author>>, // until it is proposed
 }
 
 /// Records that must not be under way together: a node that is being admitted has no report that could keep the gate closed.
@@ -88,8 +90,8 @@ pub(crate) struct LeaderDesk<'a> {
 
 impl Desk for LeaderDesk<'_> {
     fn forward(&mut self, to: NodeId, request: Request) {
-        let Request { origin, request, hops, body } = request;
-        let message = PeerMessage::Request { origin, request, hops, body };
+        let Request { origin, request, hops, body, by } = request;
+        let message = PeerMessage::Request { origin, request, hops, body, by };
         self.out.push(Effect::Send { to: group_address(to), lane: Lane::Control, message, body: None });
     }
 
@@ -97,7 +99,22 @@ impl Desk for LeaderDesk<'_> {
         refuse_all(self.out, &request, refusal, text);
     }
 
-    fn admit(&mut self, request: Request) {
+    fn admit(&mut self, mut request: Request) {
+        let asker = (request.origin, request.request);
+        let by = request.by.take().filter(|_| self.state.enabled() >= Version::AUDIT);
+        let first = self.admission.due.len();
+        self.take_up(request);
+        for (waiter, body) in self.admission.due[first..].iter_mut().filter(|_| by.is_some()) {
+            if waiter.origin == Some(asker) || matches!(body, RecordBody::Forward(_)) {
+                waiter.by.clone_from(&by);
+            }
+        }
+    }
+}
+
+impl LeaderDesk<'_> {
+    /// Answers a request, or makes its records.
+    fn take_up(&mut self, request: Request) {
         let asker = (request.origin, request.request);
         // Requests that free images or change the ring have reserved room.
         let frees = matches!(
@@ -604,12 +621,12 @@ impl Admission {
     }
 
     /// Passes the batch of this turn to `propose`, which returns its position in the log. Refuses records for which the
-    /// log has no `room`.
+    /// log has no `room`. They get the times `log_ms` and `wall_ms`.
     pub fn turn(
         &mut self,
         out: &mut Vec<Effect>,
-        room: LogRoom,
-        propose: impl FnOnce(Vec<RecordBody>) -> Result<(Term, LogIndex), ProposeError>,
+        (room, wall_ms): (LogRoom, u64),
+        propose: impl FnOnce(Vec<Record>) -> Result<(Term, LogIndex), ProposeError>,
     ) {
         if self.has_due() {
             self.propose_riders();
@@ -626,10 +643,14 @@ impl Admission {
         if self.due.is_empty() {
             return;
         }
-        let (waiters, bodies): (Vec<Waiter>, Vec<RecordBody>) = std::mem::take(&mut self.due).into_iter().unzip();
+        let record_of = |(mut waiter, body): (Waiter, RecordBody)| {
+            let by = waiter.by.take();
+            (waiter, Record { by, ..Record::at(self.log_ms, wall_ms, body) })
+        };
+        let (waiters, records): (Vec<Waiter>, Vec<Record>) = self.due.drain(..).map(record_of).unzip();
         let images: Vec<(u64, ImageId)> =
-            (0..).zip(&bodies).filter_map(|(position, body)| Some((position, image_of(body)?))).collect();
-        match propose(bodies) {
+            (0..).zip(&records).filter_map(|(position, record)| Some((position, image_of(&record.body)?))).collect();
+        match propose(records) {
             Ok((term, first)) => {
                 // Those of a former term were replaced.
                 self.pending.truncate(self.pending.partition_point(|(index, _)| *index < first));

@@ -24,7 +24,13 @@ fn admit(body: LeaderRequest) -> (Vec<RecordBody>, usize) {
     let (mut admission, mut out) = (Admission::default(), Vec::new());
     let now = Now { mono_us: 1, wall_ms: 1 };
     let mut desk = LeaderDesk { admission: &mut admission, state: &state, now, out: &mut out };
-    desk.admit(Request { origin: Address { node: NodeId(1), core: CoreId(0) }, request: RequestId(1), hops: 0, body });
+    desk.admit(Request {
+        origin: Address { node: NodeId(1), core: CoreId(0) },
+        request: RequestId(1),
+        hops: 0,
+        body,
+        by: None,
+    });
     (admission.due.into_iter().map(|(_, body)| body).collect(), out.len())
 }
 
@@ -96,7 +102,7 @@ fn no_version_is_enabled_while_a_node_is_being_admitted() {
     let join = RecordBody::RingChange { node, incarnation, cores: 1, up: false, client_address, peer_address, rejoin };
     let mut admission = Admission::default();
     admission.propose(None, join);
-    admission.turn(&mut Vec::new(), LogRoom::Enough, |_| Ok((Term(1), LogIndex(9))));
+    admission.turn(&mut Vec::new(), (LogRoom::Enough, 0), |_| Ok((Term(1), LogIndex(9))));
     admission.enable(Version::OWN, false);
     assert!(!admission.is_enabling());
     admission.on_applied(&mut Vec::new(), &State::default(), LogIndex(9), Term(1), &Outcome::RingChanged);
@@ -132,10 +138,10 @@ fn change(state: &mut State, room: LogRoom, changes: &[ClusterChange]) -> usize 
         let now = Now { mono_us: 1, wall_ms: state.applied().0 };
         let mut desk = LeaderDesk { admission: &mut admission, state, now, out: &mut out };
         let body = LeaderRequest::ChangeCluster(change.clone());
-        desk.admit(Request { origin: Address::default(), request: RequestId(1), hops: 0, body });
-        admission.turn(&mut out, room, |bodies| {
+        desk.admit(Request { origin: Address::default(), request: RequestId(1), hops: 0, body, by: None });
+        admission.turn(&mut out, (room, 0), |records| {
             let first = LogIndex(state.applied().0 + 1 + log.len() as u64);
-            log.extend(bodies);
+            log.extend(records.into_iter().map(|record| record.body));
             Ok((Term(1), first))
         });
     }
@@ -144,7 +150,7 @@ fn change(state: &mut State, room: LogRoom, changes: &[ClusterChange]) -> usize 
 }
 
 fn apply(state: &mut State, body: RecordBody) {
-    state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1000, behind_s: 0, body });
+    state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1000, behind_s: 0, body, by: None });
 }
 
 fn key(number: usize) -> KeyId {
@@ -221,7 +227,7 @@ fn token_that_is_derived_anew_does_not_make_room() {
     for body in links.into_iter().chain([LeaderRequest::ChangeCluster(ClusterChange::Grant(rights(GRANTS_MAX + 1)))]) {
         let now = Now { mono_us: 1, wall_ms: 1 };
         let mut desk = LeaderDesk { admission: &mut admission, state: &state, now, out: &mut out };
-        desk.admit(Request { origin: Address::default(), request: RequestId(1), hops: 0, body });
+        desk.admit(Request { origin: Address::default(), request: RequestId(1), hops: 0, body, by: None });
     }
     admission.due.into_iter().for_each(|(_, body)| apply(&mut state, body));
     assert!(state.keys().grants().get(&key(1)).is_some_and(|grant| !grant.is_revoked()));

@@ -112,19 +112,18 @@ impl Duties {
 
     /// Passes the records of this turn to raft. Returns them only for `Mutant::DeliverBeforeReady`.
     pub fn propose(&mut self, cx: &mut Context<'_>, state: &State, manager: &mut RaftManager) -> Vec<Record> {
-        let (time_ms, wall_ms) = (self.log_time_ms(state, cx.now), cx.now.wall_ms);
-        self.admission.log_ms = time_ms;
+        self.admission.log_ms = self.log_time_ms(state, cx.now);
         let (room, enabled, mut shown) = (manager.log_room(), state.enabled(), Vec::new());
-        self.admission.turn(cx.out, room, |bodies| {
-            for body in bodies.iter().filter(|body| !matches!(body, RecordBody::Enable { .. })) {
+        self.admission.turn(cx.out, (room, cx.now.wall_ms), |records| {
+            for Record { body, .. } in records.iter().filter(|record| !matches!(record.body, RecordBody::Enable { .. }))
+            {
                 assert!(body.needs() <= enabled, "{body:?} is proposed while version {enabled} is enabled");
             }
-            let records = bodies.into_iter().map(|body| Record::at(time_ms, wall_ms, body));
             if Mutant::DeliverBeforeReady.is_planted() {
                 shown.extend(records.clone());
             }
             let mut encoder = Encoder::new();
-            let batch = records.map(|record| encode_record_with(&mut encoder, &record).to_vec()).collect();
+            let batch = records.iter().map(|record| encode_record_with(&mut encoder, record).to_vec()).collect();
             manager.propose(batch, room).map(|proposed| (proposed.term, proposed.first))
         });
         shown

@@ -72,7 +72,7 @@ impl Leader {
 
     fn admit(&mut self, ingest: u64, body: LeaderRequest) {
         let mut desk = LeaderDesk { admission: &mut self.admission, state: &self.state, now: NOW, out: &mut self.out };
-        desk.admit(Request { origin: holder(ingest, 1).address, request: RequestId(1000), hops: 0, body });
+        desk.admit(Request { origin: holder(ingest, 1).address, request: RequestId(1000), hops: 0, body, by: None });
         self.turn();
     }
 
@@ -87,8 +87,8 @@ impl Leader {
 
     fn turn(&mut self) {
         let first = LogIndex(self.state.applied().0 + 1 + self.log.len() as u64);
-        self.admission.turn(&mut self.out, LogRoom::Enough, |bodies| {
-            self.log.extend(bodies);
+        self.admission.turn(&mut self.out, (LogRoom::Enough, 0), |records| {
+            self.log.extend(records.into_iter().map(|record| record.body));
             Ok((Term(1), first))
         });
     }

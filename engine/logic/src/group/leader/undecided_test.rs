@@ -18,7 +18,7 @@ const NODES: u64 = HOLDERS_MAX as u64 + 2;
 
 fn apply(state: &mut State, body: RecordBody) -> Outcome {
     let index = LogIndex(state.applied().0 + 1);
-    state.apply(index, &Record { time_ms: 1000, behind_s: 0, body })
+    state.apply(index, &Record { time_ms: 1000, behind_s: 0, body, by: None })
 }
 
 /// A cluster with the receiver `a`, and a session.

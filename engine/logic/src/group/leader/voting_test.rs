@@ -9,7 +9,7 @@ use super::*;
 fn check(leader: u64, nodes: &str, expected: &str) {
     let mut state = State::default();
     let apply_at = |state: &mut State, time_ms, body| {
-        state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms, behind_s: 0, body })
+        state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms, behind_s: 0, body, by: None })
     };
     let apply = |state: &mut State, body| apply_at(state, 1, body);
     let described: Vec<(NodeId, &str)> = (1..).map(NodeId).zip(nodes.split(' ')).collect();

@@ -64,7 +64,10 @@ impl Gate {
         self.reported_us = Some(now_us);
         let body = LeaderRequest::Probe { payload: Report { node: me.node, incarnation, span: self.own }.encode() };
         let (origin, request) = (cx.me, cx.requests.number());
-        cx.send(group_address(cx.view.leader), PeerMessage::Request { origin, request, hops: REQUEST_HOPS, body });
+        cx.send(
+            group_address(cx.view.leader),
+            PeerMessage::Request { origin, request, hops: REQUEST_HOPS, body, by: None },
+        );
     }
 
     /// The floor that this node should have. A member that is down may come back with an older program, so until it is up, the

@@ -28,7 +28,7 @@ fn state_after(records: &[RecordBody]) -> State {
         RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000, is_new: false };
     let mut state = State::default();
     for (index, body) in (1..).zip([genesis, report(1, 8, 8), report(2, 8, 8)].iter().chain(records)) {
-        state.apply(LogIndex(index), &Record { time_ms: index * 1000, behind_s: 0, body: body.clone() });
+        state.apply(LogIndex(index), &Record { time_ms: index * 1000, behind_s: 0, body: body.clone(), by: None });
     }
     state
 }

@@ -138,7 +138,7 @@ mod tests {
             RecordBody::RingChange { node, incarnation, cores: 1, up: false, client_address, peer_address, rejoin }
         };
         let bodies = [change(1, 7, None), change(2, 2, Some(5)), change(2, 3, Some(6))];
-        let encode = |body| encode_record(&Record { time_ms: 1, behind_s: 0, body });
+        let encode = |body| encode_record(&Record { time_ms: 1, behind_s: 0, body, by: None });
         let records = [Vec::new()].into_iter().chain(bodies.map(encode)).map(|data| (LogIndex(1), data));
         assert_eq!(lives_in(&records.collect::<Vec<_>>()), [(NodeId(2), Incarnation(3))].into());
     }

@@ -281,6 +281,9 @@ impl Queries {
                 let timelines = if is_whole { all.collect() } else { all.rev().take(1).collect() };
                 asker.tell(cx, ClientReply::Timelines { request, timelines, applied: state.applied() });
             }
+            ClientRequest::Audit { request, after } => {
+                asker.tell(cx, ClientReply::Audit { request, page: state.trail().page_after(after) });
+            }
             ClientRequest::Seals { request, names } => {
                 let seals = names.iter().map(|name| state.inboxes().seal_of(name).to_owned()).collect();
                 asker.tell(cx, ClientReply::Seals { request, seals });
@@ -368,5 +371,5 @@ fn text_of_unregistered(state: &State, name: &str) -> String {
 }
 
 fn text_of_absent(name: &str, seq: InboxSeq) -> String {
-    format!("no image waits at place {seq} of the inbox of '{name}': it was received, or comes later")
+    format!("no image waits at place {seq} of the inbox of '{name}': it was received or deleted, or comes later")
 }

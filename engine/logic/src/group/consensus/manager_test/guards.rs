@@ -19,6 +19,7 @@ fn request(id: u64) -> Request {
         request: RequestId(id),
         hops: 2,
         body: LeaderRequest::Probe { payload: Vec::new() },
+        by: None,
     }
 }
 

@@ -452,7 +452,7 @@ impl World {
         self.voted.push(nodes.iter().copied().map(NodeId).collect());
         let manager = self.node(leader).up();
         let room = manager.log_room();
-        let proposed = manager.propose(vec![encode_record(&Record { time_ms: 1, behind_s: 0, body })], room);
+        let proposed = manager.propose(vec![encode_record(&Record { time_ms: 1, behind_s: 0, body, by: None })], room);
         self.maybe_turn(leader);
         proposed.is_ok()
     }

@@ -303,7 +303,7 @@ mod tests {
     }
 
     fn apply(state: &mut State, body: RecordBody) {
-        state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1, behind_s: 0, body });
+        state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1, behind_s: 0, body, by: None });
     }
 
     /// Applies changes to node 2, each with incarnation, up and nonce, and compares the result with `expected`.

@@ -8,18 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::BLOCK_BYTES;
+use proto::snapshot::FinisherItem;
 
-use super::shared::{Amount, Moment, Place};
+use super::shared::{Amount, CowMap, Moment, Place};
 use crate::seam::table::Table;
 
 /// Inbox, place, record, and when it was received: by log time, and in seconds by the leader's wall clock. The order is
 /// a part of the format.
 type RetainedRow = [u64; 5];
 
-/// All but `table` and `default_ms` follows from the rows and the schedules.
+/// All but `table`, `finishers` and `default_ms` follows from the rows and the schedules.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     table: Table<2, 5>,
+    finishers: CowMap<Place, String>, // only reviewers, so other images cost nothing
     default_ms: u64,
     by_age: Table<3, 3>, // inbox, log time, place: a pool's images are received in any order
     inboxes: BTreeMap<InboxId, Amount>, // that have rows, also unregistered ones
@@ -110,6 +112,20 @@ impl History {
         self.by_age.range(first, [inbox.0, u64::MAX, u64::MAX]).map(|[_, log_ms, place]| (log_ms, InboxSeq(place)))
     }
 
+    /// The reviewer who has finished a retained image.
+    pub fn finisher_of(&self, place: Place) -> Option<&String> {
+        self.finishers.get(&place)
+    }
+
+    /// How many retained images have one.
+    pub(crate) fn finishers(&self) -> u64 {
+        self.finishers.len() as u64
+    }
+
+    pub(crate) fn note_finisher(&mut self, FinisherItem { inbox, place, name }: FinisherItem) {
+        self.finishers.insert((inbox, place), name);
+    }
+
     pub(crate) fn set_default_ms(&mut self, default_ms: u64) {
         self.default_ms = default_ms;
     }
@@ -124,6 +140,9 @@ impl History {
     pub(crate) fn remove(&mut self, (inbox, place): Place, length: u64) {
         let row = self.table.remove([inbox.0, place.0]).expect("the caller found it");
         self.by_age.remove([inbox.0, row[3], place.0]);
+        if self.finishers.contains_key(&(inbox, place)) {
+            self.finishers.remove((inbox, place));
+        }
         self.count(inbox, |sum| Amount { images: sum.images - 1, bytes: sum.bytes - length });
     }
 
@@ -151,8 +170,19 @@ impl History {
 
     /// The rows for a snapshot.
     pub(crate) fn freeze(&mut self) -> Table<2, 5> {
+        self.finishers.freeze();
         self.table.note_stored();
         self.table.clone()
+    }
+
+    pub(crate) fn thaw(&mut self) {
+        self.finishers.thaw();
+    }
+
+    /// See `CowMap::take_frozen`.
+    pub(crate) fn take_frozen(&mut self) -> Option<Vec<FinisherItem>> {
+        let frozen = self.finishers.take_frozen()?.into_iter();
+        Some(frozen.map(|((inbox, place), name)| FinisherItem { inbox, place, name }).collect())
     }
 
     /// Adds a page of a snapshot. `check` gives the length of each row's image, or refuses the row. Returns stamp and

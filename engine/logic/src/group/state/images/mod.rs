@@ -20,7 +20,7 @@ use proto::limits::{IMAGE_BYTES_MAX, READY_INBOXES_MAX};
 
 pub(crate) use self::descriptions::{Descriptions, TextPage};
 use self::row::{
-    COLUMNS, DESCRIBED, ERASED, HOLDERS, INBOX, INPUT, ImageRow, KEPT, LEFT, LENGTH, OWNER, PARTIES, Parties, RECORD,
+    COLUMNS, DESCRIBED, HOLDERS, INBOX, INPUT, ImageRow, KEPT, LEFT, LENGTH, MARKS, OWNER, PARTIES, Parties, RECORD,
     SEQUENCE, SESSION,
 };
 pub(crate) use self::row::{Image, Receivers};
@@ -43,7 +43,8 @@ pub struct Images {
     borrowed: Table<2, 2>, // a description, and a row that may outlive its image
     forwards: Table<2, 2>,
     results: Table<2, 2>,
-    erasing: BTreeSet<LogIndex>,         // erased owners that still have forwards
+    descendants: Table<2, 2>, // so a family holds together when an image in its middle has gone
+    erasing: BTreeSet<LogIndex>, // erased owners that still have forwards
     lost: BTreeSet<(ImageId, LogIndex)>, // owners without a holder, unless they only tell a sender of that
     counts: Counts,
 }
@@ -80,7 +81,7 @@ impl Images {
 
     /// Whether the image of this record was erased, and still has a row.
     pub fn is_erased(&self, record: LogIndex) -> bool {
-        self.table.get([record.0]).is_some_and(|row| self.owner_row(row)[ERASED] != 0)
+        self.table.get([record.0]).is_some_and(|row| row::is_erased(&self.owner_row(row)))
     }
 
     /// Who has the bytes of this record, if they are still needed.
@@ -187,6 +188,33 @@ impl Images {
 
     pub(crate) fn results_of(&self, input: LogIndex) -> impl Iterator<Item = LogIndex> {
         self.results.range([input.0, 0], [input.0, u64::MAX]).map(|pair| LogIndex(pair[1]))
+    }
+
+    /// The images of these records, and those that name one of them as owner, input or ancestor. Ascending from `first`,
+    /// and each once.
+    pub(crate) fn made_of(&self, records: &[LogIndex], first: u64) -> impl Iterator<Item = LogIndex> + use<'_> {
+        let next = move |record: u64, first: u64| {
+            let descendants = (!Mutant::EraseStopsAtGaps.is_planted()).then_some(&self.descendants);
+            let tables = [&self.forwards, &self.results].into_iter().chain(descendants);
+            let later = tables.filter_map(|pairs| Some(pairs.range([record, first], [record, u64::MAX]).next()?[1]));
+            let own = (record >= first && self.table.get([record]).is_some()).then_some(record);
+            Some((own.or_else(|| later.min())?, record))
+        };
+        let mut heads: BTreeSet<(u64, u64)> = records.iter().filter_map(|record| next(record.0, first)).collect();
+        std::iter::from_fn(move || {
+            let &(found, _) = heads.first()?;
+            while let Some(&(_, record)) = heads.first().filter(|(other, _)| *other == found) {
+                heads.pop_first();
+                heads.extend(next(record, found + 1));
+            }
+            Some(LogIndex(found))
+        })
+    }
+
+    /// The first image of the family that this one belongs to.
+    pub(crate) fn ancestor_of(&self, index: LogIndex) -> Option<LogIndex> {
+        let owner = self.owner_of(index)?;
+        Some(owner.ancestor.or(owner.input).unwrap_or(owner.owner))
     }
 
     /// An erased owner that still has forwards.
@@ -302,7 +330,7 @@ impl Images {
     pub(crate) fn erase(&mut self, index: LogIndex) {
         self.change(index, |row| {
             row[OWNER] = 0;
-            row[ERASED] = 1;
+            row[MARKS] |= 1;
         });
         self.set_holders(index, &Holders::default());
         self.note_erasing(index);
@@ -353,6 +381,7 @@ impl Images {
             && (1..=IMAGE_BYTES_MAX).contains(&row[LENGTH])
             && row[LEFT].saturating_add(row[KEPT]) <= READY_INBOXES_MAX as u64
             && [DESCRIBED, OWNER, INPUT].iter().all(|&column| row[column] < row[RECORD])
+            && row::ancestor_distance(row) < row[RECORD]
             && (row[OWNER] == 0 || !has_holders && has_owner());
         if !is_sane {
             return None;
@@ -407,7 +436,7 @@ impl Images {
     }
 
     fn is_lost(&self, owner: &ImageRow) -> bool {
-        owner[ERASED] == 0 && self.holders.get(owner[HOLDERS]).whole.is_empty()
+        !row::is_erased(owner) && self.holders.get(owner[HOLDERS]).whole.is_empty()
     }
 
     fn count(&mut self, row: &ImageRow, is_added: bool) {
@@ -428,15 +457,18 @@ impl Images {
     /// Keeps the pairs.
     fn link(&mut self, row: &ImageRow, is_added: bool) {
         let borrowed = if row[DESCRIBED] == row[OWNER] { 0 } else { row[DESCRIBED] };
-        for (pairs, distance) in
-            [(&mut self.borrowed, borrowed), (&mut self.forwards, row[OWNER]), (&mut self.results, row[INPUT])]
-        {
+        for (pairs, distance) in [
+            (&mut self.borrowed, borrowed),
+            (&mut self.forwards, row[OWNER]),
+            (&mut self.results, row[INPUT]),
+            (&mut self.descendants, row::ancestor_distance(row)),
+        ] {
             let pair = [row[RECORD] - distance, row[RECORD]];
             if distance != 0 {
                 _ = if is_added { pairs.insert(pair) } else { pairs.remove(pair) };
             }
         }
-        if row[OWNER] != 0 && self.owner_row(*row)[ERASED] != 0 {
+        if row[OWNER] != 0 && row::is_erased(&self.owner_row(*row)) {
             self.note_erasing(LogIndex(row[RECORD] - row[OWNER]));
         }
     }

@@ -28,7 +28,16 @@ pub(super) const OWNER: usize = 13;
 pub(super) const INPUT: usize = 14;
 /// The file's time in seconds; 1 if it has none, and 0 if only the description tells.
 pub(crate) const MODIFIED: usize = 15;
-pub(super) const ERASED: usize = 16;
+/// Its lowest bit says that the image is erased. The others say by how much its ancestor is earlier; 0 if it has none.
+pub(super) const MARKS: usize = 16;
+
+pub(super) fn is_erased(row: &ImageRow) -> bool {
+    row[MARKS] & 1 != 0
+}
+
+pub(super) fn ancestor_distance(row: &ImageRow) -> u64 {
+    row[MARKS] >> 1
+}
 
 /// The sender of an image, and its receivers if it has several.
 pub(crate) type Parties = (Arc<str>, Arc<[InboxId]>);
@@ -41,14 +50,15 @@ pub(crate) struct Image {
     pub sender: Arc<str>,
     pub described: LogIndex, // the record with its description: its own, its owner's, or that of the damaged image that it tells of
     pub holders: Arc<Holders>,
-    pub receivers: Receivers,    // those that the record names
-    pub left: u32,               // of them, those that have not acknowledged
-    pub accepted_s: u32,         // by the leader's wall clock
-    pub log_ms: u64,             // the same by log time; 0 before `Version::POOLS`
-    pub kept: u32,               // the receivers that retain it
-    pub owner: LogIndex,         // the row with its holders: its own, unless it is a forward
-    pub input: Option<LogIndex>, // whose result it is
-    pub modified: u64,           // see `MODIFIED`
+    pub receivers: Receivers,       // those that the record names
+    pub left: u32,                  // of them, those that have not acknowledged
+    pub accepted_s: u32,            // by the leader's wall clock
+    pub log_ms: u64,                // the same by log time; 0 before `Version::POOLS`
+    pub kept: u32,                  // the receivers that retain it
+    pub owner: LogIndex,            // the row with its holders: its own, unless it is a forward
+    pub input: Option<LogIndex>,    // whose result or output it is
+    pub ancestor: Option<LogIndex>, // the first image of its family, unless that is its input or its owner
+    pub modified: u64,              // see `MODIFIED`
     pub is_erased: bool,
 }
 
@@ -100,7 +110,7 @@ pub(super) fn encode(index: LogIndex, image: &Image, parties: u64, holders: u64)
         index.0 - image.owner.0,
         image.input.map_or(0, |input| index.0 - input.0),
         image.modified,
-        image.is_erased.into(),
+        image.ancestor.map_or(0, |ancestor| index.0 - ancestor.0) << 1 | u64::from(image.is_erased),
     ]
 }
 
@@ -121,7 +131,8 @@ pub(crate) fn decode(row: ImageRow, (sender, several): &Parties, holders: Arc<Ho
         owner: LogIndex(index.saturating_sub(row[OWNER])),
         input: (row[INPUT] != 0).then(|| LogIndex(index.saturating_sub(row[INPUT]))),
         modified: row[MODIFIED],
-        is_erased: row[ERASED] != 0,
+        ancestor: (ancestor_distance(&row) != 0).then(|| LogIndex(index.saturating_sub(ancestor_distance(&row)))),
+        is_erased: is_erased(&row),
     }
 }
 

@@ -114,7 +114,7 @@ mod tests {
     use crate::group::state::State;
 
     fn apply(state: &mut State, time_ms: u64, body: RecordBody) -> Outcome {
-        state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms, behind_s: 0, body })
+        state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms, behind_s: 0, body, by: None })
     }
 
     #[test]

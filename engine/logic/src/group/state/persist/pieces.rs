@@ -21,6 +21,7 @@ impl State {
         assert!(self.frozen.is_none(), "one snapshot at a time");
         self.leases.freeze();
         self.deduplication.freeze();
+        self.trail.freeze();
         let tables = Tables {
             images: self.images.freeze(),
             places: self.inboxes.freeze(),
@@ -53,6 +54,8 @@ impl State {
         self.inboxes.thaw();
         self.leases.thaw();
         self.deduplication.thaw();
+        self.trail.thaw();
+        self.history.thaw();
     }
 
     /// The next piece of the state as it was at `freeze`, perhaps without items; `None` after the last one.
@@ -68,6 +71,7 @@ impl State {
     /// About how many bytes the next snapshot writes, beside pages of descriptions.
     pub fn snapshot_bytes(&self) -> u64 {
         let items = 1 + self.inboxes.len() + self.leases.all().len() as u64 + self.deduplication.len();
+        let items = items + self.trail.len() + self.history.finishers();
         if self.enabled() < Version::PAGES {
             return SNAPSHOT_ITEM_BYTES * (items + self.sessions.len() + self.images.len());
         }
@@ -127,7 +131,10 @@ impl State {
             has_own_images_max,
             has_own_bytes_max,
         } = self.cluster.config();
+        let (forgotten, forgotten_ms) = self.trail.forgotten();
         Head {
+            forgotten,
+            forgotten_ms,
             cluster: self.cluster.id(),
             copies,
             image_bytes_max,
@@ -177,7 +184,11 @@ impl State {
             Cursor::Spent if let Some(spent) = self.leases.take_frozen_spent() => piece.spent = spent,
             Cursor::Spent => frozen.cursor = Cursor::Slips,
             Cursor::Slips if let Some(slips) = self.deduplication.take_frozen() => piece.slips = slips,
-            Cursor::Slips => frozen.cursor = Cursor::Undelivered(LogIndex(0)),
+            Cursor::Slips => frozen.cursor = Cursor::Events,
+            Cursor::Events if let Some(events) = self.trail.take_frozen() => piece.events = events,
+            Cursor::Events => frozen.cursor = Cursor::Finishers,
+            Cursor::Finishers if let Some(finishers) = self.history.take_frozen() => piece.finishers = finishers,
+            Cursor::Finishers => frozen.cursor = Cursor::Undelivered(LogIndex(0)),
             Cursor::Undelivered(after) => {
                 frozen.take_undelivered(after, &mut piece);
                 if piece.items() == 0 {

@@ -55,7 +55,7 @@ impl Life {
 
     pub fn apply(&mut self, body: RecordBody) -> Outcome {
         let index = LogIndex(self.state.applied().0 + 1);
-        self.state.apply(index, &Record { time_ms: self.time_ms, behind_s: 0, body })
+        self.state.apply(index, &Record { time_ms: self.time_ms, behind_s: 0, body, by: None })
     }
 
     fn pick<T: Copy>(&mut self, from: &[T]) -> Option<T> {

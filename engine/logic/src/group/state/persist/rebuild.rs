@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use proto::audit::AuditEvent;
 use proto::grants::Grant;
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, SessionId};
 use proto::postponing::ALL_INBOXES;
@@ -17,6 +18,7 @@ use crate::group::state::cluster::{Chain, Cluster, Config, Members, Timelines, V
 use crate::group::state::images::{Descriptions, Image, Receivers};
 use crate::group::state::routing::Links;
 use crate::group::state::shared::{Amount, Holders};
+use crate::group::state::trail::Trail;
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 
 /// Why pieces are not a valid snapshot.
@@ -104,6 +106,8 @@ impl Rebuild {
         piece.outs.into_iter().try_for_each(|item| self.add_out(item))?;
         piece.spent.into_iter().try_for_each(|item| self.add_spent(item))?;
         piece.slips.into_iter().for_each(|item| self.state.deduplication.insert(item));
+        piece.events.into_iter().try_for_each(|event| self.add_event(event))?;
+        piece.finishers.into_iter().for_each(|item| self.state.history.note_finisher(item));
         piece.undelivered.into_iter().try_for_each(|item| self.add_undelivered(item))
     }
 
@@ -152,6 +156,8 @@ impl Rebuild {
             has_own_bytes_max,
             capacities,
             routes_revision,
+            forgotten,
+            forgotten_ms,
         } = head;
         let own = self.own.take();
         self.paged = is_paged.then(|| PagedRebuild::new(&mut self.state, self.upto, own));
@@ -175,6 +181,7 @@ impl Rebuild {
         state.links = Links::restore(links);
         state.chain = Chain::resume(self.upto, chain, checkpoints);
         state.timelines = Timelines::resume(timelines, directory, restored);
+        state.trail = Trail::resume(forgotten, forgotten_ms);
         state.log_time_ms = log_time_ms;
         state.wall_ms = wall_ms;
         state.history.set_default_ms(retain_ms);
@@ -214,6 +221,12 @@ impl Rebuild {
             && (item.record <= pool.acked_record) == (item.place <= pool.acked)
             && self.outs.insert((item.record, item.inbox), item.place).is_none();
         is_sane.then(|| self.state.leases.restore(item)).flatten().ok_or(BadSnapshot::Value { list: "place", found })
+    }
+
+    fn add_event(&mut self, event: AuditEvent) -> Result<(), BadSnapshot> {
+        self.ascends("event", self.state.trail.events().next_back().map_or(0, |last| last.record.0), event.record.0)?;
+        self.state.trail.restore(event);
+        Ok(())
     }
 
     fn add_spent(&mut self, item: SpentItem) -> Result<(), BadSnapshot> {
@@ -282,7 +295,19 @@ impl Rebuild {
 #[cfg(test)]
 pub(crate) fn picture(state: &State) -> String {
     let State {
-        cluster, keys, sessions, images, inboxes, leases, history, routes, links, log_time_ms, applied, ..
+        cluster,
+        keys,
+        sessions,
+        images,
+        inboxes,
+        leases,
+        history,
+        routes,
+        links,
+        trail,
+        log_time_ms,
+        applied,
+        ..
     } = state;
     let settings = (cluster.id(), cluster.settings(), cluster.config().copies, cluster.members(), cluster.versions());
     let decided: Vec<_> = sessions.decided(ImageId::default(), SessionId(u64::MAX)).collect();
@@ -295,6 +320,6 @@ pub(crate) fn picture(state: &State) -> String {
     let wall_ms = (history.default_ms() > 0).then_some(state.wall_ms);
     format!(
         "{settings:?} {keys:?} {sessions:?} {images:?} {inboxes:?} {leases:?} {history:?} {routes:?} {links:?} \
-         {log_time_ms} {wall_ms:?} {applied:?}"
+         {trail:?} {log_time_ms} {wall_ms:?} {applied:?}"
     )
 }

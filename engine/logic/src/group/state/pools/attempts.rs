@@ -11,7 +11,7 @@ use proto::record::Output;
 use proto::rules::Rules;
 use proto::snapshot::OutItem;
 use proto::versions::Version;
-use proto::workers::{Retries, WorkerFacts};
+use proto::workers::{Retries, WORKER_NAME_BYTES_MAX, WorkerFacts};
 
 use super::{LeaseId, Leases};
 use crate::group::state::shared::{Moment, Place};
@@ -24,6 +24,8 @@ pub(crate) struct Lease<'a> {
     /// 0 leaves it to the pool's rules.
     pub duration_ms: u64,
     pub worker: Option<&'a WorkerFacts>,
+    /// Who asks, if it names its place. That is a person, whose lease runs out because a tab was closed.
+    pub reviewer: Option<&'a str>,
 }
 
 impl Leases {
@@ -51,7 +53,10 @@ impl Leases {
         out.lease = lease.number;
         out.since_ms = now_ms;
         out.until_ms = end_of(rules, now_ms, now_ms, lease.duration_ms);
-        out.worker = lease.worker.map(|worker| worker.name.clone()).unwrap_or_default();
+        match lease.reviewer {
+            Some(name) => name[..name.floor_char_boundary(WORKER_NAME_BYTES_MAX)].clone_into(&mut out.reviewer),
+            None => out.worker = lease.worker.map(|worker| worker.name.clone()).unwrap_or_default(),
+        }
         self.set(out);
     }
 
@@ -89,6 +94,7 @@ impl Leases {
         out.work.stage = Stage::Waiting;
         out.work.attempts = 0;
         out.lapsed = 0;
+        out.is_rejected = false;
         self.set(out);
         true
     }
@@ -96,6 +102,11 @@ impl Leases {
     /// Ends the lease that has this image.
     pub(crate) fn give_back(&mut self, place: Place, how: Back, reason: &str, rules: &Rules, now: Moment) {
         let mut out = self.at(place).clone();
+        let reviewer = std::mem::take(&mut out.reviewer);
+        if !reviewer.is_empty() && how != Back::Untouched {
+            out.worker = reviewer;
+            out.is_rejected = how == Back::Reject;
+        }
         let is_last = out.work.attempts >= rules.attempts();
         (out.work.stage, out.until_ms) = match how {
             _ if out.was_failed => (Stage::Failed, 0),
@@ -135,6 +146,10 @@ impl Leases {
             let out = self.at(place);
             if out.is_shared {
                 self.single_out(place, &rules, now);
+                continue;
+            }
+            if !out.reviewer.is_empty() {
+                self.give_back(place, Back::Untouched, "", &rules, now);
                 continue;
             }
             let lapsed = if out.worker.is_empty() || out.was_failed { 0 } else { out.lease };

@@ -50,6 +50,7 @@ pub struct Leases {
 #[derive(Clone, Debug, Default)]
 struct Pool {
     counts: PoolStatus,
+    rejected: u64,                    // of the failed ones
     waits: BTreeSet<(u64, InboxSeq)>, // by their end
 }
 
@@ -151,6 +152,11 @@ impl Leases {
         self.pools.get(&inbox).map(|pool| pool.counts).unwrap_or_default()
     }
 
+    /// How many of a pool's failed images reviewers have rejected.
+    pub(crate) fn rejected(&self, inbox: InboxId) -> u64 {
+        self.pools.get(&inbox).map_or(0, |pool| pool.rejected)
+    }
+
     /// A fresh image of a pool is out, without an attempt.
     pub(crate) fn add(&mut self, (inbox, place): Place, record: LogIndex) {
         self.set(OutItem {
@@ -166,6 +172,8 @@ impl Leases {
             lapsed: 0,
             outputs: 0,
             is_shared: false,
+            reviewer: String::new(),
+            is_rejected: false,
         });
     }
 
@@ -240,6 +248,7 @@ impl Leases {
         self.unindex((inbox, place), lease);
         let pool = self.pools.entry(inbox).or_default();
         *pool.count_of(new.work.stage) += 1;
+        pool.rejected += u64::from(new.is_rejected && new.work.stage == Stage::Failed);
         if new.work.stage == Stage::Waiting {
             pool.waits.insert((until_ms, place));
         } else if new.work.stage == Stage::Leased {
@@ -258,6 +267,7 @@ impl Leases {
         let OutItem { inbox, lease, until_ms, .. } = old;
         let pool = self.pools.get_mut(&inbox).expect("it counts this image");
         *pool.count_of(old.work.stage) -= 1;
+        pool.rejected -= u64::from(old.is_rejected && old.work.stage == Stage::Failed);
         pool.waits.remove(&(until_ms, place.1));
         self.held.remove(&(inbox, lease));
         self.lapsed.remove(&((inbox, old.lapsed), place.1));

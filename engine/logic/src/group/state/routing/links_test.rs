@@ -26,7 +26,7 @@ impl Feed {
 
     fn apply(&mut self, body: RecordBody) -> Outcome {
         self.index += 1;
-        self.state.apply(LogIndex(self.index), &Record { time_ms: self.index, behind_s: 0, body })
+        self.state.apply(LogIndex(self.index), &Record { time_ms: self.index, behind_s: 0, body, by: None })
     }
 
     fn register(&mut self, name: &str) -> InboxId {

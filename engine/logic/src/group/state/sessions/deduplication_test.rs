@@ -61,7 +61,7 @@ impl Feed {
     fn apply(&mut self, body: RecordBody) -> Outcome {
         self.state.apply(
             LogIndex(self.state.applied().0 + 1),
-            &Record { time_ms: self.now_ms, behind_s: self.behind_s, body },
+            &Record { time_ms: self.now_ms, behind_s: self.behind_s, body, by: None },
         )
     }
 

@@ -131,6 +131,7 @@ impl State {
             accepted_s: self.now().wall_s(),
             log_ms: self.log_time_ms,
             input: None,
+            ancestor: None,
             ..original
         };
         self.sessions.decide_forward(index, ready.image, ready.fingerprint, self.log_time_ms);
@@ -187,6 +188,10 @@ impl State {
         let whole = record.holders.iter().filter(|holder| self.members().of(holder).is_some()).copied().collect();
         // A snapshot without pages would lose these columns.
         let has_history = now.enabled >= Version::HISTORY;
+        let has_families = now.enabled >= Version::FAMILIES;
+        let of_output = || self.inboxes.record_at(record.output.as_ref().filter(|_| has_families)?.input);
+        let parent = input.filter(|_| has_history).or_else(of_output);
+        let ancestor = parent.filter(|_| has_families && !record.passes()).and_then(|at| self.images.ancestor_of(at));
         let image = Image {
             image: record.image,
             fingerprint: record.fingerprint,
@@ -199,7 +204,8 @@ impl State {
             log_ms: now.acceptance_ms(),
             kept: 0,
             owner: input.filter(|_| record.passes()).map_or(index, |source| self.images.at(source).owner),
-            input: input.filter(|_| has_history),
+            input: parent,
+            ancestor: ancestor.filter(|_| ancestor != parent),
             modified: if has_history { modified_of(&record.description) } else { 0 },
             is_erased: false,
         };

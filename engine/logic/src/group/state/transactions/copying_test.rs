@@ -54,7 +54,7 @@ fn copies(node: u64) -> Copies {
 }
 
 fn apply(state: &mut State, body: RecordBody) -> Outcome {
-    state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1, behind_s: 0, body })
+    state.apply(LogIndex(state.applied().0 + 1), &Record { time_ms: 1, behind_s: 0, body, by: None })
 }
 
 fn ring(state: &mut State, node: u64, up: bool) {

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use proto::error::Refusal;
-use proto::history::{HistoryAction, HistoryChange};
-use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::history::{HistoryAction, HistoryChange, Original};
+use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex};
 use proto::pools::InboxChanged;
 use proto::versions::Version;
 
@@ -23,19 +23,20 @@ use crate::seam::mutant::{Mutant, sized};
 struct Removal<'a> {
     state: &'a mut State,
     images: u64,
+    originals: u64, // that were erased
     steps: u64,
     inboxes: BTreeSet<InboxId>, // in which images waited
     freed: Vec<Freed>,
 }
 
 pub(super) fn apply(state: &mut State, change: &HistoryChange) -> Outcome {
-    let mut removal = Removal { state, images: 0, steps: 0, inboxes: BTreeSet::new(), freed: Vec::new() };
+    let mut removal = Removal { state, images: 0, originals: 0, steps: 0, inboxes: BTreeSet::new(), freed: Vec::new() };
     if let Err(fault) = removal.carry_out(change) {
         return Outcome::Inbox(Err(fault), Vec::new());
     }
     let is_unfinished = removal.steps_left() == 0;
-    let changed =
-        InboxChanged { inbox: change.inbox, images: removal.images, is_unfinished, ..InboxChanged::default() };
+    let images = if matches!(change.body, HistoryAction::EraseAll { .. }) { removal.originals } else { removal.images };
+    let changed = InboxChanged { inbox: change.inbox, images, is_unfinished, ..InboxChanged::default() };
     Outcome::History(changed, removal.inboxes.into_iter().collect(), removal.freed)
 }
 
@@ -68,12 +69,7 @@ impl Removal<'_> {
             }
             HistoryAction::Erase { record, original } => match self.state.images.owner_of(record) {
                 None => {} // The request is repeated.
-                Some(owner) if owner.image != original => {
-                    return Err((
-                        Refusal::BadRequest,
-                        format!("record {record} does not have the bytes of image {original}"),
-                    ));
-                }
+                Some(owner) if owner.image != original => return Err(other_bytes(record, original)),
                 Some(owner) if change.name.is_empty() || Mutant::EraseInOtherInboxes.is_planted() => {
                     self.erase(owner.owner)
                 }
@@ -83,6 +79,15 @@ impl Removal<'_> {
                     return Err((Refusal::BadRequest, text.to_owned()));
                 }
             },
+            HistoryAction::EraseAll { ref originals, takes_derived, .. } => {
+                let owners = self.owners_of(originals, takes_derived)?;
+                // An image goes after all that was made of it. So whoever repeats the order finds what is left.
+                for &owner in owners.iter().rev() {
+                    if self.steps_left() > 0 && self.state.images.get(owner).is_some() {
+                        self.erase(owner);
+                    }
+                }
+            }
             HistoryAction::Trim { bytes } => {
                 while self.steps_left() > 0
                     && let Some(owner) = self.state.images.first_erasing()
@@ -95,6 +100,24 @@ impl Removal<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The images with bytes of their own that must go.
+    fn owners_of(&self, originals: &[Original], takes_derived: bool) -> Result<BTreeSet<LogIndex>, Fault> {
+        let images = &self.state.images;
+        let mut family = BTreeSet::new();
+        for &Original { record, image } in originals {
+            match images.owner_of(record) {
+                Some(owner) if owner.image != image => return Err(other_bytes(record, image)),
+                owner => family.extend(owner.map(|owner| owner.owner)),
+            }
+        }
+        let mut newest = Vec::from_iter(family.iter().copied().filter(|_| takes_derived));
+        while !newest.is_empty() {
+            newest = images.made_of(&newest, 0).filter(|record| family.insert(*record)).collect();
+        }
+        family.retain(|record| images.at(*record).owner == *record);
+        Ok(family)
     }
 
     fn delete_waiting(&mut self, inbox: InboxId, upto: InboxSeq) {
@@ -113,6 +136,7 @@ impl Removal<'_> {
         if !ready.is_erased {
             self.freed.push(Freed { image: ready.image, index: owner, holders: ready.holders.all().collect() });
             self.state.images.erase(owner);
+            self.originals += 1;
             self.remove_everywhere(owner);
         }
         self.erase_forwards(owner);
@@ -160,6 +184,10 @@ impl Removal<'_> {
         self.images += 1;
         true
     }
+}
+
+fn other_bytes(record: LogIndex, original: ImageId) -> Fault {
+    (Refusal::BadRequest, format!("record {record} does not have the bytes of image {original}"))
 }
 
 #[cfg(all(test, feature = "mutants"))]

@@ -34,6 +34,7 @@ const NAMES: [&str; 3] = ["a", "b", "pool"];
 pub(crate) struct Site {
     pub state: State,
     time_ms: u64,
+    by: Option<Box<proto::audit::Author>>,
     ahead_ms: u64, // the leader's wall clock
     stored: BTreeSet<LogIndex>,
 }
@@ -54,7 +55,7 @@ impl Site {
     }
 
     fn formed(is_new: bool) -> Site {
-        let mut site = Site { state: State::default(), time_ms: 1000, ahead_ms: 0, stored: BTreeSet::new() };
+        let mut site = Site { state: State::default(), time_ms: 1000, ahead_ms: 0, stored: BTreeSet::new(), by: None };
         let members = [1, 2, 3].map(|node| Member::new(NodeId(node))).to_vec();
         site.apply(RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000, is_new });
         site.apply(RecordBody::Enable { version: Version::HISTORY, is_new });
@@ -64,7 +65,7 @@ impl Site {
 
     pub fn apply(&mut self, body: RecordBody) -> Outcome {
         let index = LogIndex(self.state.applied.0 + 1);
-        let record = Record::at(self.time_ms, self.time_ms + self.ahead_ms, body);
+        let record = Record { by: self.by.clone(), ..Record::at(self.time_ms, self.time_ms + self.ahead_ms, body) };
         let outcome = with_tiny_pages(|| self.state.apply(index, &record));
         for freed in outcome.freed().iter().filter(|freed| freed.holders.contains(&holder(1))) {
             assert!(self.stored.remove(&freed.index), "{freed:?} twice");
@@ -537,7 +538,8 @@ fn bytes_are_stored_exactly_while_an_inbox_has_them() {
 
 #[test]
 fn these_tests_catch_the_mutants() {
-    let cases: [(Mutant, fn()); 8] = [
+    let cases: [(Mutant, fn()); 9] = [
+        (Mutant::EraseStopsAtGaps, audit::erasing_follows_a_picture_past_a_result_that_has_gone),
         (Mutant::FreeWhileRetained, bytes_are_stored_exactly_while_an_inbox_has_them),
         (Mutant::TrimKeepsBytes, bytes_are_stored_exactly_while_an_inbox_has_them),
         (Mutant::FreeWhileForwarded, forwards_keep_their_owners_bytes_and_copies_after_its_inbox_is_gone),
@@ -635,3 +637,6 @@ fn place_of_an_erased_image_counts_for_no_limit() {
     site.receive("a", 3);
     assert_eq!(room(&site), 2);
 }
+
+#[path = "audit_test.rs"]
+mod audit;

@@ -1,12 +1,14 @@
 //! What the records about pools mean: which image a worker gets, and when one is finished. `pools` has the stages of an
 //! image.
 
+use proto::audit::Author;
 use proto::batches::{BATCH_BYTES_MAX, leases_from};
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PLACES_MAX, REASON_OF_TIME, Stage};
 use proto::slips::WITHDRAWAL;
+use proto::snapshot::FinisherItem;
 use proto::versions::Version;
 use proto::workers::WorkerFacts;
 
@@ -52,6 +54,7 @@ impl State {
         index: LogIndex,
         change: &InboxChange,
         worker: Option<&WorkerFacts>,
+        by: Option<&Author>,
     ) -> Outcome {
         if let Some(fault) = self.fault_of_inbox_change(change) {
             return Outcome::Inbox(Err(fault), Vec::new());
@@ -67,10 +70,11 @@ impl State {
             }
             InboxAction::Lease { lease, lease_ms, place, done, wait_ms: _ } => {
                 changed.images = self.finish_worked((inbox, done), &mut freed).into();
-                self.lease(&mut changed, Lease { number: lease, duration_ms: lease_ms, worker }, place);
+                let reviewer = by.filter(|_| place.0 > 0).map(|by| name_of_reviewer(by, worker));
+                self.lease(&mut changed, Lease { number: lease, duration_ms: lease_ms, worker, reviewer }, place);
             }
             InboxAction::Renew { lease, lease_ms } => {
-                self.renew(&mut changed, Lease { number: lease, duration_ms: lease_ms, worker });
+                self.renew(&mut changed, Lease { number: lease, duration_ms: lease_ms, worker, reviewer: None });
             }
             InboxAction::Done { ref places } => {
                 changed.images =
@@ -95,11 +99,13 @@ impl State {
 
     /// Removes an image unless it is fresh. Returns whether it did.
     pub(crate) fn finish(&mut self, place: Place, freed: &mut Vec<Freed>) -> bool {
-        let is_out = self.leases.remove(place).is_some();
-        if is_out {
-            self.receive(place, freed);
+        let Some(name) = self.leases.get(place).map(|out| out.reviewer.clone()) else { return false };
+        self.leases.remove(place);
+        self.receive(place, freed);
+        if !name.is_empty() && self.history.is_retained(place.0, place.1) {
+            self.history.note_finisher(FinisherItem { inbox: place.0, place: place.1, name });
         }
-        is_out
+        true
     }
 
     /// Moves fresh images up to a place out of the queue, without an attempt. Returns whether none is left up to there.
@@ -307,6 +313,11 @@ impl State {
             }
         }
     }
+}
+
+/// Without keys, only the reviewer can say who that is.
+fn name_of_reviewer<'a>(by: &'a Author, worker: Option<&'a WorkerFacts>) -> &'a str {
+    worker.filter(|worker| by.key.is_empty() && !worker.name.is_empty()).map_or(&by.name, |worker| &worker.name)
 }
 
 #[cfg(test)]

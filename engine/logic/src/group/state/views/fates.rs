@@ -114,9 +114,10 @@ fn whereabouts(state: &State, place: Place, ready: &Image) -> Option<Whereabouts
         Fate::Waiting => u64::from(ready.accepted_s) * 1000,
         _ => state.history.received_ms(place).unwrap_or(0),
     };
+    at.worker = state.history.finisher_of(place).cloned().unwrap_or_default();
     if let Some(out) = state.leases.get(place) {
         at.attempts = out.work.attempts;
-        at.worker.clone_from(&out.worker);
+        at.worker.clone_from(if out.reviewer.is_empty() { &out.worker } else { &out.reviewer });
         at.reason.clone_from(&out.work.reason);
         if out.since_ms > 0 {
             at.since_ms = state.wall_ms.saturating_sub(state.log_time_ms.saturating_sub(out.since_ms));

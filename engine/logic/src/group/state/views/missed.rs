@@ -21,7 +21,8 @@ impl State {
         }
         if self.routes.rules().get(route).is_none_or(|route| route.targets().all(|other| other != target)) {
             let text = format!(
-                "the route {route:?} sends nothing to {target:?}: add the rule first, with `helio route add {route} --to {target}`"
+                "the route {route:?} sends nothing to {target:?}: name one of the targets that `helio route list {route}` shows, or add \
+                 a rule with its conditions first"
             );
             return Err((Refusal::BadRequest, text));
         }
@@ -57,8 +58,8 @@ pub(super) fn is_missed(
     !(stands_in(&first) || forwards.map(|at| (at, state.images.at(at))).any(|other| stands_in(&other)))
 }
 
-/// A route leads no result back into its pool. Rows do not name that pool. But its workers usually send under its name,
-/// or else it is the only pool that had the input.
+/// A route leads no result back into its pool, and an output would fail there. Rows do not name that pool. But its
+/// workers usually send under its name, or else it is the only pool that had the input.
 fn is_result_of(state: &State, image: &Image, pool: InboxId) -> bool {
     let Some(input) = image.input.filter(|_| state.inboxes.is_pool(pool)) else { return false };
     let is_only_pool =

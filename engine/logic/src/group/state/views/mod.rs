@@ -9,9 +9,11 @@
 //! | `reader` | answers with descriptions, which may be on disk |
 //! | `search` | a search of the images that wait in one inbox |
 //! | `scan`, `fates` | a search of history, too; what has become of an image |
+//! | `deeds` | what the audit trail says about a record |
 //! | `missed` | which images a new rule has missed |
 
 mod addressing;
+mod deeds;
 mod fates;
 mod limits;
 mod losses;

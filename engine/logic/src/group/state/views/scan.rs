@@ -118,6 +118,10 @@ impl Scan {
     fn candidates<'a>(&self, state: &'a State) -> Candidates<'a> {
         let first = self.query.first;
         let last = self.query.last.unwrap_or(u64::MAX);
+        if !self.query.made_of.is_empty() {
+            let family = state.images.made_of(&self.query.made_of, first).take_while(move |record| record.0 <= last);
+            return Box::new(family.map(|record| (record.0, record)));
+        }
         let Some(inbox) = self.inbox else {
             return self
                 .directed(state.images.table().range([first], [last]).map(|row| (row[RECORD], LogIndex(row[RECORD]))));

@@ -129,6 +129,7 @@ impl State {
         self.inboxes.name_of(inbox)?.clone_into(&mut history.name);
         history.inbox = inbox;
         history.retention = self.inboxes.retention_of(inbox);
+        history.rejected = self.leases.rejected(inbox);
         Amount { images: history.images, bytes: history.bytes } = self.history.sum_of(inbox);
         history.oldest_ms =
             self.history.oldest(inbox).and_then(|(_, place)| self.history.received_ms((inbox, place))).unwrap_or(0);
@@ -142,8 +143,10 @@ impl State {
         Amount { images: histories.default_images_max, bytes: histories.default_bytes_max } = self.default_limits();
         histories.damaged = self.images.damaged_retained();
         let mut inboxes = self.inboxes.from(first).map(|(inbox, _)| inbox);
-        let has_any =
-            |inbox: &InboxId| self.history.sum_of(*inbox).images > 0 || self.inboxes.retention_of(*inbox).is_some();
+        let has_any = |inbox: &InboxId| {
+            self.history.sum_of(*inbox).images + self.leases.rejected(*inbox) > 0
+                || self.inboxes.retention_of(*inbox).is_some()
+        };
         let found = inboxes.by_ref().take(HISTORIES_PAGE).filter(has_any).filter_map(|inbox| self.history_of(inbox));
         histories.inboxes = found.filter(|history| grant.is_none_or(|grant| grant.may_read(&history.name))).collect();
         (histories, inboxes.next().unwrap_or_default())

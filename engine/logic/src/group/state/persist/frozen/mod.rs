@@ -2,8 +2,8 @@
 //! commits.
 //!
 //! Freezing copies only the head and the lists of pages; keys, routes and pages are shared until they change. Inboxes,
-//! leases and slips stay with their parts, each in a `CowMap`. So only what changes while the snapshot is made costs
-//! memory.
+//! leases, slips, events and finishers stay with their parts, each in a `CowMap`. So only what changes while the
+//! snapshot is made costs memory.
 //! The large parts leave as pages: see `tables`.
 
 mod tables;
@@ -34,6 +34,8 @@ pub(super) enum Cursor {
     Outs,
     Spent,
     Slips,
+    Events,
+    Finishers,
     Undelivered(LogIndex),
 }
 

@@ -1,0 +1,58 @@
+//! Writes each event of the audit trail as one line into this node's own log.
+//!
+//! An event may get further steps, so its line waits until the trail is quiet. One that goes on for long has several
+//! lines, and so may one that a restart applies again. They have the same `event`, and the last has the whole count.
+
+use proto::ids::LogIndex;
+
+use crate::group::state::Trail;
+
+/// The trail is quiet after so long without a step.
+const QUIET_US: u64 = 1_000_000;
+/// No line waits longer.
+const WAIT_US_MAX: u64 = 10_000_000;
+
+/// See the top of this file.
+#[derive(Debug, Default)]
+pub(super) struct Scribe {
+    written: LogIndex,         // the newest step that has a line
+    newest: (LogIndex, u64),   // the newest one of all, and when it was seen
+    unwritten_us: Option<u64>, // since when one waits
+}
+
+impl Scribe {
+    /// The node may have stopped before it wrote the last lines.
+    pub fn resume(trail: &Trail) -> Scribe {
+        let last_ms = trail.events().map(|event| event.last_ms).max().unwrap_or(0);
+        let recent = trail.events().filter(|event| last_ms - event.last_ms <= WAIT_US_MAX / 1000);
+        let first = recent.map(|event| event.last_record).min().unwrap_or_default();
+        Scribe { written: LogIndex(first.0.saturating_sub(1)), ..Scribe::default() }
+    }
+
+    pub fn on_tick(&mut self, trail: &Trail, now_us: u64) {
+        let last = trail.last_record();
+        if last <= self.written {
+            return;
+        }
+        if last != self.newest.0 {
+            self.newest = (last, now_us);
+        }
+        if now_us < (self.newest.1 + QUIET_US).min(*self.unwritten_us.get_or_insert(now_us) + WAIT_US_MAX) {
+            return;
+        }
+        for event in trail.events().filter(|event| event.last_record > self.written) {
+            tracing::info!(
+                event = event.record.0,
+                time_ms = event.time_ms,
+                by = event.by.name,
+                key = event.by.key,
+                action = event.action,
+                subject = event.subject,
+                detail = event.detail,
+                images = event.images,
+                "audit"
+            );
+        }
+        (self.written, self.unwritten_us) = (last, None);
+    }
+}

@@ -1,0 +1,50 @@
+//! Samples of the audit trail, of reviews, and of erasing families.
+
+use crate::audit::{AuditEvent, AuditPage, Author};
+use crate::client::{ClientReply, ClientRequest};
+use crate::finding::Query;
+use crate::history::{HistoryAction, HistoryChange, Original};
+use crate::ids::{ImageId, InboxId, InboxSeq, LogIndex, RequestId, Sequence, SessionId};
+use crate::record::{Record, RecordBody};
+use crate::snapshot::{FinisherItem, Piece};
+
+fn event() -> AuditEvent {
+    AuditEvent {
+        record: LogIndex(30),
+        time_ms: 1000,
+        last_record: LogIndex(33),
+        last_ms: 2000,
+        by: Author::new("anna", "0a1b2c3d"),
+        action: "replay".into(),
+        subject: "detect".into(),
+        detail: "to review".into(),
+        images: 4,
+    }
+}
+
+fn erasure() -> HistoryChange {
+    let image = ImageId { session: SessionId(9), sequence: Sequence(2) };
+    let originals = vec![Original { record: LogIndex(12), image }];
+    HistoryChange::of_cluster(HistoryAction::EraseAll { originals, takes_derived: true, order: "--label a=b".into() })
+}
+
+pub(super) fn requests(request: RequestId) -> [ClientRequest; 3] {
+    [
+        ClientRequest::Audit { request, after: LogIndex(29) },
+        ClientRequest::Query { request, query: Query { made_of: vec![LogIndex(12)], ..Query::everywhere() }.into() },
+        ClientRequest::ChangeHistory { request, change: erasure() },
+    ]
+}
+
+pub(super) fn reply(request: RequestId) -> ClientReply {
+    ClientReply::Audit { request, page: AuditPage { events: vec![event()], forgotten: 2, forgotten_ms: 900 } }
+}
+
+pub(super) fn record() -> Record {
+    Record { by: Some(event().by.into()), ..Record::at(1000, 1000, RecordBody::ChangeHistory(erasure())) }
+}
+
+pub(super) fn piece() -> Piece {
+    let finishers = vec![FinisherItem { inbox: InboxId(4), place: InboxSeq(6), name: "anna".into() }];
+    Piece { events: vec![event()], finishers, ..Piece::default() }
+}

@@ -1,0 +1,53 @@
+//! What each committed record may do to the audit trail. The nodes' digests show that snapshots keep it.
+//!
+//! - Each erased picture and each forward is counted once, under its author.
+//! - A record without an author changes nothing, unless it changes the members.
+//! - An event goes only by being forgotten, and that is counted.
+
+use logic::group::state::{Outcome, State};
+use proto::audit::Action;
+use proto::history::HistoryAction;
+use proto::ids::LogIndex;
+use proto::record::{Record, RecordBody};
+use proto::versions::Version;
+
+use super::model::Model;
+
+/// See the top of this file.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TrailChecks {
+    counts: Vec<(LogIndex, u64)>, // of the events that are kept
+    forgotten: u64,
+}
+
+impl TrailChecks {
+    /// `state` and `model` have just applied the record.
+    pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State, model: &Model) {
+        let index = state.applied();
+        let erased = || model.erased.values().filter(|by| **by == index).count() as u64;
+        let expected = match &record.body {
+            RecordBody::Forward(_) if outcome.accepted().is_some() => Some((Action::Replay, 1)),
+            RecordBody::ChangeHistory(change) if change.name.is_empty() => {
+                let is_erasure = matches!(change.body, HistoryAction::Erase { .. } | HistoryAction::EraseAll { .. });
+                (is_erasure && erased() > 0).then(|| (Action::Erase, erased()))
+            }
+            _ => None,
+        };
+        // The leader may have made the record just before the version was enabled.
+        let expected = expected.filter(|_| record.by.is_some());
+        let Some(event) = state.trail().events().rev().take(64).find(|event| event.last_record == index) else {
+            return assert_eq!(expected, None, "the trail lacks {record:?}");
+        };
+        assert!(state.enabled() >= Version::AUDIT, "{event:?} comes before its version");
+        assert!(record.by.as_deref().map_or(event.action == "member", |by| *by == event.by), "{event:?} of {record:?}");
+        let before = self.counts.iter().find(|(first, _)| *first == event.record).map(|(_, images)| *images);
+        assert_eq!(before.is_none(), event.record == index, "{event:?} continues nothing");
+        if let Some((action, images)) = expected {
+            assert_eq!((&*event.action, event.images), (action.word(), before.unwrap_or(0) + images), "{record:?}");
+        }
+        let all = self.forgotten + self.counts.len() as u64 + u64::from(before.is_none());
+        self.counts = state.trail().events().map(|event| (event.record, event.images)).collect();
+        self.forgotten = state.trail().page_after(index).forgotten;
+        assert_eq!(self.forgotten + self.counts.len() as u64, all, "events are lost at {record:?}");
+    }
+}
