@@ -67,12 +67,14 @@ pub mod troubles;
 
 pub use credentials::{Credentials, KeyError, KeySource, read_key_file, warn_if_public};
 pub use error::{ClientError, SendError};
+pub use proto::audit::{AuditEvent, AuditPage, Author};
 pub use proto::description::{Description, Details, DetailsError};
 pub use proto::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
 pub use proto::history::{Forwarded, Histories, InboxHistory, Retention};
 pub use proto::routes::{Route, RouteRule, RouteSender, RouteStatus};
 pub use proto::rules::Rules;
 pub use session::Routing;
+pub use shell::administration::erasure::{Erasure, Reach, order_of};
 pub use shell::administration::keys::{KnownKey, SignInKey};
 pub use shell::administration::one_node::{NodeReport, give_up_unreadable, report_of, timelines_of};
 pub use shell::administration::pools::Taken;
@@ -88,6 +90,7 @@ pub use shell::options::{Options, SealOptions};
 pub use shell::pool_directory::PoolDirectory;
 pub use shell::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample};
 pub use shell::receiver_of;
+pub use shell::receiving::export::Export;
 pub use shell::receiving::layout::{Layout, LayoutError};
 pub use shell::sender::{
     OpenKey, PendingImage, PendingKey, PendingTrack, Recalled, Receipt, Sender, Track, TrackState,

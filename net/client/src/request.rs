@@ -9,6 +9,7 @@ mod request_test;
 
 use std::collections::BTreeMap;
 
+use proto::audit::AuditPage;
 use proto::batches::Leases;
 use proto::check::CheckError;
 use proto::client::{ClientReply, ClientRequest, NodeStatus};
@@ -87,6 +88,8 @@ pub enum Question {
     Preview(String, Rules, Tally),
     /// The same for its retained images. Only once `Version::FAIR_LIMITS` is enabled.
     PreviewHistory(String, HistoryLimit, Tally),
+    /// The events of the audit trail after this one. Only once `Version::AUDIT` is enabled.
+    Audit(LogIndex),
     /// Changes limits later. Only once `Version::EVIDENCE` is enabled.
     Postpone(Postponement),
     /// The postponed changes from this inbox on. Only once `Version::EVIDENCE` is enabled.
@@ -162,6 +165,8 @@ pub enum Answer {
     Routes(RoutePage),
     /// To `Work` that asks for a batch.
     Leased(Leases),
+    /// To `Audit`.
+    Audit(AuditPage),
     /// To `Timelines` and `Timeline`.
     Timelines(Timelines),
 }
@@ -393,6 +398,7 @@ impl RequestSession {
                 let answer = if wants_terms { Answer::Keys(page, terms) } else { Answer::Grants(page) };
                 self.on_answer(request, answer, actions);
             }
+            ClientReply::Audit { request, page } => self.on_answer(request, Answer::Audit(page), actions),
             ClientReply::Timelines { request, timelines, applied } => {
                 self.on_answer(request, Answer::Timelines(Timelines::new(timelines, applied)), actions);
             }
@@ -458,6 +464,7 @@ impl RequestSession {
                     | (Question::ChangeInbox(_) | Question::Work(..) | Question::Postpone(_), Answer::InboxChanged(_))
                     | (Question::Preview(..) | Question::PreviewHistory(..), Answer::Previewed(_))
                     | (Question::Postponed(_), Answer::Postponed(_))
+                    | (Question::Audit(_), Answer::Audit(_))
             )
         };
         if !self.open.get(&request).is_some_and(fits) {
@@ -578,6 +585,7 @@ impl RequestSession {
                 Question::DropSeen(drop, witness) => {
                     ClientRequest::Drop { request, drop: drop.clone(), witness: *witness }
                 }
+                Question::Audit(after) => ClientRequest::Audit { request, after: *after },
                 Question::Timelines => ClientRequest::Timelines { request, is_whole: true },
                 Question::Timeline => ClientRequest::Timelines { request, is_whole: false },
                 Question::Received(records, wait_ms) => {

@@ -81,7 +81,7 @@ impl Sidecar {
     /// The same, with only these fields of a camera's sidecar.
     pub fn read_fields(source: impl Read, fields: Option<&Fields>) -> Result<Sidecar, SidecarError> {
         let (bytes_max, remedy) = match fields {
-            None => (BYTES_MAX, "; pick some fields with --sidecar-fields"),
+            None => (BYTES_MAX, "; --sidecar-fields picks some fields from up to 1 MiB"),
             Some(_) => (PICKED_BYTES_MAX, ""),
         };
         let mut bytes = Vec::new();
@@ -111,7 +111,12 @@ impl Sidecar {
         let keys: Vec<&str> = details.labels().map(|(key, _)| key).collect();
         if let Some(field) = fields.and_then(|fields| fields.missing(&keys)) {
             let field = printable(field);
-            return Err(refusal(format!("it has no field '{field}'; in --sidecar-fields, '{field}*' may be missing")));
+            return Err(refusal(format!(
+                "it has no field '{field}'; correct --sidecar-fields, or write '{field}*' if only some sidecars have it"
+            )));
+        }
+        if fields.is_some() && keys.is_empty() {
+            return Err(refusal("--sidecar-fields picks none of its fields; a list is picked only as a whole"));
         }
         Ok(Sidecar { description: Description::new("", details).map_err(refusal)?, content: None })
     }
@@ -236,6 +241,8 @@ mod tests {
             Ok::<String, String>(sidecar.description().details().labels().map(|(key, _)| format!("{key};")).collect())
         };
         assert_eq!(pick("Part No, lens,note*").as_deref(), Ok("Part_x0020_No;lens.f;lens.mm;"));
+        assert_eq!(pick("LENSES").as_deref(), Ok("lenses;"));
+        assert!(pick("note*").is_err_and(|said| said.contains("picks none")));
         assert!(pick("lens.mm,verdict").is_err_and(|said| said.contains("no field 'verdict'")));
         assert!(read(text.as_bytes()).is_err_and(|said| said.contains("--sidecar-fields")));
     }

@@ -1,5 +1,6 @@
 //! The API under `/v1`: sending, inboxes, pools, routes and history. See docs/http.md.
 
+mod audit;
 mod bundle;
 mod claims;
 mod cluster;
@@ -40,4 +41,5 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
         .merge(events::routes())
         .merge(claims::routes())
         .merge(cluster::routes())
+        .merge(audit::routes())
 }

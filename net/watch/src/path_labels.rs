@@ -72,7 +72,8 @@ impl PathLabels {
         let pattern = &self.text;
         let [Some(longest), Some(shortest)] = self.readings.each_ref().map(|reading| self.values(reading, path)) else {
             return Err(LabelError(format!(
-                "the path {path} does not fit --labels-from-path '{pattern}'; rename the file, or leave it out with --exclude"
+                "the path {path} does not fit --labels-from-path '{pattern}'; correct the pattern, send a folder further \
+                 up if the path is too short, or leave the file out with --exclude"
             )));
         };
         if longest != shortest {

@@ -8,7 +8,7 @@ use super::labels::escaped;
 use super::{SidecarError, refusal};
 
 /// Fields between commas, such as `verdict,lens.mm,sensor*`. A name also stands for all that is nested in it, and `*` for any
-/// text. A sidecar must have each field that has no `*`.
+/// text; case does not count. A sidecar must have each field that has no `*`, and at least one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fields(Vec<Field>);
 
@@ -26,7 +26,7 @@ impl FromStr for Fields {
             if typed.is_empty() {
                 return Err(refusal("a field is empty: write them like verdict,lens.mm"));
             }
-            let key = Vec::from_iter(typed.split('*').map(escaped)).join("*");
+            let key = Vec::from_iter(typed.split('*').map(escaped)).join("*").to_ascii_lowercase();
             Ok(Field { typed: typed.to_owned(), keys: [format!("{key}.*"), key] })
         };
         text.split(',').map(str::trim).map(field_of).collect::<Result<_, _>>().map(Fields)
@@ -47,6 +47,7 @@ impl Fields {
 
 impl Field {
     fn picks(&self, key: &str) -> bool {
-        self.keys.iter().any(|pattern| matches(pattern, key))
+        let key = key.to_ascii_lowercase();
+        self.keys.iter().any(|pattern| matches(pattern, &key))
     }
 }

@@ -417,6 +417,7 @@ impl Connection {
             | ClientRequest::Forward { .. }
             | ClientRequest::Routes { .. }
             | ClientRequest::Timelines { .. }
+            | ClientRequest::Audit { .. }
             | ClientRequest::ChangeRoute { .. }
             | ClientRequest::Restrict { .. }
             | ClientRequest::SignIn { .. }

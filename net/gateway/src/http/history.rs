@@ -1,11 +1,13 @@
 //! The routes that also see retained images. `read` has the one for their bytes.
 
 mod deleting;
+mod erasing;
+mod everywhere;
 mod find;
 mod locate;
 mod replay;
 mod retention;
-mod selection;
+pub(super) mod selection;
 
 use std::sync::Arc;
 
@@ -15,5 +17,11 @@ use crate::shared::door::Door;
 
 /// Its routes.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
-    find::routes().merge(locate::routes()).merge(replay::routes()).merge(retention::routes()).merge(deleting::routes())
+    find::routes()
+        .merge(locate::routes())
+        .merge(replay::routes())
+        .merge(retention::routes())
+        .merge(deleting::routes())
+        .merge(everywhere::routes())
+        .merge(erasing::routes())
 }

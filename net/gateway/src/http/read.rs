@@ -96,7 +96,9 @@ async fn find(viewer: &mut Viewer, place: u64, scope: Scope) -> Result<WaitingIm
     let name = viewer.name.clone();
     let found = match scope {
         Scope::Waiting => viewer.find(place).await?.ok_or_else(|| {
-            format!("no image waits at place {place}: it was received, or comes later. See /v1/inboxes/{name}")
+            format!(
+                "no image waits at place {place}: it was received or deleted, or comes later. See /v1/inboxes/{name}"
+            )
         }),
         Scope::History => viewer
             .find_in_history(place)

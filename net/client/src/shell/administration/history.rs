@@ -73,6 +73,9 @@ impl AsyncClient {
         if query.missed().is_some() {
             self.require(Version::ROUTED_REPLAYS, "finding what a rule has missed").await?;
         }
+        if !query.made_of.is_empty() {
+            self.require(Version::FAMILIES, "finding what was made of an image").await?;
+        }
         let Answer::Findings(findings) = self.ask("searching", Question::Query(Box::new(query.clone()))).await? else {
             unmatched()
         };
@@ -158,7 +161,7 @@ impl AsyncClient {
         Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text })
     }
 
-    async fn change_history(&mut self, change: HistoryChange) -> Result<u64, ClientError> {
+    pub(super) async fn change_history(&mut self, change: HistoryChange) -> Result<u64, ClientError> {
         self.require_history().await?;
         let mut images = 0;
         loop {

@@ -266,14 +266,8 @@ impl Batch {
             return Ok(Vec::new());
         }
         let path = self.wanted_path(head);
-        let mut parts = path.split('/');
-        let name = format!("{}{ending}", parts.next_back().unwrap_or_default());
-        let folder = match self.directory.make_folders(parts.map(naming::folder_names)) {
-            Ok(folder) => folder,
-            Err(error) if may_be_of_name(&error) => return Ok(Vec::new()),
-            Err(error) => return Err(self.directory.at(&path, error)),
-        };
-        let files = naming::file_names(&name, head.seq.0).map(|name| format!("{folder}{name}"));
+        let names = self.directory.names_for(&format!("{path}{ending}"), head.seq.0);
+        let files = names.map_err(|error| self.directory.at(&path, error))?.into_iter();
         Ok(files.filter(|file| file.len() <= FILE_BYTES_MAX).collect())
     }
 }

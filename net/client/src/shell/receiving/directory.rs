@@ -19,6 +19,7 @@ use rustix::io::Errno;
 use crate::drafts::Drafts;
 use crate::error::ClientError;
 use crate::folder::{self, KnownFolders, Replaced};
+use crate::shell::receiving::naming;
 
 /// The directory itself, or a folder in it.
 enum Folder<'a> {
@@ -161,6 +162,17 @@ impl Directory {
             (folder, path) = (Folder::Inner(inner), path + &name + "/");
         }
         Ok(path)
+    }
+
+    /// The names that are closest to this path, for the image at `place`. Creates their folder; none if that cannot be done.
+    pub fn names_for(&self, path: &str, place: u64) -> io::Result<Vec<String>> {
+        let mut parts = path.split('/');
+        let name = parts.next_back().unwrap_or_default();
+        match self.make_folders(parts.map(naming::folder_names)) {
+            Ok(folder) => Ok(naming::file_names(name, place).map(|name| format!("{folder}{name}")).collect()),
+            Err(error) if may_be_of_name(&error) => Ok(Vec::new()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Renames a file, unless the new name is taken: then returns false.

@@ -6,12 +6,14 @@
 //! | `directory_inbox`, `store` | the receiver that writes files; when one is safely stored |
 //! | `naming`, `layout`, `sidecar_file` | an image's path, and the file with its labels |
 //! | `batch`, `syncing`, `directory` | many files share their syncs, in a directory that stays the same |
+//! | `export` | files of images that were found, and stay in the cluster |
 //! | `record` | what a directory has received |
 
 pub(crate) mod batch;
 pub mod claim;
 pub(crate) mod directory;
 pub mod directory_inbox;
+pub(crate) mod export;
 pub mod inbox;
 pub(crate) mod layout;
 pub mod naming;

@@ -54,7 +54,7 @@ impl SidecarFile {
         renamed
     }
 
-    fn is_beside(&self, directory: &Directory, picture: &str) -> bool {
+    pub fn is_beside(&self, directory: &Directory, picture: &str) -> bool {
         let text = open(directory, picture).and_then(|file| io::read_to_string(file.take(sidecar::BYTES_MAX)).ok());
         text.as_ref() == Some(&self.text)
     }

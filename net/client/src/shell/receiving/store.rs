@@ -368,7 +368,7 @@ fn fingerprint_of_text(text: &str) -> Fingerprint {
     Fingerprint { length: text.len() as u64, checksum: crc64(text.as_bytes()) }
 }
 
-fn fingerprint_of(source: &mut impl Read) -> io::Result<Fingerprint> {
+pub(super) fn fingerprint_of(source: &mut impl Read) -> io::Result<Fingerprint> {
     let (mut sums, mut length, mut buffer) = (Sums::new(), 0, vec![0; READ_BUFFER_BYTES]);
     loop {
         match source.read(&mut buffer) {

@@ -155,7 +155,10 @@ impl Lineage {
         let input = self.image.to_string();
         let pools = self.pools.join(",");
         let mut labels: BTreeMap<&str, &str> = self.details.labels().collect();
-        labels.retain(|key, _| !changes.removed.contains(*key));
+        let is_within = |key: &str, outer: &String| {
+            key.strip_prefix(&**outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        };
+        labels.retain(|key, _| !changes.removed.iter().any(|removed| is_within(key, removed)));
         labels.extend(changes.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())));
         labels.insert(INPUT_LABEL, &input);
         labels.extend((!pools.is_empty()).then_some((OUTPUT_OF_LABEL, pools.as_str())));
@@ -172,7 +175,8 @@ impl Changes {
         self.labels.insert(key.to_owned(), value.to_string());
     }
 
-    /// Leaves out the inherited label of this key, if there is one. `OUTPUT_OF_LABEL` stays, since it prevents circles.
+    /// Leaves out the inherited label of this key, and those nested in it, such as `KEY.mm`. `OUTPUT_OF_LABEL` stays, since
+    /// it prevents circles.
     pub fn remove_label(&mut self, key: &str) {
         self.removed.insert(key.to_owned());
     }
@@ -187,7 +191,7 @@ impl Changes {
                 continue;
             }
             for key in value.split(',') {
-                check_name(key).map_err(|_| DetailsError::Label(format!("{REMOVE_KEY}={key}")))?;
+                check_name(key).map_err(|_| DetailsError::Label(key.to_owned()))?;
                 self.remove_label(key);
             }
         }

@@ -82,6 +82,8 @@ struct HistoryImage {
     /// Since when, in milliseconds since 1970, if that is known.
     #[schema(required = true)]
     since_ms: Option<u64>,
+    /// The worker that has it, or had it last; or the reviewer who has it, or has rejected or finished it.
+    worker: String,
 }
 
 /// The record of an image, what it was made from, and what was made from it.
@@ -91,10 +93,10 @@ pub struct Lineage {
     record: u64,
     /// The id of the image whose bytes it has: its own, unless it was forwarded.
     original: String,
-    /// If it is a result: the record of its input.
+    /// If it is a result or an output: the record of its input.
     #[schema(required = true)]
     input: Option<u64>,
-    /// The records of its first 32 results that the cluster still has.
+    /// The records of its first 32 results and outputs that the cluster still has.
     results: Vec<u64>,
     /// The same for the images that were forwarded from it.
     forwards: Vec<u64>,
@@ -170,6 +172,7 @@ impl HistoryImage {
             lineage: Lineage::of(found),
             state: at.fate.to_string(),
             since_ms: Some(at.since_ms).filter(|ms| *ms > 0),
+            worker: at.worker,
         }
     }
 }

@@ -77,8 +77,9 @@ struct LocatedWithRelated {
     related: Vec<Located>,
 }
 
+/// An image, and what has become of it.
 #[derive(Serialize, ToSchema)]
-struct Located {
+pub struct Located {
     #[serde(flatten)]
     lineage: Lineage,
     #[serde(flatten)]
@@ -101,7 +102,7 @@ struct Delivery {
     since_ms: Option<u64>,
     /// Attempts that workers have begun, while it is in a pool.
     attempts: u32,
-    /// The worker that has it, or had it last.
+    /// The worker that has it, or had it last; or the reviewer who has it, or has rejected or finished it.
     worker: String,
     /// Why the last attempt failed.
     reason: String,
@@ -192,7 +193,7 @@ impl Sought {
 }
 
 impl Located {
-    fn of(found: &FoundImage, cluster: ClusterName) -> Located {
+    pub fn of(found: &FoundImage, cluster: ClusterName) -> Located {
         let receivers = found.receivers.iter().map(|at| Delivery::of(at, cluster)).collect();
         Located { lineage: Lineage::of(found), facts: Facts::of(&listed(found)), receivers }
     }

@@ -101,7 +101,8 @@ fn no_sender(name: &str) -> Problem {
     Problem::bad(format!("{} is not the name of a sender", quoted(name)))
 }
 
-fn ms_of(parameter: &str, text: Option<String>) -> Result<Option<i64>, Problem> {
+/// A time in milliseconds since 1970.
+pub fn ms_of(parameter: &str, text: Option<String>) -> Result<Option<i64>, Problem> {
     let Some(text) = text else { return Ok(None) };
     let expected = "expected a time with its zone, like 2026-03-01T12:30:00Z; a query writes + as %2B";
     let invalid = |_| Problem::bad(format!("{parameter} {}: {expected}", quoted(&text)));

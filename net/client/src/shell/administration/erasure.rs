@@ -1,0 +1,231 @@
+//! Erases many images: first a plan that can be shown, then its steps.
+//!
+//! It keeps no progress. An image goes after all that was made of it, so after a kill the same search finds what is left.
+
+use std::collections::BTreeSet;
+
+use client_macros::blocking;
+use proto::audit::DETAIL_BYTES_MAX;
+use proto::description::Description;
+use proto::error::Refusal;
+use proto::finding::{Fate, FoundImage, Query, Whereabouts};
+use proto::grants::Grant;
+use proto::history::{HistoryAction, HistoryChange, ORIGINALS_MAX, Original};
+use proto::ids::LogIndex;
+use proto::inboxes::InboxStatus;
+use proto::links::is_remote;
+use proto::versions::Version;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::error::ClientError;
+use crate::shell::administration::client::{AsyncClient, Client};
+use crate::shell::administration::family::{Members, check_count, has_it};
+
+/// What an erasure takes with the images that it is given.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reach {
+    /// All that share their bytes: originals, replayed copies, and what workers have passed on.
+    #[default]
+    Copies,
+    /// Also their results and outputs, and whatever was made of those.
+    Derived,
+}
+
+/// An erasure that is planned or under way. Its images have no descriptions.
+#[derive(Clone, Debug)]
+pub struct Erasure {
+    order: String,
+    reach: Reach,
+    grant: Option<Grant>,
+    named: BTreeSet<LogIndex>, // originals
+    members: Members,
+    left: Vec<FoundImage>, // the last one goes next
+    kept: Vec<Whereabouts>,
+}
+
+impl Erasure {
+    /// Whether it reaches every inbox. A key that is no administrator's erases only in its own.
+    pub fn is_everywhere(&self) -> bool {
+        self.grant.is_none()
+    }
+
+    /// The images that go, the oldest first.
+    pub fn images(&self) -> impl Iterator<Item = &FoundImage> {
+        self.members.values().filter(|image| self.takes(image))
+    }
+
+    /// The places that these lose.
+    pub fn places(&self) -> impl Iterator<Item = (&FoundImage, &Whereabouts)> {
+        let all = self.images().flat_map(|image| image.receivers.iter().map(move |at| (image, at)));
+        all.filter(|(_, at)| has_it(at, self.grant.as_ref()))
+    }
+
+    /// How many different pictures they are: those that share their bytes count once.
+    pub fn pictures(&self) -> u64 {
+        BTreeSet::from_iter(self.images().map(|image| image.original_record)).len() as u64
+    }
+
+    /// The results and outputs that stay, as far as the key may see them.
+    pub fn remaining(&self) -> impl Iterator<Item = &FoundImage> {
+        self.members.values().filter(|image| !image.is_erased && !self.takes(image))
+    }
+
+    /// The receivers in other clusters to which a member of the families was sent. What has crossed stays there.
+    pub fn linked(&self) -> BTreeSet<&str> {
+        let names = self.members.values().flat_map(|image| &image.receivers).map(|at| at.name.as_str());
+        names.filter(|name| is_remote(name)).collect()
+    }
+
+    /// The places in ordered inboxes that only an administrator can erase, since other images wait before them.
+    pub fn kept(&self) -> &[Whereabouts] {
+        &self.kept
+    }
+
+    /// How much is still to do. It is finished at 0.
+    pub fn left(&self) -> u64 {
+        self.left.len() as u64
+    }
+
+    fn takes(&self, image: &FoundImage) -> bool {
+        !image.is_erased
+            && (self.reach == Reach::Derived || self.named.contains(&image.original_record))
+            && (self.is_everywhere() || image.receivers.iter().any(|at| has_it(at, self.grant.as_ref())))
+    }
+}
+
+#[blocking(Client)]
+impl AsyncClient {
+    /// Finds what erasing the images of this search would remove. It changes nothing: see `continue_erasure`.
+    ///
+    /// ```no_run
+    /// # fn erase(client: &mut client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut query = client::Query::everywhere();
+    /// query.details = query.details.with_label("customer", "acme")?;
+    /// let mut erasure = client.plan_erasure(&query, client::Reach::Derived)?;
+    /// while erasure.left() > 0 {
+    ///     client.continue_erasure(&mut erasure)?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub async fn plan_erasure(&mut self, query: &Query, reach: Reach) -> Result<Erasure, ClientError> {
+        let order = order_of(query)?;
+        let mut named = BTreeSet::new();
+        let mut rest = Some(query.clone());
+        while let Some(query) = rest {
+            let page = self.find_to_erase(&query).await?;
+            rest = query.after(&page);
+            named.extend(page.images.iter().map(|image| image.original_record));
+            check_count(named.len())?;
+        }
+        self.plan(named, &order, reach).await
+    }
+
+    /// The same for images that were found. The audit trail keeps `order`, so it should not name the pictures.
+    pub async fn plan_erasure_of(
+        &mut self,
+        images: &[FoundImage],
+        order: &str,
+        reach: Reach,
+    ) -> Result<Erasure, ClientError> {
+        self.plan(images.iter().map(|image| image.original_record).collect(), order, reach).await
+    }
+
+    /// One answer of the search that `plan_erasure` makes. It also finds an original that only its copies keep.
+    pub async fn find_to_erase(&mut self, query: &Query) -> Result<proto::finding::Findings, ClientError> {
+        let has_states = query.name.is_empty() && query.fates != 0;
+        let mut page = if has_states { self.find_in_all(query).await? } else { self.find(query).await? };
+        page.images.retain(|image| !image.is_erased);
+        Ok(page)
+    }
+
+    /// Erases the next images, for good. It may be called again after an error.
+    pub async fn continue_erasure(&mut self, erasure: &mut Erasure) -> Result<(), ClientError> {
+        let has_families = erasure.is_everywhere() && self.enabled >= Version::FAMILIES;
+        let from = erasure.left.len().saturating_sub(if has_families { ORIGINALS_MAX } else { 1 });
+        let Some(first) = erasure.left.get(from) else { return Ok(()) };
+        if has_families {
+            let original = |image: &FoundImage| Original { record: image.original_record, image: image.original };
+            self.change_history(HistoryChange::of_cluster(HistoryAction::EraseAll {
+                originals: erasure.left[from..].iter().map(original).collect(),
+                takes_derived: erasure.reach == Reach::Derived,
+                order: erasure.order.clone(),
+            }))
+            .await?;
+        } else if erasure.is_everywhere() {
+            self.erase(first).await?;
+        } else {
+            for at in first.receivers.iter().filter(|at| has_it(at, erasure.grant.as_ref())) {
+                let inbox = InboxStatus { name: at.name.clone(), inbox: at.inbox, ..InboxStatus::default() };
+                match self.erase_in(&inbox, first).await {
+                    Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }) => erasure.kept.push(at.clone()),
+                    erased => _ = erased?,
+                }
+            }
+        }
+        if from == 0 && has_families && erasure.reach == Reach::Copies {
+            // Workers went on until now.
+            let mut later = Members::new();
+            self.gather(erasure.members.keys().copied().collect(), &mut later, forget_description).await?;
+            later.into_iter().for_each(|(record, image)| _ = erasure.members.entry(record).or_insert(image));
+        }
+        erasure.left.truncate(from);
+        Ok(())
+    }
+
+    async fn plan(&mut self, named: BTreeSet<LogIndex>, order: &str, reach: Reach) -> Result<Erasure, ClientError> {
+        let grant = self.own_grant().await?;
+        let mut members = Members::new();
+        self.gather(named.clone(), &mut members, forget_description).await?;
+        let mut order = if reach == Reach::Derived { format!("--derived {order}") } else { order.to_owned() };
+        order.truncate(order.floor_char_boundary(DETAIL_BYTES_MAX));
+        let mut erasure = Erasure { order, reach, grant, named, members, left: Vec::new(), kept: Vec::new() };
+        let mut left: Vec<FoundImage> = erasure.images().cloned().collect();
+        if erasure.is_everywhere() {
+            left.retain(|image| image.record == image.original_record);
+        } else {
+            left.reverse(); // An ordered inbox gives up only its first image.
+        }
+        erasure.left = left;
+        Ok(erasure)
+    }
+}
+
+fn forget_description(image: &mut FoundImage) {
+    image.description = Description::default();
+    (image.results, image.forwards) = Default::default();
+}
+
+/// A search as the arguments of `helio erase`, for the audit trail. One without a filter is refused: an unset variable must
+/// not erase everything.
+pub fn order_of(query: &Query) -> Result<String, ClientError> {
+    let time = |ms: Option<i64>| {
+        let time =
+            OffsetDateTime::from_unix_timestamp(ms?.div_euclid(1000)).ok().and_then(|at| at.format(&Rfc3339).ok());
+        time.or(ms.map(|ms| ms.to_string()))
+    };
+    let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
+    let states = Fate::ALL.iter().filter(|fate| query.fates & fate.bit() != 0).map(Fate::to_string);
+    let flags = [
+        ("since", time(query.since_ms)),
+        ("until", time(query.until_ms)),
+        ("modified-since", time(query.modified_since_ms)),
+        ("modified-until", time(query.modified_until_ms)),
+        ("image", query.image.map(|image| image.to_string())),
+        ("sender", text(&query.sender)),
+        ("origin", query.details.origin().and_then(text)),
+        ("path", text(&query.path)),
+        ("content-type", text(&query.content_type)),
+        ("state", text(&Vec::from_iter(states).join(","))),
+        ("place", query.last.map(|last| format!("{}-{last}", query.first))),
+    ];
+    let labels = query.details.labels().map(|(key, value)| ("label", Some(format!("{key}={value}"))));
+    let filters: String =
+        labels.chain(flags).filter_map(|(flag, value)| Some(format!(" --{flag} {}", value?))).collect();
+    if filters.is_empty() {
+        let text = "erasing needs a filter, such as a label or a time".to_owned();
+        return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
+    }
+    Ok(text(&query.name).unwrap_or_else(|| "--everywhere".to_owned()) + &filters)
+}

@@ -1,0 +1,134 @@
+//! Erases the images that fit a filter. Each request takes one answer of the search, and may be repeated.
+
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{HeaderMap, Uri};
+use client::{Erasure, Reach};
+use proto::ids::LogIndex;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::selection::Selection;
+use crate::shared::body::unused::UnusedBody;
+use crate::shared::callers;
+use crate::shared::door::{Door, Shared};
+use crate::shared::limits::SEARCH_STEPS_MAX;
+use crate::shared::openapi::{Filter, Name};
+use crate::shared::problem::{Problem, Query, Strict, quoted};
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new().routes(routes!(erase_all))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Extent {
+    /// Search only this inbox. The images that are found still leave every inbox.
+    #[param(nullable = false, value_type = Option<Name>)]
+    name: Option<String>,
+    /// Also erase their results and outputs, through any number of pools.
+    #[serde(default)]
+    derived: bool,
+    /// Only say what would go.
+    #[serde(default)]
+    dry_run: bool,
+    /// The `next_past` of the last answer.
+    #[serde(default)]
+    past: u64,
+    /// The `before` of the last answer.
+    #[param(nullable = false)]
+    before: Option<u64>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct ErasureStep {
+    /// Whether it reaches every inbox. A key that is no administrator's erases only in its own.
+    everywhere: bool,
+    /// The ids of the pictures that are erased; those that share their bytes have one. A dry run may name one again.
+    images: BTreeSet<String>,
+    /// The ids of their results and outputs that stay, unless a later step takes them.
+    remaining: Vec<String>,
+    /// The places that only an administrator can erase, since other images wait before them.
+    kept: Vec<KeptPlace>,
+    /// The receivers in other clusters to which some were sent. What has crossed stays there.
+    linked: Vec<String>,
+    /// In the first answer: the inboxes whose images the filter cannot see, since they are sealed.
+    sealed: Vec<String>,
+    /// The `past` with which the erasure goes on, even if it has found nothing yet; null at its end.
+    #[schema(required = true)]
+    next_past: Option<u64>,
+    /// Pass it on, so that images which arrive later are left out.
+    before: u64,
+}
+
+#[derive(Serialize, ToSchema)]
+struct KeptPlace {
+    name: String,
+    place: u64,
+}
+
+/// Erase the images that fit a filter, with all that share their bytes
+///
+/// Send it again with `past` and `before`, until `next_past` is null. After a failure, begin again.
+#[utoipa::path(
+    post, path = "/v1/erase", tag = "history", params(Selection, Filter, Extent),
+    responses((status = 200, description = "One step is done.", body = ErasureStep)),
+)]
+async fn erase_all(
+    State(door): Shared,
+    Strict(_): Strict,
+    (Query(selection), Query(extent)): (Query<Selection>, Query<Extent>),
+    uri: Uri,
+    headers: HeaderMap,
+    _: UnusedBody,
+) -> Result<Json<ErasureStep>, Problem> {
+    let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
+    if let Some(name) = extent.name.as_deref().filter(|name| proto::name::check_name(name).is_err()) {
+        return Err(Problem::bad(format!("{} is not the name of an inbox", quoted(name))));
+    }
+    let mut query = selection.into_query(extent.name.as_deref().unwrap_or_default(), &uri)?;
+    let order = client::order_of(&query)?;
+    let is_blind = extent.past == 0 && query.needs_details();
+    let sealed = if is_blind { client.sealed_inboxes(&query.name).await? } else { Vec::new() };
+    query.first = extent.past.saturating_add(1);
+    query.before = extent.before.map(LogIndex);
+    let mut steps = 0;
+    let page = loop {
+        let page = client.find_to_erase(&query).await.map_err(Problem::of_history)?;
+        steps += 1;
+        match query.after(&page).filter(|_| page.images.is_empty() && steps < SEARCH_STEPS_MAX) {
+            Some(rest) => query = rest,
+            None => break page,
+        }
+    };
+    let reach = if extent.derived { Reach::Derived } else { Reach::Copies };
+    let mut erasure = client.plan_erasure_of(&page.images, &order, reach).await?;
+    while !extent.dry_run && erasure.left() > 0 {
+        client.continue_erasure(&mut erasure).await?;
+    }
+    let before = query.before.map_or(page.applied.0 + 1, |before| before.0);
+    Ok(Json(ErasureStep { sealed, next_past: page.next.map(|next| next - 1), before, ..ErasureStep::of(&erasure) }))
+}
+
+impl ErasureStep {
+    fn of(erasure: &Erasure) -> ErasureStep {
+        ErasureStep {
+            everywhere: erasure.is_everywhere(),
+            images: erasure.images().map(|image| image.original.to_string()).collect(),
+            remaining: erasure.remaining().map(|image| image.image.to_string()).collect(),
+            kept: erasure.kept().iter().map(|at| KeptPlace { name: at.name.clone(), place: at.place.0 }).collect(),
+            linked: erasure.linked().into_iter().map(str::to_owned).collect(),
+            sealed: Vec::new(),
+            next_past: None,
+            before: 0,
+        }
+    }
+}
