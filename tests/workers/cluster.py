@@ -83,6 +83,14 @@ class Cluster:
             with open(self.folder / f"node-{number}.log", "a") as log:
                 self.nodes.append(subprocess.Popen(command, cwd=self.folder, env=self.environment, stdout=log, stderr=log))
 
+    def kill_one(self, node):
+        """Kills a node, and starts it again."""
+        node.kill()
+        node.wait()
+        at = self.nodes.index(node)
+        with open(self.folder / f"node-{at + 1}.log", "a") as log:
+            self.nodes[at] = subprocess.Popen(node.args, cwd=self.folder, env=self.environment, stdout=log, stderr=log)
+
     def kill(self):
         for node in self.nodes:
             node.kill()

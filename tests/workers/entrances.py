@@ -184,3 +184,17 @@ def result_belongs_to_its_image_whatever_happens_to_the_list(stage):
             equal([stage.attempts(tag) for tag in tags], [[1]] * 4)
     for image in stage.cluster.images(stage.receiver):
         equal(stage.cluster.request("GET", f"inboxes/{stage.receiver}/{image['place']}").decode(), f"seen {image['name']}")
+
+
+@scenario(["command"])
+def file_and_output_of_a_command_are_one_source_and_removing_takes_nested_labels(stage):
+    def work(script):
+        query = {"from": "camera", "to": stage.pool, "name": "a", "label": ["lens.mm=8", "lens=x", "lenses=2"]}
+        stage.cluster.request("POST", "images", b"image", **query)
+        stage.cluster.attempt("work", stage.pool, "--pass-on", "--result-to", stage.receiver, "--", "sh", "-c", script)
+
+    stage.rules(attempts=1)
+    work('echo @remove=lens; echo v=1 >"$HELIO_RESULT_LABELS"')
+    work('echo v=2; echo v=1 >"$HELIO_RESULT_LABELS"')
+    equal([sorted(image["labels"]) for image in stage.cluster.images(stage.receiver)], [["input", "lenses", "v"]])
+    assert "twice" in stage.failed("a")

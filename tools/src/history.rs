@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use client::{Client, ClientError, Fate, FoundImage, Histories, InboxHistory, Options, Query, Routing, Whereabouts};
+use client::{
+    Client, ClientError, Fate, Findings, FoundImage, Histories, InboxHistory, Options, Query, Routing, Whereabouts,
+};
 use proto::error::Refusal;
 use proto::ids::InboxId;
 use proto::name::check_name;
@@ -14,18 +16,24 @@ use crate::details;
 pub struct Search {
     rest: Option<Query>,
     page: std::vec::IntoIter<FoundImage>,
+    find: fn(&mut Client, &Query) -> Result<Findings, ClientError>,
 }
 
 impl Search {
     pub fn new(query: Query) -> Search {
-        Search { rest: Some(query), page: Default::default() }
+        Search { rest: Some(query), page: Default::default(), find: Client::find }
+    }
+
+    /// See `Client::find_in_all`.
+    pub fn in_all(query: Query) -> Search {
+        Search { find: Client::find_in_all, ..Search::new(query) }
     }
 
     pub fn next(&mut self, client: &mut Client) -> Result<Option<FoundImage>, ClientError> {
         while self.page.len() == 0
             && let Some(query) = &self.rest
         {
-            let page = client.find(query)?;
+            let page = (self.find)(client, query)?;
             self.rest = query.after(&page);
             self.page = page.images.into_iter();
         }

@@ -128,14 +128,16 @@ enum Command {
     Retry(command::retry::RetryArguments),
     /// Look at images that wait for a receiver, without taking them
     Peek(command::peek::PeekArguments),
-    /// Search the waiting and received images of a receiver, and list or save them
+    /// Search waiting and received images, and list or save them
     Find(command::find::FindArguments),
     /// Send images of an inbox again, also received ones
     Replay(command::replay::ReplayArguments),
     /// Ask what has become of an image
     Where(command::whereabouts::WhereArguments),
-    /// Remove an image for good, wherever it waits or is retained
+    /// Remove images for good, wherever they wait or are retained
     Erase(command::erase::EraseArguments),
+    /// Show who erased, dropped, replayed or changed what
+    Audit(command::audit::AuditArguments),
     /// Delete images that nobody will receive
     Drop(command::drop::DropArguments),
     /// Show the state of the cluster and its nodes
@@ -239,6 +241,7 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Replay(arguments) => command::replay::run(&arguments),
         Command::Where(arguments) => command::whereabouts::run(&arguments),
         Command::Erase(arguments) => command::erase::run(&arguments),
+        Command::Audit(arguments) => command::audit::run(&arguments),
         Command::List(arguments) => command::list::run(&arguments),
         Command::Cluster(which) => command::cluster::run(&which),
         Command::Definitions(which) => command::definitions::run(&which),

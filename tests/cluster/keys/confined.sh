@@ -62,7 +62,9 @@ helio find detect --since yesterday --out found
 has_mode 640 found/*cat.png
 XDG_STATE_HOME="$PWD/state" helio replay detect --to detect
 helio where detect 1
+helio find --everywhere --out set --layout '{origin}/{path}' --sidecar json || [ $? -lt 128 ]
 helio erase detect 1 --yes
+helio audit --since yesterday
 helio route list
 helio route remove line --all --yes
 helio unregister detect --yes

@@ -23,8 +23,13 @@ pub fn run(_: bool) -> Result<String, Problem> {
     let gains = "it may send as gallery; it may send to *; it may change or unregister gallery (no --no-manage); \
                  it never expires (no --days)\n";
     ensure(said.contains(gains), || format!("no gains: {said}"))?;
-    let listed = ground.run("admin", "keys list")?;
-    ensure([&first, &second, &third].iter().all(|id| listed.contains(id.as_str())), || listed.clone())?;
+    eventually(|| {
+        let listed = ground.run("admin", "keys list")?;
+        let ids: Vec<&str> = listed.lines().skip(1).filter_map(|line| line.split_whitespace().nth(1)).collect();
+        let newest: Vec<&str> = listed.lines().filter(|line| line.contains("newest")).collect();
+        let is_marked = newest.len() == 1 && newest[0].contains(&third);
+        ensure(ids == [first.as_str(), second.as_str(), third.as_str()] && is_marked, || listed.clone())
+    })?;
 
     let command = said.lines().find_map(|line| line.strip_prefix("  helio ")).unwrap_or_default();
     let revoked = ground.run("admin", command)?;

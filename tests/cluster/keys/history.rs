@@ -87,5 +87,11 @@ fn deleting(ground: &Ground) -> Result<(), Problem> {
         says(ground, "admin", &format!("find {name} --out {name}"), count)?;
     }
     says(ground, "admin", "erase a --yes", "erased from 2 places")?;
-    ensure_refused(ground.run("admin", "where a"), "cannot tell")
+    ensure_refused(ground.run("admin", "where a"), "cannot tell")?;
+    ensure_refused(ground.run("gallery", "audit"), "administrator")?;
+    for (key, event) in [("gallery", "replay"), ("worker", "drop"), ("review", "erase"), ("admin", "no-manage")] {
+        says(ground, "admin", &format!("audit --by {key}"), event)?;
+    }
+    let said = says(ground, "review", "find --everywhere", "1 image")?;
+    ensure(!said.contains("archive"), || said.clone())
 }

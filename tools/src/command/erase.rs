@@ -1,46 +1,63 @@
-//! `helio erase`: removes an image and its forwards for good, and says what remains.
+//! `helio erase`: removes images for good, and says what remains.
+
+mod report;
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::file_name::printable;
-use client::{Client, ClientError, Fate, FoundImage, Query, Whereabouts};
-use proto::error::Refusal;
-use proto::finding::RELATED_MAX;
-use proto::grants::Grant;
-use proto::ids::LogIndex;
-use proto::inboxes::InboxStatus;
-use proto::links::is_remote;
-use serde_json::json;
+use client::{Client, Erasure, Query, Reach};
+use indicatif::{ProgressBar, ProgressFinish};
 
-use super::reference::{Reference, ReferenceArguments, at_records};
+use self::report::Report;
+use super::filters::{self, Filters};
+use super::reference::{Reference, ReferenceArguments};
 use super::tightening::need_consent;
-use crate::connect::{self, Nodes};
+use crate::connect::{self, Nodes, Watch};
 use crate::exit::{Cause, Failure};
-use crate::history::{self, Search};
-use crate::table::counted;
+use crate::table::{counted, grouped};
 
 /// Images with one path that a command takes.
 const IMAGES_MAX: usize = 10_000;
+/// Between two lines of progress, where no bar is shown.
+const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Args, Debug)]
-#[command(after_help = "\
-With an administrator's key, or in a cluster without keys, the image leaves every inbox in which it waits or is retained, and \
-so do its original and all replayed copies. Any other key erases them only in its own inboxes.
+#[command(
+    override_usage = "helio erase [OPTIONS] <IMAGE> [PLACE]\n       helio erase [OPTIONS] <NAME | --everywhere> <FILTERS>",
+    mut_arg("image", |image| image.required(false).required_unless_present("everywhere")),
+    after_help = "\
+Name one image, or take the filters of `helio find` with a receiver or --everywhere. The command says what would go, and \
+asks; a script needs --yes. It cannot be undone. If it is killed, run it again.
 
-The command lists the places and asks; a script needs --yes. It cannot be undone. Results of the image stay, and so does what \
-receivers and linked clusters have got. Freed disk blocks are not overwritten at once.
+With an administrator's key, or in a cluster without keys, an image leaves every inbox in which it waits or is retained, and \
+so do its original and all replayed copies. Any other key erases them only in the inboxes that it may manage.
+
+Results and outputs of an image are named, and go only with --derived. What receivers and linked clusters have got stays. \
+Freed disk blocks are not overwritten at once.
 
 Examples:
   helio erase s109.1
-  helio erase gallery 17 --yes
-  helio erase DCIM/100/cat.png --all --yes")]
+  helio erase gallery 17 --derived --yes
+  helio erase DCIM/100/cat.png --all --yes
+  helio erase --everywhere --label customer=acme --derived --dry-run"
+)]
 pub struct EraseArguments {
     #[command(flatten)]
     pub image: ReferenceArguments,
+    /// Erase what fits the filters in any inbox.
+    #[arg(long, conflicts_with = "image")]
+    pub everywhere: bool,
+    /// Also erase all that workers have made of the images: results and outputs, through any number of pools.
+    #[arg(long)]
+    pub derived: bool,
     /// If several images have that path, erase them all. Results have the path of their input.
     #[arg(long)]
     pub all: bool,
+    /// Only say what would go, and what would remain.
+    #[arg(long)]
+    pub dry_run: bool,
     /// Do not ask.
     #[arg(long)]
     pub yes: bool,
@@ -49,161 +66,127 @@ pub struct EraseArguments {
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
+    #[command(flatten)]
+    pub filters: Filters,
+}
+
+impl EraseArguments {
+    fn reach(&self) -> Reach {
+        if self.derived { Reach::Derived } else { Reach::Copies }
+    }
+
+    /// `None` if they name an image.
+    fn query(&self) -> Result<Option<Query>, Failure> {
+        let usage = |text| Err(Failure::new(Cause::Usage, text));
+        match (self.filters.is_empty(), self.image.word()) {
+            (true, _) if self.everywhere => usage("--everywhere needs a filter, such as --label customer=acme"),
+            (true, _) if self.image.is_number() => usage(
+                "a plain number could mean another image: give its id (s109.1), its receiver and place, or ./NAME for a file",
+            ),
+            (true, _) => Ok(None),
+            (false, _) if self.everywhere => self.filters.query_everywhere().map(Some),
+            (false, Some(name)) => self.filters.query(name).map(Some),
+            (false, None) => usage("with filters, write the place as --place"),
+        }
+    }
+
+    fn need_consent(&self, erasure: &Erasure) -> Result<(), Failure> {
+        let question = format!("Erase {} for good?", counted(erasure.pictures(), "image"));
+        need_consent(self.yes || self.dry_run || erasure.left() == 0, &question, "nothing was erased")
+    }
 }
 
 /// Lists, asks, erases and reports.
 pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
-    if arguments.image.is_number() {
-        let text = "a plain number could mean another image: give its id (s109.1), its receiver and place, or ./NAME for a file";
-        return Err(Failure::new(Cause::Usage, text));
+    let query = arguments.query()?;
+    let (watch, mut client) = connect::watched(&arguments.nodes)?;
+    let (mut erasure, sealed) = match query {
+        Some(query) => plan_search(&mut client, arguments, query)?,
+        None => (plan_image(&mut client, arguments)?, Vec::new()),
+    };
+    if !arguments.dry_run {
+        carry_out(&mut client, &watch, &mut erasure)?;
     }
-    let reference = arguments.image.read();
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
-    let named = reference.look_up(&mut client, IMAGES_MAX + 1)?;
-    if named.is_empty() {
-        return Err(reference.unknown());
-    }
-    if named.len() > IMAGES_MAX {
-        return Err(Failure::new(
-            Cause::Refused,
-            format!("more than {IMAGES_MAX} images have this path: name its folders, too"),
-        ));
-    }
-    let grant = client.status()?.grant.filter(|grant| !grant.administer);
-    let images = sharing_bytes(&mut client, &named)?;
-    let places = places_of(&images, grant.as_ref());
-    if places.is_empty() && grant.is_some() {
-        return Err(Failure::new(Cause::Refused, "the image is in no inbox of your key: ask an administrator"));
-    }
-    for (image, at) in &places {
-        note!(
-            "{}, place {}: image {}, {}, {}",
-            at.name,
-            at.place,
-            image.image,
-            printable(image.description.shown()),
-            at.fate
-        );
-    }
-    if matches!(reference, Reference::Path(_)) {
-        note!("Sealing hides paths, so no sealed image is among these: name those by their ids.");
-    }
-    let originals = named.iter().map(|image| image.original).collect::<BTreeSet<_>>().len() as u64;
-    if originals > 1 && !arguments.all {
-        return Err(Failure::new(
-            Cause::Refused,
-            format!("{originals} different images have this path: name one by its id, or add --all"),
-        ));
-    }
-    need_consent(arguments.yes, &format!("Erase {} for good?", counted(originals, "image")), "nothing was erased")?;
-    // Workers and replays went on while the user was thinking.
-    let images = sharing_bytes(&mut client, &named)?;
-    let mut report = Report { is_everywhere: grant.is_none(), ..Report::default() };
-    if report.is_everywhere {
-        named.iter().try_for_each(|image| client.erase(image).map(drop))?;
-    }
-    for (image, at) in places_of(&images, grant.as_ref()) {
-        let is_erased = report.is_everywhere || erase_at(&mut client, image, at)?;
-        if is_erased { &mut report.erased } else { &mut report.kept }.push(at.clone());
-    }
-    report.add_remains(&mut client, &images)?;
-    report.print(arguments.json);
-    match report.kept.len() as u64 {
+    Report { erasure: &erasure, sealed, is_dry: arguments.dry_run }.print(arguments.json);
+    match erasure.kept().len() as u64 {
         0 => Ok(()),
         kept => Err(Failure::new(Cause::Refused, format!("the image stays in {}", counted(kept, "place")))),
     }
 }
 
-/// The originals of these images and all their forwards, as far as the key sees them, from the oldest on.
-fn sharing_bytes(client: &mut Client, named: &[FoundImage]) -> Result<Vec<FoundImage>, Failure> {
-    let records = Vec::from_iter(named.iter().map(|image| image.original_record).collect::<BTreeSet<_>>());
-    let mut images = at_records(client, &records)?;
-    if images.len() == records.len() && images.iter().all(|image| image.forwards.len() < RELATED_MAX) {
-        let forwards: Vec<LogIndex> = images.iter().flat_map(|image| image.forwards.clone()).collect();
-        images.extend(at_records(client, &forwards)?);
-        images.sort_by_key(|image| image.record);
-        return Ok(images);
+/// Also returns the inboxes whose images the filters cannot see.
+fn plan_search(
+    client: &mut Client,
+    arguments: &EraseArguments,
+    mut query: Query,
+) -> Result<(Erasure, Vec<String>), Failure> {
+    if !arguments.everywhere {
+        query.inbox = client.inbox(&query.name)?.inbox;
     }
-    // An original is hidden from this key, or does not list all its forwards.
-    images.clear();
-    let mut query = Query::everywhere();
-    query.first = records[0].0;
-    let mut search = Search::new(query);
-    while let Some(image) = search.next(client)? {
-        images.extend(Some(image).filter(|image| records.binary_search(&image.original_record).is_ok()));
+    let sealed = filters::explain(client, &query)?;
+    let erasure = client.plan_erasure(&query, arguments.reach())?;
+    for (name, places) in report::places_by_inbox(&erasure) {
+        note!("{name}: {}", counted(places, "image"));
     }
-    Ok(images)
+    arguments.need_consent(&erasure)?;
+    Ok((erasure, sealed))
 }
 
-/// Where they wait or are retained; with a grant, only in its inboxes.
-fn places_of<'a>(images: &'a [FoundImage], grant: Option<&Grant>) -> Vec<(&'a FoundImage, &'a Whereabouts)> {
-    let all = images.iter().flat_map(|image| image.receivers.iter().map(move |at| (image, at)));
-    all.filter(|(_, at)| match grant {
-        Some(grant) => at.place.0 > 0 && grant.may_read(&at.name),
-        None => at.place.0 > 0 || at.fate == Fate::Waiting,
-    })
-    .collect()
+fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Erasure, Failure> {
+    let reference = arguments.image.read();
+    let named = reference.look_up(client, IMAGES_MAX + 1)?;
+    if named.is_empty() {
+        return Err(reference.unknown());
+    }
+    if named.len() > IMAGES_MAX {
+        let text = format!("more than {IMAGES_MAX} images have this path: name its folders, too");
+        return Err(Failure::new(Cause::Refused, text));
+    }
+    // The trail keeps the order, so that has no path.
+    let order = Vec::from_iter(named.iter().take(3).map(|image| image.image.to_string())).join(" ");
+    let order = if named.len() > 3 { format!("{order} and more") } else { order };
+    let erasure = client.plan_erasure_of(&named, &order, arguments.reach())?;
+    if erasure.left() == 0 && !erasure.is_everywhere() && !named.iter().all(|image| image.is_erased) {
+        return Err(Failure::new(Cause::Refused, "the image is in no inbox of your key: ask an administrator"));
+    }
+    let family = client.family_of(&named)?;
+    for (image, at) in erasure.places() {
+        let known = family.binary_search_by_key(&image.record, |member| member.record).map(|found| &family[found]);
+        let path = printable(known.unwrap_or(image).description.shown());
+        note!("{}, place {}: image {}, {path}, {}", at.name, at.place, image.image, at.fate);
+    }
+    if matches!(reference, Reference::Path(_)) {
+        note!("Sealing hides paths, so no sealed image is among these: name those by their ids.");
+    }
+    let originals = named.iter().map(|image| image.original).collect::<BTreeSet<_>>().len();
+    if originals > 1 && !arguments.all {
+        let text = format!("{originals} different images have this path: name one by its id, or add --all");
+        return Err(Failure::new(Cause::Refused, text));
+    }
+    arguments.need_consent(&erasure)?;
+    // Workers and replays went on while the user was thinking.
+    Ok(client.plan_erasure_of(&named, &order, arguments.reach())?)
 }
 
-/// Returns whether the inbox is rid of the image.
-fn erase_at(client: &mut Client, image: &FoundImage, at: &Whereabouts) -> Result<bool, Failure> {
-    let inbox = InboxStatus { name: at.name.clone(), inbox: at.inbox, ..InboxStatus::default() };
-    match client.erase_in(&inbox, image) {
-        Ok(_) => Ok(true),
-        Err(ClientError::Refused { refusal: Refusal::BadRequest, text }) => {
-            note!("{}, place {}: not erased: {text}", at.name, at.place);
-            Ok(false)
+fn carry_out(client: &mut Client, watch: &Watch, erasure: &mut Erasure) -> Result<(), Failure> {
+    let all = erasure.left();
+    let bar = ProgressBar::new(all).with_finish(ProgressFinish::AndClear);
+    let mut told_at = Instant::now();
+    while erasure.left() > 0 {
+        if let Err(error) = client.continue_erasure(erasure) {
+            let failure = Failure::from(error);
+            let left = counted(erasure.left(), "image");
+            return Err(Failure::new(
+                failure.cause,
+                format!("{failure}; up to {left} left: the same command continues"),
+            ));
         }
-        Err(error) => Err(error.into()),
-    }
-}
-
-#[derive(Default)]
-struct Report {
-    is_everywhere: bool,
-    erased: Vec<Whereabouts>,
-    kept: Vec<Whereabouts>,
-    results: Vec<String>,
-    linked: BTreeSet<String>, // receivers in other clusters
-}
-
-impl Report {
-    fn add_remains(&mut self, client: &mut Client, images: &[FoundImage]) -> Result<(), Failure> {
-        let is_other = |record: &LogIndex| images.binary_search_by_key(record, |image| image.record).is_err();
-        let results: Vec<LogIndex> = images.iter().flat_map(|image| image.results.clone()).filter(is_other).collect();
-        self.results = at_records(client, &results)?
-            .iter()
-            .filter(|result| !result.is_erased)
-            .map(|result| result.image.to_string())
-            .collect();
-        self.linked = images
-            .iter()
-            .flat_map(|image| &image.receivers)
-            .map(|at| at.name.clone())
-            .filter(|name| is_remote(name))
-            .collect();
-        Ok(())
-    }
-
-    fn print(&self, is_json: bool) {
-        if is_json {
-            let [erased, kept] =
-                [&self.erased, &self.kept].map(|places| Vec::from_iter(places.iter().map(history::json_of_fate)));
-            let line = json!({ "everywhere": self.is_everywhere, "erased": erased, "kept": kept, "results": self.results,
-                "linked": self.linked });
-            return say!("{line}");
+        watch.on_news();
+        bar.set_position(all - erasure.left());
+        if bar.is_hidden() && told_at.elapsed() >= PROGRESS_PAUSE {
+            note!("{} of {} erased", grouped(all - erasure.left()), counted(all, "image"));
+            told_at = Instant::now();
         }
-        say!("erased from {}. What remains:", counted(self.erased.len() as u64, "place"));
-        if !self.is_everywhere {
-            say!("  the image and its results in inboxes of other keys, if any: an administrator can erase those");
-        }
-        self.results.iter().for_each(|result| say!("  its result {result}: `helio erase {result}`"));
-        self.linked
-            .iter()
-            .for_each(|name| say!("  the copy for {name}, if it has crossed the link: erase it in that cluster"));
-        say!("  whatever senders, receivers, workers and linked clusters have got");
-        say!(
-            "  its bytes in freed disk blocks, and its path and labels in logs and snapshots, until those are overwritten"
-        );
     }
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! The flags by which `helio find` and `helio replay` choose images.
+//! The flags by which `helio find`, `helio replay` and `helio erase` choose images.
 
 use std::ops::RangeInclusive;
 
@@ -72,10 +72,47 @@ impl Filters {
             .find(|text| when::is_relative(text))
     }
 
+    /// Whether none is given.
+    pub fn is_empty(&self) -> bool {
+        let Filters {
+            since,
+            until,
+            modified_since,
+            modified_until,
+            sender,
+            origin,
+            path,
+            labels,
+            content_type,
+            state,
+            place,
+        } = self;
+        [since, until, modified_since, modified_until, sender, origin, path, content_type]
+            .iter()
+            .all(|text| text.is_none())
+            && labels.is_empty()
+            && state.is_empty()
+            && place.is_none()
+    }
+
     /// What they mean now, for this inbox.
     pub fn query(&self, name: &str) -> Result<Query, Failure> {
         check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
-        let mut query = Query::of(name);
+        self.added_to(Query::of(name))
+    }
+
+    /// The same for all inboxes.
+    pub fn query_everywhere(&self) -> Result<Query, Failure> {
+        if self.place.is_some() {
+            return Err(Failure::new(
+                Cause::Usage,
+                "--place counts within one inbox: name that instead of --everywhere",
+            ));
+        }
+        self.added_to(Query::everywhere())
+    }
+
+    fn added_to(&self, mut query: Query) -> Result<Query, Failure> {
         (query.since_ms, query.until_ms) = range("--", self.since.as_deref(), self.until.as_deref())?;
         (query.modified_since_ms, query.modified_until_ms) =
             range("--modified-", self.modified_since.as_deref(), self.modified_until.as_deref())?;
@@ -106,9 +143,9 @@ impl Filters {
     }
 }
 
-/// Echoes the times of a query, and says what it cannot find.
-pub fn explain(client: &mut Client, query: &Query) -> Result<(), Failure> {
-    let name = &query.name;
+/// Echoes the times of a query, and says what it cannot find. Returns the inboxes whose images it cannot see.
+pub fn explain(client: &mut Client, query: &Query) -> Result<Vec<String>, Failure> {
+    let name = if query.name.is_empty() { "all inboxes" } else { &query.name };
     let ranges =
         [("accepted", query.since_ms, query.until_ms), ("modified", query.modified_since_ms, query.modified_until_ms)];
     for (what, since_ms, until_ms) in ranges {
@@ -121,16 +158,13 @@ pub fn explain(client: &mut Client, query: &Query) -> Result<(), Failure> {
     if query.fates == 0 || query.fates & Fate::Received.bit() != 0 {
         explain_reach(client, query)?;
     }
-    let needs_details = !query.path.is_empty()
-        || !query.content_type.is_empty()
-        || query.details.labels().next().is_some()
-        || query.modified_since_ms.or(query.modified_until_ms).is_some();
-    if needs_details && client.seals(std::slice::from_ref(name))?.iter().any(|seal| !seal.is_empty()) {
+    let sealed = if query.needs_details() { client.sealed_inboxes(&query.name)? } else { Vec::new() };
+    for name in &sealed {
         note!(
             "{name}: sealing hides paths, labels, types and file times. Find sealed images with --since, --until and --sender."
         );
     }
-    Ok(())
+    Ok(sealed)
 }
 
 /// How far back the history reaches.

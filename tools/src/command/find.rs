@@ -1,4 +1,4 @@
-//! `helio find`: lists or saves the images of an inbox that wait or are retained. All stay where they are.
+//! `helio find`: lists or saves images that wait or are retained. All stay where they are.
 
 mod saving;
 
@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use client::file_name::printable_path;
-use client::{Client, FoundImage};
+use client::{Client, Fate, FoundImage, Layout, Whereabouts};
 use serde_json::json;
 
 use self::saving::Saver;
 use super::filters::{self, Filters};
 use crate::connect::{self, Nodes};
+use crate::details::SidecarFormat;
 use crate::exit::{Cause, Failure, is_output_closed};
 use crate::history::{self, Search};
 use crate::table::{Table, counted, grouped};
@@ -19,23 +20,31 @@ use crate::{details, when};
 
 /// A longer list is printed as several tables.
 const ROWS_MAX: u64 = 1000;
-const HEAD: [&str; 8] = ["place", "image", "state", "accepted", "from", "name", "bytes", "labels"];
+/// A search of one inbox leaves out the first column.
+const HEAD: [&str; 9] = ["inbox", "place", "image", "state", "accepted", "from", "name", "bytes", "labels"];
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Searches the images that wait for NAME, and the received ones that it retains. The receiver does not notice.
+Searches the images that wait for NAME, and the received ones that it retains. The receiver does not notice. \
+--everywhere searches all inboxes that the key may read, and lists an image once for each that has it.
 
-With --out each becomes a file, named as by `helio inbox` (000000000017-cat.png). No file is replaced, and one that is there \
+With --out each becomes a file, named as by `helio inbox` (000000000017-cat.png), or by --layout. No file is replaced, and one that is there \
 already is not saved twice. The exit code is 16 if some images had no bytes any more, and 18 if some stayed sealed; the others \
 are saved.
 
 Examples:
   helio find detect --since yesterday --label serial=4711 --out found
   helio find gallery --path '*.tif' --sender camera-1
-  helio find gallery --state received --newest --limit 10")]
+  helio find gallery --state received --newest --limit 10
+  helio find --everywhere --label serial=4711
+  helio find approved --label verdict=scratch --out set --layout '{origin}/{path}' --sidecar json")]
 pub struct FindArguments {
     /// The receiver.
-    pub name: String,
+    #[arg(required_unless_present = "everywhere")]
+    pub name: Option<String>,
+    /// Search all inboxes that the key may read.
+    #[arg(long, conflicts_with = "name")]
+    pub everywhere: bool,
     /// Begin with the newest image.
     #[arg(long)]
     pub newest: bool,
@@ -45,6 +54,12 @@ pub struct FindArguments {
     /// Save the images in this directory; created if missing.
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
+    /// Make the path of each file from a template, as `helio inbox` does: '{origin}/{label.verdict}/{name}'.
+    #[arg(long, requires = "out", value_name = "TEMPLATE")]
+    pub layout: Option<Layout>,
+    /// Write each image's sender, path, time, type and labels beside it, to FILE.json.
+    #[arg(long, requires = "out", value_enum, ignore_case = true, value_name = "FORMAT")]
+    pub sidecar: Option<SidecarFormat>,
     /// File with the private keys for sealed images [default: ~/.config/heliograph/NAME.seal-key, if it exists]
     #[arg(long, requires = "out", value_name = "FILE")]
     pub seal_key: Option<PathBuf>,
@@ -62,19 +77,25 @@ pub struct FindArguments {
 
 /// Searches, and lists or saves.
 pub fn run(arguments: &FindArguments) -> Result<(), Failure> {
-    let mut query = arguments.filters.query(&arguments.name)?;
+    let filters = &arguments.filters;
+    let mut query = arguments.name.as_deref().map_or_else(|| filters.query_everywhere(), |name| filters.query(name))?;
     query.is_backwards = arguments.newest;
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
-    query.inbox = client.inbox(&arguments.name)?.inbox;
+    if let Some(name) = &arguments.name {
+        query.inbox = client.inbox(name)?.inbox;
+    }
     filters::explain(&mut client, &query)?;
+    let search = if arguments.everywhere { Search::in_all(query) } else { Search::new(query) };
     match &arguments.out {
-        Some(folder) => save(&mut client, arguments, Search::new(query), folder),
-        None => list(&mut client, arguments, Search::new(query)),
+        Some(folder) => save(&mut client, arguments, search, folder),
+        None => list(&mut client, arguments, search),
     }
 }
 
 fn list(client: &mut Client, arguments: &FindArguments, mut search: Search) -> Result<(), Failure> {
-    let mut table = Table::new(&HEAD);
+    let skipped = usize::from(!arguments.everywhere);
+    let head = &HEAD[skipped..];
+    let mut table = Table::new(head);
     let mut images = 0;
     let mut bytes = 0;
     while Some(images) != arguments.limit
@@ -84,12 +105,12 @@ fn list(client: &mut Client, arguments: &FindArguments, mut search: Search) -> R
         images += 1;
         bytes += image.fingerprint.length;
         if arguments.json {
-            say!("{}", json_of(&image));
+            image.receivers.iter().for_each(|at| say!("{}", json_of(&image, at)));
             continue;
         }
-        table.row(row_of(&image));
+        image.receivers.iter().for_each(|at| table.row(row_of(&image, at).split_off(skipped)));
         if images.is_multiple_of(ROWS_MAX) {
-            say!("{}", std::mem::replace(&mut table, Table::new(&HEAD)).render());
+            say!("{}", std::mem::replace(&mut table, Table::new(head)).render());
         }
     }
     if !table.is_empty() {
@@ -102,18 +123,28 @@ fn list(client: &mut Client, arguments: &FindArguments, mut search: Search) -> R
 }
 
 fn save(client: &mut Client, arguments: &FindArguments, mut search: Search, folder: &Path) -> Result<(), Failure> {
-    let key_file = connect::own_seal_key(arguments.seal_key.as_deref(), &arguments.name)?;
-    let saver = Saver::new(folder, key_file.as_deref(), arguments.keep_sealed)?;
+    let mut saver = Saver::new(folder, arguments.keep_sealed)?;
+    if arguments.layout.is_some() || arguments.sidecar.is_some() {
+        saver = saver.with_export(arguments.layout.clone(), arguments.sidecar.is_some())?;
+    }
+    if let Some(name) = &arguments.name {
+        saver.use_keys(arguments.seal_key.as_deref(), name)?;
+    }
     let mut found = 0;
     let mut saved = 0;
     let mut first_cause = None;
     while Some(found) != arguments.limit
         && let Some(mut image) = search.next(client)?
     {
+        // What waits only for a link cannot be read.
+        image.receivers.retain(|at| at.place.0 > 0);
+        let Some(at) = image.receivers.first().cloned() else { continue };
+        saver.use_keys(arguments.seal_key.as_deref(), &at.name)?;
         found += 1;
         let file = match saver.save(client, &mut image) {
             Err(failure) if matches!(failure.cause, Cause::Damaged | Cause::Sealed) => {
-                note!("place {}: {failure}", image.place());
+                let inbox = if arguments.everywhere { format!("{}, ", at.name) } else { String::new() };
+                note!("{inbox}place {}: {failure}", at.place);
                 first_cause = first_cause.or((!image.is_erased).then_some(failure.cause));
                 None
             }
@@ -121,7 +152,7 @@ fn save(client: &mut Client, arguments: &FindArguments, mut search: Search, fold
         };
         saved += u64::from(file.is_some());
         if arguments.json {
-            let mut line = json_of(&image);
+            let mut line = json_of(&image, &at);
             line["file"] = json!(file.as_deref().map(Path::to_string_lossy));
             say!("{line}");
         } else if let Some(file) = file {
@@ -139,15 +170,17 @@ fn save(client: &mut Client, arguments: &FindArguments, mut search: Search, fold
     Ok(())
 }
 
-fn row_of(image: &FoundImage) -> Vec<String> {
-    let fate = image.receivers.first().map(|at| at.fate).unwrap_or_default();
+fn row_of(image: &FoundImage, at: &Whereabouts) -> Vec<String> {
+    let fate = at.fate;
     let state = match (image.is_erased, image.is_damaged) {
         (true, _) => "erased".to_owned(),
         (false, true) => format!("{fate}, lost"),
+        (false, false) if fate == Fate::Received && !at.worker.is_empty() => format!("{fate} by {}", at.worker),
         (false, false) => fate.to_string(),
     };
     vec![
-        image.place().to_string(),
+        at.name.clone(),
+        if at.place.0 > 0 { at.place.to_string() } else { "-".to_owned() },
         image.image.to_string(),
         state,
         when::show(image.accepted_ms),
@@ -158,6 +191,6 @@ fn row_of(image: &FoundImage) -> Vec<String> {
     ]
 }
 
-fn json_of(image: &FoundImage) -> serde_json::Value {
-    history::image_added_to(image.receivers.first().map(history::json_of_fate).unwrap_or_default(), image)
+fn json_of(image: &FoundImage, at: &Whereabouts) -> serde_json::Value {
+    history::image_added_to(history::json_of_fate(at), image)
 }

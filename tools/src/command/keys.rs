@@ -3,6 +3,7 @@
 mod arguments;
 mod client_files;
 mod former_keys;
+mod listing;
 mod s3;
 mod twin;
 
@@ -24,12 +25,10 @@ use self::client_files::{ClientFiles, credentials_path};
 use self::former_keys::Rights;
 use self::twin::twin_of;
 use crate::authority::{Folder, KeysError};
-use crate::command::list::warn_if_outdated;
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 use crate::key_file::trusts_any;
-use crate::moment::{self, now_ms};
-use crate::table::Table;
+use crate::moment::now_ms;
 
 /// Follows the rights of a key that was made with `--no-manage`.
 pub const TEXT_OF_RESTRICTION: &str = ", but may not manage receivers";
@@ -41,7 +40,7 @@ pub fn run(command: &KeysCommand) -> Result<(), Failure> {
         KeysCommand::Node { nodes, hosts, dir, days } => node(&Folder::open(dir)?, nodes, hosts.as_deref(), *days),
         KeysCommand::Gateway { hosts, dir, days } => gateway(&Folder::open(dir)?, hosts, *days),
         KeysCommand::Client(arguments) => client(arguments),
-        KeysCommand::List { nodes, json } => list(nodes, *json),
+        KeysCommand::List { nodes, json } => listing::list(&mut Client::new(administrator(nodes)?.0)?, *json),
         KeysCommand::Revoke { keys, file, nodes } => revoke(nodes, keys, file),
         KeysCommand::Renew { authority, dir, days } => renew(Folder::open(dir)?, *authority, *days),
     }
@@ -209,35 +208,6 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
         );
     }
     former_keys::report(&mut client, nodes, Rights { grant: &grant, is_restricted: *no_manage }, replaced);
-    Ok(())
-}
-
-fn list(nodes: &Nodes, is_json: bool) -> Result<(), Failure> {
-    let mut client = Client::new(administrator(nodes)?.0)?;
-    let mut keys = client.keys()?;
-    warn_if_outdated(&mut client);
-    keys.sort_by(|one, other| one.grant.name.cmp(&other.grant.name));
-    if is_json {
-        for key in &keys {
-            let mut fields = json_of(&key.grant);
-            fields["no_manage"] = json!(key.is_restricted);
-            fields["sign_in_of"] = json!(key.parent.map(|parent| parent.to_string()));
-            say!("{fields}");
-        }
-        return Ok(());
-    }
-    if keys.is_empty() {
-        say!("no clients have keys; `helio keys client NAME` makes one");
-        return Ok(());
-    }
-    let mut table = Table::new(&["name", "key", "expires", "rights"]);
-    for KnownKey { grant, is_restricted, parent, .. } in &keys {
-        let restriction = if *is_restricted { TEXT_OF_RESTRICTION } else { "" };
-        let origin = parent.map(|parent| format!(" (a sign-in of {})", short(&parent))).unwrap_or_default();
-        let expires = if grant.until_ms == 0 { "never".to_owned() } else { moment::show(grant.until_ms) };
-        table.row(vec![grant.name.clone(), short(&grant.key), expires, rights(grant) + restriction + &origin]);
-    }
-    say!("{}", table.render());
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! One file per subcommand of `helio`. Those behind the feature `engine` need more than the client library.
 
+pub mod audit;
 pub mod cluster;
 pub mod completions;
 #[cfg(feature = "engine")]

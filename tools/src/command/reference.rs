@@ -11,8 +11,8 @@ use crate::exit::{Cause, Failure};
 #[derive(Args, Debug)]
 pub struct ReferenceArguments {
     /// An image's id (s109.1), or its path or file name. With PLACE, a receiver. Write ./2041 for a file whose name is a number.
-    #[arg(value_name = "IMAGE", value_parser = NonEmptyStringValueParser::new())]
-    image: String,
+    #[arg(required = true, value_name = "IMAGE", value_parser = NonEmptyStringValueParser::new())]
+    image: Option<String>,
     /// The image's place in the inbox of that receiver.
     #[arg(value_name = "PLACE", value_parser = clap::value_parser!(u64).range(1..))]
     place: Option<u64>,
@@ -28,15 +28,19 @@ pub enum Reference<'a> {
 }
 
 impl ReferenceArguments {
+    /// The first argument, if it stands alone.
+    pub fn word(&self) -> Option<&str> {
+        self.image.as_deref().filter(|_| self.place.is_none())
+    }
+
     /// Whether it is only a number, which may also be meant as a place or a file name.
     pub fn is_number(&self) -> bool {
-        self.place.is_none()
-            && !self.image.starts_with('s')
+        self.word().is_some_and(|word| !word.starts_with('s'))
             && matches!(self.read(), Reference::Id(_) | Reference::Record(_))
     }
 
     pub fn read(&self) -> Reference<'_> {
-        let text = self.image.as_str();
+        let text = self.image.as_deref().unwrap_or_default();
         let of_address = || {
             let (name, place) = text.split_once("/v1/inboxes/")?.1.split('?').next()?.split_once('/')?;
             Some(Reference::Place(name, place.parse().ok()?))

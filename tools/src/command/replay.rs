@@ -196,7 +196,9 @@ impl Replayer<'_> {
         let mut query = query.clone();
         query.inbox = source.inbox;
         if let Some(name) = &arguments.before_route {
-            let text = format!("--before-route: {name:?} is none of the routes in `helio route list`");
+            let text = format!(
+                "--before-route: {name:?} is none of the routes that your key may read: see `helio route list`"
+            );
             query =
                 query.missed_by(&client.route(name)?.ok_or_else(|| Failure::new(Cause::Usage, text))?, &receivers[0]);
             client.find(&query.clone().at(0))?;

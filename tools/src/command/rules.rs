@@ -21,7 +21,7 @@ pub struct RuleArguments {
     #[arg(long, value_name = "WHAT")]
     when_full: Option<WhenFull>,
     /// Delete images this long after they were accepted, waiting or retained. 30d is days; a plain number counts seconds,
-    /// and both m and M are minutes.
+    /// and both m and M are minutes. 0 removes the limit.
     #[arg(long, value_name = "DURATION", value_parser = milliseconds(1000, KEEP_MS_MAX))]
     keep_for: Option<u64>,
     /// Pools: an image fails after so many attempts [default: 5]

@@ -19,8 +19,8 @@ use crate::{details, when};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Says for each receiver whether the image waits, is leased, has failed or was received, and since when. Its results and its \
-replayed copies follow. A key sees the images that it has sent or may receive.
+Says for each receiver whether the image waits, is leased, has failed or was received, and since when. Its input follows, \
+and all that `helio erase --derived` would take with it: replayed copies, results and outputs. A key sees the images that it has sent or may receive.
 
 The cluster knows an image while some inbox has or retains it. Otherwise the exit code is 15, which does not mean that it never \
 arrived.
@@ -61,14 +61,12 @@ pub fn run(arguments: &WhereArguments) -> Result<(), Failure> {
         note!("More images have this path; --limit shows older ones.");
     }
     images.truncate(limit);
-    if !arguments.json {
-        // Results and forwards have the same path, and are printed below their image.
-        let below: BTreeSet<LogIndex> =
-            images.iter().flat_map(|image| image.results.iter().chain(&image.forwards)).copied().collect();
-        images
-            .retain(|image| !below.contains(&image.record) || !image.results.is_empty() || !image.forwards.is_empty());
+    if arguments.json {
+        return images.iter().rev().try_for_each(|image| show_json(&mut client, image));
     }
-    images.iter().rev().try_for_each(|image| show(&mut client, image, arguments.json))
+    // Results and forwards have the same path, and are printed below their image.
+    let mut shown = BTreeSet::new();
+    images.iter().rev().try_for_each(|image| show(&mut client, image, &mut shown))
 }
 
 /// A sender's file has a longer path than its image, and a receiver's has the place in front of its name.
@@ -111,27 +109,44 @@ fn note_results(client: &mut Client, input: ImageId) -> Result<(), Failure> {
     Ok(())
 }
 
-fn show(client: &mut Client, image: &FoundImage, is_json: bool) -> Result<(), Failure> {
-    let related: [(&str, &[LogIndex]); 3] =
-        [("input", image.input.as_slice()), ("result", &image.results), ("forward", &image.forwards)];
-    if is_json {
-        let mut line = json_of(image);
-        for (kind, records) in related {
-            line[format!("{kind}s")] = at_records(client, records)?.iter().map(json_of).collect();
-        }
-        say!("{line}");
+fn show_json(client: &mut Client, image: &FoundImage) -> Result<(), Failure> {
+    let mut line = json_of(image);
+    for (kind, records) in
+        [("inputs", image.input.as_slice()), ("results", &image.results), ("forwards", &image.forwards)]
+    {
+        line[kind] = at_records(client, records)?.iter().map(json_of).collect();
+    }
+    let family = client.family_of(std::slice::from_ref(image))?;
+    line["family"] = family.iter().filter(|member| member.record != image.record).map(json_of).collect();
+    say!("{line}");
+    Ok(())
+}
+
+/// Prints the image and its family, apart from the members that are `shown`.
+fn show(client: &mut Client, image: &FoundImage, shown: &mut BTreeSet<LogIndex>) -> Result<(), Failure> {
+    if !shown.insert(image.record) {
         return Ok(());
     }
     print("", "image", image);
-    for (kind, records) in related {
-        let others = at_records(client, records)?;
-        others.iter().for_each(|other| print("  ", kind, other));
-        if others.len() < records.len() {
-            say!("  {}: gone, or not shown to your key", counted((records.len() - others.len()) as u64, kind));
+    if let Some(record) = image.input.filter(|record| shown.insert(*record)) {
+        match at_records(client, &[record])?.first() {
+            Some(input) => print("  ", "input", input),
+            None => say!("  1 input: gone, or not shown to your key"),
         }
-        if records.len() == RELATED_MAX {
-            say!("  only the first {RELATED_MAX} {kind}s are listed");
-        }
+    }
+    let family = client.family_of(std::slice::from_ref(image))?;
+    for member in family.iter().filter(|member| shown.insert(member.record)) {
+        let kind = match member.input {
+            _ if member.record == image.original_record => "original",
+            Some(_) => "result",
+            None => "forward",
+        };
+        print("  ", kind, member);
+    }
+    let hidden =
+        BTreeSet::from_iter(image.results.iter().chain(&image.forwards).filter(|record| !shown.contains(record)));
+    if !hidden.is_empty() {
+        say!("  {}: gone, or not shown to your key", counted(hidden.len() as u64, "other image"));
     }
     Ok(())
 }
@@ -169,7 +184,8 @@ fn text_of(at: &Whereabouts) -> String {
         Some(fate),
         (at.place.0 > 0).then(|| format!("place {}", at.place)),
         (at.attempts > 0).then(|| counted(at.attempts.into(), "attempt")),
-        (!at.worker.is_empty()).then(|| format!("worker {}", at.worker)),
+        (!at.worker.is_empty())
+            .then(|| format!("{} {}", if at.fate == Fate::Received { "by" } else { "worker" }, at.worker)),
         (!at.reason.is_empty())
             .then(|| format!("last reason: {}", Vec::from_iter(at.reason.split_whitespace()).join(" "))),
     ];

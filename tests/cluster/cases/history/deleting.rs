@@ -80,3 +80,34 @@ fn erasing_needs_consent_reaches_every_forward_and_names_what_remains() {
     user.hears("erase c --all --yes", &["erased from 3 places", "overwritten"]);
     assert_eq!(["pool", "gallery", "sums"].map(|name| user.finds(name)), ["a", "a", "a b erased"]);
 }
+
+#[test]
+fn erasing_by_filter_names_crops_or_takes_them_and_the_trail_has_the_order() {
+    let user = User::new();
+    user.helio("register crops; helio send a b --label customer=acme --to pool,gallery; helio send c --to pool").ok();
+    user.helio("work pool --outputs-to crops --remove-label customer -- sh -c 'cp {} $HELIO_OUTPUTS/crop'").ok();
+    let crop = user.column("find crops --limit 1", "image");
+    user.hears("where pool 1", &[&format!("result {crop}")]);
+    user.helio("erase --everywhere --yes").fails(2, "needs a filter");
+    user.helio("erase --everywhere --label customer=acme").fails(3, "nothing was erased");
+    let plan = user.json("erase pool --label customer=acme --dry-run");
+    assert_eq!((&plan["images"], plan["results"].as_array().unwrap().len()), (&json!(2), 2));
+    assert_eq!(user.column("find --everywhere --label customer=acme", "receiver"), "pool gallery pool gallery");
+
+    for _ in 0..2 {
+        user.hears(
+            "find --everywhere --label customer=acme --out set --layout '{label.customer}/{name}' --sidecar json",
+            &["2 of 2"],
+        );
+    }
+    user.hears("register gallery; echo $(ls set/acme)", &["a a.json b b.json"]);
+
+    user.hears("erase --everywhere --label customer=acme --derived --yes", &["4 images erased from 6 places"]);
+    user.hears("erase --everywhere --label customer=acme --derived", &["0 images erased"]);
+    assert_eq!(["pool", "gallery", "crops"].map(|name| user.finds(name)), ["c", "", "erased crop"].map(str::to_owned));
+    let event = user.json("audit --action erase --since 1h");
+    assert_eq!(
+        (&event["images"], &event["detail"]),
+        (&json!(4), &json!("--derived --everywhere --label customer=acme"))
+    );
+}

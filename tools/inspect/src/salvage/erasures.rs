@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::history::{HistoryAction, HistoryChange};
+use proto::history::Original;
 use proto::ids::ObjectId;
 use proto::record::RecordBody;
 
@@ -17,13 +17,12 @@ pub fn note(history: &mut History, log: &Log, held: impl Iterator<Item = ObjectI
     let mut everywhere = BTreeMap::new(); // each with the index of its last record
     let mut in_one_inbox = BTreeMap::new();
     for (&index, entry) in log.entries.range(..log.fork.unwrap_or(u64::MAX)) {
-        if let Some(RecordBody::ChangeHistory(change)) = entry.record().map(|record| record.body)
-            && let HistoryChange { name, inbox, body: HistoryAction::Erase { record, original } } = change
-        {
-            if name.is_empty() {
-                everywhere.insert(original, index);
+        let Some(RecordBody::ChangeHistory(change)) = entry.record().map(|record| record.body) else { continue };
+        for Original { record, image } in change.erased() {
+            if change.name.is_empty() {
+                everywhere.insert(image, index);
             } else {
-                in_one_inbox.insert((inbox, record.0), (original, index));
+                in_one_inbox.insert((change.inbox, record.0), (image, index));
             }
         }
     }

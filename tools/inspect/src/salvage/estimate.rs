@@ -122,7 +122,7 @@ impl Estimate<'_> {
                 forward.receivers.iter().for_each(|name| *self.forwards_to.entry(name.clone()).or_default() += 1);
             }
             RecordBody::ChangeHistory(change)
-                if matches!(change.body, HistoryAction::DeleteWaiting { .. } | HistoryAction::Erase { .. }) =>
+                if matches!(change.body, HistoryAction::DeleteWaiting { .. }) || !change.erased().is_empty() =>
             {
                 self.count(change.inbox).changed = index;
             }

@@ -1,4 +1,4 @@
-//! Saves images that were found as files of one folder. It makes no subfolder, follows no link, and replaces nothing.
+//! Saves images that were found as files of one folder. It follows no link, and replaces nothing.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, Write};
@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use client::file_name::safe_name;
-use client::{Client, ClientError, Description, Details, FoundImage};
+use client::{Client, ClientError, Description, Details, Export, FoundImage, Layout};
 use proto::error::Refusal;
 use seal::{Inside, Keys, OpenError};
 
@@ -20,19 +20,34 @@ const NAMES_MAX: u32 = 1000;
 
 pub struct Saver<'a> {
     folder: &'a Path,
+    export: Option<Export>,
     keys: Option<Keys>,
+    keys_of: String, // the inbox
     keeps_sealed: bool,
 }
 
 impl<'a> Saver<'a> {
-    /// The file with the private keys need not exist.
-    pub fn new(folder: &'a Path, key_file: Option<&Path>, keeps_sealed: bool) -> Result<Saver<'a>, Failure> {
+    pub fn new(folder: &'a Path, keeps_sealed: bool) -> Result<Saver<'a>, Failure> {
         if folder == Path::new("-") {
             return Err(Failure::new(Cause::Usage, "--out needs a directory, not standard output"));
         }
-        let keys = key_file.filter(|path| path.exists()).map(connect::seal_keys).transpose()?;
         make_folder(folder).map_err(file_failure(folder))?;
-        Ok(Saver { folder, keys, keeps_sealed })
+        Ok(Saver { folder, export: None, keys: None, keys_of: String::new(), keeps_sealed })
+    }
+
+    /// Names the files as a receiver would.
+    pub fn with_export(self, layout: Option<Layout>, has_sidecars: bool) -> Result<Saver<'a>, Failure> {
+        Ok(Saver { export: Some(Export::open(self.folder, layout, has_sidecars)?), ..self })
+    }
+
+    /// Opens sealed images with the keys in the `given` file, or else with those of this inbox, if there are any.
+    pub fn use_keys(&mut self, given: Option<&Path>, inbox: &str) -> Result<(), Failure> {
+        if self.keys_of != inbox {
+            let file = connect::own_seal_key(given, inbox)?.filter(|path| path.exists());
+            self.keys = file.as_deref().map(connect::seal_keys).transpose()?;
+            inbox.clone_into(&mut self.keys_of);
+        }
+        Ok(())
     }
 
     /// Returns its durable file. A sealed image gets the description that is inside. `Cause::Damaged` and `Cause::Sealed` concern
@@ -43,7 +58,10 @@ impl<'a> Saver<'a> {
             Err(failure) if failure.cause == Cause::Sealed && self.keeps_sealed => {}
             picture => draft = picture?.unwrap_or(draft),
         }
-        self.publish(draft, image).map_err(file_failure(self.folder))
+        match &self.export {
+            Some(export) => Ok(export.keep(image, draft.file())?),
+            None => self.publish(draft, image).map_err(file_failure(self.folder)),
+        }
     }
 
     fn download(&self, client: &mut Client, image: &FoundImage) -> Result<NewFile, Failure> {

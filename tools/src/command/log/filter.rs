@@ -6,7 +6,6 @@ use clap::Args;
 use inspect::log::id_of_forward;
 use inspect::log::names::Names;
 use logic::group::log::EntryKind;
-use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::ImageId;
 use proto::record::{Ready, Record, RecordBody};
 
@@ -136,8 +135,8 @@ impl Filter {
             Some(RecordBody::Ready(ready)) => Some(ready.image),
             Some(RecordBody::Refused { image, .. }) => Some(*image),
             Some(RecordBody::Forward(forward)) => Some(id_of_forward(forward)),
-            Some(RecordBody::ChangeHistory(HistoryChange { body: HistoryAction::Erase { original, .. }, .. })) => {
-                Some(*original)
+            Some(RecordBody::ChangeHistory(change)) => {
+                self.image.filter(|wanted| change.erased().iter().any(|original| original.image == *wanted))
             }
             _ => None,
         };

@@ -27,6 +27,9 @@ pub fn text_of(change: &HistoryChange) -> String {
         HistoryAction::DeleteWaiting { upto } => format!("waiting images up to place {upto} are deleted"),
         HistoryAction::DeleteRetained { upto } => format!("retained images up to place {upto} are deleted"),
         HistoryAction::Erase { record, original } => format!("record {record} is erased, with the bytes of {original}"),
+        HistoryAction::EraseAll { ref originals, ref order, .. } => {
+            format!("{} images are erased by the order {order:?}", originals.len())
+        }
         HistoryAction::Trim { bytes: 0 } => "history is trimmed to its limits".to_owned(),
         HistoryAction::Trim { bytes } => format!("history is trimmed, and gives up {bytes} bytes"),
     };
@@ -47,6 +50,10 @@ pub fn json_of(change: &HistoryChange) -> Value {
         HistoryAction::DeleteRetained { upto } => json!({ "action": "delete-retained", "upto": upto.0 }),
         HistoryAction::Erase { record, original } => {
             json!({ "action": "erase", "record": record.0, "image": original.to_string() })
+        }
+        HistoryAction::EraseAll { ref originals, takes_derived, ref order } => {
+            let images = Vec::from_iter(originals.iter().map(|original| original.image.to_string()));
+            json!({ "action": "erase-all", "images": images, "derived": takes_derived, "order": order })
         }
         HistoryAction::Trim { bytes } => json!({ "action": "trim", "bytes": bytes }),
     };

@@ -77,16 +77,21 @@ impl Inboxes {
 
     pub fn encode_retained(&self, page: &mut DescriptorEncoder<'_>, all: &Histories) -> fmt::Result {
         type Of<'a> = &'a dyn Fn(&InboxHistory) -> u64;
-        let age = |history: &InboxHistory| self.now_ms.saturating_sub(history.oldest_ms) / 1000;
-        let gauges: [(&str, &str, Of<'_>); 3] = [
+        let age = |history: &InboxHistory| {
+            if history.images == 0 { 0 } else { self.now_ms.saturating_sub(history.oldest_ms) / 1000 }
+        };
+        let gauges: [(&str, &str, Of<'_>); 4] = [
             ("inbox_retained_images", "Received images that an inbox retains.", &|history| history.images),
             ("inbox_retained_bytes", "Their bytes.", &|history| history.bytes),
             ("inbox_retained_seconds", "How long ago the first of them was received.", &age),
+            ("inbox_rejected", "Of its failed images, those that reviewers have rejected.", &|history| {
+                history.rejected
+            }),
         ];
         for (name, help, of) in gauges {
             let mut family = page.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for inbox in &self.shown {
-                let value = history::among(all, inbox.inbox).filter(|history| history.images > 0).map_or(0, of);
+                let value = history::among(all, inbox.inbox).map_or(0, of);
                 family.encode_family(&[("inbox", inbox.name.as_str())])?.encode_gauge(&signed(value))?;
             }
         }

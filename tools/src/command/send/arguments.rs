@@ -46,7 +46,7 @@ Examples:
   helio send pictures --from camera --to gallery
   helio send -r card --label line=3 --to gallery
   helio send /srv/camera -r --watch --remove --to archive,detect
-  helio send /srv/camera -r --to line --labels-from-path '{day}/{serial}_{verdict}.jpg' --sidecar json
+  helio send /srv/camera -r --to line --labels-from-path '{serial}_{verdict:pass|fail}.jpg' --sidecar json
   convert cat.png webp:- | helio send - --name cat.webp --to gallery")]
 pub struct SendArguments {
     /// What to send, in this order. A directory stands for its files, sorted by name, without hidden ones; - is standard input.

@@ -41,11 +41,15 @@ pub fn outcome(arguments: &WorkArguments, scratch: &Scratch, printed: Option<Fil
         return refused("the command wrote into HELIO_OUTPUTS, which needs --result-to or --outputs-to");
     }
     changes.name_template.clone_from(&arguments.result_name);
-    labels::read(&scratch.path(LABELS), &mut changes)
+    let mut said = labels::read(&scratch.path(LABELS))
+        .and_then(|said| labels::add(&said, &mut changes).map(|()| said))
         .map_err(because("HELIO_RESULT_LABELS takes KEY=VALUE lines or a JSON object"))?;
     let outcome = match printed {
         Some(_) if arguments.pass_on => {
-            labels::read(&scratch.path(PRINTED), &mut changes)
+            // Together, since the two may contradict each other.
+            labels::read(&scratch.path(PRINTED))
+                .map(|printed| said.extend(printed))
+                .and_then(|()| labels::add(&said, &mut changes))
                 .map_err(because("with --pass-on, standard output takes only KEY=VALUE lines or a JSON object"))?;
             Outcome::pass_on()
         }
@@ -90,7 +94,9 @@ fn outputs(folder: &Path, fixed: &Changes) -> Result<Vec<Output>, String> {
         let mut changes = fixed.clone();
         changes.name = Some(name.clone());
         if let Some(file) = names.get(&format!("{name}{LABELS_ENDING}")) {
-            labels::read(&folder.join(file), &mut changes).map_err(|error| format!("{file:?}: {error}"))?;
+            labels::read(&folder.join(file))
+                .and_then(|said| labels::add(&said, &mut changes))
+                .map_err(|error| format!("{file:?}: {error}"))?;
         }
         outputs.push(Output::from_source(Arc::new(ClosedFile { path, length })).changes(changes));
     }

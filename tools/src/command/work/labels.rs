@@ -11,19 +11,23 @@ use client::text_file;
 const NAME: &str = "@name";
 const TYPE: &str = "@type";
 
-type Pairs = Vec<(String, String)>;
+pub type Pairs = Vec<(String, String)>;
 
-/// Adds what this file says, if it exists.
-pub fn read(path: &Path, changes: &mut Changes) -> Result<(), String> {
+/// What this file says, if it exists.
+pub fn read(path: &Path) -> Result<Pairs, String> {
     let text = match path.metadata() {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Pairs::new()),
         // Opening a pipe would wait for ever.
         Ok(found) if !found.is_file() => return Err("it is not a regular file".to_owned()),
         _ => text_file::read_at_most(path, BYTES_MAX).map_err(|error| error.to_string())?,
     };
-    let pairs = if text.trim_start().starts_with(['{', '[']) { pairs_of_json(&text) } else { pairs_of_lines(&text) }?;
+    if text.trim_start().starts_with(['{', '[']) { pairs_of_json(&text) } else { pairs_of_lines(&text) }
+}
+
+/// Adds all that a command has said about one image.
+pub fn add(pairs: &Pairs, changes: &mut Changes) -> Result<(), String> {
     let mut labels = Vec::new();
-    for (key, value) in &pairs {
+    for (key, value) in pairs {
         match key.as_str() {
             NAME => changes.name = Some(value.clone()),
             TYPE => changes.content_type = Some(value.clone()),

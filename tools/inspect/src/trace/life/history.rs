@@ -1,7 +1,7 @@
 //! How long the image stays after it was received, who shares its bytes, and whether it is erased.
 
 use logic::group::state::{Outcome, StoredImage};
-use proto::history::{Forward, HistoryAction, HistoryChange};
+use proto::history::{Forward, HistoryChange};
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex};
 use proto::versions::Version;
 
@@ -43,15 +43,21 @@ impl Life {
     }
 
     pub(super) fn on_history(&mut self, at: &At, change: &HistoryChange, outcome: Option<Outcome>) {
-        let HistoryAction::Erase { record, original } = change.body else { return };
         if matches!(outcome, Some(Outcome::Inbox(Err(_), _))) {
             return;
         }
+        let named = change.erased();
         if change.name.is_empty() {
-            if original == self.image || self.open.iter().any(|open| open.original == original) {
+            let is_own = |original| original == self.image || self.open.iter().any(|open| open.original == original);
+            // What a worker made at the last moment goes with its input, and is not named.
+            let freed = outcome.iter().filter(|_| !named.is_empty()).flat_map(Outcome::freed);
+            let freed = freed.filter(|freed| !freed.holders.is_empty()).map(|freed| freed.image);
+            if named.iter().map(|named| named.image).chain(freed).any(is_own) {
                 self.on_erased(at);
             }
-        } else if let Some(open) = self.open.iter_mut().find(|open| open.index == record.0) {
+        } else if let Some(open) =
+            self.open.iter_mut().find(|open| named.iter().any(|named| named.record.0 == open.index))
+        {
             let is_there = |receiver: &mut Receiver| receiver.inbox == change.inbox;
             let receiver = open.waiting.extract_if(.., is_there).chain(open.retained.extract_if(.., is_there)).next();
             if receiver.is_some() {

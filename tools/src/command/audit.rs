@@ -1,0 +1,97 @@
+//! `helio audit`: prints the audit trail.
+
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use client::AuditEvent;
+use proto::audit::Action;
+use serde_json::{Value, json};
+
+use super::filters;
+use crate::connect::{self, Nodes};
+use crate::exit::Failure;
+use crate::table::{Table, counted, grouped};
+use crate::when;
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Needs an administrator's key. The cluster keeps the newest 10,000 events, and says when it has forgotten earlier ones. Every \
+node also writes each event into its log, as a line with the message `audit`.
+
+Examples:
+  helio audit --since yesterday --by reviewer-2
+  helio audit --action erase --json")]
+pub struct AuditArguments {
+    /// Only events at this time or later: 2026-12-26, '2026-12-26 08:00', yesterday, '2h ago'.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    since: Option<String>,
+    /// Only those before this time.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    until: Option<String>,
+    /// Only those of the keys with this name, or of the key with this id.
+    #[arg(long, value_name = "KEY")]
+    by: Option<String>,
+    /// Only these kinds.
+    #[arg(long, value_name = "ACTION,...", value_delimiter = ',', value_parser = actions())]
+    action: Vec<String>,
+    /// Only those about this inbox, route, link or key's name.
+    #[arg(long, value_name = "NAME")]
+    subject: Option<String>,
+    #[command(flatten)]
+    nodes: Nodes,
+    /// Print one JSON object for each event.
+    #[arg(long)]
+    json: bool,
+}
+
+fn actions() -> PossibleValuesParser {
+    PossibleValuesParser::new(Action::ALL.iter().map(|action| action.word()))
+}
+
+/// Reads the whole trail, and prints what fits.
+pub fn run(arguments: &AuditArguments) -> Result<(), Failure> {
+    let (since_ms, until_ms) = filters::range("--", arguments.since.as_deref(), arguments.until.as_deref())?;
+    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let trail = client.audit()?;
+    if trail.forgotten > 0 && since_ms.is_none_or(|since_ms| since_ms <= trail.forgotten_ms as i64) {
+        note!(
+            "The cluster has forgotten {} up to {}. The nodes' logs have them.",
+            counted(trail.forgotten, "event"),
+            when::show(trail.forgotten_ms)
+        );
+    }
+    let events = trail.events.iter().filter(|event| {
+        event.is_within(since_ms, until_ms)
+            && arguments.by.as_ref().is_none_or(|by| event.by.is(by))
+            && (arguments.action.is_empty() || arguments.action.contains(&event.action))
+            && arguments.subject.as_ref().is_none_or(|subject| event.subject == *subject)
+    });
+    if arguments.json {
+        events.for_each(|event| say!("{}", json_of(event)));
+        return Ok(());
+    }
+    let mut table = Table::new(&["time", "by", "key", "action", "subject", "images", "detail"]);
+    events.for_each(|event| table.row(row_of(event)));
+    say!("{}", if table.is_empty() { "no events".to_owned() } else { table.render() });
+    Ok(())
+}
+
+fn row_of(event: &AuditEvent) -> Vec<String> {
+    let images = if event.images > 0 { grouped(event.images) } else { String::new() };
+    let cells = [
+        &when::show(event.time_ms),
+        &event.by.name,
+        &event.by.key,
+        &event.action,
+        &event.subject,
+        &images,
+        &event.detail,
+    ];
+    cells.iter().map(|cell| if cell.is_empty() { "-".to_owned() } else { (*cell).clone() }).collect()
+}
+
+fn json_of(event: &AuditEvent) -> Value {
+    json!({
+        "event": event.record.0, "time_ms": event.time_ms, "last_ms": event.last_ms, "by": event.by.name, "key": event.by.key,
+        "action": event.action, "subject": event.subject, "detail": event.detail, "images": event.images,
+    })
+}
