@@ -100,7 +100,10 @@ groups:
         annotations:
           summary: Images wait in {{ $labels.inbox }}, and no receiver or worker is connected.
       - alert: HeliographImagesFailed
-        expr: max by (inbox) (heliograph_inbox_failed) > 0
+        # Not those that people have rejected. Older nodes do not count them.
+        expr: >-
+          max by (inbox) (heliograph_inbox_failed - heliograph_inbox_rejected or heliograph_inbox_failed) > 0
+        for: 1m
         annotations:
           summary: See `helio peek {{ $labels.inbox }} --failed`.
       - alert: HeliographImagesDeleted
