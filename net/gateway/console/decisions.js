@@ -1,76 +1,84 @@
-// What a person can decide about an image. Each function says what has become of it, or nothing if the person thought again.
-//
-// A decision in a pool first leases the image by its place. Only one of two people gets it, and the other is told. Looking takes no
-// lease: it would keep the image from workers, and a closed tab would count as a failed attempt.
+// What a person can decide about an image. Each function says what has become of it, or nothing if the person thought again. It
+// throws `Taken` if somebody else was first.
 
+import { checkLabels } from "./details.js";
+import { changePool } from "./hold.js";
+import { senderName } from "./keys.js";
 import { count, json } from "./parts.js";
 import { original } from "./pictures.js";
+import { reviewerName } from "./review-settings.js";
 import { hasKey, isSealed, resealFor } from "./seals.js";
 import { stageOf, titleOf } from "./selection.js";
 import { rememberDone } from "./undo.js";
-import { agrees, randomId, refusal } from "./widgets.js";
+import { agrees } from "./widgets.js";
 
+/** @typedef {import("./hold.js").Hold} Hold */
 /** @typedef {import("./selection.js").Image} Image */
 /** @typedef {import("./selection.js").Selection} Selection */
 /** @typedef {Promise<string | undefined>} Outcome */
 
 /** Places in one request. */
 const PLACES_MAX = 256;
-const TAKEN = "Nothing was changed: somebody else has decided this image, or is working on it.";
 
 /**
- * @param {Selection} selection
- * @param {Image} image
+ * @param {Hold} hold
  * @returns {Outcome}
  */
-export async function done(selection, image) {
-  if (!await mayOverrule(image)) return undefined;
-  return holding(selection, image, async () => {
-    const { images } = await change(selection, `images/${image.place}/done`, { proof: image.proof });
-    if (images) rememberDone(selection, image);
-    return images ? `${titleOf(image)} is done.` : TAKEN;
-  });
+export async function done(hold) {
+  const { selection, image } = hold;
+  await hold.decide(async () => (await changePool(selection, `images/${image.place}/done`, { proof: image.proof })).images);
+  rememberDone(selection, image);
+  return `${titleOf(image)} is done.`;
 }
 
 /**
- * @param {Selection} selection
- * @param {Image} image
- * @param {string} reason
+ * @param {Hold} hold
+ * @param {string} text
  * @returns {Outcome}
  */
-export function reject(selection, image, reason) {
-  return holding(selection, image, async (lease) => {
-    const { images } = await change(selection, `leases/${lease}/back`, { how: "rejected", reason });
-    return images ? `${titleOf(image)} is rejected.` : TAKEN;
-  });
+export async function reject(hold, text) {
+  const name = reviewerName(hold.rights);
+  const reason = [`rejected${name && ` by ${name}`}`, text].filter(Boolean).join(": ");
+  await hold.decide(async (lease) => (await changePool(hold.selection, `leases/${lease}/back`, { how: "rejected", reason })).images);
+  return `${titleOf(hold.image)} is rejected.`;
 }
 
 /**
- * Sends the image as its own result, which finishes it in the same commit. Its bytes move only if they need another seal.
- * @param {Selection} selection
- * @param {Image} image
- * @param {{ from: string, to: string }} address
+ * Sends the image as its own result, which finishes it in the same commit. Its bytes move only if they need another seal, or
+ * labels inside theirs.
+ * @param {Hold} hold
+ * @param {string} to
+ * @param {Record<string, string>} labels They replace those of the image with the same keys.
  * @returns {Outcome}
  */
-export async function sendOn(selection, image, address) {
-  const keepsSeal = isSealed(image) && selection.hasHistory && await haveOneKey(`${selection.name},${address.to}`);
+export async function sendOn(hold, to, labels) {
+  const { selection, rights, image } = hold;
+  const pairs = Object.entries(labels).map((label) => label.join("="));
+  const keepsSeal = isSealed(image) && !pairs.length && selection.hasHistory && await haveOneKey(`${selection.name},${to}`);
   if (isSealed(image) && !keepsSeal && !hasKey(selection.name)) throw new Error("a sealed image must be opened to be sent on: choose its key file first");
-  if (!await mayOverrule(image)) return undefined;
-  const body = keepsSeal ? undefined : await resealFor(address.to, isSealed(image), () => original(selection.name, image));
-  return holding(selection, image, async () => {
-    const [route, more] = body ? ["result", { file_name: body.name }] : ["forward", {}];
-    await change(selection, `images/${image.place}/${route}`, { ...address, ...more }, { body: body?.slice() });
-    return `${titleOf(image)} is sent on to ${address.to}.`;
+  const body = keepsSeal ? undefined : await resealFor(to, isSealed(image), async () => {
+    const file = await original(selection.name, image);
+    const all = { ...file.labels, ...labels };
+    if (pairs.length) checkLabels(Object.entries(all));
+    return { ...file, labels: all };
   });
+  const address = [["from", senderName(rights, reviewerName(rights) || "console")], ["to", to]];
+  // An older gateway behind the same proxy would ignore the labels of a plain `forward`.
+  const forward = pairs.length ? "forward/described" : "forward";
+  await hold.decide(() => (body
+    ? changePool(selection, `images/${image.place}/result`, [...address, ["file_name", body.name]], { body: body.slice() })
+    : changePool(selection, `images/${image.place}/${forward}`, [...address, ...pairs.map((pair) => ["label", pair])])));
+  return `${titleOf(image)} is sent on to ${to}${pairs.length ? ` with ${pairs.join(", ")}` : ""}.`;
 }
 
 /**
- * @param {Selection} selection
- * @param {Image} image
+ * @param {Hold} hold
  * @returns {Outcome}
  */
-export async function retry(selection, image) {
-  return (await change(selection, `images/${image.place}/retry`)).images ? `${titleOf(image)} waits again.` : TAKEN;
+export async function retry(hold) {
+  await hold.release();
+  if (!await retryAll(hold.selection, [hold.image.place])) throw await hold.taken();
+  return `${titleOf(hold.image)} waits again.`;
 }
 
 /**
@@ -81,35 +89,33 @@ export async function retry(selection, image) {
 export async function retryAll(selection, places) {
   let retried = 0;
   for (let at = 0; at < places.length; at += PLACES_MAX) {
-    retried += (await change(selection, "retry", { places: places.slice(at, at + PLACES_MAX).join() })).images;
+    retried += (await changePool(selection, "retry", { places: places.slice(at, at + PLACES_MAX).join() })).images;
   }
   return retried;
 }
 
 /**
- * @param {Selection} selection
- * @param {Image} image
+ * @param {Hold} hold
  * @returns {Outcome}
  */
-export async function discard(selection, image) {
+export async function discard(hold) {
+  const { selection, image } = hold;
   if (!await agrees(`Delete ${titleOf(image)}?`, `It is removed from “${selection.name}” for good.`, "Delete")) return undefined;
-  return holding(selection, image, async (lease) => {
-    const { images } = await change(selection, `images/${image.place}`, { lease }, { method: "DELETE" });
-    return images ? `${titleOf(image)} is deleted.` : TAKEN;
-  });
+  await hold.decide(async (lease) => (await changePool(selection, `images/${image.place}`, { lease }, { method: "DELETE" })).images);
+  return `${titleOf(image)} is deleted.`;
 }
 
 /**
- * Acknowledges an image of an ordered inbox, and all before it.
- * @param {Selection} selection
- * @param {Image} image
+ * Acknowledges an image of an ordered inbox, and all before it. That takes no lease.
+ * @param {Hold} hold
  * @returns {Outcome}
  */
-export async function receivedUpTo(selection, image) {
+export async function receivedUpTo(hold) {
+  const { selection, image } = hold;
   await selection.refresh();
   const { name, state } = selection;
   const older = image.place - (state.last_place - state.waiting) - 1;
-  if (older < 0) return TAKEN;
+  if (older < 0) throw await hold.taken();
   const which = older ? `${titleOf(image)} and the ${older === 1 ? "image" : `${count(older)} images`} before it` : titleOf(image);
   const hidden = older && selection.filter.size ? " That includes those which the filter hides." : "";
   const fate = selection.retains ? `moves to the history of “${name}”` : `is removed from “${name}” for good`;
@@ -127,48 +133,6 @@ async function haveOneKey(to) {
 }
 
 /** @param {Image} image */
-async function mayOverrule(image) {
+export async function mayOverrule(image) {
   return stageOf(image) !== "failed" || agrees(`${titleOf(image)} has failed. Overrule that?`, image.work?.reason ?? "", "Overrule");
-}
-
-/**
- * Leases an image while `decide` runs. If that fails, the image is as before.
- * @param {Selection} selection
- * @param {Image} image
- * @param {(lease: string) => Promise<string>} decide
- * @returns {Outcome}
- */
-async function holding(selection, image, decide) {
-  const lease = randomId();
-  const giveBack = () => change(selection, `leases/${lease}/back`, { how: "untouched" }).catch(() => undefined);
-  let renewing = 0;
-  try {
-    const got = await change(selection, `leases/${lease}`, { place: `${image.place}` }, { method: "PUT" });
-    if (!got.image) return TAKEN;
-    if (got.was_failed !== (stageOf(image) === "failed")) {
-      await giveBack();
-      return TAKEN;
-    }
-    renewing = window.setInterval(() => change(selection, `leases/${lease}/renew`).catch(() => undefined), got.lease_ms / 4);
-    return await decide(lease);
-  } catch (error) {
-    await giveBack();
-    if ((refusal(error).status ?? 500) < 500) throw error;
-    throw new Error(`It is not known whether that worked; deciding again is safe. ${refusal(error).message}`);
-  } finally {
-    clearInterval(renewing);
-  }
-}
-
-/**
- * It goes on when the user leaves the page.
- * @param {Selection} selection
- * @param {string} route
- * @param {Record<string, string | undefined>} [parameters]
- * @param {RequestInit} [options]
- * @returns {Promise<{ images: number, image: Image | null, was_failed: boolean, lease_ms: number }>}
- */
-function change({ name, state }, route, parameters = {}, options = {}) {
-  const query = new URLSearchParams({ ...parameters, inbox: state.inbox });
-  return json(`v1/pools/${encodeURIComponent(name)}/${route}?${query}`, { method: "POST", ...options });
 }

@@ -27,10 +27,33 @@ export function typedLabels(text) {
     if (labels.has(key)) throw new Error(`The label ${key} is there twice: give it once.`);
     labels.set(key, value);
   }
-  if (labels.size > LABELS_MAX || bytesOf([...labels].flat().join("")) > LABELS_BYTES_MAX) {
+  checkLabels([...labels]);
+  return [...labels].map(([key, value]) => [LABEL + key, value]);
+}
+
+/**
+ * Splits labels that were typed in one line. A comma belongs to a value, unless another label follows it.
+ * @param {string} line
+ */
+export const splitLabels = (line) => line.split(/,\s*(?=[\w.-]+=)/).map((label) => label.trim());
+
+/**
+ * As `typedLabels`, for one line.
+ * @param {string} line
+ * @returns {Record<string, string>}
+ */
+export function labelsOfLine(line) {
+  return Object.fromEntries(typedLabels(splitLabels(line).join("\n")).map(([key, value]) => [key.slice(LABEL.length), value]));
+}
+
+/**
+ * Fails with the remedy if these are too many for one image.
+ * @param {string[][]} labels Keys and values.
+ */
+export function checkLabels(labels) {
+  if (labels.length > LABELS_MAX || bytesOf(labels.flat().join("")) > LABELS_BYTES_MAX) {
     throw new Error(`An image has at most ${LABELS_MAX} labels, with ${LABELS_BYTES_MAX} bytes in all: give fewer or shorter ones.`);
   }
-  return [...labels].map(([key, value]) => [LABEL + key, value]);
 }
 
 /**

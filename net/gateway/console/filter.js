@@ -1,5 +1,6 @@
 // The form that filters and orders a gallery. It only writes the address.
 
+import { splitLabels } from "./details.js";
 import { el } from "./parts.js";
 
 const POOL_STATES = [["", "All unfinished"], ["fresh,waiting", "Waiting"], ["leased", "In work"], ["failed", "Failed or rejected"]];
@@ -28,7 +29,8 @@ export function filterForm({ name, filter, state, isNewestFirst, isHistory, hasH
   const isFiltered = filter.size > Number(isHistory);
   /** @type {HTMLFormElement} */
   const form = el("form", { role: "search", submit },
-    field("Sender", "from", "its name"),
+    hasHistory && !state.is_sealed ? field("Camera", "origin", "first sender") : undefined,
+    field("Sender", "from", "last sender"),
     ...(state.is_sealed ? [] : [field("Path", "path", "a part of it"), field("Label", "label", "key=value")]),
     states.length > 1 ? choice("State", "state", states, filter.get("state") ?? "") : undefined,
     choice("Order", "order", ORDERS, isNewestFirst ? "newest" : "oldest"),
@@ -45,8 +47,7 @@ export function filterForm({ name, filter, state, isNewestFirst, isHistory, hasH
  * @param {string} text
  */
 function valuesOf(key, text) {
-  // A comma belongs to the value of a label, unless another label follows it.
-  if (key === "label") return text.split(/,\s*(?=[\w.-]+=)/);
+  if (key === "label") return splitLabels(text);
   // In UTC, so that a link means the same in every zone.
   return [text && ["since", "until"].includes(key) ? new Date(text).toISOString() : text];
 }

@@ -1,8 +1,10 @@
 // The gallery of an inbox: its filter, a slider over all its images, and the loop that keeps the grid current.
 
 import { filterForm } from "./filter.js";
+import { Matches } from "./matches.js";
 import { bytes, count, el, pause, say } from "./parts.js";
 import { Picks } from "./picks.js";
+import { ReviewSettings } from "./review-settings.js";
 import { Roll } from "./roll.js";
 import { hasKey, keyForm } from "./seals.js";
 import { Selection, titleOf } from "./selection.js";
@@ -24,16 +26,20 @@ const NOTE_MS = 400;
  */
 export async function gallery([name = ""], draw, signal, query, rights) {
   const selection = await Selection.open(name, query, signal);
+  new ReviewSettings(name).adopt(query);
   /** @type {HTMLInputElement} */
   const slider = el("input", { type: "range", "aria-label": "Position among the images" });
   const ends = selection.isNewestFirst ? ["Newest", "Oldest"] : ["Oldest", "Newest"];
   const picks = new Picks(selection, rights);
-  const bar = el("div", { class: "bar" }, el("span", {}, ends[0]), slider, el("span", {}, ends[1]), picks.element);
-  const [totals, news] = [el("p", { class: "quiet totals" }, ...totalsOf(selection)), el("p", { class: "quiet", role: "status" }, "Searching …")];
+  const matches = new Matches(selection);
+  const bar = el("div", { class: "bar" }, matches.element, el("span", {}, ends[0]), slider, el("span", {}, ends[1]), picks.element);
+  const [totals, news] = [el("p", { class: "quiet totals" }, ...totalsOf(selection)), el("p", { class: "quiet", role: "status" }, el("span", { class: "loading" }, "Searching …"))];
   const roll = new Roll(selection, bar, picks);
   // With the key the page is drawn again, and shows what is in the images.
   const key = selection.state.is_sealed && !hasKey(name) ? keyForm(name, redraw) : undefined;
-  draw(el("div", { class: "title" }, el("h1", {}, name), totals, undoing(selection, rights)), key, filterForm(selection), bar, news, roll.element);
+  const undone = undoing(selection, rights);
+  const start = selection.isReviewable ? el("a", { class: "start", href: selection.reviewAt(0) }, "Start reviewing") : undefined;
+  draw(el("div", { class: "title" }, el("h1", {}, name), totals, undone.element, start), key, filterForm(selection), bar, news, roll.element);
 
   /** @type {number | undefined} Where the next step jumps. */
   let goal = Math.max(0, Math.trunc(Number(query.get("at")))) || 0;
@@ -82,12 +88,15 @@ export async function gallery([name = ""], draw, signal, query, rights) {
         await selection.refresh();
         const isStale = signatureOf(selection, roll) !== seen || (selection.state.pool?.leased && began > steppedAt + STAGES_MS);
         if (jump !== undefined || roll.isShort || isStale) {
-          await roll.step(jump);
+          roll.element.setAttribute("aria-busy", `${jump !== undefined}`);
+          await roll.step(jump).finally(() => roll.element.removeAttribute("aria-busy"));
           [seen, steppedAt] = [signatureOf(selection, roll), began];
           if (goal === jump) goal = undefined;
         }
         refill(totals, ...totalsOf(selection));
         picks.update();
+        matches.update();
+        undone.update();
         bar.classList.toggle("idle", roll.isEmpty);
         refill(news, ...(roll.isEmpty ? sentence(whyEmpty(selection)) : []));
         note();
@@ -115,7 +124,7 @@ function undoing(selection, rights) {
     undo(selection, rights).then((image) => say(`${titleOf(image)} waits again.`), (error) => say(error.message)).finally(update);
   });
   addEventListener("keydown", (event) => press(element, event), { signal: selection.signal });
-  return element;
+  return { element, update };
 }
 
 /**

@@ -30,8 +30,10 @@ async function show(moved) {
   shown = new AbortController();
   const signal = shown.signal;
   const main = document.getElementById("page");
+  main.setAttribute("aria-busy", "true");
   const draw = (...content) => {
     if (signal.aborted) return;
+    main.removeAttribute("aria-busy");
     main.replaceChildren(...content.filter((part) => part !== undefined));
     document.title = `${main.querySelector("h1")?.textContent || "Console"} · Heliograph`;
     scrollTo(0, 0);

@@ -1,26 +1,32 @@
-// The images that are ticked in a gallery, and the buttons for them: failed ones are retried, and those of history replayed.
+// The images that are ticked in a gallery, and the buttons for them: those of a pool are decided or retried, and those of history
+// replayed.
 
+import { BulkDialog } from "./bulk.js";
 import { retryAll } from "./decisions.js";
 import { count, el, say } from "./parts.js";
 import { ReplayDialog } from "./replay.js";
 import { stageOf, titleOf } from "./selection.js";
 import { counted, refusal } from "./widgets.js";
 
-/** Failed images that one click selects. */
+/** Images that one click selects. */
 const SELECTED_MAX = 10_000;
 
 /** @typedef {import("./selection.js").Image} Image */
 
 export class Picks {
-  /** @type {Set<number>} Places, also of tiles that have been scrolled away. */
-  #places = new Set();
+  /** @type {Map<number, Image>} By place, also those whose tiles have been scrolled away. */
+  #ticked = new Map();
+  /** @type {WeakMap<Element, Image>} What each checkbox stands for. */
+  #images = new WeakMap();
   /** The place that was clicked last. */
   #anchor = 0;
-  #all = el("button", { type: "button", class: "plain", click: () => this.#run(() => this.#selectFailed()) }, "Select all failed");
-  #none = el("button", { type: "button", class: "plain", click: () => this.#run(async () => this.#places.clear()) }, "Select none");
-  #act = el("button", { type: "button", click: () => this.#run(() => (this.selection.isHistory ? this.#replay() : this.#retry())) });
+  #all = this.#button("Select all", "plain", () => this.#select(this.selection));
+  #failed = this.#button("Select all failed", "plain", () => this.#select(this.selection.withState("failed")));
+  #none = this.#button("Select none", "plain", async () => this.#ticked.clear());
+  #again = this.#button("", "", () => (this.selection.isHistory ? this.#replay() : this.#retry()));
+  #decide = this.#button("", "", () => new BulkDialog(this.selection, this.rights, this.#ticked).show());
   /** @type {HTMLFieldSetElement} */
-  element = el("fieldset", { class: "row", hidden: true }, this.#all, this.#none, this.#act);
+  element = el("fieldset", { class: "row", hidden: true }, this.#all, this.#failed, this.#none, this.#again, this.#decide);
 
   /**
    * @param {import("./selection.js").Selection} selection
@@ -42,25 +48,37 @@ export class Picks {
   }
 
   /**
-   * Whether an image can be selected. If not, it is no longer.
+   * Shows a checkbox if its image can be selected. If not, it is no longer.
+   * @param {HTMLElement} box
    * @param {Image} image
    */
-  admit(image) {
-    const fits = this.selection.isHistory || stageOf(image) === "failed";
-    if (!fits) this.#places.delete(image.place);
-    return fits;
+  admit(box, image) {
+    this.#images.set(box, image);
+    box.hidden = !this.#fits(image);
+    const ticked = this.#ticked.get(image.place);
+    // In another stage, it is not what the user has ticked. But while the buttons are at work, the lease may be this page's own.
+    if (ticked && stageOf(ticked) !== stageOf(image) && !this.element.disabled) this.#ticked.delete(image.place);
   }
 
   /** Brings the checkboxes and buttons up to date. */
   update() {
-    const { isHistory, state, filter } = this.selection;
-    const { size } = this.#places;
-    for (const box of boxes()) box.checked = this.#places.has(Number(box.value));
-    this.#all.hidden = !state.pool?.failed || (filter.get("state") ?? "failed") !== "failed";
+    const { isHistory, isReviewable, state, filter } = this.selection;
+    const { size } = this.#ticked;
+    const again = this.#places().length;
+    for (const box of boxes()) box.checked = this.#ticked.has(Number(box.value));
+    this.#all.hidden = !isReviewable || ["failed", "leased"].includes(filter.get("state") ?? "");
+    this.#failed.hidden = !state.pool?.failed || (filter.get("state") ?? "failed") !== "failed";
     this.#none.hidden = !size;
-    this.#act.hidden = !size && !isHistory;
-    this.#act.textContent = `${isHistory ? "Replay" : "Retry"} ${size ? `${count(size)} selected` : "these"}`;
-    this.element.hidden = this.#all.hidden && this.#act.hidden;
+    this.#again.hidden = !again && !isHistory;
+    this.#again.textContent = `${isHistory ? "Replay" : "Retry"} ${again ? `${count(again)} selected` : "these"}`;
+    this.#decide.hidden = !size || !isReviewable;
+    this.#decide.textContent = `Decide ${count(size)} selected`;
+    this.element.hidden = !isHistory && !isReviewable;
+  }
+
+  /** @param {Image} image */
+  #fits(image) {
+    return this.selection.isHistory || (this.selection.isReviewable && stageOf(image) !== "in work");
   }
 
   /**
@@ -69,36 +87,49 @@ export class Picks {
    */
   #toggle(place, isRange) {
     const start = (isRange && this.#anchor) || place;
-    const isAdded = !this.#places.has(place);
-    for (const each of boxes().map((box) => Number(box.value))) {
-      if (each < Math.min(start, place) || each > Math.max(start, place)) continue;
-      if (isAdded) this.#places.add(each);
-      else this.#places.delete(each);
+    const isAdded = !this.#ticked.has(place);
+    for (const image of boxes().map((box) => this.#images.get(box))) {
+      if (!image || image.place < Math.min(start, place) || image.place > Math.max(start, place)) continue;
+      if (isAdded) this.#ticked.set(image.place, image);
+      else this.#ticked.delete(image.place);
     }
     this.#anchor = place;
     this.update();
   }
 
-  async #selectFailed() {
-    const { images, hasMore } = await this.selection.withState("failed").beside(0, 1, SELECTED_MAX);
-    this.#places = new Set(images.map((image) => image.place));
+  /** @param {import("./selection.js").Selection} selection */
+  async #select(selection) {
+    const { images, hasMore } = await selection.beside(0, 1, SELECTED_MAX);
+    this.#ticked = new Map(images.filter((image) => this.#fits(image)).map((image) => [image.place, image]));
     if (hasMore) say(`The first ${count(SELECTED_MAX)} are selected.`);
-    if (!images.length) say("No failed image fits this filter.");
+    if (!this.#ticked.size) say("No such image fits this filter.");
   }
 
   async #retry() {
-    const places = this.#sorted();
+    const places = this.#places();
     const retried = await retryAll(this.selection, places);
-    places.forEach((place) => this.#places.delete(place));
+    places.forEach((place) => this.#ticked.delete(place));
     say(`Retried ${counted(retried, "image")}.${retried < places.length ? ` Already retried or decided: ${count(places.length - retried)}.` : ""}`);
   }
 
   async #replay() {
-    if (await new ReplayDialog(this.selection, this.rights, this.#places.size ? this.#sorted() : undefined).show()) this.#places.clear();
+    if (await new ReplayDialog(this.selection, this.rights, this.#ticked.size ? this.#places() : undefined).show()) this.#ticked.clear();
   }
 
-  #sorted() {
-    return [...this.#places].sort((one, other) => one - other);
+  /** Those of the ticked images that can be replayed or retried, in order. */
+  #places() {
+    const images = [...this.#ticked.values()].filter((image) => this.selection.isHistory || stageOf(image) === "failed");
+    return images.map((image) => image.place).sort((one, other) => one - other);
+  }
+
+  /**
+   * @param {string} text
+   * @param {string} kind
+   * @param {() => Promise<void>} work
+   * @returns {HTMLElement}
+   */
+  #button(text, kind, work) {
+    return el("button", { type: "button", class: kind, click: () => this.#run(work) }, text);
   }
 
   /** @param {() => Promise<void>} work */

@@ -1,5 +1,6 @@
 // Fetches what an image looks like. The gateway shrinks pictures; a sealed one is opened here, since only the browser has its key.
 
+import { HEAD_BYTES, addBackground, maySuit, plain } from "./originals.js";
 import { ask, el } from "./parts.js";
 import { hasKey, isSealed, unseal } from "./seals.js";
 import { titleOf } from "./selection.js";
@@ -78,11 +79,11 @@ export async function pictureOf(receiver, image, size, signal) {
  */
 export async function sharpest(receiver, image, signal) {
   if (isShownWhole(image)) return undefined;
-  const answer = await ask(`.${image.href}`, { signal, cache: "no-store", headers: { Range: "bytes=0-31" } });
-  const head = String.fromCharCode(...new Uint8Array(await answer.arrayBuffer()).subarray(0, 32));
-  // Of a PNG with 16 bits, a browser shows the upper 8, which are often black.
-  const suitsBrowser = head.startsWith("\x89PNG") ? head.charCodeAt(24) <= 8 : /^(\xff\xd8|GIF|RIFF|BM)/.test(head);
-  return decoded(suitsBrowser ? (await original(receiver, image, signal)).blob : await thumbnail(image, "full"), image);
+  const head = await ask(`.${image.href}`, { signal, cache: "no-store", headers: { Range: `bytes=0-${HEAD_BYTES - 1}` } });
+  const file = maySuit(new Uint8Array(await head.arrayBuffer())) ? await plain((await original(receiver, image, signal)).blob) : undefined;
+  const picture = file && await decoded(file, image);
+  if (picture) addBackground(picture);
+  return picture ?? decoded(await thumbnail(image, "full"), image);
 }
 
 /**
@@ -140,3 +141,6 @@ async function decoded(blob, image) {
 export function placeholder(word, reason) {
   return el("span", { class: "file" }, el("b", {}, word), el("span", {}, reason));
 }
+
+/** @param {HTMLElement} element */
+export const isPlaceholder = (element) => element.classList.contains("file");

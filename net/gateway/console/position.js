@@ -3,7 +3,7 @@
 import { count, el, pause } from "./parts.js";
 
 /** Counting makes a node look at images, so the next count waits so many times as long as the last one took. */
-const REST = 4;
+export const REST = 4;
 
 /** @typedef {import("./selection.js").Selection} Selection */
 

@@ -1,63 +1,69 @@
-// The buttons with which a person decides an image in the viewer.
+// The buttons with which a person decides the image of the viewer, or those that are ticked in a gallery.
 
-import { discard, done, receivedUpTo, reject, retry, sendOn } from "./decisions.js";
-import { maySend, senderName } from "./keys.js";
+import { discard, done, receivedUpTo, reject, retry } from "./decisions.js";
+import { maySend } from "./keys.js";
 import { el } from "./parts.js";
-import { receiverList } from "./receivers.js";
-import { stageOf } from "./selection.js";
-import { button } from "./widgets.js";
+import { reviewerName, setReviewerName } from "./review-settings.js";
+import { SendingOn } from "./sending-on.js";
+import { button, enters } from "./widgets.js";
 
-/** @typedef {import("./selection.js").Image} Image */
-/** @typedef {(selection: import("./selection.js").Selection, image: Image) => import("./decisions.js").Outcome} Decision */
+/**
+ * @typedef {object} Decision
+ * @property {(hold: import("./hold.js").Hold) => import("./decisions.js").Outcome} make
+ * @property {boolean} [isVerdict] Whoever makes it is reviewing.
+ * @property {boolean} [overrules] It would undo the failure or rejection of an image.
+ */
 
 /**
  * @param {import("./selection.js").Selection} selection
  * @param {import("./keys.js").Rights} rights
  * @param {(decision: Decision) => void} decide
- * @returns {{ element: HTMLElement, offer: (image: Image | undefined) => void }} `offer` shows the buttons that fit an image.
+ * @returns {{ element: HTMLElement, offer: (stage: string | undefined) => void }} `offer` shows the buttons that fit an image in
+ *   that stage, or "several". Without a stage, all are disabled.
  */
 export function reviewPanel(selection, rights, decide) {
   const panel = (/** @type {(HTMLElement | undefined)[]} */ ...parts) => el("section", { class: "review", "aria-label": "Decide" }, ...parts);
   if (!selection.state.pool) {
-    const received = button("Received up to here", "u", () => decide(receivedUpTo), "");
-    return { element: panel(received), offer: (image) => void (received.disabled = !image) };
+    const received = button("Received up to here", "u", () => decide({ make: receivedUpTo }), "");
+    return { element: panel(received), offer: (stage) => void (received.disabled = stage === undefined) };
   }
-  const slot = `send-on:${selection.name}`;
-  const remembered = localStorage.getItem(slot) ?? rights.send_to.find((pattern) => !pattern.includes("*"));
-  /** @type {HTMLInputElement} */
-  const to = el("input", { name: "to", list: "receivers", value: remembered, required: true, "aria-label": "Receiver", placeholder: "inbox or route", autocapitalize: "none" });
+  const sending = maySend(rights) ? new SendingOn(selection, rights, decide) : undefined;
   /** @type {HTMLInputElement} */
   const reason = el("input", { name: "reason", maxlength: 120, "aria-label": "Reason", placeholder: "reason, if any", autocomplete: "off" });
-  const sending = button("Send on to", "s", () => {
-    if (!to.reportValidity()) return;
-    localStorage.setItem(slot, to.value);
-    decide((selection, image) => sendOn(selection, image, { from: senderName(rights, "console"), to: to.value.replaceAll(" ", "") }));
-  }, "");
-  const rejecting = button("Reject", "r", () => decide(async (selection, image) => {
-    const outcome = await reject(selection, image, [`rejected${rights.name && ` by ${rights.name}`}`, reason.value].filter(Boolean).join(": "));
-    reason.value = "";
-    return outcome;
-  }));
-  const [finishing, retrying] = [button("Done", "d", () => decide(done)), button("Retry", "t", () => decide(retry))];
-  const deleting = button("Delete", "Delete", () => decide(discard), "plain bad");
-  /** @type {(action: HTMLButtonElement, field: HTMLInputElement) => HTMLElement} */
-  const pair = (action, field) => {
-    field.addEventListener("keydown", ({ key }) => {
-      if (key !== "Enter") return;
-      // The keys for the next image must not become text.
-      field.blur();
-      action.click();
-    });
-    return el("div", { class: "pair" }, action, field);
+  const rejecting = button("Reject", "r", () => {
+    const text = reason.value;
+    decide({ isVerdict: true, make: (hold) => reject(hold, text).finally(() => (reason.value = "")) });
+  });
+  const finishing = button("Done", "d", () => decide({ isVerdict: true, overrules: true, make: done }));
+  const retrying = button("Retry", "t", () => decide({ make: retry }));
+  const deleting = button("Delete", "Delete", () => decide({ make: discard }), "plain bad");
+  enters(reason, rejecting);
+  const rejection = el("div", { class: "pair" }, rejecting, reason);
+  const offer = (/** @type {string | undefined} */ stage) => {
+    const isOpen = stage !== undefined && stage !== "in work";
+    sending?.enable(isOpen);
+    for (const each of [rejecting, finishing, retrying, deleting]) each.disabled = !isOpen;
+    rejection.hidden = stage === "failed";
+    retrying.hidden = stage !== "failed";
+    deleting.hidden = stage === "several";
   };
-  const rejection = pair(rejecting, reason);
-  const offer = (/** @type {Image | undefined} */ image) => {
-    const stage = image ? stageOf(image) : "";
-    for (const each of [sending, rejecting, finishing, retrying, deleting]) each.disabled = !image || stage === "in work";
-    [rejection.hidden, retrying.hidden] = [stage === "failed", stage !== "failed"];
-  };
-  const element = panel(maySend(rights) ? pair(sending, to) : undefined, rejection, el("div", { class: "row" }, finishing, retrying, deleting),
-    el("p", { class: "quiet" }, `Done ${selection.retains ? "moves the image to the history" : "removes the image for good"}. A rejected one stays, as failed.`));
-  if (maySend(rights)) to.after(receiverList(rights, selection.signal));
+  const element = panel(sending?.element, rejection, el("div", { class: "row" }, finishing, retrying, deleting),
+    el("p", { class: "quiet" }, `Done ${selection.retains ? "moves the image to the history" : "removes the image for good"}. A rejected one stays, as failed.`),
+    rights.name ? undefined : nameField(rights), sending?.setup);
   return { element, offer };
+}
+
+/**
+ * For those whose key has no name, or who have no key.
+ * @param {import("./keys.js").Rights} rights
+ * @returns {HTMLElement}
+ */
+function nameField(rights) {
+  /** @type {HTMLInputElement} */
+  const field = el("input", {
+    name: "reviewer", id: "reviewer", value: reviewerName(rights), maxlength: 64, pattern: "[\\w.\\-]*", title: "Letters, digits, . _ or -",
+    placeholder: "for decisions", autocapitalize: "none", change: () => field.reportValidity() && setReviewerName(field.value),
+  });
+  enters(field);
+  return el("div", { class: "pair" }, el("label", { for: "reviewer" }, "Your name"), field);
 }

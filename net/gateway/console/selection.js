@@ -3,8 +3,8 @@
 import { json } from "./parts.js";
 import { refusal } from "./widgets.js";
 
-/** Parameters of the address that the gateway's search has, too. */
-const FILTERS = ["from", "path", "label", "state"];
+/** Parameters of the address. The gateway's search has them too, but for `origin`. */
+const FILTERS = ["origin", "from", "path", "label", "state"];
 /** Those that only history has. */
 const TIMES = ["since", "until"];
 const LIMIT_MAX = 256;
@@ -15,7 +15,7 @@ const COUNTS_MAX = 16;
  * @typedef {{ path?: string | null, modified?: string | number | null, content_type?: string | null, labels?: Record<string, string> }} Details
  * @typedef {Details & { place: number, from: string, name: string, bytes: number, accepted_ms: number, is_damaged: boolean, href: string,
  *   checksum: string, proof: string, origin?: string | null, is_erased?: boolean, state?: string, since_ms?: number | null,
- *   work?: { stage: string, attempts: number, reason: string } }} Image
+ *   worker?: string | null, work?: { stage: string, attempts: number, reason: string, worker?: string | null } }} Image
  * @typedef {{ inbox: string, waiting: number, bytes: number, last_place: number, is_sealed: boolean,
  *   pool: { fresh: number, leased: number, waiting: number, failed: number } | null, images: Image[], next_past: number | null }} Findings
  * @typedef {{ images: number, bytes: number, oldest_ms: number | null, retention: { for_ms: number | null, bytes: number | null } | null }} Retained
@@ -68,6 +68,10 @@ export class Selection {
     return this.history !== undefined;
   }
 
+  get isReviewable() {
+    return Boolean(this.state.pool) && !this.isHistory;
+  }
+
   /** The filter, as the routes of history spell it. */
   get historyFilter() {
     const filter = new URLSearchParams([...this.filter].map(([key, value]) => [key === "from" ? "sender" : key, value]));
@@ -96,7 +100,7 @@ export class Selection {
   withState(state) {
     const query = this.#query();
     query.set("state", state);
-    return new Selection(this.name, query, this.signal, this.state);
+    return Object.assign(new Selection(this.name, query, this.signal, this.state), { history: this.history });
   }
 
   /** Brings `state` and `history` up to date. */
@@ -115,7 +119,9 @@ export class Selection {
    * @param {number} most
    */
   beside(place, direction, most) {
-    return this.#collect(place, this.#orderOf(direction), most, this.isHistory);
+    // Only the routes of history know origins and patterns.
+    const needsHistory = this.hasHistory && (this.filter.has("origin") || this.filter.get("path")?.includes("*"));
+    return this.#collect(place, this.#orderOf(direction), most, this.isHistory || needsHistory ? this.#listedFilter() : undefined);
   }
 
   /**
@@ -124,8 +130,7 @@ export class Selection {
    * @param {1 | -1} direction
    */
   async countBeside(place, direction) {
-    const filter = this.historyFilter;
-    if (!filter.has("state")) filter.set("state", "waiting,leased,failed");
+    const filter = this.#listedFilter();
     let count = 0;
     /** @type {number | null} */
     let past = place;
@@ -142,7 +147,7 @@ export class Selection {
 
   /** The newest image. Unless the filter names a state, also a received one: a quick receiver leaves no other. */
   async newest() {
-    return (await this.#collect(0, "newest", 1, this.hasHistory)).images[0];
+    return (await this.#collect(0, "newest", 1, this.hasHistory ? this.historyFilter : undefined)).images[0];
   }
 
   /**
@@ -159,9 +164,9 @@ export class Selection {
    * @param {number} place
    * @param {string} order
    * @param {number} most
-   * @param {boolean} withHistory
+   * @param {URLSearchParams} [historyFilter] To ask the routes of history instead of the search.
    */
-  async #collect(place, order, most, withHistory) {
+  async #collect(place, order, most, historyFilter) {
     /** @type {Image[]} */
     const images = [];
     /** @type {number | null} */
@@ -170,7 +175,7 @@ export class Selection {
       const limit = Math.min(LIMIT_MAX, most - images.length);
       /** @type {string[][]} */
       const range = [["order", order], ["past", `${past}`], ["limit", `${limit}`]];
-      const found = await (withHistory ? this.#find([...this.historyFilter, ...range]) : this.#search([...this.filter, ...range]));
+      const found = await (historyFilter ? this.#find([...historyFilter, ...range]) : this.#search([...this.filter, ...range]));
       images.push(...found.images);
       past = found.next_past;
     }
@@ -200,6 +205,11 @@ export class Selection {
     return `#/inboxes/${encodeURIComponent(this.name)}/${place}?${this.#query()}`;
   }
 
+  /** @param {number} place 0 for the first image that is free. */
+  reviewAt(place) {
+    return `${this.viewerAt(place)}&review`;
+  }
+
   /**
    * Replaces the page's address, unless the user has just left it: its signal ends only a moment later.
    * @param {string} address
@@ -213,6 +223,13 @@ export class Selection {
   /** @param {1 | -1} direction */
   #orderOf(direction) {
     return this.isNewestFirst === direction > 0 ? "newest" : "oldest";
+  }
+
+  /** As `historyFilter`, but received images fit only if the filter asks for them. */
+  #listedFilter() {
+    const filter = this.historyFilter;
+    if (!filter.has("state")) filter.set("state", "waiting,leased,failed");
+    return filter;
   }
 
   #query() {
@@ -254,6 +271,18 @@ export function stageOf({ work, state }) {
   if (state === "received") return state;
   if (work?.stage === "leased") return "in work";
   return work?.stage === "failed" ? "failed" : "";
+}
+
+/**
+ * Who has an image or has decided it, such as `["Finished by", "anna"]`, if that is known.
+ * @param {Image} image
+ * @returns {[string, string] | undefined}
+ */
+export function handlerOf(image) {
+  const name = image.worker || image.work?.worker;
+  const failure = image.work?.reason.startsWith("rejected") ? "Rejected by" : "Last tried by";
+  const role = { "received": "Finished by", "in work": "Held by", "failed": failure, "": "" }[stageOf(image)];
+  return name && role ? [role, name] : undefined;
 }
 
 /** @param {Image} image */

@@ -2,13 +2,13 @@
 
 import { bytes, el } from "./parts.js";
 import { pictureOf, placeholder } from "./pictures.js";
-import { stageOf, titleOf } from "./selection.js";
+import { handlerOf, stageOf, titleOf } from "./selection.js";
 import { persist, refill } from "./widgets.js";
 
 /** @typedef {import("./selection.js").Image} Image */
 /**
  * @typedef {{ element: HTMLElement, image: Image, frame: HTMLElement, caption: HTMLElement, badge: HTMLElement, reason: HTMLElement,
- *   box: HTMLElement, loading?: AbortController }} Tile
+ *   handler: HTMLElement, box: HTMLElement, loading?: AbortController }} Tile
  */
 
 export class Tiles {
@@ -34,9 +34,10 @@ export class Tiles {
     const [frame, badge] = [el("span", { class: "frame" }), el("span")];
     const caption = el("span", { class: "caption" }, ...captionOf(image));
     const reason = el("bdi", { class: "reason bad" });
+    const handler = el("bdi", { class: "handler" });
     const box = this.picks.box(image);
-    const link = el("a", { href: this.selection.viewerAt(image.place) }, frame, caption, reason, badge);
-    const tile = { element: el("li", { "data-place": image.place }, link, box), image, frame, caption, badge, reason, box };
+    const link = el("a", { href: this.selection.viewerAt(image.place) }, frame, caption, handler, reason, badge);
+    const tile = { element: el("li", { "data-place": image.place }, link, box), image, frame, caption, badge, reason, handler, box };
     this.update(tile, image);
     this.#blank.set(tile.element, tile);
     this.#observer.observe(tile.element);
@@ -48,9 +49,12 @@ export class Tiles {
    * @param {Tile} tile
    * @param {Image} image
    */
-  update({ badge, reason, box }, image) {
+  update({ badge, reason, handler, box }, image) {
     const stage = this.selection.isHistory ? "" : stageOf(image);
-    box.hidden = !this.picks.admit(image);
+    this.picks.admit(box, image);
+    const by = handlerOf(image);
+    // The reason of a failure names its author.
+    refill(handler, by && stage !== "failed" ? by.join(" ") : undefined);
     refill(reason, image.work?.reason || undefined);
     if (badge.textContent !== stage) Object.assign(badge, { textContent: stage, className: `badge ${stage === "failed" ? "stopped" : "degraded"}` });
   }

@@ -1,27 +1,37 @@
 // One image, large, with what is known of it. People step through the images of a gallery here, and decide them.
+//
+// Looking takes nothing. A reviewer holds the image that is shown, and gets only images that nobody else holds.
 
 import { counterpartOf } from "./counterpart.js";
+import { mayOverrule } from "./decisions.js";
+import { Hold, Taken, holdNext, isFree, whoWasFirst } from "./hold.js";
 import { Pane } from "./pane.js";
 import { count, el, moment, say } from "./parts.js";
 import { original, pictureOf, placeholder } from "./pictures.js";
 import { Position } from "./position.js";
 import { ReplayDialog } from "./replay.js";
+import { ReviewSettings } from "./review-settings.js";
 import { reviewPanel } from "./review.js";
 import { hasKey, keyForm } from "./seals.js";
-import { Selection, stageOf, titleOf } from "./selection.js";
+import { Selection, handlerOf, stageOf, titleOf } from "./selection.js";
 import { undo, undoControl } from "./undo.js";
 import { button, every, persist, press, redraw, refill } from "./widgets.js";
 
 const EVERY_MS = 1000;
 /** Presses of a key that wait for their turn. */
 const STEPS_MAX = 20;
+/** A reviewer who stays at one image for so long has left. */
+const HOLD_MINUTES_MAX = 10;
 
 /** @typedef {import("./selection.js").Image} Image */
 /**
  * @typedef {object} Shown
  * @property {number} place
  * @property {AbortController} loading
+ * @property {number} sinceMs
  * @property {Image} [image]
+ * @property {Hold} [hold] While reviewing.
+ * @property {boolean} [isSettled] The user has decided it, or knows who has.
  * @property {Image} [inside] Once it is seen.
  * @property {Pane} [beside] With its input or result.
  * @property {number} [formerPlace] If it was put back: the review goes on from there.
@@ -36,11 +46,16 @@ const STEPS_MAX = 20;
  */
 export async function viewer([name = "", place], draw, signal, query, rights) {
   const selection = await Selection.open(name, query, signal);
+  new ReviewSettings(name).adopt(query);
   const first = await selection.at(Number(place));
   const view = new View(selection, rights, Number(place));
   const key = selection.state.is_sealed && !hasKey(name) ? keyForm(name, redraw) : undefined;
-  view.show(Number(place), first);
-  view.follow(query.has("follow"));
+  if (query.has("review") && selection.isReviewable) {
+    if (!await view.review(first)) return;
+  } else {
+    view.show(Number(place), first);
+    view.follow(query.has("follow"));
+  }
   draw(key, view.element);
   addEventListener("keydown", (event) => press(view.element, event), { signal });
   signal.addEventListener("abort", () => view.shown.loading.abort());
@@ -57,6 +72,8 @@ class View {
   #panes = el("div", { class: "panes" }, this.#own);
   #following = button("Follow newest", "f", () => this.follow(!this.#isFollowing), "plain follow");
   #isFollowing = false;
+  #reviewing = button("Review", "v", () => this.#toggleReview(), "plain follow reviewing");
+  #isReviewing = false;
   /** What the inbox was like when its newest image was last looked for. */
   #followed = "";
   #replaying = el("section", { class: "review", "aria-label": "History" }, button("Replay", "p", () => this.#replay(), ""));
@@ -75,14 +92,15 @@ class View {
     this.position = new Position(selection);
     this.undoing = undoControl(selection, () => this.#undo());
     /** @type {Shown} */
-    this.shown = { place, loading: new AbortController() };
+    this.shown = { place, loading: new AbortController(), sinceMs: Date.now() };
+    this.#reviewing.hidden = !selection.isReviewable;
     this.panel = reviewPanel(selection, rights, (decision) => this.#decide(decision));
     this.#back.textContent = `‹ ${selection.name}`;
     /** @type {(sign: string, name: string, key: string, click: () => void) => HTMLElement} */
     const tool = (sign, name, key, click) => Object.assign(button(sign, key, click), { ariaLabel: name, title: name });
     /** @type {HTMLElement} */
     this.element = el("div", { class: "viewer" },
-      el("div", { class: "tools" }, this.#back, this.position.element, this.#following,
+      el("div", { class: "tools" }, this.#back, this.position.element, this.#reviewing, this.#following,
         tool("−", "Zoom out", "-", () => this.#zoom(0.5)), tool("+", "Zoom in", "+", () => this.#zoom(2)),
         tool("←", "Previous", "ArrowLeft", () => this.#step(-1)), tool("→", "Next", "ArrowRight", () => this.#step(1))),
       this.#panes,
@@ -93,11 +111,13 @@ class View {
   /**
    * @param {number} place
    * @param {Image | undefined} image None if it is gone.
+   * @param {Hold} [hold]
    */
-  show(place, image) {
-    if (this.selection.signal.aborted) return;
+  show(place, image, hold) {
+    if (this.selection.signal.aborted) return void hold?.release();
     this.shown.loading.abort();
-    this.shown = { place, image, loading: new AbortController() };
+    void this.shown.hold?.release();
+    this.shown = { place, image, hold, loading: new AbortController(), sinceMs: Date.now() };
     this.#writeAddress();
     this.#back.setAttribute("href", this.selection.galleryAt(place));
     for (const pane of [...this.#panes.children]) if (pane !== this.#own) pane.remove();
@@ -115,9 +135,21 @@ class View {
   follow(isOn) {
     this.#isFollowing = isOn;
     this.#followed = "";
-    this.#following.setAttribute("aria-pressed", `${isOn}`);
+    if (isOn) this.#stopReview();
     this.#writeAddress();
     this.#describe();
+  }
+
+  /**
+   * Begins to review. Returns false, and leaves for the gallery, if no image is free.
+   * @param {Image} [image] The one to begin with, if it is free.
+   */
+  async review(image) {
+    this.#isReviewing = true;
+    if (image && isFree(this.selection, image) && await this.#showHeld(image)) return true;
+    if (await this.#goOn()) return true;
+    say("No image is free for review.");
+    return false;
   }
 
   /** Shows what others have done meanwhile. */
@@ -126,11 +158,53 @@ class View {
     await selection.refresh().then(() => this.#showNewest()).catch(() => undefined);
     const image = await selection.at(shown.place).catch(() => shown.image);
     if (shown !== this.shown || this.#queued || !shown.image || selection.signal.aborted) return;
+    if (shown.hold && Date.now() > shown.sinceMs + HOLD_MINUTES_MAX * 60_000) {
+      say(`Reviewing has stopped after ${HOLD_MINUTES_MAX} minutes at one image. Press “Review” to go on.`);
+      return this.#stopReview();
+    }
+    if (shown.hold?.isHeld && image && stageOf(image) === "in work") return;
+    if (shown.hold) return this.#enqueue(() => this.#holdAgain(shown));
+    const isWatched = selection.isReviewable && !this.#isFollowing && !shown.isSettled;
+    if (isWatched && isDecided(shown.image, image)) void whoWasFirst(selection, shown.image).then(sayMeanwhile);
     if (!image || image.is_erased !== shown.image.is_erased) return this.show(shown.place, image);
     // It has another address now, and may have a result.
     if (stageOf(image) === "received" && stageOf(shown.image) !== "received") return this.show(shown.place, image);
     shown.image = image;
     this.#describe();
+  }
+
+  /**
+   * The lease has ended. If the image is lost, it stays in view: the reviewer may be reaching for a key.
+   * @param {Shown} shown
+   */
+  async #holdAgain({ place, hold }) {
+    if (!hold || await hold.take()) return;
+    sayMeanwhile(await whoWasFirst(this.selection, hold.image));
+    this.show(place, await this.selection.at(place));
+  }
+
+  #toggleReview() {
+    this.follow(false);
+    this.#enqueue(async () => (this.#isReviewing ? this.#stopReview() : void await this.review(this.shown.image)));
+  }
+
+  #stopReview() {
+    void this.shown.hold?.release();
+    this.shown.hold = undefined;
+    this.#isReviewing = false;
+    this.#writeAddress();
+    this.#describe();
+  }
+
+  /**
+   * Returns whether it has got the image.
+   * @param {Image} image
+   */
+  async #showHeld(image) {
+    const hold = new Hold(this.selection, this.rights, image);
+    if (!await hold.take()) return false;
+    this.show(image.place, image, hold);
+    return true;
   }
 
   async #showNewest() {
@@ -148,7 +222,8 @@ class View {
 
   /** Going back leads to the gallery, not through every image. */
   #writeAddress() {
-    this.selection.rewrite(`${this.selection.viewerAt(this.shown.place)}${this.#isFollowing ? "&follow" : ""}`);
+    const { selection, shown: { place } } = this;
+    selection.rewrite(this.#isReviewing ? selection.reviewAt(place) : `${selection.viewerAt(place)}${this.#isFollowing ? "&follow" : ""}`);
   }
 
   /**
@@ -188,11 +263,14 @@ class View {
     refill(this.#title, known ? titleOf(known) : `image ${place}`);
     document.title = `${this.#title.textContent} · Heliograph`;
     refill(this.#details, ...(known ? factsOf(known) : []).flatMap(([name, value]) => [el("dt", {}, name), el("dd", {}, el("bdi", {}, value))]));
+    this.#following.setAttribute("aria-pressed", `${this.#isFollowing}`);
+    this.#reviewing.setAttribute("aria-pressed", `${this.#isReviewing}`);
+    /** @type {Text} */ (this.#reviewing.firstChild).data = this.#isReviewing ? "Reviewing" : "Review";
     const isReceived = image?.state === "received";
     this.panel.element.hidden = isReceived;
     this.#replaying.hidden = !isReceived;
     // Nobody decides an image that they have not seen, or that may be replaced while they reach for the key.
-    this.panel.offer(inside && !this.#isFollowing ? image : undefined);
+    this.panel.offer(image && inside && !this.#isFollowing ? stageOf(image) : undefined);
     this.position.show(image);
   }
 
@@ -208,7 +286,8 @@ class View {
       say(`${titleOf(former)} waits again.`);
       const image = await this.selection.returned(former);
       if (!image) return;
-      this.show(image.place, image);
+      if (!this.#isReviewing) this.show(image.place, image);
+      else if (!await this.#showHeld(image)) return;
       this.shown.formerPlace = former.place;
     });
   }
@@ -217,29 +296,52 @@ class View {
   #step(direction) {
     if (this.#isFollowing) this.follow(false);
     this.#enqueue(async () => {
-      if (!await this.#move(direction)) say(`This is the ${direction > 0 ? "last" : "first"} image.`);
+      if (!await this.#move(direction)) say(`This is the ${direction > 0 ? "last" : "first"} ${this.#isReviewing ? "free " : ""}image.`);
     });
   }
 
-  /** @param {1 | -1} direction */
-  async #move(direction) {
-    const [next] = (await this.selection.beside(this.shown.formerPlace ?? this.shown.place, direction, 1)).images;
-    if (next) this.show(next.place, next);
+  /**
+   * Returns whether there was an image to go to.
+   * @param {1 | -1} direction
+   * @param {number} [place] From where.
+   */
+  async #move(direction, place = this.shown.formerPlace ?? this.shown.place) {
+    const hold = this.#isReviewing ? await holdNext(this.selection, this.rights, place, direction) : undefined;
+    const next = this.#isReviewing ? hold?.image : (await this.selection.beside(place, direction, 1)).images[0];
+    if (next) this.show(next.place, next, hold);
     return next !== undefined;
   }
 
+  /** Shows the next image to decide, and returns whether there is one. If not, it leaves for the gallery. */
+  async #goOn() {
+    const { selection } = this;
+    // Of an ordered inbox, only newer images are left.
+    if (await this.#move(!selection.state.pool && selection.isNewestFirst ? -1 : 1)) return true;
+    // Earlier ones may have been skipped, or given back by others.
+    if (this.#isReviewing && await this.#move(1, 0)) return true;
+    if (!selection.signal.aborted) location.replace(selection.galleryAt(0));
+    return false;
+  }
+
   /** @param {import("./review.js").Decision} decision */
-  #decide(decision) {
-    const { image, place } = this.shown;
+  #decide({ make, isVerdict, overrules }) {
+    const { shown } = this;
+    const { image } = shown;
     if (!image || this.#queued) return;
     this.#enqueue(async () => {
-      const outcome = await decision(this.selection, image);
+      if (overrules && !await mayOverrule(image)) return;
+      const outcome = await make(shown.hold ?? new Hold(this.selection, this.rights, image)).catch((error) => {
+        if (error instanceof Taken) return error.message;
+        throw error;
+      });
       if (!outcome) return;
       say(outcome);
       this.undoing.update();
-      // Of an ordered inbox, only newer images are left.
-      const direction = !this.selection.state.pool && this.selection.isNewestFirst ? -1 : 1;
-      if (!await this.#move(direction) && place === this.shown.place) location.replace(this.selection.galleryAt(0));
+      void shown.hold?.release();
+      shown.hold = undefined;
+      shown.isSettled = true;
+      if (isVerdict && this.selection.isReviewable) this.#isReviewing = true;
+      await this.#goOn();
     });
   }
 
@@ -262,6 +364,17 @@ class View {
   }
 }
 
+/** @param {string} deed */
+const sayMeanwhile = (deed) => say(`Meanwhile, ${deed}.`);
+
+/**
+ * @param {Image} before
+ * @param {Image | undefined} now
+ */
+function isDecided(before, now) {
+  return !now || (stageOf(now) !== stageOf(before) && ["received", "failed"].includes(stageOf(now)));
+}
+
 /**
  * @param {Image} image
  * @returns {(string | number | null | undefined)[][]}
@@ -270,6 +383,7 @@ function factsOf(image) {
   const { work, modified } = image;
   return [
     ["State", stageOf(image)],
+    handlerOf(image) ?? [],
     ["Reason", work?.reason],
     ["Attempts", work?.attempts],
     ["Path", image.path],

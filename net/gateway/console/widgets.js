@@ -64,8 +64,21 @@ export function table(words, numbers, rows) {
  * @returns {HTMLButtonElement}
  */
 export function button(text, key, click, kind = "plain") {
-  const hint = /^[a-z]$/.test(key) ? el("kbd", { "aria-hidden": "true" }, key) : undefined;
+  const hint = /^[a-z1-9]$/.test(key) ? el("kbd", { "aria-hidden": "true" }, key) : undefined;
   return el("button", { type: "button", class: kind, "aria-keyshortcuts": key, click }, text, hint);
+}
+
+/**
+ * Enter and Escape leave a field, so that the keys for the next image do not become text. Enter also presses a button.
+ * @param {HTMLInputElement} field
+ * @param {HTMLElement} [action]
+ */
+export function enters(field, action) {
+  field.addEventListener("keydown", ({ key, isComposing }) => {
+    if (isComposing || (key !== "Enter" && key !== "Escape")) return;
+    field.blur();
+    if (key === "Enter") action?.click();
+  });
 }
 
 /**
@@ -74,8 +87,9 @@ export function button(text, key, click, kind = "plain") {
  * @param {KeyboardEvent} event
  */
 export function press(root, event) {
-  const isTyped = event.target instanceof Element && event.target.closest("input:not(.pick)");
-  if (isTyped || document.querySelector("dialog") || event.ctrlKey || event.metaKey || event.altKey) return;
+  const isTyped = event.target instanceof Element && event.target.closest("input:not(.pick), textarea");
+  const isCovered = (document.querySelector("dialog") ?? root) !== root;
+  if (isTyped || isCovered || event.ctrlKey || event.metaKey || event.altKey) return;
   const key = event.key === "=" ? "+" : event.key;
   const control = [...root.querySelectorAll("[aria-keyshortcuts]")].find((each) => each.getAttribute("aria-keyshortcuts") === key);
   if (!(control instanceof HTMLElement) || control.closest("[hidden]") || (event.repeat && control.closest(".review, .undo, [aria-pressed]"))) return;

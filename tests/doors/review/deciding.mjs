@@ -107,9 +107,11 @@ export async function rivals() {
   const pages = await Promise.all(keys.map(({ file }, at) => signedIn(file, site(at + 1))));
   const sent = [];
   const open = async (page, at) => {
+    const { origin } = new URL(page.url());
+    // Otherwise it would go on to the next image, and hold that.
+    await page.goto(`${origin}/livez`);
     await page.unroute(/(search|history)\?/);
-    await page.goto(`${page.url().split("#")[0]}#/inboxes/shared/${at + 1}?again`);
-    await page.reload();
+    await page.goto(`${origin}/#/inboxes/shared/${at + 1}`);
     await viewing(page, names(files)[at]);
     // The page does not learn in time what the other one does.
     await page.route(/(search|history)\?/, () => {});
@@ -124,7 +126,7 @@ export async function rivals() {
     };
     const outcomes = isAtOnce ? await Promise.all([decide(0), decide(1)]) : [await decide(0), await decide(1)];
     assert.equal(outcomes.filter((text) => text.startsWith(name)).length, 1, `${letters}: ${outcomes}`);
-    assert.equal(outcomes.filter((text) => text.includes("somebody else")).length, 1, `${letters}: ${outcomes}`);
+    assert.equal(outcomes.filter((text) => text.startsWith("Nothing was changed")).length, 1, `${letters}: ${outcomes}`);
     if (outcomes.some((text) => text.includes("sent on"))) sent.push(name);
     const left = (await listed("shared", keys[0].token)).find((image) => image.name === name);
     assert.equal(left?.work.stage, outcomes.some((text) => text.includes("rejected")) ? "failed" : undefined);
@@ -137,7 +139,7 @@ export async function rivals() {
   await deleter.click("dialog .danger");
   const request = await held;
   await rejecter.keyboard.press("r");
-  await told(rejecter, "somebody else");
+  await told(rejecter, "ben is working on");
   await request.continue();
   await told(deleter, "is deleted");
   assert.deepEqual((await listed("passed", keys[0].token)).map((image) => image.name), sent);

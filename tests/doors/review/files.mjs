@@ -31,7 +31,25 @@ export function ramps(width, height) {
   };
 }
 
-function greyPng(width, height, bits, rows) {
+/** Small PNGs that a browser shows otherwise than the gateway, and a JPEG that it shows alike. */
+export function treacherous() {
+  const hex = (text) => Buffer.from(text.replaceAll(" ", ""), "hex");
+  const rows = (left, right) => Buffer.concat(Array(64).fill(Buffer.alloc(65, right).fill(left, 0, 33).fill(0, 0, 1)));
+  const halves = (chunks) => greyPng(64, 64, 8, rows(40, 120), chunks);
+  return {
+    // Its only frame differs from the image for those who know no animation.
+    "animated.png": halves({
+      before: { acTL: hex("00000001 00000000") },
+      after: { fcTL: hex(`00000000 00000040 00000040 ${"00".repeat(14)}`), fdAT: Buffer.concat([hex("00000001"), deflateSync(rows(250, 250))]) },
+    }),
+    "gamma.png": halves({ before: { gAMA: hex("000186a0") } }),
+    "plain.jpg": photograph("grace_hopper.jpg"),
+    "transparent.png": halves({ before: { tRNS: hex("0028") } }),
+    "turned.png": halves({ before: { eXIf: hex("4d4d002a 00000008 0001 0112 0003 00000001 00060000 00000000") } }),
+  };
+}
+
+function greyPng(width, height, bits, rows, { before = {}, after = {} } = {}) {
   const word = (number) => Buffer.from(number.toString(16).padStart(8, "0"), "hex");
   const chunk = (kind, data) => {
     const body = Buffer.concat([Buffer.from(kind), data]);
@@ -40,7 +58,8 @@ function greyPng(width, height, bits, rows) {
   };
   const head = Buffer.concat([word(width), word(height), Buffer.from([bits, 0, 0, 0, 0])]);
   const pixels = deflateSync(rows);
-  return Buffer.concat([Buffer.from("89504e470d0a1a0a", "hex"), chunk("IHDR", head), chunk("IDAT", pixels), chunk("IEND", Buffer.alloc(0))]);
+  const chunks = Object.entries({ IHDR: head, ...before, IDAT: pixels, ...after, IEND: Buffer.alloc(0) });
+  return Buffer.concat([Buffer.from("89504e470d0a1a0a", "hex"), ...chunks.map(([kind, data]) => chunk(kind, data))]);
 }
 
 /** A grey TIFF of 60 by 30 pixels that is to be turned by a quarter. */

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { photograph, photographs, png, ramps, turnedTiff } from "./files.mjs";
+import { photograph, photographs, png, ramps, treacherous, turnedTiff } from "./files.mjs";
 import { helio, inView, inspect, key, processes, send, signedIn, site, until, viewing, visit, written } from "./site.mjs";
 
 const CROWD = 100_000;
@@ -103,6 +103,31 @@ export async function deep() {
   await page.context().close();
 }
 
+/** Zooming changes nothing but the sharpness, also where a browser would show the file in its own way. */
+export async function zoom() {
+  await helio("register", "lens");
+  const files = treacherous();
+  await send(files, "--to=lens");
+  const page = await signedIn((await key("ivo", "--receive=lens")).file, `${site()}/#/inboxes/lens/1?order=oldest`);
+  const colours = async () => page.evaluate(async (bytes) => {
+    const canvas = new OffscreenCanvas(6, 6).getContext("2d");
+    canvas.drawImage(await createImageBitmap(new Blob([new Uint8Array(bytes)]), { resizeWidth: 6, resizeHeight: 6, resizeQuality: "high" }), 0, 0);
+    return [...canvas.getImageData(0, 0, 6, 6).data];
+  }, [...await page.locator(".stage").screenshot()]);
+  for (const name of Object.keys(files)) {
+    await viewing(page, name);
+    const preview = await page.$(".sheet img");
+    const before = await colours();
+    await page.keyboard.press("+");
+    await page.waitForFunction((picture) => !picture.isConnected, preview);
+    await page.keyboard.press("-");
+    const after = await colours();
+    assert(before.every((value, at) => Math.abs(value - after[at]) <= 6), `${name}: ${before} and then ${after}`);
+    await page.keyboard.press("ArrowRight");
+  }
+  await page.context().close();
+}
+
 export async function hostile() {
   await helio("register", "junk", "--pool");
   const [jpeg, markup] = [photograph("retina.jpg"), `<img src=x onerror=alert(1)>"'&amp;`];
@@ -145,6 +170,8 @@ export async function hostile() {
   await page.fill("input[name=reason]", markup);
   await page.keyboard.press("Enter");
   await page.locator("#news").getByText(`${markup}.jpg is rejected`).waitFor();
+  await viewing(page, "1 billion.png");
+  await page.keyboard.press("Escape");
   await page.locator(".pictures").getByText(`${markup}.jpg`, { exact: true }).click();
   for (const text of [`<b>${markup}/`, `note=${markup}`, `fritz: ${markup}`]) await page.locator(".details").getByText(text).waitFor();
   assert.equal(await page.locator("img[src=x]").count(), 0);

@@ -6,6 +6,7 @@
 
 import assert from "node:assert/strict";
 import * as deciding from "./deciding.mjs";
+import * as labelling from "./labelling.mjs";
 import * as looking from "./looking.mjs";
 import * as operating from "./operating.mjs";
 import * as recalling from "./recalling.mjs";
@@ -14,7 +15,7 @@ import { faults, finish, helio, start, until } from "./site.mjs";
 import { tutorial } from "./tutorial.mjs";
 
 const { keys, trouble, demo } = operating;
-const PARTS = { keys, ...deciding, ...recalling, routes, tutorial: () => following, ...looking, trouble, demo };
+const PARTS = { keys, ...deciding, ...labelling, ...recalling, routes, tutorial: () => following, ...looking, trouble, demo };
 const wanted = process.argv.slice(6);
 assert(wanted.every((name) => name in PARTS), `the parts are ${Object.keys(PARTS).join(", ")}`);
 

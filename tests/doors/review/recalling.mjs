@@ -110,7 +110,7 @@ export async function undo() {
   await page.keyboard.press("z");
   await told(page, "does not answer");
   await press("z", names[0], "3 of 3");
-  const back = (await waiting(page, "check")).slice(2).map(({ name, origin, labels }) => [name, origin, labels]);
+  const back = (await request(page, "inboxes/check/history?state=leased&order=newest")).images.slice(0, 1).map(({ name, origin, labels }) => [name, origin, labels]);
   assert.deepEqual(back, [[names[0], "camera", { serial: "7" }]]);
   await press("d", names[1], "1 of 2");
   await press("d", names[2], "1 of 1");

@@ -33,8 +33,10 @@ const FILES: &[(&str, &str, &[u8])] = files! {
     SCRIPT => ["main.js", "parts.js", "widgets.js", "keys.js", "sign-in.js"];
     SCRIPT => ["cluster.js", "pulse.js", "charts.js", "inboxes.js", "attention.js", "routes.js"];
     SCRIPT => ["gallery.js", "filter.js", "selection.js", "roll.js", "tiles.js", "pictures.js", "picks.js"];
+    SCRIPT => ["matches.js", "originals.js"];
     SCRIPT => ["viewer.js", "pane.js", "stage.js", "position.js", "counterpart.js"];
     SCRIPT => ["review.js", "decisions.js", "undo.js", "replay.js"];
+    SCRIPT => ["hold.js", "sending-on.js", "review-settings.js", "bulk.js"];
     SCRIPT => ["send.js", "pieces.js", "details.js", "files.js", "seals.js", "receivers.js"];
     // Made by net/seal/browser/build.
     SCRIPT => ["seal.js"];
