@@ -279,7 +279,7 @@ export function stageOf({ work, state }) {
  * @returns {[string, string] | undefined}
  */
 export function handlerOf(image) {
-  const name = image.worker || image.work?.worker;
+  const name = image.worker;
   const failure = image.work?.reason.startsWith("rejected") ? "Rejected by" : "Last tried by";
   const role = { "received": "Finished by", "in work": "Held by", "failed": failure, "": "" }[stageOf(image)];
   return name && role ? [role, name] : undefined;

@@ -46,7 +46,7 @@ pub fn list(client: &mut Client, is_json: bool) -> Result<(), Failure> {
 
 /// By a key's name and `KeyId::short`. Empty for a cluster of an older version, which has no trail.
 fn first_events(client: &mut Client) -> BTreeMap<(String, String), Made> {
-    let action = Action::Key.to_string();
+    let action = Action::Key.word();
     let mut first = BTreeMap::new();
     for event in client.audit().unwrap_or_default().events {
         if event.action == action
