@@ -157,12 +157,14 @@ impl Action {
 }
 
 impl LeaderRequest {
-    /// Whether its records name their author. Those of images that merely pass do not.
+    /// Whether its records may have to name their author. Those of images that merely pass do not.
     pub fn needs_author(&self) -> bool {
         match self {
-            LeaderRequest::ChangeInbox(change, _) => {
-                !change.body.is_work() || matches!(change.body, InboxAction::Lease { place, .. } if place.0 > 0)
-            }
+            LeaderRequest::ChangeInbox(change, _) => match &change.body {
+                InboxAction::Lease { place, .. } => place.0 > 0,
+                InboxAction::Done { places } => places.len() == 1,
+                other => !other.is_work(),
+            },
             // Otherwise it is an acknowledgement, or a question.
             LeaderRequest::Drop(drop, _) => drop.unregister || crate::links::is_outbox(&drop.name),
             LeaderRequest::ChangeCluster(change) => !matches!(change, ClusterChange::Require(_)),

@@ -28,8 +28,10 @@ impl HistoryChange {
             HistoryAction::Erase { .. } => of_cluster().or_else(|_| of_inbox()),
             HistoryAction::Trim { .. } => of_cluster(),
             HistoryAction::EraseAll { ref originals, ref order, .. } => {
-                length("originals", originals.len(), 0, ORIGINALS_MAX)?;
-                length("order", order.len(), 0, DETAIL_BYTES_MAX).and(of_cluster())
+                let is_of_cluster = self.name.is_empty();
+                length("originals", originals.len(), 0, if is_of_cluster { ORIGINALS_MAX } else { 1 })?;
+                length("order", order.len(), 0, DETAIL_BYTES_MAX)?;
+                if is_of_cluster { of_cluster() } else { of_inbox() }
             }
         }
     }

@@ -108,7 +108,11 @@ impl PoolChecks {
     /// `state` has just applied the record.
     pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
         self.slips.after(record, outcome, state);
-        let by = record.by.as_ref();
+        // Without keys, a reviewer has the name that it gives.
+        let reviewer = record.by.as_ref().map(|by| match &record.body {
+            RecordBody::ChangeInbox(_, Some(worker)) if by.key.is_empty() && !worker.name.is_empty() => &worker.name,
+            _ => &by.name,
+        });
         let record = &record.body;
         self.limits.after(record, outcome, state);
         if let Outcome::Inbox(Ok(changed), _) = outcome
@@ -149,8 +153,15 @@ impl PoolChecks {
             match now.get(place) {
                 None => {
                     assert!(self.may_go(*place, record, outcome, state), "{place:?} is gone by {record:?}: {image:?}");
-                    let finisher = image.reviewer.as_ref().filter(|_| state.history().is_retained(place.0, place.1));
-                    assert_eq!(state.history().finisher_of(*place), finisher, "who has finished {image:?}");
+                    let is_named = image.reviewer.is_some() && state.history().is_retained(place.0, place.1);
+                    let finisher = state.history().finisher_of(*place);
+                    let has_decider = match record {
+                        RecordBody::ChangeInbox(change, _) => {
+                            reviewer.is_some() && matches!(change.body, InboxAction::Done { .. })
+                        }
+                        _ => true,
+                    };
+                    assert_eq!(finisher.is_some(), is_named && has_decider, "{finisher:?} has finished {image:?}");
                 }
                 Some(work) if *work != image.work => {
                     self.check_change(image, work.as_ref(), record, state.log_time_ms())
@@ -179,7 +190,7 @@ impl PoolChecks {
         self.note_lease(record, outcome, &taken, state.log_time_ms());
         self.note_batch(record, &taken, state);
         for place in &taken {
-            self.images.entry(*place).and_modify(|image| image.reviewer = by.map(|by| by.name.clone()));
+            self.images.entry(*place).and_modify(|image| image.reviewer = reviewer.cloned());
         }
     }
 

@@ -238,7 +238,10 @@ fn revoke(nodes: &Nodes, keys: &[String], files: &[PathBuf]) -> Result<(), Failu
         };
         let found: Vec<&Grant> = known.iter().filter(is_meant).map(|key| &key.grant).collect();
         if found.is_empty() {
-            return Err(Failure::new(Cause::Refused, format!("there is no key {wanted:?}: see `helio keys list`")));
+            let text = format!(
+                "there is no key {wanted:?}, or it is revoked already. No key was revoked now: see `helio keys list`"
+            );
+            return Err(Failure::new(Cause::Refused, text));
         }
         for grant in found {
             // For a leader of an older version, `Revoke` of a revoked certificate makes it valid again.

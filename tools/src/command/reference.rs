@@ -14,7 +14,7 @@ pub struct ReferenceArguments {
     #[arg(required = true, value_name = "IMAGE", value_parser = NonEmptyStringValueParser::new())]
     image: Option<String>,
     /// The image's place in the inbox of that receiver.
-    #[arg(value_name = "PLACE", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(id = "position", value_name = "PLACE", value_parser = clap::value_parser!(u64).range(1..))]
     place: Option<u64>,
 }
 

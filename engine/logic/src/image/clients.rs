@@ -13,7 +13,7 @@ use proto::grants::Grant;
 use proto::ids::{ClusterId, CoreId, RequestId, RingEpoch, SessionId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
 use proto::peer::{LeaderAnswer, LeaderRequest};
-use proto::terms::{SIGN_IN_NAME, Secret, SignIn, SignInStep, Terms};
+use proto::terms::{Secret, SignIn, SignInStep, Terms};
 use proto::versions::Report;
 
 use crate::image::ingest::NO_LEADER;
@@ -56,9 +56,9 @@ impl Guest {
         self.terms.parent.map_or(Payer::of(self.caller, conn), Payer::Key)
     }
 
-    fn author(&self) -> Author {
+    fn author(&self, grants: &Grants) -> Author {
         let Some(key) = self.terms.parent.or(key_of(self.caller)) else { return Author::new(ANONYMOUS_NAME, "") };
-        let name = self.grant.as_ref().map(|grant| &*grant.name).filter(|name| *name != SIGN_IN_NAME);
+        let name = grants.get(&key).map(|grant| &*grant.name);
         Author::new(name.unwrap_or(ADMIN_NAME), &key.short())
     }
 }
@@ -299,7 +299,7 @@ impl Clients {
         if !cx.requests.has_room() {
             return cx.fail(conn, request, Refusal::Busy, "too many requests wait for the leader; try again");
         }
-        let by = self.conns.get(&conn).filter(|_| body.needs_author()).map(Guest::author);
+        let by = self.conns.get(&conn).filter(|_| body.needs_author()).map(|guest| guest.author(&cx.view.grants));
         let request = cx.requests.defer(cx.now, Purpose::Client { conn, request }, body);
         by.into_iter().for_each(|by| cx.requests.sign(request, by));
         cx.requests.send_deferred(cx.me, cx.now, request, cx.out);

@@ -18,8 +18,7 @@ pub struct Report<'a> {
 impl Report<'_> {
     pub fn print(&self, is_json: bool) {
         let erasure = self.erasure;
-        let is_erased = |at: &&Whereabouts| !erasure.kept().contains(at);
-        let erased: Vec<&Whereabouts> = erasure.places().map(|(_, at)| at).filter(is_erased).collect();
+        let erased: Vec<&Whereabouts> = erasure.places().map(|(_, at)| at).collect();
         for at in erasure.kept() {
             note!(
                 "{}, place {}: not erased: it waits behind other images in an ordered inbox: receive or drop those first, \
@@ -34,7 +33,7 @@ impl Report<'_> {
                 "dry_run": self.is_dry,
                 "images": erasure.pictures(),
                 "erased": Vec::from_iter(erased.into_iter().map(history::json_of_fate)),
-                "kept": Vec::from_iter(erasure.kept().iter().map(history::json_of_fate)),
+                "kept": Vec::from_iter(erasure.kept().map(history::json_of_fate)),
                 "results": Vec::from_iter(erasure.remaining().map(|image| image.image.to_string())),
                 "linked": erasure.linked(),
                 "sealed": self.sealed,

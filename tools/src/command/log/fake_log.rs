@@ -98,7 +98,7 @@ impl FakeLog {
 
 /// A record at this time.
 pub fn record(time_ms: u64, body: RecordBody) -> Record {
-    Record { time_ms, behind_s: 0, body }
+    Record::at(time_ms, time_ms, body)
 }
 
 /// A record that makes an image ready.

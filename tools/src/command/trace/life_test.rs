@@ -49,7 +49,7 @@ fn check(entries: &[(u64, RecordBody)], expected: &str) {
     let mut life = Life::new(IMAGE);
     for (index, body) in entries {
         let at = At { index: *index, term: 1, is_committed: true, time_ms: 0, nodes: vec![NodeId(1)] };
-        life.on_entry(at, Some(&Ok(Record { time_ms: 1000, behind_s: 0, body: body.clone() })));
+        life.on_entry(at, Some(&Ok(Record::at(1000, 1000, body.clone()))));
     }
     assert_eq!(text_of(&life), expected.trim());
 }
@@ -163,7 +163,7 @@ entries 7 to 8 are in none of the logs: places in inboxes are not known from the
 fn state_behind(entries: &[(u64, RecordBody)]) -> State {
     let mut state = State::default();
     for (index, body) in entries {
-        state.apply(LogIndex(*index), &Record { time_ms: 1000, behind_s: 0, body: body.clone() });
+        state.apply(LogIndex(*index), &Record::at(1000, 1000, body.clone()));
     }
     state
 }
@@ -211,7 +211,7 @@ entry 8 is in none of the logs: places in inboxes are not known from there on
                 9 => acked(&[(2, 2)]),
                 _ => gone[index as usize - 1].1.clone(),
             };
-            life.on_entry(at(index), Some(&Ok(Record { time_ms: 1000, behind_s: 0, body })));
+            life.on_entry(at(index), Some(&Ok(Record::at(1000, 1000, body))));
         };
         log.iter().filter(|index| **index <= 7).for_each(|index| entry(&mut life, *index));
         assert!(life.asks_for(7));

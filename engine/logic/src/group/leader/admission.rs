@@ -101,7 +101,8 @@ impl Desk for LeaderDesk<'_> {
 
     fn admit(&mut self, mut request: Request) {
         let asker = (request.origin, request.request);
-        let by = request.by.take().filter(|_| self.state.enabled() >= Version::AUDIT);
+        let by =
+            request.by.take().filter(|_| self.state.enabled() >= Version::AUDIT && !self.merely_passes(&request.body));
         let first = self.admission.due.len();
         self.take_up(request);
         for (waiter, body) in self.admission.due[first..].iter_mut().filter(|_| by.is_some()) {
@@ -113,6 +114,15 @@ impl Desk for LeaderDesk<'_> {
 }
 
 impl LeaderDesk<'_> {
+    /// Only the leader knows whether a worker or a reviewer is done.
+    fn merely_passes(&self, request: &LeaderRequest) -> bool {
+        let LeaderRequest::ChangeInbox(InboxChange { inbox, body: InboxAction::Done { places }, .. }, _) = request
+        else {
+            return false;
+        };
+        !places.iter().any(|place| self.state.leases().is_reviewed((*inbox, *place)))
+    }
+
     /// Answers a request, or makes its records.
     fn take_up(&mut self, request: Request) {
         let asker = (request.origin, request.request);

@@ -211,6 +211,10 @@ impl AsyncClient {
 
     /// Changes the cluster's settings, or gives up a node that is down.
     pub async fn change_cluster(&mut self, change: ClusterChange) -> Result<(), ClientError> {
+        // The audit trail begins a moment after a cluster is formed, and a script makes its keys at once.
+        if self.enabled == Version::FIRST && matches!(&change, ClusterChange::Grant(grant) if !grant.is_revoked()) {
+            self.ask_enabled().await?;
+        }
         let Answer::Probed(_) = self.ask("changing the cluster", Question::ChangeCluster(change)).await? else {
             unmatched()
         };

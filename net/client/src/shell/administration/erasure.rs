@@ -2,7 +2,7 @@
 //!
 //! It keeps no progress. An image goes after all that was made of it, so after a kill the same search finds what is left.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use client_macros::blocking;
 use proto::audit::DETAIL_BYTES_MAX;
@@ -11,8 +11,7 @@ use proto::error::Refusal;
 use proto::finding::{Fate, FoundImage, Query, Whereabouts};
 use proto::grants::Grant;
 use proto::history::{HistoryAction, HistoryChange, ORIGINALS_MAX, Original};
-use proto::ids::LogIndex;
-use proto::inboxes::InboxStatus;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::links::is_remote;
 use proto::versions::Version;
 use time::OffsetDateTime;
@@ -42,7 +41,7 @@ pub struct Erasure {
     named: BTreeSet<LogIndex>, // originals
     members: Members,
     left: Vec<FoundImage>, // the last one goes next
-    kept: Vec<Whereabouts>,
+    kept: BTreeMap<(InboxId, InboxSeq), Whereabouts>,
 }
 
 impl Erasure {
@@ -59,7 +58,7 @@ impl Erasure {
     /// The places that these lose.
     pub fn places(&self) -> impl Iterator<Item = (&FoundImage, &Whereabouts)> {
         let all = self.images().flat_map(|image| image.receivers.iter().map(move |at| (image, at)));
-        all.filter(|(_, at)| has_it(at, self.grant.as_ref()))
+        all.filter(|(_, at)| self.loses(at))
     }
 
     /// How many different pictures they are: those that share their bytes count once.
@@ -69,7 +68,8 @@ impl Erasure {
 
     /// The results and outputs that stay, as far as the key may see them.
     pub fn remaining(&self) -> impl Iterator<Item = &FoundImage> {
-        self.members.values().filter(|image| !image.is_erased && !self.takes(image))
+        let is_derived = |image: &&FoundImage| !image.is_erased && !self.named.contains(&image.original_record);
+        self.members.values().filter(is_derived).filter(|image| !self.takes(image))
     }
 
     /// The receivers in other clusters to which a member of the families was sent. What has crossed stays there.
@@ -78,9 +78,10 @@ impl Erasure {
         names.filter(|name| is_remote(name)).collect()
     }
 
-    /// The places in ordered inboxes that only an administrator can erase, since other images wait before them.
-    pub fn kept(&self) -> &[Whereabouts] {
-        &self.kept
+    /// The places in ordered inboxes that only an administrator can erase, since other images wait before them. They
+    /// show while it goes on.
+    pub fn kept(&self) -> impl ExactSizeIterator<Item = &Whereabouts> {
+        self.kept.values()
     }
 
     /// How much is still to do. It is finished at 0.
@@ -91,7 +92,15 @@ impl Erasure {
     fn takes(&self, image: &FoundImage) -> bool {
         !image.is_erased
             && (self.reach == Reach::Derived || self.named.contains(&image.original_record))
-            && (self.is_everywhere() || image.receivers.iter().any(|at| has_it(at, self.grant.as_ref())))
+            && (self.is_everywhere() || image.receivers.iter().any(|at| self.loses(at)))
+    }
+
+    fn loses(&self, at: &Whereabouts) -> bool {
+        has_it(at, self.grant.as_ref()) && !self.kept.contains_key(&(at.inbox, at.place))
+    }
+
+    fn action(&self, originals: Vec<Original>) -> HistoryAction {
+        HistoryAction::EraseAll { originals, takes_derived: self.reach == Reach::Derived, order: self.order.clone() }
     }
 }
 
@@ -147,19 +156,21 @@ impl AsyncClient {
         let Some(first) = erasure.left.get(from) else { return Ok(()) };
         if has_families {
             let original = |image: &FoundImage| Original { record: image.original_record, image: image.original };
-            self.change_history(HistoryChange::of_cluster(HistoryAction::EraseAll {
-                originals: erasure.left[from..].iter().map(original).collect(),
-                takes_derived: erasure.reach == Reach::Derived,
-                order: erasure.order.clone(),
-            }))
-            .await?;
+            let action = erasure.action(erasure.left[from..].iter().map(original).collect());
+            self.change_history(HistoryChange::of_cluster(action)).await?;
         } else if erasure.is_everywhere() {
             self.erase(first).await?;
         } else {
             for at in first.receivers.iter().filter(|at| has_it(at, erasure.grant.as_ref())) {
-                let inbox = InboxStatus { name: at.name.clone(), inbox: at.inbox, ..InboxStatus::default() };
-                match self.erase_in(&inbox, first).await {
-                    Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }) => erasure.kept.push(at.clone()),
+                let (record, image) = (first.record, first.original);
+                let body = match self.enabled >= Version::FAMILIES {
+                    true => erasure.action(vec![Original { record, image }]),
+                    false => HistoryAction::Erase { record, original: image },
+                };
+                match self.change_history(HistoryChange { name: at.name.clone(), inbox: at.inbox, body }).await {
+                    Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }) => {
+                        erasure.kept.insert((at.inbox, at.place), at.clone());
+                    }
                     erased => _ = erased?,
                 }
             }
@@ -180,7 +191,7 @@ impl AsyncClient {
         self.gather(named.clone(), &mut members, forget_description).await?;
         let mut order = if reach == Reach::Derived { format!("--derived {order}") } else { order.to_owned() };
         order.truncate(order.floor_char_boundary(DETAIL_BYTES_MAX));
-        let mut erasure = Erasure { order, reach, grant, named, members, left: Vec::new(), kept: Vec::new() };
+        let mut erasure = Erasure { order, reach, grant, named, members, left: Vec::new(), kept: BTreeMap::new() };
         let mut left: Vec<FoundImage> = erasure.images().cloned().collect();
         if erasure.is_everywhere() {
             left.retain(|image| image.record == image.original_record);

@@ -23,7 +23,7 @@ pub(super) type Members = BTreeMap<LogIndex, FoundImage>;
 #[blocking(Client)]
 impl AsyncClient {
     /// As `find` with `Query::everywhere`, but only in the inboxes that the key may read. `Query::fates` counts here.
-    /// Each image lists just the inboxes in which it fits.
+    /// Each image lists just the inboxes in which it fits. The places of erased images are left out.
     pub async fn find_in_all(&mut self, query: &Query) -> Result<Findings, ClientError> {
         let grant = self.own_grant().await?;
         let mut asked = query.clone();
@@ -33,7 +33,7 @@ impl AsyncClient {
             image
                 .receivers
                 .retain(|at| has_it(at, grant.as_ref()) && (query.fates == 0 || query.fates & at.fate.bit() != 0));
-            !image.receivers.is_empty()
+            !image.receivers.is_empty() && !image.is_erased
         });
         Ok(page)
     }

@@ -14,7 +14,7 @@ use crate::error::ClientError;
 use crate::shell::receiving::directory::{Directory, may_be_of_name};
 use crate::shell::receiving::layout::Layout;
 use crate::shell::receiving::naming::{self, Naming};
-use crate::shell::receiving::sidecar_file::SidecarFile;
+use crate::shell::receiving::sidecar_file::{SidecarFile, name_for};
 use crate::shell::receiving::store::{PARTIAL, fingerprint_of};
 
 /// A directory for found images. It replaces no file, and follows no link.
@@ -64,10 +64,13 @@ impl Export {
         let directory = &self.directory;
         for name in self.names(head)? {
             let has_it = |mut file: File| fingerprint_of(&mut file).is_ok_and(|found| found == content);
-            if sidecar.is_none_or(|sidecar| sidecar.is_beside(directory, &name))
-                && directory.open_file(&name, OFlags::RDONLY).ok().flatten().is_some_and(has_it)
-            {
-                return Ok(name);
+            if directory.open_file(&name, OFlags::RDONLY).ok().flatten().is_some_and(has_it) {
+                // An earlier export may have had no sidecars.
+                let add =
+                    |sidecar: &SidecarFile| directory.rename_new(&sidecar.partial, &name_for(&name)).unwrap_or(false);
+                if sidecar.is_none_or(|sidecar| sidecar.is_beside(directory, &name) || add(sidecar)) {
+                    return Ok(name);
+                }
             }
             let renamed = match sidecar {
                 _ if directory.has(&name).unwrap_or(true) => continue,

@@ -55,8 +55,8 @@ struct ErasureStep {
     /// The ids of the pictures that are erased; those that share their bytes have one. A dry run may name one again.
     images: BTreeSet<String>,
     /// The ids of their results and outputs that stay, unless a later step takes them.
-    remaining: Vec<String>,
-    /// The places that only an administrator can erase, since other images wait before them.
+    remaining: BTreeSet<String>,
+    /// The places that only an administrator can erase, since other images wait before them. A dry run has none.
     kept: Vec<KeptPlace>,
     /// The receivers in other clusters to which some were sent. What has crossed stays there.
     linked: Vec<String>,
@@ -123,8 +123,8 @@ impl ErasureStep {
         ErasureStep {
             everywhere: erasure.is_everywhere(),
             images: erasure.images().map(|image| image.original.to_string()).collect(),
-            remaining: erasure.remaining().map(|image| image.image.to_string()).collect(),
-            kept: erasure.kept().iter().map(|at| KeptPlace { name: at.name.clone(), place: at.place.0 }).collect(),
+            remaining: erasure.remaining().map(|image| image.original.to_string()).collect(),
+            kept: erasure.kept().map(|at| KeptPlace { name: at.name.clone(), place: at.place.0 }).collect(),
             linked: erasure.linked().into_iter().map(str::to_owned).collect(),
             sealed: Vec::new(),
             next_past: None,

@@ -70,6 +70,11 @@ impl Leases {
         self.outs.contains_key(&place)
     }
 
+    /// Whether a lease has it that named its place.
+    pub fn is_reviewed(&self, place: Place) -> bool {
+        self.get(place).is_some_and(|out| !out.reviewer.is_empty())
+    }
+
     /// What workers have done with it.
     pub fn work_at(&self, place: Place) -> Option<Work> {
         self.get(place).map(|out| out.work.clone())

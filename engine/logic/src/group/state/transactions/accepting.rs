@@ -104,7 +104,7 @@ impl State {
         let mut freed = Vec::new();
         if input.is_some_and(|input| !self.images.is_erased(input)) {
             self.take_out(place);
-            self.finish(place, &mut freed);
+            self.finish_by(place, Some(&session.sender), &mut freed);
         }
         Outcome::Result(queues, freed)
     }

@@ -122,6 +122,10 @@ fn reviewer_is_named_and_neither_a_closed_tab_nor_a_rejection_counts_as_a_failur
     site.work("pool", InboxAction::Tidy { may_drop: false });
     assert_eq!(site.show("pool"), "1r 2f 3w 4f");
     assert_eq!(site.state.history_of(site.id("pool")).unwrap().rejected, 1);
+    site.work("pool", InboxAction::Lease { lease: 10, lease_ms: 0, place: InboxSeq(3), done: InboxSeq(0), wait_ms: 0 });
+    site.act_as("boss");
+    site.work("pool", InboxAction::Done { places: vec![InboxSeq(3)] });
+    assert_eq!(site.worker_at(3), "boss");
     site.trim_after(DEFAULT_RETAIN_MS);
     assert_eq!(site.state.history().finishers(), 0);
 }

@@ -35,7 +35,8 @@ pub(super) fn apply(state: &mut State, change: &HistoryChange) -> Outcome {
         return Outcome::Inbox(Err(fault), Vec::new());
     }
     let is_unfinished = removal.steps_left() == 0;
-    let images = if matches!(change.body, HistoryAction::EraseAll { .. }) { removal.originals } else { removal.images };
+    let counts_originals = change.name.is_empty() && matches!(change.body, HistoryAction::EraseAll { .. });
+    let images = if counts_originals { removal.originals } else { removal.images };
     let changed = InboxChanged { inbox: change.inbox, images, is_unfinished, ..InboxChanged::default() };
     Outcome::History(changed, removal.inboxes.into_iter().collect(), removal.freed)
 }
@@ -79,6 +80,14 @@ impl Removal<'_> {
                     return Err((Refusal::BadRequest, text.to_owned()));
                 }
             },
+            HistoryAction::EraseAll { ref originals, .. } if !change.name.is_empty() => {
+                for &Original { record, image: original } in originals {
+                    self.carry_out(&HistoryChange {
+                        body: HistoryAction::Erase { record, original },
+                        ..change.clone()
+                    })?;
+                }
+            }
             HistoryAction::EraseAll { ref originals, takes_derived, .. } => {
                 let owners = self.owners_of(originals, takes_derived)?;
                 // An image goes after all that was made of it. So whoever repeats the order finds what is left.

@@ -10,7 +10,7 @@ use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PLACES_MAX, REA
 use proto::slips::WITHDRAWAL;
 use proto::snapshot::FinisherItem;
 use proto::versions::Version;
-use proto::workers::WorkerFacts;
+use proto::workers::{WORKER_NAME_BYTES_MAX, WorkerFacts};
 
 use super::configuring::text_of_no_pool;
 use crate::group::state::inboxes::Deletion;
@@ -69,7 +69,7 @@ impl State {
                 self.configure(changed.inbox, is_pool, rules);
             }
             InboxAction::Lease { lease, lease_ms, place, done, wait_ms: _ } => {
-                changed.images = self.finish_worked((inbox, done), &mut freed).into();
+                changed.images = self.finish_worked((inbox, done), None, &mut freed).into();
                 let reviewer = by.filter(|_| place.0 > 0).map(|by| name_of_reviewer(by, worker));
                 self.lease(&mut changed, Lease { number: lease, duration_ms: lease_ms, worker, reviewer }, place);
             }
@@ -78,7 +78,7 @@ impl State {
             }
             InboxAction::Done { ref places } => {
                 changed.images =
-                    places.iter().filter(|&&place| self.finish_worked((inbox, place), &mut freed)).count() as u64;
+                    places.iter().filter(|&&place| self.finish_worked((inbox, place), by, &mut freed)).count() as u64;
             }
             InboxAction::GiveBack { lease, how, ref reason } => {
                 changed.images = self.give_back((inbox, lease), how, reason, worker);
@@ -99,10 +99,18 @@ impl State {
 
     /// Removes an image unless it is fresh. Returns whether it did.
     pub(crate) fn finish(&mut self, place: Place, freed: &mut Vec<Freed>) -> bool {
-        let Some(name) = self.leases.get(place).map(|out| out.reviewer.clone()) else { return false };
-        self.leases.remove(place);
+        self.finish_by(place, None, freed)
+    }
+
+    /// The same. If a reviewer had the image, history keeps who has decided, which may be somebody else.
+    pub(super) fn finish_by(&mut self, place: Place, decider: Option<&str>, freed: &mut Vec<Freed>) -> bool {
+        let decider = decider.filter(|_| self.leases.is_reviewed(place));
+        if self.leases.remove(place).is_none() {
+            return false;
+        }
         self.receive(place, freed);
-        if !name.is_empty() && self.history.is_retained(place.0, place.1) {
+        if let Some(name) = decider.filter(|_| self.history.is_retained(place.0, place.1)) {
+            let name = name[..name.floor_char_boundary(WORKER_NAME_BYTES_MAX)].to_owned();
             self.history.note_finisher(FinisherItem { inbox: place.0, place: place.1, name });
         }
         true
@@ -129,12 +137,14 @@ impl State {
 
     /// Removes an image unless no worker has seen it: before `Version::PAGES`, naming a later image took it out of the
     /// queue, too.
-    fn finish_worked(&mut self, place: Place, freed: &mut Vec<Freed>) -> bool {
+    fn finish_worked(&mut self, place: Place, by: Option<&Author>, freed: &mut Vec<Freed>) -> bool {
         if Mutant::DoneTakesFresh.is_planted() && !self.leases.is_out(place) && place.1.0 > 0 {
             return mutants::finish_next_fresh(self, place.0, freed);
         }
         let is_unseen = self.leases.get(place).is_some_and(|out| out.work.is_untried());
-        !(is_unseen && self.enabled() >= Version::EVIDENCE) && self.finish(place, freed)
+        let reviewer = || self.leases.get(place).map(|out| out.reviewer.clone()).unwrap_or_default();
+        let name = by.map(|by| if by.key.is_empty() { reviewer() } else { by.name.clone() });
+        !(is_unseen && self.enabled() >= Version::EVIDENCE) && self.finish_by(place, name.as_deref(), freed)
     }
 
     /// Answers with the image of this lease. A new lease gets the `named` one, or else the next.

@@ -634,7 +634,9 @@ fn target_has_missed_what_the_rules_send_it_and_it_has_not_got() {
     }
     site.set_route("line", &[("", "a"), ("cam", "b")], "");
     site.send_as("cam", "line");
-    assert!(site.forward("ops", "a", 3, "b") && site.forward("scanner", "a", 2, "a") && site.forward("ops", "a", 5, "a"));
+    assert!(
+        site.forward("ops", "a", 3, "b") && site.forward("scanner", "a", 2, "a") && site.forward("ops", "a", 5, "a")
+    );
     site.set_route("line", &[("", "a"), ("cam", "b"), ("scanner", "b")], "");
     site.send_as("cam", "a");
     let missed = site.find(Query::of("a").missed_by(&site.status("line"), "b"));

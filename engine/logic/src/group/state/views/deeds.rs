@@ -133,7 +133,7 @@ impl State {
                 is_news.then(|| Step { images: 1, ..step(Action::Erase, "", "") })
             }
             HistoryAction::Erase { .. } => Some(step(Action::Erase, name, "")),
-            HistoryAction::EraseAll { order, .. } => Some(step(Action::Erase, "", order)),
+            HistoryAction::EraseAll { order, .. } => Some(step(Action::Erase, name, order)),
             HistoryAction::Trim { .. } => None,
         }
     }
