@@ -19,6 +19,7 @@ from ._blocking_handler import BlockingHandler
 from ._calls import Receipt, Source
 from ._dispatch import Entry
 from ._door import Door
+from ._erasure import Eraser, Erasure, KeptPlace
 from ._errors import HeliographError, RejectedError, SupersededError
 from ._history import Delivery, Filter, Retention, Trace
 from ._image import BaseImage
@@ -36,10 +37,12 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Delivery",
+    "Erasure",
     "Filter",
     "Heliograph",
     "HeliographError",
     "Image",
+    "KeptPlace",
     "MissingError",
     "Output",
     "PassOn",
@@ -267,6 +270,12 @@ class Heliograph:
         while images := run(search.next_page()):
             yield from images
 
+    def find_everywhere(self, *, newest_first: bool = False, **wanted: Unpack[Filter]) -> Iterator[Image]:
+        """As `find`, in all inboxes that the key may read. An image comes once for each inbox, which its `receiver` names."""
+        search = _history.SearchEverywhere(self._door, partial(Image, self), wanted, newest_first)
+        while images := run(search.next_page()):
+            yield from images
+
     def replay(
         self,
         source: str | Iterable[Image],
@@ -336,3 +345,23 @@ class Heliograph:
     def erase(self, image: Receipt | Trace | Image) -> int:
         """Removes an image and its forwards from every inbox, as an administrator. Returns from how many places. Its results stay."""
         return run(_history.erase(self._door, image))
+
+    def erase_matching(
+        self,
+        *,
+        receiver: str | None = None,
+        derived: bool = False,
+        dry_run: bool = False,
+        on_progress: Callable[[Erasure], object] | None = None,
+        **wanted: Unpack[Filter],
+    ) -> Erasure:
+        """Erases the images that match the filter, with all that share their bytes, for good. After a failure, repeat the call.
+
+        `receiver` limits the search to one inbox; what it finds still leaves all. `derived` also erases results and outputs, through
+        any number of pools. `dry_run` only counts. A key that is no administrator's erases only in its own inboxes.
+        """
+        eraser = Eraser(self._door, receiver, derived, dry_run, wanted)
+        while progress := run(eraser.step()):
+            if on_progress:
+                on_progress(progress)
+        return eraser.progress

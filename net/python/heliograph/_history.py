@@ -115,6 +115,33 @@ class Search(Generic[AnyImage]):
         return []
 
 
+class SearchEverywhere(Generic[AnyImage]):
+    """The same for `find_everywhere`. The gateway lists an image once, with its inboxes; this makes one hit of each."""
+
+    def __init__(self, door: Door, image_of: ImageOf[AnyImage], wanted: Filter, newest_first: bool) -> None:
+        order = ("order", "newest" if newest_first else "oldest")
+        self._door = door
+        self._image_of = image_of
+        self._path = f"/v1/history?{urlencode([order, *filter_pairs(wanted)])}"
+        self._past: int | None = 0
+
+    async def next_page(self) -> list[AnyImage]:
+        """Empty only at the end."""
+        while self._past is not None:
+            page = await ask(self._door, "GET", f"{self._path}&past={self._past}", "next_past", what="search all inboxes")
+            if not self._past:
+                self._path += f"&seen={page['seen']}&before={page['seen'] + 1}"
+            self._past = page["next_past"]
+            # Without a place, an image cannot be read.
+            if hits := [self._hit_of(facts, at) for facts in page["images"] for at in facts["receivers"] if at["place"]]:
+                return hits
+        return []
+
+    def _hit_of(self, facts: Mapping[str, Any], at: Mapping[str, Any]) -> AnyImage:
+        own = {"place": at["place"], "state": at["state"], "worker": at["worker"], "work": {"attempts": at["attempts"]}}
+        return self._image_of(at, {**facts, **own}, Reads(at))
+
+
 async def retention(door: Door, name: str) -> Retention:
     return _retention_of(await ask(door, "GET", f"{inbox_path(name)}/retention", "retention"))
 
@@ -198,9 +225,15 @@ def filter_pairs(wanted: Mapping[str, Any]) -> list[tuple[str, str]]:
 
 
 async def ask(
-    door: Door, method: str, path: str, expects: str, headers: Mapping[str, str] | None = None, body: Body | None = None
+    door: Door,
+    method: str,
+    path: str,
+    expects: str,
+    headers: Mapping[str, str] | None = None,
+    body: Body | None = None,
+    what: str = "know history",
 ) -> dict[str, Any]:
-    """The answer of the first gateway that knows history."""
+    """The answer of the first gateway that has the route. The others are too old to do `what`."""
 
     async def attempt() -> dict[str, Any] | None:
         try:
@@ -210,7 +243,7 @@ async def ask(
                 return None
             raise
 
-    return await door.json_of_newer(attempt, "know history")
+    return await door.json_of_newer(attempt, what)
 
 
 class _UnlessOutdated(Retries):

@@ -34,6 +34,7 @@ class BaseImage:
     #: For a copy that an earlier release has pickled.
     _proof = ""
     image_id: str | None = None
+    worker: str | None = None
 
     def __init__(self, helio: Client, page: Mapping[str, Any], facts: Mapping[str, Any], reads: Reads | None = None) -> None:
         self._door = helio._door
@@ -56,6 +57,8 @@ class BaseImage:
         self.origin: str | None = facts.get("origin")
         #: Only from `find`: "waiting", "leased", "failed" or "received".
         self.state: str | None = facts.get("state")
+        #: Only from `find`: the worker that has it or had it last, or the reviewer who has, rejected or finished it.
+        self.worker = facts.get("worker") or None
         #: The sender's file name: a hint. Use `safe_name` for files.
         self.name: str = facts["name"]
         #: The sender's relative path, which ends with the name. Use `safe_path` for files.

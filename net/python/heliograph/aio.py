@@ -17,6 +17,7 @@ from ._aio_runtime import OnLoop
 from ._calls import Receipt, Source
 from ._dispatch import Entry
 from ._door import Door
+from ._erasure import Eraser, Erasure
 from ._errors import HeliographError
 from ._history import Filter, Retention, Trace
 from ._image import BaseImage
@@ -257,6 +258,13 @@ class AsyncHeliograph:
             for image in images:
                 yield image
 
+    async def find_everywhere(self, *, newest_first: bool = False, **wanted: Unpack[Filter]) -> AsyncIterator[AsyncImage]:
+        """As `find`, in all inboxes that the key may read. An image comes once for each inbox, which its `receiver` names."""
+        search = _history.SearchEverywhere(self._door, partial(AsyncImage, self), wanted, newest_first)
+        while images := await search.next_page():
+            for image in images:
+                yield image
+
     async def replay(
         self,
         source: str | Iterable[AsyncImage],
@@ -320,6 +328,22 @@ class AsyncHeliograph:
     async def erase(self, image: Receipt | Trace | AsyncImage) -> int:
         """Removes an image and its forwards from every inbox, as an administrator. Returns from how many places. Its results stay."""
         return await _history.erase(self._door, image)
+
+    async def erase_matching(
+        self,
+        *,
+        receiver: str | None = None,
+        derived: bool = False,
+        dry_run: bool = False,
+        on_progress: Callable[[Erasure], object] | None = None,
+        **wanted: Unpack[Filter],
+    ) -> Erasure:
+        """As `Heliograph.erase_matching`. `on_progress` may be a coroutine function."""
+        eraser = Eraser(self._door, receiver, derived, dry_run, wanted)
+        while progress := await eraser.step():
+            if on_progress and inspect.isawaitable(reporting := on_progress(progress)):
+                await reporting
+        return eraser.progress
 
 
 @contextlib.asynccontextmanager

@@ -3,6 +3,7 @@
 import { type LabelValues, labelQuery } from "./labels.js";
 import type { Asking, Door } from "./door.js";
 import { HeliographError, ours } from "./errors.js";
+import type { Facts } from "./image.js";
 import { proofQuery, proofs } from "./proof.js";
 
 /** How a gateway without these routes refuses them. It takes a word after an inbox's name for a place. */
@@ -127,6 +128,11 @@ interface Page<T> {
 
 type InboxPage<T> = Page<T> & { name: string; inbox: string };
 
+/** An image with the inboxes in which it matches, as the gateway writes it. */
+interface Spread extends Omit<Facts, "place"> {
+  receivers: (Located["receivers"][number] & { state: State })[];
+}
+
 /** Images that arrive after the first page are left out, so it ends. */
 export async function* pages<T>(door: Door, name: string, { newestFirst, ...filter }: Finding): AsyncGenerator<InboxPage<T>> {
   let path = `${inboxPath(name)}/history?order=${newestFirst ? "newest" : "oldest"}${filterQuery(filter)}`;
@@ -135,6 +141,22 @@ export async function* pages<T>(door: Door, name: string, { newestFirst, ...filt
     if (!past) path += query({ inbox: page.inbox, seen: page.seen, before: page.seen + 1 });
     past = page.next_past;
     yield page;
+  }
+}
+
+/** The same for all inboxes. The gateway lists an image once, with its inboxes; this makes one hit of each. */
+export async function* hits(door: Door, { newestFirst, ...filter }: Finding): AsyncGenerator<{ name: string; inbox: string; facts: Facts }> {
+  let path = `/v1/history?order=${newestFirst ? "newest" : "oldest"}${filterQuery(filter)}`;
+  for (let past: number | null = 0; past !== null; ) {
+    const page: Page<Spread> = await ask(door, "GET", `${path}&past=${past}`, { expects: "next_past" }, "search all inboxes");
+    if (!past) path += query({ seen: page.seen, before: page.seen + 1 });
+    past = page.next_past;
+    for (const { receivers, ...shared } of page.images) {
+      for (const { name, inbox, place, state, worker, attempts } of receivers) {
+        // Without a place, an image cannot be read.
+        if (place) yield { name, inbox, facts: { ...shared, place, state, worker, work: { attempts, is_suspect: false } } };
+      }
+    }
   }
 }
 
@@ -191,8 +213,8 @@ export function deleteRetained(door: Door, image: Placed): Promise<number> {
   return count(door, "DELETE", `${inboxPath(to)}/history?inbox=${inbox}&upto=${place}` + proofQuery(proofs.get(image)));
 }
 
-/** The answer of the first gateway that knows history. It does not wait for a cluster to be upgraded. */
-export function ask<T>(door: Door, method: string, path: string, asking: Asking): Promise<T> {
+/** The answer of the first gateway that has the route; the others are too old to do `what`. It does not wait for an upgrade. */
+export function ask<T>(door: Door, method: string, path: string, asking: Asking, what = "know history"): Promise<T> {
   const attempt = async (): Promise<T | undefined> => {
     try {
       return await door.json<T>(method, path, { ...asking, final: [501] });
@@ -201,7 +223,7 @@ export function ask<T>(door: Door, method: string, path: string, asking: Asking)
       throw error;
     }
   };
-  return door.jsonOfNewer(attempt, "know history");
+  return door.jsonOfNewer(attempt, what);
 }
 
 export function filterQuery(filter: Filter): string {

@@ -38,6 +38,7 @@ export interface Facts {
   is_erased?: boolean;
   origin?: string | null;
   state?: State;
+  worker?: string;
   work?: { attempts: number; is_suspect: boolean };
 }
 
@@ -69,6 +70,8 @@ export class Image {
   readonly firstSender: string;
   /** Only from `find`. */
   readonly state: State | undefined;
+  /** Only from `find`: the worker that has it or had it last, or the reviewer who has, rejected or finished it. */
+  readonly worker: string | undefined;
   /** The sender's file name: a hint. Use `safeName` for files. */
   readonly name: string;
   /** The sender's relative path, which ends with the name. Use `safePath` for files. */
@@ -112,6 +115,7 @@ export class Image {
     this.firstSender = facts.origin ?? facts.from;
     this.imageId = facts.id;
     this.state = facts.state;
+    this.worker = facts.worker || undefined;
     this.name = facts.name;
     this.path = facts.path ?? undefined;
     this.modified = facts.modified ? new Date(facts.modified) : undefined;

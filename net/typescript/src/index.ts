@@ -9,6 +9,7 @@ import { Claim } from "./claim.js";
 import type { Details } from "./details.js";
 import { type LabelValue, type LabelValues, type Labels, labelQuery } from "./labels.js";
 import { Door } from "./door.js";
+import { type Erasing, type Erasure, eraseMatching } from "./erasure.js";
 import { HeliographError } from "./errors.js";
 import { finish, isUncalled } from "./handler.js";
 import * as history from "./history.js";
@@ -25,6 +26,7 @@ import type { Source } from "./source.js";
 import { type Receipt, type Sending, Uploader, uploadOf } from "./upload.js";
 import { type BatchWorking, Worker, type Working } from "./work.js";
 
+export type { Erasing, Erasure, KeptPlace } from "./erasure.js";
 export { HeliographError, RejectedError, SupersededError } from "./errors.js";
 export type { Delivery, Filter, Finding, Retaining, Retention, Sought, State, Trace } from "./history.js";
 export { Image } from "./image.js";
@@ -211,6 +213,11 @@ export class Heliograph {
     }
   }
 
+  /** As `find`, in all inboxes that the key may read. An image comes once for each inbox, which its `to` names. */
+  async *findEverywhere(finding: history.Finding = {}): AsyncGenerator<Image> {
+    for await (const hit of history.hits(this.#door, finding)) yield new Image(this.#door, hit, hit.facts);
+  }
+
   /**
    * Sends these images again, or what `find` finds for this name, in order and without copying their bytes.
    *
@@ -263,6 +270,15 @@ export class Heliograph {
   /** Removes an image and its forwards from every inbox, as an administrator. Returns from how many places. Its results stay. */
   erase(image: Receipt | history.Trace | Image): Promise<number> {
     return history.erase(this.#door, image);
+  }
+
+  /**
+   * Erases the images that match the filter, with all that share their bytes, for good. After a failure, repeat the call.
+   *
+   * A key that is no administrator's erases only in its own inboxes.
+   */
+  eraseMatching(erasing: Erasing): Promise<Erasure> {
+    return eraseMatching(this.#door, erasing);
   }
 
   /** False if the image left its inbox before it was read: the former receiver had it, or it was dropped or erased. */

@@ -1,0 +1,82 @@
+"""Erases the images that match a filter. The gateway does the work, a step for each request."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import urlencode
+
+from ._door import Door
+from ._history import Filter, ask, filter_pairs
+
+
+@dataclass(frozen=True)
+class KeptPlace:
+    """A place in an ordered inbox that only an administrator can erase, since other images wait before it."""
+
+    name: str
+    place: int
+
+
+@dataclass(frozen=True)
+class Erasure:
+    """What one call has erased so far, or would erase, and what stays."""
+
+    #: Images that share their bytes count once.
+    pictures: int = 0
+    #: The ids of their results and outputs that stay.
+    remaining: tuple[str, ...] = ()
+    #: A dry run does not find these.
+    kept: tuple[KeptPlace, ...] = ()
+    #: Receivers in other clusters to which some were sent. What has crossed stays there.
+    linked: tuple[str, ...] = ()
+    #: Inboxes whose images the filter cannot see.
+    sealed: tuple[str, ...] = ()
+    #: False if the key is no administrator's, and so erases only in its own inboxes.
+    is_everywhere: bool = False
+    is_done: bool = False
+
+
+class Eraser:
+    """One call of `erase_matching`."""
+
+    def __init__(self, door: Door, receiver: str | None, derived: bool, dry_run: bool, wanted: Filter) -> None:
+        pairs = filter_pairs(wanted)
+        if not pairs:
+            raise TypeError("erasing needs a filter, such as `labels` or `until`")
+        if receiver is not None:
+            pairs.append(("name", receiver))
+        pairs += [("derived", "true" if derived else "false"), ("dry_run", "true" if dry_run else "false")]
+        self._door = door
+        self._path = f"/v1/erase?{urlencode(pairs)}"
+        self._position = ""
+        self._erased: set[str] = set()
+        self._remaining: dict[str, None] = {}  # in order, and none of `_erased`
+        self.progress = Erasure()
+
+    async def step(self) -> Erasure | None:
+        """The progress after one more request; none after the last."""
+        if self.progress.is_done:
+            return None
+        answer = await ask(self._door, "POST", self._path + self._position, "remaining", what="erase by a filter")
+        self._position = f"&past={answer['next_past']}&before={answer['before']}"
+        self._add(answer)
+        return self.progress
+
+    def _add(self, answer: Mapping[str, Any]) -> None:
+        # A result that one step leaves may match the filter itself, and go in another.
+        self._erased.update(answer["images"])
+        for image in answer["images"]:
+            self._remaining.pop(image, None)
+        self._remaining.update((image, None) for image in answer["remaining"] if image not in self._erased)
+        kept = (KeptPlace(at["name"], at["place"]) for at in answer["kept"])
+        self.progress = Erasure(
+            pictures=len(self._erased),
+            remaining=tuple(self._remaining),
+            kept=tuple(dict.fromkeys([*self.progress.kept, *kept])),
+            linked=tuple(sorted({*self.progress.linked, *answer["linked"]})),
+            sealed=(*self.progress.sealed, *answer["sealed"]),
+            is_everywhere=answer["everywhere"],
+            is_done=answer["next_past"] is None,
+        )

@@ -1,0 +1,94 @@
+// Erases the images that match a filter. The gateway does the work, a step for each request.
+
+import type { Door } from "./door.js";
+import { type Filter, ask, filterQuery, query } from "./history.js";
+
+export interface Erasing extends Filter {
+  /** Search only this inbox. What is found still leaves all. */
+  receiver?: string;
+  /** Also erase results and outputs, through any number of pools. */
+  derived?: boolean;
+  /** Only count. */
+  dryRun?: boolean;
+  /** Is awaited after each step. */
+  onProgress?: (erasure: Erasure) => unknown;
+  /** Ends the call with its reason. */
+  signal?: AbortSignal;
+}
+
+/** A place in an ordered inbox that only an administrator can erase, since other images wait before it. */
+export interface KeptPlace {
+  name: string;
+  place: number;
+}
+
+/** What one call has erased so far, or would erase, and what stays. */
+export interface Erasure {
+  /** Images that share their bytes count once. */
+  pictures: number;
+  /** The ids of their results and outputs that stay. */
+  remaining: string[];
+  /** A dry run does not find these. */
+  kept: KeptPlace[];
+  /** Receivers in other clusters to which some were sent. What has crossed stays there. */
+  linked: string[];
+  /** Inboxes whose images the filter cannot see. */
+  sealed: string[];
+  /** False if the key is no administrator's, and so erases only in its own inboxes. */
+  isEverywhere: boolean;
+  isDone: boolean;
+}
+
+/** One answer of the gateway. */
+interface Step extends Pick<Erasure, "remaining" | "kept" | "linked" | "sealed"> {
+  everywhere: boolean;
+  images: string[];
+  next_past: number | null;
+  before: number;
+}
+
+export async function eraseMatching(door: Door, erasing: Erasing): Promise<Erasure> {
+  const { receiver, derived, dryRun, onProgress, signal, ...filter } = erasing;
+  const wanted = filterQuery(filter);
+  if (!wanted) throw new TypeError("erasing needs a filter, such as `labels` or `until`");
+  const path = `/v1/erase?${query({ name: receiver, derived, dry_run: dryRun })}${wanted}`;
+  const tally = new Tally();
+  for (let position = ""; ; ) {
+    const step = await ask<Step>(door, "POST", path + position, { expects: "remaining", signal }, "erase by a filter");
+    const progress = tally.add(step);
+    await onProgress?.(progress);
+    if (step.next_past === null) return progress;
+    position = query({ past: step.next_past, before: step.before });
+  }
+}
+
+/** The sum of the steps. Several may name the same image. */
+class Tally {
+  readonly #erased = new Set<string>();
+  /** Has none of `#erased`. */
+  readonly #remaining = new Set<string>();
+  readonly #kept = new Map<string, KeptPlace>();
+  readonly #linked = new Set<string>();
+  readonly #sealed: string[] = [];
+
+  add(step: Step): Erasure {
+    // A result that one step leaves may match the filter itself, and go in another.
+    for (const image of step.images) {
+      this.#erased.add(image);
+      this.#remaining.delete(image);
+    }
+    for (const image of step.remaining) if (!this.#erased.has(image)) this.#remaining.add(image);
+    for (const at of step.kept) this.#kept.set(`${at.name}/${at.place}`, at);
+    for (const name of step.linked) this.#linked.add(name);
+    this.#sealed.push(...step.sealed);
+    return {
+      pictures: this.#erased.size,
+      remaining: [...this.#remaining],
+      kept: [...this.#kept.values()],
+      linked: [...this.#linked].sort(),
+      sealed: [...this.#sealed],
+      isEverywhere: step.everywhere,
+      isDone: step.next_past === null,
+    };
+  }
+}
