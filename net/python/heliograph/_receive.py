@@ -84,6 +84,7 @@ class Receiver:
             is_missing = failure is reads.failures.get(image.place) and failure.status in (404, 410)
             if not is_missing or not await reads.is_gone(self._asking, image.place):
                 raise
+            LOG.warning("%s skips place %d, whose image has left the inbox", self._outages.who, image.place)
             return False
         if isinstance(value, OUTCOMES):
             raise TypeError("`receive` sends no results, so the image stays: use `work` on a pool")
