@@ -11,10 +11,10 @@ use crate::exit::{Cause, Failure};
 #[derive(Args, Debug)]
 pub struct ReferenceArguments {
     /// An image's id (s109.1), or its path or file name. With PLACE, a receiver. Write ./2041 for a file whose name is a number.
-    #[arg(required = true, value_name = "IMAGE", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(index = 1, required = true, value_name = "IMAGE", value_parser = NonEmptyStringValueParser::new())]
     image: Option<String>,
     /// The image's place in the inbox of that receiver.
-    #[arg(id = "position", value_name = "PLACE", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(id = "position", index = 2, value_name = "PLACE", value_parser = clap::value_parser!(u64).range(1..))]
     place: Option<u64>,
 }
 
