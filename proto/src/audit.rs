@@ -3,9 +3,6 @@
 use wire_derive::Wire;
 
 use crate::ids::LogIndex;
-use crate::members::ClusterChange;
-use crate::peer::LeaderRequest;
-use crate::pools::InboxAction;
 
 /// Events that a cluster keeps.
 pub const EVENTS_MAX: usize = 10_000;
@@ -153,40 +150,5 @@ impl Action {
     /// Whether its events count images.
     pub fn counts(self) -> bool {
         matches!(self, Action::Erase | Action::Drop | Action::Replay | Action::Retry)
-    }
-}
-
-impl LeaderRequest {
-    /// Whether its records may have to name their author. Those of images that merely pass do not.
-    pub fn needs_author(&self) -> bool {
-        match self {
-            LeaderRequest::ChangeInbox(change, _) => match &change.body {
-                InboxAction::Lease { place, .. } => place.0 > 0,
-                InboxAction::Done { places } => places.len() == 1,
-                other => !other.is_work(),
-            },
-            // Otherwise it is an acknowledgement, or a question.
-            LeaderRequest::Drop(drop, _) => drop.unregister || crate::links::is_outbox(&drop.name),
-            LeaderRequest::ChangeCluster(change) => !matches!(change, ClusterChange::Require(_)),
-            LeaderRequest::Register { .. }
-            | LeaderRequest::ChangeHistory(_)
-            | LeaderRequest::Forward(_)
-            | LeaderRequest::ChangeRoute(_)
-            | LeaderRequest::Postpone(_)
-            | LeaderRequest::ChangeLink(_)
-            | LeaderRequest::Restrict(_) => true,
-            LeaderRequest::Intent(_)
-            | LeaderRequest::Batch { .. }
-            | LeaderRequest::Withdraw { .. }
-            | LeaderRequest::OpenSession { .. }
-            | LeaderRequest::EndSession { .. }
-            | LeaderRequest::Ack { .. }
-            | LeaderRequest::Probe { .. }
-            | LeaderRequest::Return { .. }
-            | LeaderRequest::Lost(_)
-            | LeaderRequest::Copied(_)
-            | LeaderRequest::Yielding(_)
-            | LeaderRequest::SignIn(_) => false,
-        }
     }
 }

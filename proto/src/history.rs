@@ -171,8 +171,8 @@ pub enum HistoryAction {
         /// So much of the default history gives way besides.
         bytes: u64,
     },
-    /// As `Erase`, with an order. Of the cluster it takes several images, and the answer counts those, not places. Of an
-    /// inbox it takes one, by its own record. Needs `Version::FAMILIES`.
+    /// As `Erase`, with an order. Of the cluster it takes several images, and the answer counts those, not places. Of
+    /// an inbox it takes one, by its own record. Needs `Version::FAMILIES`.
     EraseAll {
         /// At most `ORIGINALS_MAX`.
         originals: Vec<Original>,

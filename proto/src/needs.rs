@@ -1,4 +1,4 @@
-//! Which version each record and request needs.
+//! Which version each record and request needs, and which requests need an author.
 //!
 //! Whatever older nodes cannot read, or would read differently, names its version here. That includes a new field, which they
 //! would drop without a word. See `docs/design/membership.md#the-version-gate`.
@@ -9,6 +9,7 @@ use crate::history::{HistoryAction, HistoryChange};
 use crate::ids::ImageId;
 use crate::members::ClusterChange;
 use crate::peer::LeaderRequest;
+use crate::pools::InboxAction;
 use crate::record::RecordBody;
 use crate::versions::Version;
 
@@ -65,6 +66,39 @@ impl RecordBody {
 }
 
 impl LeaderRequest {
+    /// Whether its records may have to name their author. Those of images that merely pass do not.
+    pub fn needs_author(&self) -> bool {
+        match self {
+            LeaderRequest::ChangeInbox(change, _) => match &change.body {
+                InboxAction::Lease { place, .. } => place.0 > 0,
+                InboxAction::Done { places } => places.len() == 1,
+                other => !other.is_work(),
+            },
+            // Otherwise it is an acknowledgement, or a question.
+            LeaderRequest::Drop(drop, _) => drop.unregister || crate::links::is_outbox(&drop.name),
+            LeaderRequest::ChangeCluster(change) => !matches!(change, ClusterChange::Require(_)),
+            LeaderRequest::Register { .. }
+            | LeaderRequest::ChangeHistory(_)
+            | LeaderRequest::Forward(_)
+            | LeaderRequest::ChangeRoute(_)
+            | LeaderRequest::Postpone(_)
+            | LeaderRequest::ChangeLink(_)
+            | LeaderRequest::Restrict(_) => true,
+            LeaderRequest::Intent(_)
+            | LeaderRequest::Batch { .. }
+            | LeaderRequest::Withdraw { .. }
+            | LeaderRequest::OpenSession { .. }
+            | LeaderRequest::EndSession { .. }
+            | LeaderRequest::Ack { .. }
+            | LeaderRequest::Probe { .. }
+            | LeaderRequest::Return { .. }
+            | LeaderRequest::Lost(_)
+            | LeaderRequest::Copied(_)
+            | LeaderRequest::Yielding(_)
+            | LeaderRequest::SignIn(_) => false,
+        }
+    }
+
     /// The version that the cluster must have enabled. Until then the request is refused at the node where it arises.
     pub fn needs(&self) -> Version {
         match self {

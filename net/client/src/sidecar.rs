@@ -4,8 +4,8 @@
 //! {"heliograph":1,"name":"a.jpg","path":"day/a.jpg","modified":"2026-01-02T03:04:05Z","content_type":"image/jpeg",
 //!  "labels":{"line":"3"},"origin":null,"sender":"camera","image":"ID","place":7,"bytes":1234,"checksum":"CRC-64"}
 //! ```
-//! A sidecar is taken whole or refused, unless its user has named the fields that count. So whoever has sent its details may
-//! delete it.
+//! A sidecar is taken whole or refused, unless its user has named the fields that count. So whoever has sent its
+//! details may delete it.
 
 mod fields;
 mod labels;
@@ -163,8 +163,8 @@ impl Archived<Members<'_>> {
     }
 }
 
-/// The keys and values of the labels that a JSON object gives, as in a camera's sidecar. They are not checked yet, and the
-/// object's own keys that begin with `@` stay as they are.
+/// The keys and values of the labels that a JSON object gives, as in a camera's sidecar. They are not checked yet, and
+/// the object's own keys that begin with `@` stay as they are.
 pub fn labels_of_json(text: &str) -> Result<Vec<(String, String)>, SidecarError> {
     let mut labels = Vec::new();
     let members = Members::parse(unwrapped(text)).map_err(refusal)?;

@@ -15,8 +15,8 @@ use crate::error::{Error, LabelError};
 pub struct PathLabels {
     text: String,
     fields: Vec<Field>,
-    /// For folded paths. In one, each field takes as much as it can; in the other, as little. If they disagree, the path is
-    /// ambiguous.
+    /// For folded paths. In one, each field takes as much as it can; in the other, as little. If they disagree, the
+    /// path is ambiguous.
     readings: [Regex; 2],
 }
 

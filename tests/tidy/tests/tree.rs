@@ -43,7 +43,7 @@ const SPREAD_TYPES: &[(&str, &str, usize)] = &[
     ("net/client", "AsyncWorker", 6),
 ];
 /// Lines of Rust beyond 120 columns: comments and texts, which rustfmt does not wrap. The count only falls.
-const LONG_LINES_MAX: usize = 1726;
+const LONG_LINES_MAX: usize = 1723;
 
 fn all() -> Vec<Source> {
     let found = sources("");

@@ -6,32 +6,31 @@ mod former_keys;
 mod listing;
 mod s3;
 mod twin;
+mod wording;
 
 use std::path::{Path, PathBuf};
 
 use client::{Client, Credentials, KnownKey, Options};
 use node::keys::key_id;
 use proto::client::ClientRequest;
-use proto::grants::{Grant, KeyId};
+use proto::grants::Grant;
 use proto::ids::{NodeId, RequestId};
 use proto::members::ClusterChange;
 use proto::name::check_name;
 use proto::terms::SIGN_IN_NAME;
-use serde_json::json;
 
 pub use self::arguments::KeysCommand;
 use self::arguments::{AuthorityStep, KeysClientArguments};
 use self::client_files::{ClientFiles, credentials_path};
 use self::former_keys::Rights;
 use self::twin::twin_of;
+use self::wording::short;
+pub use self::wording::{TEXT_OF_RESTRICTION, json_of, rights};
 use crate::authority::{Folder, KeysError};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
 use crate::key_file::trusts_any;
 use crate::moment::now_ms;
-
-/// Follows the rights of a key that was made with `--no-manage`.
-pub const TEXT_OF_RESTRICTION: &str = ", but may not manage receivers";
 
 /// Runs the subcommand.
 pub fn run(command: &KeysCommand) -> Result<(), Failure> {
@@ -211,10 +210,6 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
     Ok(())
 }
 
-fn short(key: &KeyId) -> String {
-    key.to_string()[..16].to_owned()
-}
-
 /// What revokes one key.
 struct Revocation {
     name: String,
@@ -296,28 +291,4 @@ fn revocation_of(path: &Path, own: &Credentials, known: &[KnownKey]) -> Result<R
     let is_granted = known.iter().any(|KnownKey { grant, .. }| grant.key == key && !grant.is_revoked());
     let is_foreign = !is_granted && !trusts_any(&credentials, own.authorities());
     Ok(Revocation { name: if is_foreign { path.display().to_string() } else { short(&key) }, changes, is_foreign })
-}
-
-/// What a grant allows, in words.
-pub fn rights(grant: &Grant) -> String {
-    if grant.administer {
-        return "may do everything".to_owned();
-    }
-    let mut parts = Vec::new();
-    if !grant.send_to.is_empty() {
-        parts.push(format!("may send as {} to {}", grant.send_as.join(", "), grant.send_to.join(", ")));
-    }
-    if !grant.receive.is_empty() {
-        parts.push(format!("may receive for {}", grant.receive.join(", ")));
-    }
-    if parts.is_empty() { "may do nothing".to_owned() } else { parts.join(" and ") }
-}
-
-/// A grant as JSON.
-pub fn json_of(grant: &Grant) -> serde_json::Value {
-    json!({
-        "name": grant.name, "key": grant.key.to_string(), "send_as": grant.send_as, "send_to": grant.send_to,
-        "receive": grant.receive, "administer": grant.administer,
-        "expires_ms": (grant.until_ms > 0).then_some(grant.until_ms),
-    })
 }

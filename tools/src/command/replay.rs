@@ -233,11 +233,12 @@ impl Replayer<'_> {
         format!("{}-{:032x}", self.route(), session_key(&self.sender, &command))
     }
 
-    /// The key under which the cluster remembers the progress. The user's alone would share that with other filters, and
-    /// skip their images.
+    /// The key under which the cluster remembers the progress. The user's alone would share that with other filters,
+    /// and skip their images.
     fn key(&self, query: &Query) -> Result<String, Failure> {
         let ReplayArguments { idempotency_key, restart, .. } = self.arguments;
-        // What a rule has missed arrives once, even if the receiver retains nothing of it. States change, so they cannot share.
+        // What a rule has missed arrives once, even if the receiver retains nothing of it. States change, so they
+        // cannot share.
         let is_once = query.missed().is_some() && query.fates == 0 && !restart;
         let Some(key) = idempotency_key.as_deref().or(is_once.then_some("")) else { return random_key() };
         let revision = query.before.map(|revision| format!("-{revision}"));

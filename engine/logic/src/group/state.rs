@@ -104,7 +104,7 @@ impl State {
         self.wall_ms = record.wall_ms();
         self.deduplication.sweep(self.log_time_ms);
         self.begin_postponed();
-        let step = self.step_of(record);
+        let step = views::step_of(self, record);
         let outcome = self.carry_out(index, record);
         if let Some(step) = step.and_then(|step| step.ended_by(&outcome)) {
             let cluster = Author::new(CLUSTER_NAME, "");

@@ -109,6 +109,7 @@ fn changes_of_the_cluster_are_only_for_administrators() {
             | ClientRequest::GiveUp { .. }
             | ClientRequest::Restrict { .. }
             | ClientRequest::Links { .. }
+            | ClientRequest::Audit { .. }
             | ClientRequest::Grants { .. } => true,
             _ => false,
         };

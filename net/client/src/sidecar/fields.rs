@@ -7,8 +7,8 @@ use proto::grants::matches;
 use super::labels::escaped;
 use super::{SidecarError, refusal};
 
-/// Fields between commas, such as `verdict,lens.mm,sensor*`. A name also stands for all that is nested in it, and `*` for any
-/// text; case does not count. A sidecar must have each field that has no `*`, and at least one.
+/// Fields between commas, such as `verdict,lens.mm,sensor*`. A name also stands for all that is nested in it, and `*`
+/// for any text; case does not count. A sidecar must have each field that has no `*`, and at least one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fields(Vec<Field>);
 

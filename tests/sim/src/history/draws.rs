@@ -4,10 +4,11 @@
 
 use client::request::Question;
 use proto::finding::{Fate, Query};
-use proto::history::{DEFAULT_RETAIN_MS, HistoryAction, Original, Retention};
+use proto::history::{DEFAULT_RETAIN_MS, HistoryAction, HistoryLimit, Original, Retention};
 use proto::ids::{InboxId, LogIndex};
 use proto::inboxes::InboxDrop;
 use proto::pools::{InboxAction, InboxChange};
+use proto::postponing::Tally;
 use proto::rules::Rules;
 use proto::versions::Version;
 
@@ -38,7 +39,7 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
     let may_delete =
         |place: &Place| !model.waiting.contains(place) || state.inboxes().name_of(place.0).is_some_and(is_open);
     let has_version = |version| state.enabled() >= version;
-    Some(match random.within(0, 35) {
+    Some(match random.within(0, 37) {
         0 => {
             let for_ms = *random.pick(&[0, 2000, 8000, DEFAULT_RETAIN_MS, DEFAULT_RETAIN_MS]);
             Task::change_cluster(HistoryAction::RetainByDefault { for_ms })
@@ -76,6 +77,11 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
         }
         33 | 34 if name == TRIAGE && has_version(Version::AUDIT) => Task::review(name, place, random.draw() | 1),
         35 if has_version(Version::AUDIT) => Task::Ask(Question::Audit(LogIndex(0))),
+        36 if has_version(Version::FAIR_LIMITS) => {
+            let change =
+                HistoryLimit { retention: Some(Retention::new(None, Some(image.fingerprint.length))), keep_ms: None };
+            Task::Ask(Question::PreviewHistory(name.to_owned(), change, Tally::default()))
+        }
         25..=30 => {
             let same = if is_open(name) { name } else { ARCHIVE };
             let mut receivers = vec![*random.pick(&[same, ARCHIVE, ATTIC, TRIAGE])];

@@ -138,6 +138,7 @@ impl Task {
     /// A refusal ends a task, and needs a reason.
     pub fn check_refusal(&self, refusal: Refusal, checks: &Checks) {
         let is_justified = match (self, refusal) {
+            (Task::Ask(Question::PreviewHistory(..)), Refusal::UnknownReceiver) => true,
             (_, Refusal::UnknownReceiver) => {
                 self.inbox().is_some_and(|inbox| checks.state().inboxes().name_of(inbox).is_none())
             }

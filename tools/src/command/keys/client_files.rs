@@ -8,7 +8,8 @@ use client::{Credentials, text_file};
 use node::keys::key_id;
 use proto::grants::KeyId;
 
-use super::{s3, short};
+use super::s3;
+use super::wording::short;
 use crate::exit::{Cause, Failure};
 use crate::key_file::{Content, client_file, trusts_any};
 use crate::moment::{self, now_ms};

@@ -7,7 +7,7 @@ use client::{Client, KnownKey};
 use proto::grants::{Grant, KeyId, matches};
 use proto::links::is_link;
 
-use super::short;
+use super::wording::short;
 use crate::connect::{NODES_DEFAULT, Nodes};
 use crate::moment::now_ms;
 

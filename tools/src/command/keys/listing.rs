@@ -6,7 +6,7 @@ use client::{Client, KnownKey};
 use proto::audit::Action;
 use serde_json::json;
 
-use super::{TEXT_OF_RESTRICTION, json_of, rights, short};
+use super::wording::{TEXT_OF_RESTRICTION, json_of, rights, short};
 use crate::command::list::warn_if_outdated;
 use crate::exit::Failure;
 use crate::moment;

@@ -46,7 +46,7 @@ Examples:
   helio send pictures --from camera --to gallery
   helio send -r card --label line=3 --to gallery
   helio send /srv/camera -r --watch --remove --to archive,detect
-  helio send /srv/camera -r --to line --labels-from-path '{serial}_{verdict:pass|fail}.jpg' --sidecar json
+  helio send /srv/camera -r --to line --labels-from-path '{day}/{serial}.jpg' --sidecar json
   convert cat.png webp:- | helio send - --name cat.webp --to gallery")]
 pub struct SendArguments {
     /// What to send, in this order. A directory stands for its files, sorted by name, without hidden ones; - is standard input.
@@ -88,8 +88,8 @@ pub struct SendArguments {
     /// with its whole sidecar, and --remove removes both.
     #[arg(long, value_enum, ignore_case = true, value_name = "FORMAT", conflicts_with = "name")]
     pub sidecar: Option<SidecarFormat>,
-    /// Take only these fields of each sidecar, as verdict,lens.mm,'sensor*'. It must have those without a *. The others are not
-    /// sent, and --remove deletes them with the sidecar.
+    /// Take only these fields of each sidecar, as verdict,lens.mm,'sensor*'. It must have those without a *. The others
+    /// are not sent, and --remove deletes them with the sidecar.
     #[arg(long, requires = "sidecar", value_name = "FIELD,...")]
     pub sidecar_fields: Option<Fields>,
     /// Content type of every image [default: by the extension of its name]

@@ -1,14 +1,14 @@
 //! Erases many images: first a plan that can be shown, then its steps.
 //!
-//! It keeps no progress. An image goes after all that was made of it, so after a kill the same search finds what is left.
+//! It keeps no progress. An image goes after all that was made of it, so after a kill the same search finds what is
+//! left.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client_macros::blocking;
 use proto::audit::DETAIL_BYTES_MAX;
 use proto::description::Description;
 use proto::error::Refusal;
-use proto::finding::{Fate, FoundImage, Query, Whereabouts};
+use proto::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
 use proto::grants::Grant;
 use proto::history::{HistoryAction, HistoryChange, ORIGINALS_MAX, Original};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
@@ -18,8 +18,8 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::error::ClientError;
-use crate::shell::administration::client::{AsyncClient, Client};
-use crate::shell::administration::family::{Members, check_count, has_it};
+use crate::shell::administration::client::AsyncClient;
+use crate::shell::administration::family::{Members, check_count, gather, has_it, own_grant};
 
 /// What an erasure takes with the images that it is given.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -104,103 +104,98 @@ impl Erasure {
     }
 }
 
-#[blocking(Client)]
-impl AsyncClient {
-    /// Finds what erasing the images of this search would remove. It changes nothing: see `continue_erasure`.
-    ///
-    /// ```no_run
-    /// # fn erase(client: &mut client::Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// let mut query = client::Query::everywhere();
-    /// query.details = query.details.with_label("customer", "acme")?;
-    /// let mut erasure = client.plan_erasure(&query, client::Reach::Derived)?;
-    /// while erasure.left() > 0 {
-    ///     client.continue_erasure(&mut erasure)?;
-    /// }
-    /// # Ok(()) }
-    /// ```
-    pub async fn plan_erasure(&mut self, query: &Query, reach: Reach) -> Result<Erasure, ClientError> {
-        let order = order_of(query)?;
-        let mut named = BTreeSet::new();
-        let mut rest = Some(query.clone());
-        while let Some(query) = rest {
-            let page = self.find_to_erase(&query).await?;
-            rest = query.after(&page);
-            named.extend(page.images.iter().map(|image| image.original_record));
-            check_count(named.len())?;
-        }
-        self.plan(named, &order, reach).await
+/// See `AsyncClient::plan_erasure`.
+pub(super) async fn plan_erasure(
+    client: &mut AsyncClient,
+    query: &Query,
+    reach: Reach,
+) -> Result<Erasure, ClientError> {
+    let order = order_of(query)?;
+    let mut named = BTreeSet::new();
+    let mut rest = Some(query.clone());
+    while let Some(query) = rest {
+        let page = find_to_erase(client, &query).await?;
+        rest = query.after(&page);
+        named.extend(page.images.iter().map(|image| image.original_record));
+        check_count(named.len())?;
     }
+    plan(client, named, &order, reach).await
+}
 
-    /// The same for images that were found. The audit trail keeps `order`, so it should not name the pictures.
-    pub async fn plan_erasure_of(
-        &mut self,
-        images: &[FoundImage],
-        order: &str,
-        reach: Reach,
-    ) -> Result<Erasure, ClientError> {
-        self.plan(images.iter().map(|image| image.original_record).collect(), order, reach).await
-    }
+/// See `AsyncClient::plan_erasure_of`.
+pub(super) async fn plan_erasure_of(
+    client: &mut AsyncClient,
+    images: &[FoundImage],
+    order: &str,
+    reach: Reach,
+) -> Result<Erasure, ClientError> {
+    plan(client, images.iter().map(|image| image.original_record).collect(), order, reach).await
+}
 
-    /// One answer of the search that `plan_erasure` makes. It also finds an original that only its copies keep.
-    pub async fn find_to_erase(&mut self, query: &Query) -> Result<proto::finding::Findings, ClientError> {
-        let has_states = query.name.is_empty() && query.fates != 0;
-        let mut page = if has_states { self.find_in_all(query).await? } else { self.find(query).await? };
-        page.images.retain(|image| !image.is_erased);
-        Ok(page)
-    }
+/// See `AsyncClient::find_to_erase`.
+pub(super) async fn find_to_erase(client: &mut AsyncClient, query: &Query) -> Result<Findings, ClientError> {
+    let has_states = query.name.is_empty() && query.fates != 0;
+    let mut page = if has_states { client.find_in_all(query).await? } else { client.find(query).await? };
+    page.images.retain(|image| !image.is_erased);
+    Ok(page)
+}
 
-    /// Erases the next images, for good. It may be called again after an error.
-    pub async fn continue_erasure(&mut self, erasure: &mut Erasure) -> Result<(), ClientError> {
-        let has_families = erasure.is_everywhere() && self.enabled >= Version::FAMILIES;
-        let from = erasure.left.len().saturating_sub(if has_families { ORIGINALS_MAX } else { 1 });
-        let Some(first) = erasure.left.get(from) else { return Ok(()) };
-        if has_families {
-            let original = |image: &FoundImage| Original { record: image.original_record, image: image.original };
-            let action = erasure.action(erasure.left[from..].iter().map(original).collect());
-            self.change_history(HistoryChange::of_cluster(action)).await?;
-        } else if erasure.is_everywhere() {
-            self.erase(first).await?;
-        } else {
-            for at in first.receivers.iter().filter(|at| has_it(at, erasure.grant.as_ref())) {
-                let (record, image) = (first.record, first.original);
-                let body = match self.enabled >= Version::FAMILIES {
-                    true => erasure.action(vec![Original { record, image }]),
-                    false => HistoryAction::Erase { record, original: image },
-                };
-                match self.change_history(HistoryChange { name: at.name.clone(), inbox: at.inbox, body }).await {
-                    Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }) => {
-                        erasure.kept.insert((at.inbox, at.place), at.clone());
-                    }
-                    erased => _ = erased?,
+/// See `AsyncClient::continue_erasure`.
+pub(super) async fn continue_erasure(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<(), ClientError> {
+    let has_families = erasure.is_everywhere() && client.enabled >= Version::FAMILIES;
+    let from = erasure.left.len().saturating_sub(if has_families { ORIGINALS_MAX } else { 1 });
+    let Some(first) = erasure.left.get(from) else { return Ok(()) };
+    if has_families {
+        let original = |image: &FoundImage| Original { record: image.original_record, image: image.original };
+        let action = erasure.action(erasure.left[from..].iter().map(original).collect());
+        client.change_history(HistoryChange::of_cluster(action)).await?;
+    } else if erasure.is_everywhere() {
+        client.erase(first).await?;
+    } else {
+        for at in first.receivers.iter().filter(|at| has_it(at, erasure.grant.as_ref())) {
+            let (record, image) = (first.record, first.original);
+            let body = match client.enabled >= Version::FAMILIES {
+                true => erasure.action(vec![Original { record, image }]),
+                false => HistoryAction::Erase { record, original: image },
+            };
+            match client.change_history(HistoryChange { name: at.name.clone(), inbox: at.inbox, body }).await {
+                Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }) => {
+                    erasure.kept.insert((at.inbox, at.place), at.clone());
                 }
+                erased => _ = erased?,
             }
         }
-        if from == 0 && has_families && erasure.reach == Reach::Copies {
-            // Workers went on until now.
-            let mut later = Members::new();
-            self.gather(erasure.members.keys().copied().collect(), &mut later, forget_description).await?;
-            later.into_iter().for_each(|(record, image)| _ = erasure.members.entry(record).or_insert(image));
-        }
-        erasure.left.truncate(from);
-        Ok(())
     }
+    if from == 0 && has_families && erasure.reach == Reach::Copies {
+        // Workers went on until now.
+        let mut later = Members::new();
+        gather(client, erasure.members.keys().copied().collect(), &mut later, forget_description).await?;
+        later.into_iter().for_each(|(record, image)| _ = erasure.members.entry(record).or_insert(image));
+    }
+    erasure.left.truncate(from);
+    Ok(())
+}
 
-    async fn plan(&mut self, named: BTreeSet<LogIndex>, order: &str, reach: Reach) -> Result<Erasure, ClientError> {
-        let grant = self.own_grant().await?;
-        let mut members = Members::new();
-        self.gather(named.clone(), &mut members, forget_description).await?;
-        let mut order = if reach == Reach::Derived { format!("--derived {order}") } else { order.to_owned() };
-        order.truncate(order.floor_char_boundary(DETAIL_BYTES_MAX));
-        let mut erasure = Erasure { order, reach, grant, named, members, left: Vec::new(), kept: BTreeMap::new() };
-        let mut left: Vec<FoundImage> = erasure.images().cloned().collect();
-        if erasure.is_everywhere() {
-            left.retain(|image| image.record == image.original_record);
-        } else {
-            left.reverse(); // An ordered inbox gives up only its first image.
-        }
-        erasure.left = left;
-        Ok(erasure)
+async fn plan(
+    client: &mut AsyncClient,
+    named: BTreeSet<LogIndex>,
+    order: &str,
+    reach: Reach,
+) -> Result<Erasure, ClientError> {
+    let grant = own_grant(client).await?;
+    let mut members = Members::new();
+    gather(client, named.clone(), &mut members, forget_description).await?;
+    let mut order = if reach == Reach::Derived { format!("--derived {order}") } else { order.to_owned() };
+    order.truncate(order.floor_char_boundary(DETAIL_BYTES_MAX));
+    let mut erasure = Erasure { order, reach, grant, named, members, left: Vec::new(), kept: BTreeMap::new() };
+    let mut left: Vec<FoundImage> = erasure.images().cloned().collect();
+    if erasure.is_everywhere() {
+        left.retain(|image| image.record == image.original_record);
+    } else {
+        left.reverse(); // An ordered inbox gives up only its first image.
     }
+    erasure.left = left;
+    Ok(erasure)
 }
 
 fn forget_description(image: &mut FoundImage) {
@@ -208,8 +203,8 @@ fn forget_description(image: &mut FoundImage) {
     (image.results, image.forwards) = Default::default();
 }
 
-/// A search as the arguments of `helio erase`, for the audit trail. One without a filter is refused: an unset variable must
-/// not erase everything.
+/// A search as the arguments of `helio erase`, for the audit trail. One without a filter is refused: an unset variable
+/// must not erase everything.
 pub fn order_of(query: &Query) -> Result<String, ClientError> {
     let time = |ms: Option<i64>| {
         let time =

@@ -6,10 +6,11 @@
 use std::time::Duration;
 
 use client_macros::blocking;
+use proto::audit::{AuditPage, EVENTS_PAGE};
 use proto::error::Refusal;
 use proto::finding::{Findings, FoundImage, Query};
 use proto::history::{Histories, HistoryAction, HistoryChange, Retention};
-use proto::ids::{InboxId, InboxSeq};
+use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDrop, InboxStatus, PlacedImage};
 use proto::timelines::{Past, Timelines, Witness};
 use proto::versions::Version;
@@ -17,6 +18,8 @@ use proto::versions::Version;
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
 use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+use crate::shell::administration::erasure::{self, Erasure, Reach};
+use crate::shell::administration::family;
 use crate::shell::administration::reading::Pieces;
 
 #[blocking(Client)]
@@ -146,6 +149,78 @@ impl AsyncClient {
     pub async fn erase_in(&mut self, inbox: &InboxStatus, image: &FoundImage) -> Result<bool, ClientError> {
         let action = HistoryAction::Erase { record: image.record, original: image.original };
         Ok(self.change_history(change_of(inbox, action)).await? > 0)
+    }
+
+    /// As `find` with `Query::everywhere`, but only in the inboxes that the key may read. `Query::fates` counts here.
+    /// Each image lists just the inboxes in which it fits. The places of erased images are left out.
+    pub async fn find_in_all(&mut self, query: &Query) -> Result<Findings, ClientError> {
+        family::find_in_all(self, query).await
+    }
+
+    /// The originals of these images, and all that was made of those: forwards, results and outputs, through any number
+    /// of pools. Each comes once, the oldest first, as far as the cluster has it and the key may see it.
+    pub async fn family_of(&mut self, images: &[FoundImage]) -> Result<Vec<FoundImage>, ClientError> {
+        family::family_of(self, images).await
+    }
+
+    /// The inboxes with a public key: no filter sees the details of their images. Only `name` is looked at, or with an
+    /// empty one all that the key may read.
+    pub async fn sealed_inboxes(&mut self, name: &str) -> Result<Vec<String>, ClientError> {
+        family::sealed_inboxes(self, name).await
+    }
+
+    /// Finds what erasing the images of this search would remove. It changes nothing: see `continue_erasure`.
+    ///
+    /// ```no_run
+    /// # fn erase(client: &mut client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut query = client::Query::everywhere();
+    /// query.details = query.details.with_label("customer", "acme")?;
+    /// let mut erasure = client.plan_erasure(&query, client::Reach::Derived)?;
+    /// while erasure.left() > 0 {
+    ///     client.continue_erasure(&mut erasure)?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub async fn plan_erasure(&mut self, query: &Query, reach: Reach) -> Result<Erasure, ClientError> {
+        erasure::plan_erasure(self, query, reach).await
+    }
+
+    /// The same for images that were found. The audit trail keeps `order`, so it should not name the pictures.
+    pub async fn plan_erasure_of(
+        &mut self,
+        images: &[FoundImage],
+        order: &str,
+        reach: Reach,
+    ) -> Result<Erasure, ClientError> {
+        erasure::plan_erasure_of(self, images, order, reach).await
+    }
+
+    /// One answer of the search that `plan_erasure` makes. It also finds an original that only its copies keep.
+    pub async fn find_to_erase(&mut self, query: &Query) -> Result<Findings, ClientError> {
+        erasure::find_to_erase(self, query).await
+    }
+
+    /// Erases the next images, for good. It may be called again after an error.
+    pub async fn continue_erasure(&mut self, erasure: &mut Erasure) -> Result<(), ClientError> {
+        erasure::continue_erasure(self, erasure).await
+    }
+
+    /// With an administrator's key: all events that the cluster keeps, the oldest first. It needs protocol 10.
+    pub async fn audit(&mut self) -> Result<AuditPage, ClientError> {
+        self.require(Version::AUDIT, "the audit trail").await?;
+        let mut all = AuditPage::default();
+        loop {
+            let after = all.events.last().map_or(LogIndex(0), |last| last.record);
+            let Answer::Audit(page) = self.ask("reading the audit trail", Question::Audit(after)).await? else {
+                unmatched()
+            };
+            let is_last = page.events.len() < EVENTS_PAGE;
+            all.events.extend(page.events);
+            (all.forgotten, all.forgotten_ms) = (page.forgotten, page.forgotten_ms);
+            if is_last {
+                return Ok(all);
+            }
+        }
     }
 
     pub(in crate::shell) async fn require_history(&mut self) -> Result<(), ClientError> {

@@ -4,14 +4,12 @@
 //! |---|---|
 //! | `client` | the type; registering, lists and status |
 //! | `pools`, `postponing` | an inbox's rules, single images of a pool, and limits that begin later |
-//! | `history`, `replay`, `reading` | finding, erasing and sending again; timelines; reading an image that stays |
+//! | `history`, `replay`, `reading` | finding, erasing and sending again; the audit trail; timelines; reading an image that stays |
 //! | `family`, `erasure` | all that was made of an image; erasing many images |
-//! | `audit` | who did what |
 //! | `keys`, `links`, `routes` | keys, other clusters, and routes |
 //! | `one_node`, `enabling` | questions to one certain node; the version that is enabled |
 //! | `probe` | the load of commit measurements |
 
-pub(crate) mod audit;
 pub mod client;
 pub(crate) mod enabling;
 pub(crate) mod erasure;

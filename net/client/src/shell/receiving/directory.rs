@@ -164,7 +164,8 @@ impl Directory {
         Ok(path)
     }
 
-    /// The names that are closest to this path, for the image at `place`. Creates their folder; none if that cannot be done.
+    /// The names that are closest to this path, for the image at `place`. Creates their folder; none if that cannot be
+    /// done.
     pub fn names_for(&self, path: &str, place: u64) -> io::Result<Vec<String>> {
         let mut parts = path.split('/');
         let name = parts.next_back().unwrap_or_default();

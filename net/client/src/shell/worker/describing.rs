@@ -175,14 +175,14 @@ impl Changes {
         self.labels.insert(key.to_owned(), value.to_string());
     }
 
-    /// Leaves out the inherited label of this key, and those nested in it, such as `KEY.mm`. `OUTPUT_OF_LABEL` stays, since
-    /// it prevents circles.
+    /// Leaves out the inherited label of this key, and those nested in it, such as `KEY.mm`. `OUTPUT_OF_LABEL` stays,
+    /// since it prevents circles.
     pub fn remove_label(&mut self, key: &str) {
         self.removed.insert(key.to_owned());
     }
 
-    /// Adds what one source says, such as a query or a file: labels, and `REMOVE_KEY` with keys between commas. Within it, a
-    /// key has one value.
+    /// Adds what one source says, such as a query or a file: labels, and `REMOVE_KEY` with keys between commas. Within
+    /// it, a key has one value.
     pub fn add_labels<'a>(&mut self, said: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<(), DetailsError> {
         let mut labels = Details::default();
         for (key, value) in said {

@@ -51,8 +51,8 @@ impl Worker {
         block_on(self.0.process_until_idle(idle, |job, bytes| ready(work(&job, bytes))))
     }
 
-    /// As `process`, for a function that takes several images, and returns an outcome or a fault for each, in their order. If the
-    /// call fails as a whole, that costs no attempt: each of its images comes again, alone.
+    /// As `process`, for a function that takes several images, and returns an outcome or a fault for each, in their
+    /// order. If the call fails as a whole, that costs no attempt: each of its images comes again, alone.
     ///
     /// A function that sorts or takes apart its list needs `process_batches_by_job`.
     pub fn process_batches(

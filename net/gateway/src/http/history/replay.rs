@@ -55,8 +55,8 @@ struct Target {
     /// Who receives: at most 16 inboxes, with the same public key as this inbox, if any.
     #[param(value_type = Receivers)]
     to: String,
-    /// Only what a new rule of this route has missed: the images that its rules now send to the one receiver in `to`, and
-    /// that this has not got.
+    /// Only what a new rule of this route has missed: the images that its rules now send to the one receiver in `to`,
+    /// and that this has not got.
     #[param(nullable = false, value_type = Option<Name>)]
     before_route: Option<String>,
     /// Only count what the filter finds.

@@ -31,7 +31,8 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
     ))
 }
 
-/// What an inbox was told to retain. A limit that is left out does not apply. 0 retains nothing, and is refused beside another limit.
+/// What an inbox was told to retain. A limit that is left out does not apply. 0 retains nothing, and is refused beside
+/// another limit.
 #[derive(Deserialize, Serialize, IntoParams, ToSchema)]
 #[into_params(parameter_in = Query)]
 struct Retention {

@@ -26,7 +26,8 @@ pub struct Naming {
 #[into_params(parameter_in = Query)]
 #[allow(dead_code)] // Only its declaration is used.
 pub struct Labelling {
-    /// `KEY=VALUE`, once for each label. It replaces an inherited label with that key, and `@remove=KEY` leaves one out.
+    /// `KEY=VALUE`, once for each label. It replaces an inherited label with that key, and `@remove=KEY` leaves one
+    /// out.
     #[param(nullable = false)]
     label: Option<Vec<String>>,
 }

@@ -190,8 +190,8 @@ impl Images {
         self.results.range([input.0, 0], [input.0, u64::MAX]).map(|pair| LogIndex(pair[1]))
     }
 
-    /// The images of these records, and those that name one of them as owner, input or ancestor. Ascending from `first`,
-    /// and each once.
+    /// The images of these records, and those that name one of them as owner, input or ancestor. Ascending from
+    /// `first`, and each once.
     pub(crate) fn made_of(&self, records: &[LogIndex], first: u64) -> impl Iterator<Item = LogIndex> + use<'_> {
         let next = move |record: u64, first: u64| {
             let descendants = (!Mutant::EraseStopsAtGaps.is_planted()).then_some(&self.descendants);

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 
 use proto::error::Refusal;
+use proto::grants::Grant;
 use proto::history::Forward;
 use proto::ids::{InboxId, LogIndex, SessionId};
 use proto::limits::RECEIVERS_MAX;
@@ -13,6 +14,7 @@ use proto::record::{Output, Ready};
 use proto::routes::{RULES_MAX, Route, Routed, TEXT_OF_UNROUTED};
 use proto::seals::number_of;
 
+use super::missed;
 use crate::group::state::routing::{sender_of, text_of_unknown};
 use crate::group::state::shared::{Fault, Place};
 use crate::group::state::{State, mutants};
@@ -93,6 +95,11 @@ impl State {
             }
         }
         Ok((record, self.inboxes_for(session, receivers, (length, None), seals)?))
+    }
+
+    /// Whether a key may ask what this target of that route has missed.
+    pub fn check_missed(&self, (route, target): (&str, &str), grant: Option<&Grant>) -> Result<(), Fault> {
+        missed::check_missed(self, (route, target), grant)
     }
 
     /// A replay reads no descriptions. So it may only go where the rules would lead any image of its sender.

@@ -20,141 +20,138 @@ use crate::group::state::State;
 use crate::group::state::shared::Outcome;
 use crate::group::state::trail::Step;
 
-impl State {
-    /// What a record does if it succeeds; `None` if that is nothing for the trail.
-    pub(crate) fn step_of(&self, record: &Record) -> Option<Step> {
-        let member = |node: &NodeId, detail: &str| Some(step(Action::Member, &format!("node {}", node.0), detail));
-        match &record.body {
-            RecordBody::RingChange { .. } | RecordBody::Gone { .. } | RecordBody::Removed { .. }
-                if self.enabled() < Version::AUDIT =>
-            {
-                None
-            }
-            RecordBody::RingChange { node, rejoin: Some(_), .. } => match self.ring().member(*node) {
-                Some(_) => member(node, "rejoined with a new data directory"),
-                None => member(node, "joined"),
-            },
-            RecordBody::Gone { node, .. } => member(node, "given up"),
-            RecordBody::Removed { node, .. } => member(node, "removed"),
-            _ if record.by.is_none() => None,
-            RecordBody::Leave { node, leaving: Leaving::No } => member(node, "stays"),
-            RecordBody::Leave { node, leaving: Leaving::Safely } => member(node, "leaves"),
-            RecordBody::Leave { node, leaving: Leaving::Anyway } => member(node, "leaves, even if images are lost"),
-            RecordBody::Seat(Seat { node, weight, zone }) => {
-                member(node, &joined([named("weight", weight.as_ref()), named("zone", zone.as_ref())]))
-            }
-            RecordBody::Set(settings) => Some(step(Action::Setting, "", &text_of_settings(settings))),
-            RecordBody::Grant(grant) => self.step_of_grant(grant, false),
-            RecordBody::Restrict(grant) => self.step_of_grant(grant, true),
-            RecordBody::Register { name, seal } => self.step_of_registration(name, false, Rules::default(), seal),
-            RecordBody::Postpone(Postponement { name, change, delay_ms, .. }) => {
-                let action = if name.is_empty() { Action::Setting } else { Action::Inbox };
-                Some(step(action, name, &format!("after {} s: {}", delay_ms / 1000, text_of_rules(*change))))
-            }
-            RecordBody::ChangeRoute(change) => self.step_of_route(change),
-            RecordBody::ChangeLink(change) => {
-                Some(step(Action::Link, &change.link.name, &format!("{:?}", change.action).to_lowercase()))
-            }
-            RecordBody::Forward(forward) => {
-                let detail = format!("to {}", forward.receivers.join(","));
-                Some(Step { images: 1, ..step(Action::Replay, self.inboxes.name_of(forward.source.0)?, &detail) })
-            }
-            RecordBody::Dropped { inbox, unregister, .. } => self.step_of_drop(*inbox, *unregister),
-            RecordBody::ChangeInbox(change, _) => self.step_of_inbox(change),
-            RecordBody::ChangeHistory(change) => self.step_of_history(change),
-            _ => None,
-        }
-    }
-
-    fn step_of_grant(&self, grant: &Grant, is_restricted: bool) -> Option<Step> {
-        let was_restricted = self.keys.terms().get(&grant.key).is_some_and(|terms| terms.is_restricted);
-        if self.keys.grants().get(&grant.key).is_some_and(|known| **known == *grant) && was_restricted >= is_restricted
+/// What a record does if it succeeds; `None` if that is nothing for the trail.
+pub(crate) fn step_of(state: &State, record: &Record) -> Option<Step> {
+    let member = |node: &NodeId, detail: &str| Some(step(Action::Member, &format!("node {}", node.0), detail));
+    match &record.body {
+        RecordBody::RingChange { .. } | RecordBody::Gone { .. } | RecordBody::Removed { .. }
+            if state.enabled() < Version::AUDIT =>
         {
-            return None;
+            None
         }
-        let list = |flag, names: &[String]| named(flag, (!names.is_empty()).then(|| names.join(",")));
-        let rights = joined([
-            grant.administer.then(|| "admin".to_owned()),
-            list("send-as", &grant.send_as),
-            list("send-to", &grant.send_to),
-            list("receive", &grant.receive),
-            (is_restricted || was_restricted).then(|| "no-manage".to_owned()),
-            named("until-ms", (grant.until_ms > 0).then_some(grant.until_ms)),
-        ]);
-        let detail = format!("{}: {}", grant.key.short(), if grant.is_revoked() { "revoked" } else { &rights });
-        Some(step(Action::Key, &grant.name, &detail))
-    }
-
-    /// Receivers and workers register at every start, which changes nothing.
-    fn step_of_registration(&self, name: &str, is_pool: bool, change: Rules, seal: &str) -> Option<Step> {
-        let inbox = self.inboxes.id_of(name);
-        let keeps_rules = |inbox| {
-            let rules = self.inboxes.rules_of(inbox);
-            let postponed = self.inboxes.postponed_change(inbox);
-            rules.changed_by(change) == rules && postponed.limits_without(change) == postponed
-        };
-        let detail = joined([
-            inbox.is_none().then(|| if is_pool { "registered as a pool" } else { "registered" }.to_owned()),
-            (change != Rules::default() && !inbox.is_some_and(keeps_rules)).then(|| text_of_rules(change)),
-            named("public-key", Some(seal).filter(|seal| !seal.is_empty() && *seal != self.inboxes.seal_of(name))),
-        ]);
-        (!detail.is_empty()).then(|| step(Action::Inbox, name, &detail))
-    }
-
-    fn step_of_drop(&self, inbox: InboxId, unregister: bool) -> Option<Step> {
-        let name = self.inboxes.name_of(inbox)?;
-        Some(if unregister { step(Action::Inbox, name, "unregistered") } else { step(Action::Drop, name, "waiting") })
-    }
-
-    fn step_of_inbox(&self, InboxChange { name, body, .. }: &InboxChange) -> Option<Step> {
-        match body {
-            InboxAction::Configure { is_pool, rules, seal } => self.step_of_registration(name, *is_pool, *rules, seal),
-            InboxAction::Revive { .. } => Some(step(Action::Retry, name, "")),
-            InboxAction::Discard { is_received: false, .. } => Some(step(Action::Drop, name, "waiting")),
-            _ => None,
+        RecordBody::RingChange { node, rejoin: Some(_), .. } => match state.ring().member(*node) {
+            Some(_) => member(node, "rejoined with a new data directory"),
+            None => member(node, "joined"),
+        },
+        RecordBody::Gone { node, .. } => member(node, "given up"),
+        RecordBody::Removed { node, .. } => member(node, "removed"),
+        _ if record.by.is_none() => None,
+        RecordBody::Leave { node, leaving: Leaving::No } => member(node, "stays"),
+        RecordBody::Leave { node, leaving: Leaving::Safely } => member(node, "leaves"),
+        RecordBody::Leave { node, leaving: Leaving::Anyway } => member(node, "leaves, even if images are lost"),
+        RecordBody::Seat(Seat { node, weight, zone }) => {
+            member(node, &joined([named("weight", weight.as_ref()), named("zone", zone.as_ref())]))
         }
-    }
-
-    fn step_of_history(&self, HistoryChange { name, inbox, body }: &HistoryChange) -> Option<Step> {
-        match body {
-            HistoryAction::Retain { retention } if *retention == self.inboxes.retention_of(*inbox) => None,
-            HistoryAction::Retain { retention: None } => Some(step(Action::Inbox, name, "retains by default")),
-            HistoryAction::Retain { retention: Some(limits) } => {
-                let limits = joined([named("retain-for-ms", limits.for_ms), named("retain-bytes", limits.bytes)]);
-                Some(step(Action::Inbox, name, if limits.is_empty() { "retains for ever" } else { &limits }))
-            }
-            HistoryAction::RetainByDefault { for_ms } => (*for_ms != self.history.default_ms())
-                .then(|| step(Action::Setting, "", &format!("retain-for-ms={for_ms}"))),
-            HistoryAction::DeleteWaiting { .. } => Some(step(Action::Drop, name, "waiting")),
-            HistoryAction::DeleteRetained { .. } => Some(step(Action::Drop, name, "retained")),
-            // Its answer counts places.
-            HistoryAction::Erase { record, .. } if name.is_empty() => {
-                let is_news = self.images.owner_of(*record).is_some_and(|owner| !owner.is_erased);
-                is_news.then(|| Step { images: 1, ..step(Action::Erase, "", "") })
-            }
-            HistoryAction::Erase { .. } => Some(step(Action::Erase, name, "")),
-            HistoryAction::EraseAll { order, .. } => Some(step(Action::Erase, name, order)),
-            HistoryAction::Trim { .. } => None,
+        RecordBody::Set(settings) => Some(step(Action::Setting, "", &text_of_settings(settings))),
+        RecordBody::Grant(grant) => step_of_grant(state, grant, false),
+        RecordBody::Restrict(grant) => step_of_grant(state, grant, true),
+        RecordBody::Register { name, seal } => step_of_registration(state, name, false, Rules::default(), seal),
+        RecordBody::Postpone(Postponement { name, change, delay_ms, .. }) => {
+            let action = if name.is_empty() { Action::Setting } else { Action::Inbox };
+            Some(step(action, name, &format!("after {} s: {}", delay_ms / 1000, text_of_rules(*change))))
         }
-    }
-
-    fn step_of_route(&self, change: &RouteChange) -> Option<Step> {
-        let new = &*change.route;
-        let old = self.routes.rules().get(&new.name);
-        if change.revision != self.routes.revision() || change.is_removed && old.is_none() {
-            return None;
+        RecordBody::ChangeRoute(change) => step_of_route(state, change),
+        RecordBody::ChangeLink(change) => {
+            Some(step(Action::Link, &change.link.name, &format!("{:?}", change.action).to_lowercase()))
         }
-        let none = Route::default();
-        let old = old.map_or(&none, |route| route);
-        let added = new.rules.iter().filter(|rule| !old.rules.contains(rule));
-        let removed = old.rules.iter().filter(|rule| !new.rules.contains(rule));
-        let changes = removed
-            .map(|rule| format!("removed rule {}", rule.number))
-            .chain(added.map(|rule| format!("added rule {}: {}", rule.number, text_of_rule(rule))))
-            .chain(named("default", (old.default != new.default).then(|| new.default.join(","))));
-        let detail = if change.is_removed { "removed".to_owned() } else { Vec::from_iter(changes).join("; ") };
-        (!detail.is_empty()).then(|| step(Action::Route, &new.name, &detail))
+        RecordBody::Forward(forward) => {
+            let detail = format!("to {}", forward.receivers.join(","));
+            Some(Step { images: 1, ..step(Action::Replay, state.inboxes.name_of(forward.source.0)?, &detail) })
+        }
+        RecordBody::Dropped { inbox, unregister, .. } => step_of_drop(state, *inbox, *unregister),
+        RecordBody::ChangeInbox(change, _) => step_of_inbox(state, change),
+        RecordBody::ChangeHistory(change) => step_of_history(state, change),
+        _ => None,
     }
+}
+
+fn step_of_grant(state: &State, grant: &Grant, is_restricted: bool) -> Option<Step> {
+    let was_restricted = state.keys.terms().get(&grant.key).is_some_and(|terms| terms.is_restricted);
+    if state.keys.grants().get(&grant.key).is_some_and(|known| **known == *grant) && was_restricted >= is_restricted {
+        return None;
+    }
+    let list = |flag, names: &[String]| named(flag, (!names.is_empty()).then(|| names.join(",")));
+    let rights = joined([
+        grant.administer.then(|| "admin".to_owned()),
+        list("send-as", &grant.send_as),
+        list("send-to", &grant.send_to),
+        list("receive", &grant.receive),
+        (is_restricted || was_restricted).then(|| "no-manage".to_owned()),
+        named("until-ms", (grant.until_ms > 0).then_some(grant.until_ms)),
+    ]);
+    let detail = format!("{}: {}", grant.key.short(), if grant.is_revoked() { "revoked" } else { &rights });
+    Some(step(Action::Key, &grant.name, &detail))
+}
+
+/// Receivers and workers register at every start, which changes nothing.
+fn step_of_registration(state: &State, name: &str, is_pool: bool, change: Rules, seal: &str) -> Option<Step> {
+    let inbox = state.inboxes.id_of(name);
+    let keeps_rules = |inbox| {
+        let rules = state.inboxes.rules_of(inbox);
+        let postponed = state.inboxes.postponed_change(inbox);
+        rules.changed_by(change) == rules && postponed.limits_without(change) == postponed
+    };
+    let detail = joined([
+        inbox.is_none().then(|| if is_pool { "registered as a pool" } else { "registered" }.to_owned()),
+        (change != Rules::default() && !inbox.is_some_and(keeps_rules)).then(|| text_of_rules(change)),
+        named("public-key", Some(seal).filter(|seal| !seal.is_empty() && *seal != state.inboxes.seal_of(name))),
+    ]);
+    (!detail.is_empty()).then(|| step(Action::Inbox, name, &detail))
+}
+
+fn step_of_drop(state: &State, inbox: InboxId, unregister: bool) -> Option<Step> {
+    let name = state.inboxes.name_of(inbox)?;
+    Some(if unregister { step(Action::Inbox, name, "unregistered") } else { step(Action::Drop, name, "waiting") })
+}
+
+fn step_of_inbox(state: &State, InboxChange { name, body, .. }: &InboxChange) -> Option<Step> {
+    match body {
+        InboxAction::Configure { is_pool, rules, seal } => step_of_registration(state, name, *is_pool, *rules, seal),
+        InboxAction::Revive { .. } => Some(step(Action::Retry, name, "")),
+        InboxAction::Discard { is_received: false, .. } => Some(step(Action::Drop, name, "waiting")),
+        _ => None,
+    }
+}
+
+fn step_of_history(state: &State, HistoryChange { name, inbox, body }: &HistoryChange) -> Option<Step> {
+    match body {
+        HistoryAction::Retain { retention } if *retention == state.inboxes.retention_of(*inbox) => None,
+        HistoryAction::Retain { retention: None } => Some(step(Action::Inbox, name, "retains by default")),
+        HistoryAction::Retain { retention: Some(limits) } => {
+            let limits = joined([named("retain-for-ms", limits.for_ms), named("retain-bytes", limits.bytes)]);
+            Some(step(Action::Inbox, name, if limits.is_empty() { "retains for ever" } else { &limits }))
+        }
+        HistoryAction::RetainByDefault { for_ms } => (*for_ms != state.history.default_ms())
+            .then(|| step(Action::Setting, "", &format!("retain-for-ms={for_ms}"))),
+        HistoryAction::DeleteWaiting { .. } => Some(step(Action::Drop, name, "waiting")),
+        HistoryAction::DeleteRetained { .. } => Some(step(Action::Drop, name, "retained")),
+        // Its answer counts places.
+        HistoryAction::Erase { record, .. } if name.is_empty() => {
+            let is_news = state.images.owner_of(*record).is_some_and(|owner| !owner.is_erased);
+            is_news.then(|| Step { images: 1, ..step(Action::Erase, "", "") })
+        }
+        HistoryAction::Erase { .. } => Some(step(Action::Erase, name, "")),
+        HistoryAction::EraseAll { order, .. } => Some(step(Action::Erase, name, order)),
+        HistoryAction::Trim { .. } => None,
+    }
+}
+
+fn step_of_route(state: &State, change: &RouteChange) -> Option<Step> {
+    let new = &*change.route;
+    let old = state.routes.rules().get(&new.name);
+    if change.revision != state.routes.revision() || change.is_removed && old.is_none() {
+        return None;
+    }
+    let none = Route::default();
+    let old = old.map_or(&none, |route| route);
+    let added = new.rules.iter().filter(|rule| !old.rules.contains(rule));
+    let removed = old.rules.iter().filter(|rule| !new.rules.contains(rule));
+    let changes = removed
+        .map(|rule| format!("removed rule {}", rule.number))
+        .chain(added.map(|rule| format!("added rule {}: {}", rule.number, text_of_rule(rule))))
+        .chain(named("default", (old.default != new.default).then(|| new.default.join(","))));
+    let detail = if change.is_removed { "removed".to_owned() } else { Vec::from_iter(changes).join("; ") };
+    (!detail.is_empty()).then(|| step(Action::Route, &new.name, &detail))
 }
 
 impl Step {

@@ -4,7 +4,7 @@
 
 use proto::capacity::Memory;
 use proto::error::Refusal;
-use proto::history::Retention;
+use proto::history::{HistoryLimit, Retention};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::BLOCK_BYTES;
 use proto::links::{is_link, is_outbox};
@@ -13,6 +13,7 @@ use proto::postponing::{ALL_INBOXES, GRACE_MS, Tally};
 use proto::rules::Rules;
 use proto::versions::Version;
 
+use super::losses;
 use crate::group::state::State;
 use crate::group::state::cluster::{Usage, retained_images_max};
 use crate::group::state::history::Schedule;
@@ -207,6 +208,11 @@ impl State {
     pub fn needs_trimming(&self, log_ms: u64) -> bool {
         self.images.first_erasing().is_some()
             || self.history.images() > 0 && self.next_to_trim(log_ms, self.default_limits()).is_some()
+    }
+
+    /// Goes on counting the retained images that a change would delete. `None` if there is no such inbox.
+    pub fn preview_history(&self, name: &str, change: HistoryLimit, counted: Tally) -> Option<Tally> {
+        losses::preview_history(self, name, change, counted)
     }
 
     /// Whether an inbox would retain an image that is received now.

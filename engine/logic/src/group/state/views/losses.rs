@@ -12,70 +12,67 @@ use crate::seam::mutant::sized;
 /// A retained image, and the log time from which its age counts.
 type Aged = (InboxSeq, LogIndex, u64);
 
-impl State {
-    /// Goes on from what is `counted`. `None` if there is no such inbox.
-    pub fn preview_history(&self, name: &str, change: HistoryLimit, counted: Tally) -> Option<Tally> {
-        let inbox = self.inboxes.id_of(name)?;
-        // If the last one that was counted has gone meanwhile, so have those before it.
-        let counted = if self.history.is_retained(inbox, counted.upto) { counted } else { Tally::default() };
-        if let Some(keep_ms) = change.keep_ms {
-            let rows = self.history.table().range([inbox.0, counted.upto.0 + 1], [inbox.0, u64::MAX]);
-            let images = rows.map(|[_, place, record, ..]| {
-                (InboxSeq(place), LogIndex(record), self.waiting_since_ms(inbox, LogIndex(record)))
-            });
-            return Some(self.count_over(inbox, Retention::new(Some(keep_ms), None), images, counted));
-        }
-        let images = self.history.received_after(inbox, counted.upto);
-        let images =
-            images.filter_map(|(log_ms, place)| Some((place, self.history.record_at((inbox, place))?, log_ms)));
-        Some(self.count_over(inbox, self.tightened(inbox, change.retention), images, counted))
+/// See `State::preview_history`.
+pub(super) fn preview_history(state: &State, name: &str, change: HistoryLimit, counted: Tally) -> Option<Tally> {
+    let inbox = state.inboxes.id_of(name)?;
+    // If the last one that was counted has gone meanwhile, so have those before it.
+    let counted = if state.history.is_retained(inbox, counted.upto) { counted } else { Tally::default() };
+    if let Some(keep_ms) = change.keep_ms {
+        let rows = state.history.table().range([inbox.0, counted.upto.0 + 1], [inbox.0, u64::MAX]);
+        let images = rows.map(|[_, place, record, ..]| {
+            (InboxSeq(place), LogIndex(record), state.waiting_since_ms(inbox, LogIndex(record)))
+        });
+        return Some(count_over(state, inbox, Retention::new(Some(keep_ms), None), images, counted));
     }
+    let images = state.history.received_after(inbox, counted.upto);
+    let images = images.filter_map(|(log_ms, place)| Some((place, state.history.record_at((inbox, place))?, log_ms)));
+    Some(count_over(state, inbox, tightened(state, inbox, change.retention), images, counted))
+}
 
-    /// The limits of `after` that are tighter than those which the inbox has.
-    fn tightened(&self, inbox: InboxId, after: Option<Retention>) -> Retention {
-        let before = self.inboxes.retention_of(inbox);
-        if before.is_some() && after.is_none() {
-            let own = self.history.sum_of(inbox);
-            let used = self.history.default_use();
-            let most = self.default_limits();
-            let bytes = used.bytes + own.bytes + own.images * BLOCK_BYTES as u64;
-            if used.images + own.images > most.images || bytes > most.bytes {
-                return Retention::OFF; // The default history cannot hold them, so any may go.
-            }
+/// The limits of `after` that are tighter than those which the inbox has.
+fn tightened(state: &State, inbox: InboxId, after: Option<Retention>) -> Retention {
+    let before = state.inboxes.retention_of(inbox);
+    if before.is_some() && after.is_none() {
+        let own = state.history.sum_of(inbox);
+        let used = state.history.default_use();
+        let most = state.default_limits();
+        let bytes = used.bytes + own.bytes + own.images * BLOCK_BYTES as u64;
+        if used.images + own.images > most.images || bytes > most.bytes {
+            return Retention::OFF; // The default history cannot hold them, so any may go.
         }
-        let default = Retention::new(Some(self.history.default_ms()), None);
-        let [before, after] = [before, after].map(|own| own.unwrap_or(default));
-        let lower = |new: Option<u64>, old: Option<u64>| new.filter(|new| *new < old.unwrap_or(u64::MAX));
-        Retention::new(lower(after.for_ms, before.for_ms), lower(after.bytes, before.bytes))
     }
+    let default = Retention::new(Some(state.history.default_ms()), None);
+    let [before, after] = [before, after].map(|own| own.unwrap_or(default));
+    let lower = |new: Option<u64>, old: Option<u64>| new.filter(|new| *new < old.unwrap_or(u64::MAX));
+    Retention::new(lower(after.for_ms, before.for_ms), lower(after.bytes, before.bytes))
+}
 
-    /// `images` are in the order in which these limits delete them.
-    fn count_over(
-        &self,
-        inbox: InboxId,
-        limits: Retention,
-        images: impl Iterator<Item = Aged>,
-        counted: Tally,
-    ) -> Tally {
-        let all = self.history.sum_of(inbox);
-        if limits.is_off() || limits.for_ms.is_some_and(|for_ms| for_ms <= GRACE_MS) {
-            return Tally { images: all.images, bytes: all.bytes, ..Tally::default() };
-        }
-        let mut tally = Tally { is_unfinished: false, ..counted };
-        for (looks, (place, record, since_ms)) in images.enumerate() {
-            if looks == sized(SEARCH_LOOKS_MAX, 2) {
-                return Tally { is_unfinished: true, ..tally };
-            }
-            let age_ms = self.log_time_ms.saturating_sub(since_ms);
-            let is_old = limits.for_ms.is_some_and(|for_ms| age_ms.saturating_add(GRACE_MS) >= for_ms);
-            let is_over = limits.bytes.is_some_and(|most| all.bytes.saturating_sub(tally.bytes) > most);
-            if !(is_old || is_over) {
-                break;
-            }
-            tally.upto = place;
-            tally.images = tally.images.saturating_add(1);
-            tally.bytes = tally.bytes.saturating_add(self.images.length_of(record));
-        }
-        tally
+/// `images` are in the order in which these limits delete them.
+fn count_over(
+    state: &State,
+    inbox: InboxId,
+    limits: Retention,
+    images: impl Iterator<Item = Aged>,
+    counted: Tally,
+) -> Tally {
+    let all = state.history.sum_of(inbox);
+    if limits.is_off() || limits.for_ms.is_some_and(|for_ms| for_ms <= GRACE_MS) {
+        return Tally { images: all.images, bytes: all.bytes, ..Tally::default() };
     }
+    let mut tally = Tally { is_unfinished: false, ..counted };
+    for (looks, (place, record, since_ms)) in images.enumerate() {
+        if looks == sized(SEARCH_LOOKS_MAX, 2) {
+            return Tally { is_unfinished: true, ..tally };
+        }
+        let age_ms = state.log_time_ms.saturating_sub(since_ms);
+        let is_old = limits.for_ms.is_some_and(|for_ms| age_ms.saturating_add(GRACE_MS) >= for_ms);
+        let is_over = limits.bytes.is_some_and(|most| all.bytes.saturating_sub(tally.bytes) > most);
+        if !(is_old || is_over) {
+            break;
+        }
+        tally.upto = place;
+        tally.images = tally.images.saturating_add(1);
+        tally.bytes = tally.bytes.saturating_add(state.images.length_of(record));
+    }
+    tally
 }

@@ -12,22 +12,20 @@ use crate::group::state::State;
 use crate::group::state::images::Image;
 use crate::group::state::shared::Fault;
 
-impl State {
-    /// Whether a key may ask what this target of that route has missed.
-    pub fn check_missed(&self, (route, target): (&str, &str), grant: Option<&Grant>) -> Result<(), Fault> {
-        if grant.is_some_and(|grant| !grant.may_read(route)) {
-            let text = format!("this needs the rules of {route:?}, which the key may not read: ask an administrator");
-            return Err((Refusal::NotPermitted, text));
-        }
-        if self.routes.rules().get(route).is_none_or(|route| route.targets().all(|other| other != target)) {
-            let text = format!(
-                "the route {route:?} sends nothing to {target:?}: name one of the targets that `helio route list {route}` shows, or add \
-                 a rule with its conditions first"
-            );
-            return Err((Refusal::BadRequest, text));
-        }
-        Ok(())
+/// See `State::check_missed`.
+pub(super) fn check_missed(state: &State, (route, target): (&str, &str), grant: Option<&Grant>) -> Result<(), Fault> {
+    if grant.is_some_and(|grant| !grant.may_read(route)) {
+        let text = format!("this needs the rules of {route:?}, which the key may not read: ask an administrator");
+        return Err((Refusal::NotPermitted, text));
     }
+    if state.routes.rules().get(route).is_none_or(|route| route.targets().all(|other| other != target)) {
+        let text = format!(
+            "the route {route:?} sends nothing to {target:?}: name one of the targets that `helio route list {route}` shows, or add \
+             a rule with its conditions first"
+        );
+        return Err((Refusal::BadRequest, text));
+    }
+    Ok(())
 }
 
 /// Whether the rules send an image of `source` to the target, which has not got it. Each forward of the same bytes

@@ -24,6 +24,7 @@ mod search;
 mod status;
 
 pub use self::addressing::Addressed;
+pub(super) use self::deeds::step_of;
 pub(crate) use self::reader::Fetched;
 pub use self::reader::Reader;
 pub use self::scan::Scan;

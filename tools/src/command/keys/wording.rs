@@ -1,0 +1,36 @@
+//! How commands show a key.
+
+use proto::grants::{Grant, KeyId};
+use serde_json::json;
+
+/// Follows the rights of a key that was made with `--no-manage`.
+pub const TEXT_OF_RESTRICTION: &str = ", but may not manage receivers";
+
+/// The digits of a key's id that lists show.
+pub fn short(key: &KeyId) -> String {
+    key.to_string()[..16].to_owned()
+}
+
+/// What a grant allows, in words.
+pub fn rights(grant: &Grant) -> String {
+    if grant.administer {
+        return "may do everything".to_owned();
+    }
+    let mut parts = Vec::new();
+    if !grant.send_to.is_empty() {
+        parts.push(format!("may send as {} to {}", grant.send_as.join(", "), grant.send_to.join(", ")));
+    }
+    if !grant.receive.is_empty() {
+        parts.push(format!("may receive for {}", grant.receive.join(", ")));
+    }
+    if parts.is_empty() { "may do nothing".to_owned() } else { parts.join(" and ") }
+}
+
+/// A grant as JSON.
+pub fn json_of(grant: &Grant) -> serde_json::Value {
+    json!({
+        "name": grant.name, "key": grant.key.to_string(), "send_as": grant.send_as, "send_to": grant.send_to,
+        "receive": grant.receive, "administer": grant.administer,
+        "expires_ms": (grant.until_ms > 0).then_some(grant.until_ms),
+    })
+}
