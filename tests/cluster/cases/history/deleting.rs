@@ -104,7 +104,7 @@ fn erasing_by_filter_names_crops_or_takes_them_and_the_trail_has_the_order() {
 
     user.hears("erase --everywhere --label customer=acme --derived --yes", &["4 images erased from 6 places"]);
     user.hears("erase --everywhere --label customer=acme --derived", &["0 images erased"]);
-    assert_eq!(["pool", "gallery", "crops"].map(|name| user.finds(name)), ["c", "", "erased crop"].map(str::to_owned));
+    assert_eq!(["pool", "gallery", "crops"].map(|name| user.finds(name)), ["c", "erased", "erased crop"]);
     let event = user.json("audit --action erase --since 1h");
     assert_eq!(
         (&event["images"], &event["detail"]),
