@@ -58,6 +58,7 @@ fn check_bytes(bytes: &[u8]) {
         model.apply(Record {
             time_ms: 1,
             behind_s: 0,
+            by: None,
             body: RecordBody::Register { name: name.to_owned(), seal: String::new() },
         });
     }
@@ -103,7 +104,7 @@ fn check_script(script: &mut Script<'_>) {
             model.skip();
             continue;
         }
-        let record = Record { time_ms: script.number(u64::MAX), behind_s: 0, body: body(script, &model) };
+        let record = Record { time_ms: script.number(u64::MAX), behind_s: 0, by: None, body: body(script, &model) };
         if record.check().is_ok() {
             model.apply(check_codec(&record));
         }

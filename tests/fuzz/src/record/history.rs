@@ -75,7 +75,7 @@ pub(super) fn seeds() -> impl Iterator<Item = Vec<u8>> {
 
 impl Cluster {
     fn apply(&mut self, body: RecordBody) {
-        let record = Record { time_ms: self.time_ms, behind_s: 0, body };
+        let record = Record { time_ms: self.time_ms, behind_s: 0, by: None, body };
         if record.check().is_err() {
             return;
         }
