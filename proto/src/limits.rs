@@ -57,6 +57,8 @@ pub const WORKED_LABELS_MAX: usize = 2 * LABELS_MAX;
 pub const WORKED_LABEL_BYTES_MAX: usize = 2 * LABEL_BYTES_MAX;
 /// The same with `description::OWN_LABELS`.
 pub const ALL_LABEL_BYTES_MAX: usize = WORKED_LABEL_BYTES_MAX + 512;
+/// How many those are.
+pub(crate) const OWN_LABELS_MAX: usize = 3;
 /// Bytes of an ETag.
 pub const ETAG_BYTES_MAX: usize = 40;
 /// Bytes of all details of an image when they are encoded.
@@ -64,7 +66,7 @@ pub const DETAILS_BYTES_MAX: usize = PATH_BYTES_MAX
     + CONTENT_TYPE_BYTES_MAX
     + ETAG_BYTES_MAX
     + ALL_LABEL_BYTES_MAX
-    + (WORKED_LABELS_MAX + crate::description::OWN_LABELS.len()) * 13
+    + (WORKED_LABELS_MAX + OWN_LABELS_MAX) * 13
     + INNER_NAME_BYTES_MAX
     + 128;
 /// Bytes of the public key with which images for a receiver are sealed.

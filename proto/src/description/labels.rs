@@ -2,14 +2,15 @@
 
 use super::{Details, DetailsError};
 use crate::limits::{
-    ALL_LABEL_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, WORKED_LABEL_BYTES_MAX, WORKED_LABELS_MAX,
+    ALL_LABEL_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, OWN_LABELS_MAX, WORKED_LABEL_BYTES_MAX,
+    WORKED_LABELS_MAX,
 };
 use crate::name::check_name;
 use crate::spelling::is_same_value;
 use crate::versions::Version;
 
 /// The labels that results and outputs get by themselves. They have room of their own.
-pub const OWN_LABELS: [&str; 3] = ["input", "output", "output_of"];
+pub const OWN_LABELS: [&str; OWN_LABELS_MAX] = ["input", "output", "output_of"];
 /// Says how many labels were left out for a program that has no room for them.
 pub const LEFT_OUT_LABEL: &str = "labels_left_out";
 
