@@ -103,6 +103,7 @@ fn changes_of_the_cluster_are_only_for_administrators() {
         let is_refused = fault(&everything_else, request.class().right).is_some();
         let is_for_administrators = match &request {
             ClientRequest::Probe { payload, .. } => !payload.is_empty(),
+            ClientRequest::ChangeHistory { change, .. } => change.name.is_empty(),
             ClientRequest::ChangeCluster { .. }
             | ClientRequest::ChangeLink { .. }
             | ClientRequest::ChangeRoute { .. }
