@@ -22,10 +22,12 @@
 //! |---|---|
 //! | `views` | answers, which change nothing |
 //! | `transactions` | records that change several parts |
+//! | `deeds` | what the audit trail says about a record |
 //! | `persist` | snapshots |
 //! | `mutants` | wrong decisions that the simulator must find |
 
 mod cluster;
+mod deeds;
 mod history;
 mod images;
 mod inboxes;
@@ -104,7 +106,8 @@ impl State {
         self.wall_ms = record.wall_ms();
         self.deduplication.sweep(self.log_time_ms);
         self.begin_postponed();
-        let step = views::step_of(self, record);
+        let State { cluster, keys, images, inboxes, history, routes, .. } = &*self;
+        let step = deeds::step_of(&deeds::Before { cluster, keys, images, inboxes, history, routes }, record);
         let outcome = self.carry_out(index, record);
         if let Some(step) = step.and_then(|step| step.ended_by(&outcome)) {
             let cluster = Author::new(CLUSTER_NAME, "");

@@ -9,11 +9,9 @@
 //! | `reader` | answers with descriptions, which may be on disk |
 //! | `search` | a search of the images that wait in one inbox |
 //! | `scan`, `fates` | a search of history, too; what has become of an image |
-//! | `deeds` | what the audit trail says about a record |
 //! | `missed` | which images a new rule has missed |
 
 mod addressing;
-mod deeds;
 mod fates;
 mod limits;
 mod losses;
@@ -24,7 +22,6 @@ mod search;
 mod status;
 
 pub use self::addressing::Addressed;
-pub(super) use self::deeds::step_of;
 pub(crate) use self::reader::Fetched;
 pub use self::reader::Reader;
 pub use self::scan::Scan;

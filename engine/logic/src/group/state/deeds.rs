@@ -16,20 +16,35 @@ use proto::routes::{Route, RouteChange, RouteRule};
 use proto::rules::Rules;
 use proto::versions::Version;
 
-use crate::group::state::State;
+use crate::group::state::cluster::Cluster;
+use crate::group::state::history::History;
+use crate::group::state::images::Images;
+use crate::group::state::inboxes::Inboxes;
+use crate::group::state::keys::Keys;
+use crate::group::state::routing::RouteTable;
 use crate::group::state::shared::Outcome;
 use crate::group::state::trail::Step;
 
+/// The parts of the state that a record is compared with.
+pub(super) struct Before<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) keys: &'a Keys,
+    pub(super) images: &'a Images,
+    pub(super) inboxes: &'a Inboxes,
+    pub(super) history: &'a History,
+    pub(super) routes: &'a RouteTable,
+}
+
 /// What a record does if it succeeds; `None` if that is nothing for the trail.
-pub(crate) fn step_of(state: &State, record: &Record) -> Option<Step> {
+pub(super) fn step_of(state: &Before<'_>, record: &Record) -> Option<Step> {
     let member = |node: &NodeId, detail: &str| Some(step(Action::Member, &format!("node {}", node.0), detail));
     match &record.body {
         RecordBody::RingChange { .. } | RecordBody::Gone { .. } | RecordBody::Removed { .. }
-            if state.enabled() < Version::AUDIT =>
+            if state.cluster.versions().enabled() < Version::AUDIT =>
         {
             None
         }
-        RecordBody::RingChange { node, rejoin: Some(_), .. } => match state.ring().member(*node) {
+        RecordBody::RingChange { node, rejoin: Some(_), .. } => match state.cluster.members().ring().member(*node) {
             Some(_) => member(node, "rejoined with a new data directory"),
             None => member(node, "joined"),
         },
@@ -65,7 +80,7 @@ pub(crate) fn step_of(state: &State, record: &Record) -> Option<Step> {
     }
 }
 
-fn step_of_grant(state: &State, grant: &Grant, is_restricted: bool) -> Option<Step> {
+fn step_of_grant(state: &Before<'_>, grant: &Grant, is_restricted: bool) -> Option<Step> {
     let was_restricted = state.keys.terms().get(&grant.key).is_some_and(|terms| terms.is_restricted);
     if state.keys.grants().get(&grant.key).is_some_and(|known| **known == *grant) && was_restricted >= is_restricted {
         return None;
@@ -84,7 +99,7 @@ fn step_of_grant(state: &State, grant: &Grant, is_restricted: bool) -> Option<St
 }
 
 /// Receivers and workers register at every start, which changes nothing.
-fn step_of_registration(state: &State, name: &str, is_pool: bool, change: Rules, seal: &str) -> Option<Step> {
+fn step_of_registration(state: &Before<'_>, name: &str, is_pool: bool, change: Rules, seal: &str) -> Option<Step> {
     let inbox = state.inboxes.id_of(name);
     let keeps_rules = |inbox| {
         let rules = state.inboxes.rules_of(inbox);
@@ -99,12 +114,12 @@ fn step_of_registration(state: &State, name: &str, is_pool: bool, change: Rules,
     (!detail.is_empty()).then(|| step(Action::Inbox, name, &detail))
 }
 
-fn step_of_drop(state: &State, inbox: InboxId, unregister: bool) -> Option<Step> {
+fn step_of_drop(state: &Before<'_>, inbox: InboxId, unregister: bool) -> Option<Step> {
     let name = state.inboxes.name_of(inbox)?;
     Some(if unregister { step(Action::Inbox, name, "unregistered") } else { step(Action::Drop, name, "waiting") })
 }
 
-fn step_of_inbox(state: &State, InboxChange { name, body, .. }: &InboxChange) -> Option<Step> {
+fn step_of_inbox(state: &Before<'_>, InboxChange { name, body, .. }: &InboxChange) -> Option<Step> {
     match body {
         InboxAction::Configure { is_pool, rules, seal } => step_of_registration(state, name, *is_pool, *rules, seal),
         InboxAction::Revive { .. } => Some(step(Action::Retry, name, "")),
@@ -113,7 +128,7 @@ fn step_of_inbox(state: &State, InboxChange { name, body, .. }: &InboxChange) ->
     }
 }
 
-fn step_of_history(state: &State, HistoryChange { name, inbox, body }: &HistoryChange) -> Option<Step> {
+fn step_of_history(state: &Before<'_>, HistoryChange { name, inbox, body }: &HistoryChange) -> Option<Step> {
     match body {
         HistoryAction::Retain { retention } if *retention == state.inboxes.retention_of(*inbox) => None,
         HistoryAction::Retain { retention: None } => Some(step(Action::Inbox, name, "retains by default")),
@@ -136,7 +151,7 @@ fn step_of_history(state: &State, HistoryChange { name, inbox, body }: &HistoryC
     }
 }
 
-fn step_of_route(state: &State, change: &RouteChange) -> Option<Step> {
+fn step_of_route(state: &Before<'_>, change: &RouteChange) -> Option<Step> {
     let new = &*change.route;
     let old = state.routes.rules().get(&new.name);
     if change.revision != state.routes.revision() || change.is_removed && old.is_none() {
