@@ -88,8 +88,10 @@ fn damaged_log_mends_itself_while_the_other_nodes_run() {
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "seg"));
     let last_name = |path| fs::read(path).unwrap().windows(8).rposition(|bytes| bytes == b"image-19");
     let (path, at) = paths.iter().find_map(|path| Some((path, last_name(path)?))).unwrap();
-    fs::File::options().write(true).open(path).unwrap().write_all_at(b"?", at as u64).unwrap();
-    operator.sees("log_corrupt", "as more images arrive");
+    // A late entry, such as the end of the sender's session, writes the last block again and so undoes the damage.
+    let segment = fs::File::options().write(true).open(path).unwrap();
+    let damage = |_: &mut Cluster| segment.write_all_at(b"?", at as u64).unwrap();
+    operator.sees_after("log_corrupt", "as more images arrive", damage);
     operator.send(20, 2000);
     operator.healthy();
     operator.receive_all();
