@@ -155,15 +155,23 @@ fn memory_bytes(read: impl Fn(&Path) -> Option<String>) -> u64 {
     for line in text("/proc/self/cgroup").lines() {
         let (root, names, group): (_, &[&str], _) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
             [_, "", group] => ("/sys/fs/cgroup", &["memory.max", "memory.high"], group),
-            [_, "memory", group] => ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"], group),
+            [_, controllers, group] if controllers.split(',').any(|name| name == "memory") => {
+                ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes", "memory.stat"], group)
+            }
             _ => continue,
         };
         // A container may see its own group at the root.
         let groups = Path::new(group.trim_start_matches('/')).ancestors();
         let files = groups.flat_map(|group| names.iter().map(move |name| Path::new(root).join(group).join(name)));
-        least = files.filter_map(|file| read(&file)?.trim().parse().ok()).fold(least, u64::min);
+        least = files.filter_map(|file| limit_in(&read(&file)?)).fold(least, u64::min);
     }
     least
+}
+
+/// A file has only its limit, except `memory.stat`. That one also knows the groups that a container cannot see.
+fn limit_in(text: &str) -> Option<u64> {
+    let inherited = text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    inherited.unwrap_or(text).trim().parse().ok()
 }
 
 #[cfg(test)]
@@ -219,6 +227,8 @@ mod tests {
         );
         check("0::/\n", &[("/sys/fs/cgroup/memory.max", "300\n")], 300);
         check("4:memory:/docker/1\n0::/\n", &[("/sys/fs/cgroup/memory/memory.limit_in_bytes", "200\n")], 200);
+        let stat = ("/sys/fs/cgroup/memory/memory.stat", "cache 5\nhierarchical_memory_limit 100\nrss 7\n");
+        check("4:memory,pids:/pod/1\n", &[("/sys/fs/cgroup/memory/memory.limit_in_bytes", "200\n"), stat], 100);
         assert!((1 << 20..u64::MAX).contains(&Capacity::of_process(Path::new(".")).memory_bytes));
     }
 }
