@@ -3,16 +3,18 @@
 //! ```text
 //! vote:  copy A at 0, copy B at 4096; each one sector, so that no write of one can harm the other
 //! ```
+//! They are written with O_DIRECT: a page of the cache may have 16 or 64 KiB, and would take both to the disk.
+//!
 //! Invariant: copy A is durable before copy B is touched, so at every moment one of them is whole.
 
 use std::cell::RefCell;
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
-use proto::limits::SECTOR_BYTES;
+use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 
 use crate::dir::{DataDir, DataDirView, publish, replace_file, sync_dir};
 use crate::error::is_device_fault;
@@ -27,6 +29,10 @@ const IDENTITY_BYTES_MAX: u64 = 1 << 20;
 
 /// One copy of term and vote, as logic encodes it.
 pub type VoteSector = Box<[u8; SECTOR_BYTES]>;
+
+/// A copy and the zeros after it, aligned for O_DIRECT.
+#[repr(align(4096))]
+struct VoteBlock([u8; BLOCK_BYTES]);
 
 /// Reads both copies and makes them durable; `None` if the file does not exist. A copy that is cut off, or that the
 /// device fails to read, is returned as 0xff: zeros would say that nothing was ever written there. If the device fails at both, that
@@ -96,8 +102,10 @@ impl SmallFiles {
                 Some(file) => file,
                 None => Arc::new(open_vote(&path, &sector)?),
             };
+            let mut block = VoteBlock([0; BLOCK_BYTES]);
+            block.0[..SECTOR_BYTES].copy_from_slice(&sector[..]);
             for offset in COPY_OFFSETS {
-                file.write_all_at(&sector[..], offset)?;
+                file.write_all_at(&block.0, offset)?;
                 file.sync_data()?;
             }
             Ok(file)
@@ -116,7 +124,7 @@ impl SmallFiles {
 
 /// Opens the file of votes. A new one appears whole, with both copies.
 fn open_vote(path: &Path, sector: &VoteSector) -> io::Result<File> {
-    let open = |path: &Path| OpenOptions::new().read(true).write(true).open(path);
+    let open = |path: &Path| OpenOptions::new().write(true).custom_flags(libc::O_DIRECT).open(path);
     match open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         other => return other,
