@@ -30,10 +30,13 @@ mod exit;
 mod expiry;
 mod health;
 mod history;
+mod init;
 #[cfg(feature = "engine")]
 mod key_file;
 mod logging;
 mod moment;
+#[cfg(target_env = "gnu")]
+mod name_service;
 mod new_file;
 mod routes;
 mod secret_file;
@@ -211,6 +214,13 @@ const ENGINE_COMMANDS: [&str; 12] = [
 ];
 
 fn main() -> ExitCode {
+    if let Some(code) = init::supervise() {
+        return code;
+    }
+    #[cfg(target_env = "gnu")]
+    if cfg!(target_feature = "crt-static") {
+        name_service::use_built_in();
+    }
     #[cfg(feature = "engine")]
     {
         disk::memory::keep_huge_pages();

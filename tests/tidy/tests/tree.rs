@@ -5,8 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidy::source::{self, Source, has_word, root, sources};
 
 /// Folders and files that may contain `unsafe`. Generated code is always allowed.
-const UNSAFE_ALLOWED: &[&str] =
-    &["engine/disk/src/", "net/link/src/", "net/watch/src/writers.rs", "proto/src/checksum/wide.rs"];
+const UNSAFE_ALLOWED: &[&str] = &[
+    "engine/disk/src/",
+    "net/link/src/",
+    "net/watch/src/writers.rs",
+    "proto/src/checksum/wide.rs",
+    "tools/src/name_service.rs",
+];
 /// Within `net/link`, only this many files.
 const UNSAFE_LINK_FILES: usize = 1;
 
