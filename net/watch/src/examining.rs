@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,6 +18,7 @@ use crate::files::{Shared, TICK, unchanged_for};
 use crate::filesystem::{self, Filesystem};
 use crate::inboxes::Proof;
 use crate::journal::Entry;
+use crate::mount::Mount;
 use crate::opened::{Opened, Verified};
 use crate::settings::Settings;
 use crate::sidecar::{self, Reading};
@@ -184,7 +184,8 @@ impl<'a> Examiner<'a> {
         claim: Option<Claim>,
         bytes_max: u64,
     ) -> Result<Verdict, Verdict> {
-        let mut opened = Opened::new(&self.shared.path(name))?;
+        let (opened, mount) = self.shared.on_mount(name, |path| Opened::new(&path));
+        let mut opened = opened?;
         opened.filesystem = self.filesystem_of(&opened);
         let stamp = opened.stamp();
         if stamp != waiting.stamp {
@@ -224,7 +225,7 @@ impl<'a> Examiner<'a> {
             check_unspent(known, version, reading)?;
         }
         let replaces = known.as_ref().is_some_and(|known| known.version.checksum != version.checksum);
-        let entry = self.entry_of(known, version, &opened);
+        let entry = self.entry_of(known, version, mount);
         let file =
             Examined { name: name.clone(), entry, removal_wait: wait.saturating_sub(both_steady), _claim: claim };
         if self.is_sent(&file.entry, present.map(|(reading, _)| reading.version)) {
@@ -309,7 +310,7 @@ impl<'a> Examiner<'a> {
     }
 
     /// What remains of a path's entry for these bytes and this cluster.
-    fn entry_of(&self, known: Option<Entry>, version: Version, opened: &Opened) -> Entry {
+    fn entry_of(&self, known: Option<Entry>, version: Version, mount: Option<Mount>) -> Entry {
         let files = self.shared.lock();
         let known = known.filter(|known| known.version.is(&version));
         let sidecar = known.as_ref().and_then(|known| known.sidecar.clone());
@@ -317,7 +318,7 @@ impl<'a> Examiner<'a> {
         let (sent, doubt) = known.map_or((None, None), |known| (known.sent, known.doubt));
         // An id means nothing in another cluster.
         let doubt = doubt.filter(|doubt| doubt.inboxes.proof_for(&files.destination.inboxes) != Proof::Unsent);
-        Entry { version, sent, doubt, sidecar, past, seen: Some((opened.metadata.dev(), files.scan)) }
+        Entry { version, sent, doubt, sidecar, past, seen: Some((mount, files.scan)) }
     }
 
     fn cache_time(&self, opened: &Opened) -> Duration {

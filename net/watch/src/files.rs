@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::{self, Metadata};
-use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -19,6 +18,7 @@ use crate::event::Events;
 use crate::filesystem::Filesystem;
 use crate::inboxes::Proof;
 use crate::journal::{Entries, Entry};
+use crate::mount::{Mount, is_absence};
 use crate::settings::Settings;
 use crate::siblings::Siblings;
 use crate::stamp::{Name, Stamp};
@@ -125,12 +125,14 @@ impl<'a> Shared<'a> {
         let found = fs::symlink_metadata(self.path(name));
         match &found {
             Ok(metadata) if metadata.is_file() => self.lock().see(name, metadata),
-            Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-                self.on_absent(name, false)
-            }
-            _ => self.on_absent(name, true),
+            _ => self.on_absent(name),
         }
         found.ok()
+    }
+
+    /// Runs `look` on the path of a file, and also returns the mount of its folder at that time.
+    pub fn on_mount<T>(&self, name: &OsStr, look: impl FnOnce(PathBuf) -> T) -> (T, Option<Mount>) {
+        Mount::during(&self.root, Path::new(name).parent().unwrap_or(Path::new("")), || look(self.path(name)))
     }
 
     /// A regular file was seen, which may be a sidecar or share one, whether or not it is to be sent.
@@ -151,8 +153,8 @@ impl<'a> Shared<'a> {
         })
     }
 
-    /// A file that was deleted is forgotten. One whose filesystem has gone is remembered, since it may come back.
-    fn on_absent(&self, name: &OsStr, is_sure: bool) {
+    /// A file that was deleted is forgotten. One whose mount has gone or is hidden is remembered, since it may come back.
+    fn on_absent(&self, name: &OsStr) {
         let is_needed = self.has_spent_sidecar(name);
         let seen = {
             let mut files = self.lock();
@@ -162,9 +164,11 @@ impl<'a> Shared<'a> {
             files.backlog.remove(name);
             files.entries.get_mut(name).and_then(|entry| entry.seen.take_if(|_| !is_needed))
         };
-        let Some((device, _)) = seen.filter(|_| is_sure) else { return };
-        let nearest = Path::new(name).ancestors().skip(1).find_map(|folder| fs::metadata(self.root.join(folder)).ok());
-        let place = Place::of(&self.root).filter(|_| nearest.is_some_and(|folder| folder.dev() == device));
+        let Some((Some(former), _)) = seen else { return };
+        // The mount may have come back since the file was missed.
+        let (found, mount) = self.on_mount(name, fs::symlink_metadata);
+        let is_absent = found.map_or_else(|error| is_absence(&error), |found| !found.is_file());
+        let place = Place::of(&self.root).filter(|_| is_absent && mount == Some(former));
         let mut files = self.lock();
         let is_unseen = files.entries.get(name).is_some_and(|entry| entry.seen.is_none());
         if place.is_some() && place == files.place && is_unseen {
@@ -176,9 +180,14 @@ impl<'a> Shared<'a> {
 impl Files {
     /// A regular file was seen.
     pub fn see(&mut self, name: &OsStr, metadata: &Metadata) {
+        self.see_on(None, name, metadata);
+    }
+
+    /// The same, on this mount. Without one, the mount on which it was seen earlier still counts.
+    pub fn see_on(&mut self, mount: Option<Mount>, name: &OsStr, metadata: &Metadata) {
         let stamp = Stamp::of(metadata);
         if let Some(entry) = self.entries.get_mut(name) {
-            entry.seen = Some((metadata.dev(), self.scan));
+            entry.seen = Some((mount.or(entry.seen.and_then(|(former, _)| former)), self.scan));
             let entry = entry.clone();
             if entry.version.stamp == stamp && !self.is_due(&entry) {
                 return;

@@ -32,6 +32,7 @@ use proto::ids::{ClusterId, ImageId, InboxId, LogIndex, Sequence, SessionId};
 use proto::timelines::Past;
 
 use crate::inboxes::{Inbox, Inboxes};
+use crate::mount::Mount;
 use crate::stamp::{Name, Stamp, Version};
 
 const MAGIC: &[u8; 4] = b"HWJ1";
@@ -73,8 +74,8 @@ pub struct Entry {
     pub sidecar: Option<Box<Version>>,
     /// The record that accepted it last, if its cluster has timelines.
     pub past: Option<Box<(ClusterId, Past)>>,
-    /// Only in memory: the device on which this process saw it last, and the number of the scan at that time.
-    pub seen: Option<(u64, u32)>,
+    /// Only in memory: the mount on which this process saw it, if known, and the number of the last scan that did.
+    pub seen: Option<(Option<Mount>, u32)>,
 }
 
 impl Entry {

@@ -40,6 +40,7 @@ mod folder;
 mod inboxes;
 mod journal;
 mod metrics;
+mod mount;
 mod opened;
 mod pair_removal;
 mod path_labels;

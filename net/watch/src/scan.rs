@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use crate::files::Shared;
+use crate::mount::Mount;
 use crate::patterns::Patterns;
 use crate::removal;
 use crate::siblings::final_name;
@@ -55,6 +56,7 @@ impl Rules {
 pub struct Walk {
     folders: BTreeSet<PathBuf>,
     open: Option<(PathBuf, ReadDir)>,
+    mount: Option<Mount>, // of the open folder
     told: HashSet<PathBuf>,
 }
 
@@ -77,7 +79,9 @@ impl Walk {
                 shared.see_sibling(&path, metadata);
             }
             match metadata {
-                Ok(metadata) if metadata.is_file() && rules.allow(&path, false) => found.push((path, metadata)),
+                Ok(metadata) if metadata.is_file() && rules.allow(&path, false) => {
+                    found.push((self.mount, path, metadata))
+                }
                 Ok(metadata) if metadata.is_file() => self.on_left_out(shared, rules, &path),
                 Ok(metadata) if metadata.is_dir() && rules.allow(&path, true) => self.add(path),
                 Ok(metadata) if metadata.is_dir() && !rules.is_recursive && rules.allow(&path, false) => {
@@ -91,7 +95,7 @@ impl Walk {
             }
         }
         let mut files = shared.lock();
-        found.iter().for_each(|(path, metadata)| files.see(path.as_os_str(), metadata));
+        found.iter().for_each(|(mount, path, metadata)| files.see_on(*mount, path.as_os_str(), metadata));
     }
 
     fn next(&mut self, shared: &Shared<'_>) -> Option<(PathBuf, DirEntry)> {
@@ -103,7 +107,10 @@ impl Walk {
                 None => {
                     self.open = None;
                     let folder = self.folders.pop_first()?;
-                    match fs::read_dir(shared.root.join(&folder)) {
+                    let (listing, mount) =
+                        Mount::during(&shared.root, &folder, || fs::read_dir(shared.root.join(&folder)));
+                    self.mount = mount;
+                    match listing {
                         Ok(entries) => {
                             self.open = Some((folder, entries));
                             continue;
