@@ -1,10 +1,11 @@
 //! Files that somebody is still writing. Nothing tells for sure that a file is complete, so a file is sent once it has not changed
 //! for a moment, and for longer if a process of this machine has it open for writing.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
+use std::ffi::OsString;
 use std::fs::{self, Metadata};
 use std::io;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
@@ -57,10 +58,13 @@ pub enum Written {
     Changing,
 }
 
+/// Links in `/proc`, by the name of the file to which they lead.
+type Descriptors = HashMap<OsString, Vec<PathBuf>>;
+
 /// The files that processes have open for writing, as far as this user may see them.
 #[derive(Default)]
 pub struct Writers {
-    files: Option<HashSet<PathBuf>>, // none until they are needed
+    files: Option<Descriptors>, // none until they are needed
 }
 
 impl Writers {
@@ -89,17 +93,27 @@ impl Writers {
         }
     }
 
-    /// Looks at all processes once, and again only for a file that was open then.
+    /// Looks at all processes once, and again only for a name that was open then. A writer may reach the file through
+    /// another mount, so its path does not count.
     fn have(&mut self, file: &Path) -> bool {
-        self.files.take_if(|files| files.contains(file));
-        self.files.get_or_insert_with(open_for_writing).contains(file)
+        let name = file.file_name().unwrap_or_default();
+        let identity = |path: &Path| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
+        self.files.take_if(|files| files.contains_key(name));
+        let links = self.files.get_or_insert_with(open_for_writing).get(name);
+        links.into_iter().flatten().filter_map(|link| identity(link)).any(|open| Some(open) == identity(file))
     }
 }
 
-fn open_for_writing() -> HashSet<PathBuf> {
+fn open_for_writing() -> Descriptors {
     let entries = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten();
     let descriptors = entries("/proc".into()).flat_map(|process| entries(process.path().join("fd")));
     // The permissions of such a link say how the file was opened.
     let writing = descriptors.filter(|link| link.metadata().is_ok_and(|link| link.permissions().mode() & 0o200 != 0));
-    writing.filter_map(|link| fs::read_link(link.path()).ok()).collect()
+    let mut found = Descriptors::new();
+    for link in writing.map(|link| link.path()) {
+        if let Some(name) = fs::read_link(&link).ok().as_deref().and_then(Path::file_name) {
+            found.entry(name.to_owned()).or_default().push(link);
+        }
+    }
+    found
 }
