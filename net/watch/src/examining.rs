@@ -1,6 +1,6 @@
 //! The last look at a file that has settled: is it complete, is it new, and when may it be removed?
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use crate::files::{Shared, TICK, unchanged_for};
 use crate::filesystem::{self, Filesystem};
 use crate::inboxes::Proof;
 use crate::journal::Entry;
+use crate::mappings::Mappings;
 use crate::mount::Mount;
 use crate::opened::{Opened, Verified};
 use crate::settings::Settings;
@@ -43,6 +44,7 @@ pub struct Examiner<'a> {
     shared: &'a Shared<'a>,
     settings: &'a Settings,
     claims: Option<Claims>, // if files are removed
+    mappings: RefCell<Mappings>,
     has_told_cache_time: Cell<bool>,
     has_told_removal_wait: Cell<bool>,
 }
@@ -110,6 +112,7 @@ impl<'a> Examiner<'a> {
             shared,
             settings,
             claims,
+            mappings: RefCell::new(Mappings::new(settings.settle)),
             has_told_cache_time: Cell::new(false),
             has_told_removal_wait: Cell::new(false),
         }
@@ -186,12 +189,11 @@ impl<'a> Examiner<'a> {
     ) -> Result<Verdict, Verdict> {
         let (opened, mount) = self.shared.on_mount(name, |path| Opened::new(&path));
         let mut opened = opened?;
-        opened.filesystem = self.filesystem_of(&opened);
         let stamp = opened.stamp();
         if stamp != waiting.stamp {
             return Ok(Verdict::Changed);
         }
-        let has_writer = writers::is_open_for_writing(&opened.file);
+        let has_writer = self.find_writer(&self.shared.path(name), &mut opened);
         if has_writer.unwrap_or_else(|| waiting.written_at.is_some_and(|at| at.elapsed() < OPEN_BY_EVENTS)) {
             let text = "a program keeps it open for writing; it is sent once that closes it";
             return Ok(Verdict::Open((unchanged_for(&opened.metadata) >= OPEN_REPORTED).then(|| text.to_owned())));
@@ -205,7 +207,7 @@ impl<'a> Examiner<'a> {
         let present = sidecar.as_ref().ok().and_then(Option::as_ref);
         // A file that lacks proof stays in any case, so it need not be read at every attempt.
         let is_stamp_enough = |known: &Entry| {
-            opened.filesystem == Filesystem::Exact
+            opened.is_stamp_proof()
                 || known.doubt.is_none() && matches!(self.shared.lock().proof(known), Proof::Lacking(_))
         };
         let version = match &known {
@@ -220,7 +222,8 @@ impl<'a> Examiner<'a> {
         let both_steady = present.map_or(steady, |(_, own)| steady.min(*own));
         let cache_time = self.cache_time(&opened);
         let is_share = opened.filesystem == Filesystem::Share;
-        let wait = self.removal_wait(is_share || has_writer.is_none()) + cache_time;
+        let hides_writers = opened.hides_writers || present.is_some_and(|(reading, _)| reading.opened.hides_writers);
+        let wait = self.removal_wait(hides_writers) + cache_time;
         if let Some((known, (reading, _))) = known.as_ref().zip(present) {
             check_unspent(known, version, reading)?;
         }
@@ -264,8 +267,7 @@ impl<'a> Examiner<'a> {
             _ => sidecar::unusable(&path, error).into(),
         })?;
         let opened = &mut reading.opened;
-        opened.filesystem = self.filesystem_of(opened);
-        if writers::is_open_for_writing(&opened.file) == Some(true) {
+        if self.find_writer(&path, opened) == Some(true) {
             let text = "a program keeps its sidecar open for writing; it waits until that is closed";
             return Err(Verdict::Open((unchanged_for(&opened.metadata) >= OPEN_REPORTED).then(|| text.to_owned())));
         }
@@ -298,15 +300,26 @@ impl<'a> Examiner<'a> {
             make_durable(self.shared, &sidecar.opened);
         }
         make_durable(self.shared, &opened);
-        let source: Arc<dyn ImageSource> = match opened.filesystem {
-            Filesystem::Exact => Arc::new(opened),
-            Filesystem::Local | Filesystem::Share => Arc::new(Verified::new(opened, file.entry.version)),
+        let source: Arc<dyn ImageSource> = if opened.is_stamp_proof() {
+            Arc::new(opened)
+        } else {
+            Arc::new(Verified::new(opened, file.entry.version))
         };
         Ok(Parcel { file, description, sidecar: sidecar.map(|reading| reading.version), source })
     }
 
-    fn filesystem_of(&self, opened: &Opened) -> Filesystem {
-        if self.settings.cache_time.is_some() { Filesystem::Share } else { opened.filesystem }
+    /// As `writers::is_open_for_writing`. Also notes in `opened` how much that answer proves.
+    fn find_writer(&self, path: &Path, opened: &mut Opened) -> Option<bool> {
+        let by_lease = writers::is_open_for_writing(&opened.file);
+        let may_be_stacked = opened.filesystem == Filesystem::Share;
+        if self.settings.cache_time.is_some() {
+            opened.filesystem = Filesystem::Share;
+        }
+        opened.hides_writers = by_lease.is_none() || opened.filesystem == Filesystem::Share;
+        if may_be_stacked && by_lease != Some(true) && self.mappings.borrow_mut().have(path, &opened.metadata) {
+            return Some(true);
+        }
+        by_lease
     }
 
     /// What remains of a path's entry for these bytes and this cluster.
@@ -355,7 +368,7 @@ fn steady_for(steady: &mut Steady, opened: &Opened, version: Version) -> Duratio
     steady.take_if(|former| !former.0.is(&version));
     let (_, since) = **steady.get_or_insert_with(|| Box::new((version, Instant::now())));
     let observed = opened.at.saturating_duration_since(since);
-    if opened.filesystem == Filesystem::Exact { observed.max(unchanged_for(&opened.metadata)) } else { observed }
+    if opened.is_stamp_proof() { observed.max(unchanged_for(&opened.metadata)) } else { observed }
 }
 
 /// Fails if this very sidecar went with other bytes under the picture's name.

@@ -153,7 +153,8 @@ impl<'a> Shared<'a> {
         })
     }
 
-    /// A file that was deleted is forgotten. One whose mount has gone or is hidden is remembered, since it may come back.
+    /// A file that was deleted is forgotten. One whose mount has gone or is hidden is remembered, since it may come
+    /// back.
     fn on_absent(&self, name: &OsStr) {
         let is_needed = self.has_spent_sidecar(name);
         let seen = {

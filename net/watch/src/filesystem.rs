@@ -9,20 +9,9 @@ use rustix::fs::{StatFs, major, minor};
 
 /// ext4, XFS, Btrfs, F2FS, ZFS and tmpfs.
 const EXACT: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x2fc1_2fc1, 0x0102_1994];
-/// FAT, exFAT, NTFS, HFS+, overlayfs, bcachefs, UBIFS, JFFS2, ramfs, UDF and ISO 9660.
-const LOCAL: [u32; 11] = [
-    0x4d44,
-    0x2011_bab0,
-    0x7366_746e,
-    0x482b,
-    0x794c_7630,
-    0xca45_1a4e,
-    0x2405_1905,
-    0x72b6,
-    0x8584_58f6,
-    0x1501_3346,
-    0x9660,
-];
+/// FAT, exFAT, NTFS, HFS+, bcachefs, UBIFS, JFFS2, ramfs, UDF and ISO 9660.
+const LOCAL: [u32; 10] =
+    [0x4d44, 0x2011_bab0, 0x7366_746e, 0x482b, 0xca45_1a4e, 0x2405_1905, 0x72b6, 0x8584_58f6, 0x1501_3346, 0x9660];
 /// These mounts show an outdated length for so many seconds by default, and reading stops at that length.
 const CACHE_SECONDS: [(&str, u64); 2] = [("fuse.rclone", 300), ("fuse.sshfs", 20)];
 
@@ -33,7 +22,8 @@ pub enum Filesystem {
     Exact,
     /// The kernel knows all writers, but two files may have the same stamp.
     Local,
-    /// Network filesystems, FUSE and all that are unknown: writers cannot be seen, and attributes may come from a cache.
+    /// Network filesystems, stacked ones such as overlayfs, eCryptfs and FUSE, and all that are unknown: not all
+    /// writers can be seen, and attributes may come from a cache.
     Share,
 }
 

@@ -39,6 +39,7 @@ mod filesystem;
 mod folder;
 mod inboxes;
 mod journal;
+mod mappings;
 mod metrics;
 mod mount;
 mod opened;

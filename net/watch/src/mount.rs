@@ -1,7 +1,7 @@
 //! Tells a file that was deleted from one whose mount has gone, or that another mount hides.
 //!
-//! Device numbers cannot: a bind mount shares its number with the rest of its disk, and on overlayfs a file may have another number
-//! than its folder.
+//! Device numbers cannot: a bind mount shares its number with the rest of its disk, and on overlayfs a file may have
+//! another number than its folder.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, ErrorKind};
@@ -27,8 +27,8 @@ struct Numbers {
 }
 
 impl Mount {
-    /// Runs `look`, and returns the mount that `folder` below `root` had both before and after. A folder that is missing has the
-    /// mount of the nearest one above it.
+    /// Runs `look`, and returns the mount that `folder` below `root` had both before and after. A folder that is
+    /// missing has the mount of the nearest one above it.
     pub fn during<T>(root: &Path, folder: &Path, look: impl FnOnce() -> T) -> (T, Option<Mount>) {
         let before = Mount::of(root, folder);
         let found = look();

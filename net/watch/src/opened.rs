@@ -22,6 +22,8 @@ pub struct Opened {
     pub file: File,
     pub metadata: Metadata,
     pub filesystem: Filesystem,
+    /// Whether it may have a writer that the kernel does not report.
+    pub hides_writers: bool,
     /// When it was opened.
     pub at: Instant,
 }
@@ -36,11 +38,18 @@ impl Opened {
             let _ = statx(&file, "", AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC, StatxFlags::BASIC_STATS);
             let _ = fadvise(&file, 0, None, Advice::DontNeed);
         }
-        Ok(Opened { metadata: file.metadata()?, file, filesystem, at: Instant::now() })
+        let hides_writers = filesystem == Filesystem::Share;
+        Ok(Opened { metadata: file.metadata()?, file, filesystem, hides_writers, at: Instant::now() })
     }
 
     pub fn stamp(&self) -> Stamp {
         Stamp::of(&self.metadata)
+    }
+
+    /// Whether the same stamp means the same bytes. A hidden writer may have a mapping, and writes to that need not
+    /// change a time.
+    pub fn is_stamp_proof(&self) -> bool {
+        self.filesystem == Filesystem::Exact && !self.hides_writers
     }
 
     /// Whether it was written to since it was opened. A share may have more bytes than its cached length says.

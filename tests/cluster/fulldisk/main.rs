@@ -16,6 +16,7 @@ mod scattered;
 mod setup;
 #[path = "../cases/target_site.rs"]
 mod target_site;
+mod watching;
 
 use std::env;
 use std::path::Path;
@@ -29,7 +30,7 @@ const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
 /// A name, the bytes of the filesystem, and what runs on it.
 type Test = (&'static str, u64, fn(&Path));
 
-const TESTS: [Test; 13] = [
+const TESTS: [Test; 15] = [
     ("emptied_disk_takes_images_for_the_inboxes_of_all_cores", cores::FILESYSTEM_BYTES, cores::run),
     ("ten_volumes_pass_through_default_history_without_a_refusal", history::FILESYSTEM_BYTES, history::passing),
     ("default_history_gives_way_to_a_backlog", history::FILESYSTEM_BYTES, history::yielding),
@@ -43,11 +44,18 @@ const TESTS: [Test; 13] = [
     ("full_disk_is_reported_and_accepted_images_survive_it", nodes::FILESYSTEM_BYTES, nodes::run),
     ("scattered_small_images_make_way_for_a_large_one", scattered::FILESYSTEM_BYTES[1], scattered::run),
     ("scattered_small_images_make_way_within_the_only_file", scattered::FILESYSTEM_BYTES[0], scattered::run),
+    ("files_of_a_bind_mount_that_comes_back_are_not_sent_again", watching::FILESYSTEM_BYTES, watching::bound),
+    ("sender_notices_a_writer_that_uses_another_mount", watching::FILESYSTEM_BYTES, watching::other_path),
 ];
 
-const ROOT_TESTS: [Test; 2] = [
+const ROOT_TESTS: [Test; 7] = [
     ("drive_or_share_is_known_again_under_another_device_number", mounts::FILESYSTEM_BYTES, mounts::devices),
     ("file_stays_unacknowledged_if_its_last_sync_fails_or_outlasts_its_path", mounts::FILESYSTEM_BYTES, mounts::syncs),
+    ("mapped_file_on_overlayfs_is_neither_sent_nor_removed", watching::FILESYSTEM_BYTES, watching::mapped),
+    ("file_on_overlayfs_stays_for_a_writer_that_cannot_be_seen", watching::FILESYSTEM_BYTES, watching::unseen),
+    ("copying_up_and_mounting_again_send_nothing_twice", watching::FILESYSTEM_BYTES, watching::layers),
+    ("file_of_another_user_is_read_again_before_it_is_removed", watching::FILESYSTEM_BYTES, watching::foreign_file),
+    ("sidecar_of_another_user_delays_the_removal", watching::FILESYSTEM_BYTES, watching::foreign_sidecar),
 ];
 
 /// The options of `unshare`, and a script that succeeds if the tests can run.
@@ -57,7 +65,7 @@ const USER: Needs = (&["--user", "--map-root-user", "--mount"], "true");
 /// FUSE servers end with their process namespace.
 const ROOT: Needs = (
     &["--mount", "--pid", "--fork", "--mount-proc"],
-    "losetup --find && ls /dev/fuse && mkfs.ext4 -V && bindfs --version",
+    "losetup --find && ls /dev/fuse && mkfs.ext4 -V && bindfs --version && python3 -V && setpriv -V",
 );
 
 /// Each core keeps a chunk file on each drive. Returns the bytes that these take on a node, beyond the first one.

@@ -131,7 +131,7 @@ pub struct WatchArguments {
     #[arg(long, requires = "watch", conflicts_with = "remove", value_name = "DIR")]
     pub move_to: Option<PathBuf>,
     /// Delete or move a file only when it has not changed for this long, as 30s or 1h [default: 15m where its writers cannot be
-    /// seen, as on network shares and FUSE; elsewhere no wait]
+    /// seen, as on network shares, FUSE and overlayfs; elsewhere no wait]
     #[arg(long, requires = "watch", value_name = "DURATION", value_parser = parse_wait)]
     pub remove_after: Option<Duration>,
     /// Send files again for which the journal does not prove that these receivers got them. Then they can be removed.
