@@ -221,7 +221,7 @@ fn full_inbox_and_absent_cluster_are_waited_for_and_unfit_files_are_passed_over(
     ground.write("large.jpg", &"x".repeat(2000), 2);
     ground.write("a/1.jpg", "one", 3);
     let watcher = ground.watch("-r --move-to in/sent --timeout 1");
-    ground.until_metric("accepted_total", 1);
+    ground.until("it is moved", |ground| ground.path("in/sent/a/1.jpg").exists());
     ground.write("a/1.jpg", "two", 4);
     ground.until_metric("held_up", 1);
     assert_eq!((ground.metric("passed_over_files"), ground.metric("oldest_timestamp_seconds")), (Some(2.0), Some(4.0)));
