@@ -1,6 +1,7 @@
 """Follows the guide, the pages of docs/, on five machines with the package and a real systemd. Fails if the guide has a command that was not run.
 guide.py ROOT PACKAGE WORK"""
 
+import hashlib
 import json
 import re
 import shutil
@@ -9,7 +10,7 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-from machines import Machine, host, make_network, wait_for
+from machines import Machine, Page, host, make_network, wait_for
 
 TOP = Path(__file__).parents[2]
 #: `tests/doors` and `tests/compat/format1` cover these two. Of the first, only the first requests are run here.
@@ -23,13 +24,14 @@ CONFIGURATIONS = [block for block in PARTS[1::2] if block.startswith("\nnode =")
 #: A block that names its language is an example, and has no commands.
 BLOCKS = [block for block in PARTS[1::2] if block.startswith("\n") and "\nnode =" not in block]
 LINES = [line for block in BLOCKS for line in block.splitlines() if line]
-QUOTED = [quoted for text in PARTS[::2] for quoted in re.findall("`([^`]+)`", text)]
+QUOTED = [quoted for text in PARTS[::2] for quoted in re.findall("`([^`\n]+)`", text)]
 PROGRAMS = {line.split()[0] for line in LINES} | {"age-keygen", "chown", "ulimit", "cargo", "docker"}
 COMMANDS = set(LINES) | {quoted for quoted in QUOTED if quoted.split()[0] in PROGRAMS}
 #: The package is built with the first. The second needs Docker; `run` tries its seccomp profile with runc.
 ELSEWHERE = {"cargo build --release", "docker compose --file tools/container/compose.yaml up --build"}
 #: These machines have no cargo. `.ci/run blocking` checks this build.
 ELSEWHERE.add("cargo build --release --no-default-features")
+SERVICES = Page(TOP / "docs/services.md")
 DATA = "/var/lib/heliograph/node"
 HTTP = "http://127.0.0.1:7480"
 
@@ -202,6 +204,89 @@ def three_nodes(own: Machine, nodes: list[Machine]) -> None:
     own.run("helio unregister review --yes")
 
 
+def readable(machine: Machine, user: str, paths: list[str]) -> list[str]:
+    """Those of these files and folders that the user may read. All must exist."""
+    listed = " ".join(paths)
+    machine.run(f"ls -d {listed}")
+    as_user = f"setpriv --reuid {user} --regid {user} --init-groups"
+    return machine.run(f"for path in {listed}; do if {as_user} test -r $path; then echo $path; fi; done").split()
+
+
+def user_and_groups(machine: Machine, unit: str) -> tuple[str, set[str]]:
+    """Those of the process that runs, whatever the unit says."""
+    process = "/proc/" + machine.run(f"systemctl show --value --property MainPID {unit}").strip()
+    groups = machine.run(f"getent group $(sed -n 's/^Groups://p' {process}/status) | cut -d: -f1")
+    return machine.run(f"stat -c %U {process}/status").strip(), set(groups.split())
+
+
+def watcher_with_its_own_user(own: Machine, node: Machine) -> None:
+    """It begins as the default user, and then moves to its own."""
+    own.run(SERVICES.block("keys client cam1"))
+    shutil.copy(own.home / "cam1.pem", node.home)
+    SERVICES.write(node, "/etc/heliograph/send/cam1.conf")
+    node.run("""sed -i.whole 's/ --remove//' /etc/heliograph/send/cam1.conf
+        install -g heliograph-client -m 640 cam1.pem /etc/heliograph/; install -D cat.png /srv/cam1/first.png
+        systemctl start heliograph-send@cam1""")
+    assert user_and_groups(node, "heliograph-send@cam1")[0] == "heliograph-client"
+    own.until("helio inbox archive --out cam1 && cmp cat.png cam1/*-first.png")
+    node.until("grep 'accepted_total.* 1$' /var/lib/heliograph-send/cam1/journal/metrics.prom")
+    node.run("systemctl stop heliograph-send@cam1; mv /etc/heliograph/send/cam1.conf{.whole,}")
+
+    node.run(SERVICES.block("--no-create-home helio-send-cam1"))
+    node.run(SERVICES.block("enable --now heliograph-send@cam1"))
+    assert user_and_groups(node, "heliograph-send@cam1")[0] == "helio-send-cam1"
+    node.until("test ! -e /srv/cam1/first.png")
+    # Root's file is open before the watcher starts, so only the kernel can tell. It rests for twice the time to settle.
+    node.run("""systemctl stop heliograph-send@cam1
+        { head -c 1000 cat.png; systemctl start heliograph-send@cam1 >&2; sleep 10; tail -c +1001 cat.png; } >/srv/cam1/slow.png""")
+    node.until("test ! -e /srv/cam1/slow.png")
+    own.run("helio inbox archive --out cam1; cmp cat.png cam1/*-slow.png")
+    assert len(own.run("ls cam1").split()) == 2, "a file was sent twice, or in part"
+
+
+def python_worker(own: Machine, node: Machine) -> None:
+    own.run(SERVICES.block("keys client detect"))
+    shutil.copy(own.home / "detect.pem", node.home)
+    node.run(SERVICES.block("-m venv"))
+    # These machines reach no package index, so the module is copied.
+    assert "./net/python" in SERVICES.block("pip install")
+    packages = next(node.root.glob("opt/detect/venv/lib/*/site-packages"))
+    shutil.copytree(TOP / "net/python/heliograph", packages / "heliograph")
+    SERVICES.write(node, "/opt/detect/worker.py", "/etc/heliograph/python/detect.conf")
+    node.run(SERVICES.block("enable --now heliograph-python@detect"))
+    own.run("helio send cat.png --to detect")
+    digest = hashlib.sha256((own.home / "cat.png").read_bytes()).hexdigest()
+    own.until(f"helio inbox review --out hashes && grep {digest} hashes/*1-cat.png")
+    user, groups = user_and_groups(node, "heliograph-python@detect")
+    assert user == "helio-python-detect", user
+    assert {"video", "render"} <= groups, groups
+
+    # A slow job is under way when the service stops.
+    node.run("""sed -i 's/^def annotate.*/&\\n    import time; print("begun"); time.sleep(3)/' /opt/detect/worker.py
+        systemctl restart heliograph-python@detect""")
+    own.run("helio send cat.png --to detect")
+    node.until("journalctl --unit heliograph-python@detect | grep begun")
+    node.run("systemctl stop heliograph-python@detect")
+    assert "helio" not in node.run("systemctl --failed")
+    own.run(f"helio inbox review --out hashes; grep {digest} hashes/*2-cat.png")
+    own.run("helio unregister detect review --yes")
+
+
+def secrets_of_services(node: Machine) -> None:
+    """Each user reads its own key and files, and nobody else's."""
+    owned = {
+        "heliograph": ["/etc/heliograph/node-1.pem", DATA],
+        "helio-send-cam1": ["/etc/heliograph/cam1.pem", "/var/lib/heliograph-send/cam1/journal", "/srv/cam1"],
+        "helio-python-detect": ["/etc/heliograph/detect.pem", "/var/lib/heliograph-python/detect"],
+        "heliograph-client": [],
+    }
+    for user, paths in owned.items():
+        found = readable(node, user, sum(owned.values(), []))
+        assert found == paths, f"{user} reads {found}"
+    node.run("systemctl disable --now heliograph-send@cam1 heliograph-python@detect")
+    assert not SERVICES.unused, f"blocks about services that were not used: {SERVICES.unused}"
+
+
 def upgrade(own: Machine, nodes: list[Machine], package: str, work: str) -> None:
     """Every send succeeds while one node after the other is upgraded. The next version is this one under another number."""
     host(f"""cd {work}; dpkg-deb -R {package} next; sed -i 's/^Version: .*/&+next/' next/DEBIAN/control
@@ -209,14 +294,17 @@ def upgrade(own: Machine, nodes: list[Machine], package: str, work: str) -> None
     sending = own.start("""for ((n = 1; n <= 5000; n++)); do
         echo $n >number; helio send number --to archive >/dev/null; [ ! -e enough ] || break; done""")
     process = "systemctl show --property MainPID heliograph"
-    for node in nodes:
-        before = node.run(process)
-        shutil.copy(f"{work}/heliograph_NEW.deb", node.home)
-        follow(node, "apt install ./heliograph_NEW.deb", "; systemctl is-active heliograph")
-        assert node.run(process) != before, "the node was not restarted"
-    follow(own, "helio cluster upgraded")
-    own.run("touch enough")
-    errors = sending.communicate()[1]
+    try:
+        for node in nodes:
+            before = node.run(process)
+            shutil.copy(f"{work}/heliograph_NEW.deb", node.home)
+            follow(node, "apt install ./heliograph_NEW.deb", "; systemctl is-active heliograph")
+            assert node.run(process) != before, "the node was not restarted"
+        follow(own, "helio cluster upgraded")
+    finally:
+        # A machine cannot shut down while this command runs.
+        own.run("touch enough")
+        errors = sending.communicate()[1]
     assert sending.returncode == 0, errors
     own.run("helio inbox archive --out numbers; cat numbers/* | cmp - <(seq $(cat number))")
     print(f"{own.run('cat number').strip()} images were sent meanwhile, and arrived once and in order")
@@ -314,6 +402,9 @@ def main(base: str, package: str, work: str) -> None:
         chapter(http_and_seals, own)
         own.run("systemctl stop heliograph; sed -i /^gallery/d .config/heliograph/known-receivers")
         chapter(three_nodes, own, nodes)
+        chapter(watcher_with_its_own_user, own, nodes[0])
+        chapter(python_worker, own, nodes[0])
+        chapter(secrets_of_services, nodes[0])
         chapter(upgrade, own, nodes, package, work)
         chapter(fourth_node, own, fourth)
         chapter(other_cluster, own, fourth)

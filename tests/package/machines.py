@@ -1,4 +1,4 @@
-"""Machines for tests: containers that boot a Debian root with systemd, each with its own files and address.
+"""Machines for tests: containers that boot a Debian root with systemd, each with its own files and address. And pages to follow on them.
 
 The caller must have a network and mounts of its own (`unshare --net --mount`), so that nothing is left when it ends.
 """
@@ -7,6 +7,7 @@ import os
 import subprocess
 import time
 from pathlib import Path
+from typing import Optional
 
 #: Seconds that anything may take.
 PATIENCE = 120
@@ -38,16 +39,18 @@ def control_groups() -> list[Path]:
 
 
 class Machine:
-    """Boots at once, and runs until `close`."""
+    """Boots at once, and runs until `close`. Its files are a copy of `base`; without one, the caller has put them at WORK/NAME/root."""
 
-    def __init__(self, base: str, work: str, name: str, address: str) -> None:
+    def __init__(self, base: Optional[str], work: str, name: str, address: str) -> None:
         self.name, self.address = name, address
         folder = Path(work) / name
         self.root = folder / "root"
         self.home = self.root / "root"
         #: Lines that its user's shell has run before each command.
         self.profile = ""
-        host(f"""mkdir {folder}; cp -a {base} {self.root}; : >{self.root}/etc/machine-id
+        if base:
+            host(f"mkdir {folder}; cp -a {base} {self.root}")
+        host(f""": >{self.root}/etc/machine-id
             ip netns add {name}
             ip link add name to-{name} up master switch type veth peer name eth0 netns {name}
             ip -n {name} address add {address}/8 dev eth0; ip -n {name} link set eth0 up; ip -n {name} link set lo up""")
@@ -95,3 +98,34 @@ class Machine:
         for group in self._groups:
             for folder, _, _ in os.walk(group, topdown=False):
                 os.rmdir(folder)
+
+
+class Page:
+    """The blocks of a page that name their language. It remembers which of them were used."""
+
+    def __init__(self, path: Path) -> None:
+        parts = path.read_text().split("```")
+        #: For each block, the paragraph before it.
+        self._leads = {}
+        for text, block in zip(parts[::2], parts[1::2]):
+            language, _, body = block.partition("\n")
+            if language:
+                self._leads[body] = text.strip().split("\n\n")[-1]
+        self.unused = set(self._leads)
+
+    def _only(self, blocks: list[str], what: str) -> str:
+        assert len(blocks) == 1, f"{len(blocks)} blocks fit: {what}"
+        self.unused.discard(blocks[0])
+        return blocks[0]
+
+    def block(self, part: str) -> str:
+        """The one block that has this part."""
+        return self._only([block for block in self._leads if part in block], part)
+
+    def file(self, path: str) -> str:
+        """The one block that the page wants in this file."""
+        return self._only([block for block, lead in self._leads.items() if f"`{path}`" in lead], path)
+
+    def write(self, machine: Machine, *paths: str) -> None:
+        for path in paths:
+            (machine.root / path.lstrip("/")).write_text(self.file(path))
