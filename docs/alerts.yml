@@ -118,3 +118,48 @@ groups:
         for: 5m
         annotations:
           summary: The route {{ $labels.route }} has accepted nothing from {{ $labels.sender }} for an hour. Check that sender's log.
+
+  # These read the files heliograph-NAME.prom that watchers write for the node exporter. See monitoring.md.
+  - name: heliograph-watchers
+    rules:
+      - alert: HeliographWatcherDown
+        # A watcher writes its file at least every 30 s. The exporter goes on serving the file of a dead one.
+        expr: time() - node_textfile_mtime_seconds{file=~"(.*/)?heliograph-[^/]*"} > 120
+        for: 3m
+        annotations:
+          summary: The watcher that writes {{ $labels.file }} on {{ $labels.instance }} does not run. Check its log.
+      - alert: HeliographWatcherSilent
+        # After a week the watcher counts as retired.
+        expr: max_over_time(heliograph_watch_held_up[7d]) unless heliograph_watch_held_up
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} serves no metrics for {{ $labels.folder }}. Check the machine and its node exporter."
+      - alert: HeliographWatcherHeldUp
+        expr: heliograph_watch_held_up == 1
+        for: 5m
+        annotations:
+          summary: The cluster takes no images from {{ $labels.folder }} on {{ $labels.instance }}. The watcher's log says why.
+      - alert: HeliographWatcherBehind
+        # 0 means that no file waits.
+        expr: time() - (heliograph_watch_oldest_timestamp_seconds != 0) > 900
+        for: 15m
+        annotations:
+          summary: Old files wait in {{ $labels.folder }} on {{ $labels.instance }}. Check the watcher's log and its network.
+      - alert: HeliographWatcherBacklogGrows
+        # Comparing the least with the most ignores bursts that are sent in between.
+        expr: >-
+          min_over_time(heliograph_watch_backlog_files[10m])
+          > max_over_time(heliograph_watch_backlog_files[10m] offset 15m)
+        for: 15m
+        annotations:
+          summary: Files arrive in {{ $labels.folder }} on {{ $labels.instance }} faster than they are sent.
+      - alert: HeliographWatcherFilesFail
+        expr: heliograph_watch_passed_over_files > 0
+        for: 15m
+        annotations:
+          summary: Files in {{ $labels.folder }} on {{ $labels.instance }} cannot be sent or removed. The watcher's log names them.
+      - alert: HeliographWatcherFolderMissing
+        expr: heliograph_watch_folder_missing + heliograph_watch_move_to_missing > 0
+        for: 5m
+        annotations:
+          summary: On {{ $labels.instance }}, {{ $labels.folder }} or the folder of --move-to is gone. Mount its drive.

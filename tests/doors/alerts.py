@@ -45,6 +45,20 @@ WELL = {
     "inbox_dropped_total inbox=a": 0,
     "route_sender_last_seconds route=a sender=b": DAY,
 }
+#: When the watcher last wrote its file, and when the node exporter's other files were written.
+WRITTEN = "node_textfile_mtime_seconds file=/var/lib/prometheus/node-exporter/heliograph-a.prom"
+OTHERS_WRITTEN = "node_textfile_mtime_seconds file=/var/lib/prometheus/node-exporter/apt.prom"
+#: The same for the machine of a watcher.
+WATCHER = {
+    WRITTEN: DAY,
+    OTHERS_WRITTEN: -DAY,
+    "watch_held_up folder=a": 0,
+    "watch_oldest_timestamp_seconds folder=a": 0,
+    "watch_backlog_files folder=a": 3,
+    "watch_passed_over_files folder=a": 0,
+    "watch_folder_missing folder=a": 0,
+    "watch_move_to_missing folder=a": 0,
+}
 DEAD = {**dict.fromkeys(WELL), "up": 0}
 LEADERLESS = {"has_leader": 0, "health state=stopped": 1}
 #: The alerts, and what differs on each node from minute 10 to minute 50.
@@ -83,17 +97,31 @@ SITUATIONS = [
     ("SenderSilent", [{"route_sender_last_seconds route=a sender=b": -3600}]),
     ("", [{"route_sender_last_seconds route=a sender=b": -8 * DAY}]),
 ]
+#: The alerts, and what differs on each watcher's machine meanwhile.
+WATCHER_SITUATIONS = [
+    ("WatcherDown", [{WRITTEN: 600}, {}]),
+    ("", [{WRITTEN: "570+60"}]),
+    ("WatcherSilent", [dict.fromkeys(WATCHER), {}]),
+    ("WatcherHeldUp", [{"watch_held_up folder=a": 1}, {}]),
+    ("WatcherBehind", [{"watch_oldest_timestamp_seconds folder=a": 600}, {}]),
+    ("", [{"watch_oldest_timestamp_seconds folder=a": "590+60"}]),
+    ("WatcherBacklogGrows", [{"watch_backlog_files folder=a": "3+1"}, {}]),
+    ("", [{"watch_backlog_files folder=a": "5000-100"}]),
+    ("WatcherFilesFail", [{"watch_passed_over_files folder=a": 1}, {}]),
+    ("WatcherFolderMissing", [{"watch_folder_missing folder=a": 1}, {}]),
+    ("WatcherFolderMissing", [{"watch_move_to_missing folder=a": 1}, {}]),
+]
 
 
 def lasting(value, minutes):
     return f"stale _x{minutes - 1}" if value is None else f"{value}x{minutes - 1}"
 
 
-def series(node, key, changes):
+def series(job, well, number, key, changes):
     name, *labels = key.split()
-    prefix = "" if name == "up" else "heliograph_"
-    pairs = [label.replace("=", '="') + '"' for label in ["job=heliograph", f"instance=n{node}", *labels]]
-    values = [lasting(WELL[key], 10), lasting(changes.get(key, WELL[key]), 40), lasting(WELL[key], 50)]
+    prefix = "" if name == "up" or name.startswith("node_") else "heliograph_"
+    pairs = [label.replace("=", '="') + '"' for label in [f"job={job}", f"instance={job}-{number}", *labels]]
+    values = [lasting(well[key], 10), lasting(changes.get(key, well[key]), 40), lasting(well[key], 50)]
     return {"series": f"{prefix}{name}{{{','.join(pairs)}}}", "values": " ".join(values)}
 
 
@@ -102,18 +130,24 @@ def firing(minute, alerts):
     return {"expr": 'group by (alertname) (ALERTS{alertstate="firing"})', "eval_time": f"{minute}m", "exp_samples": samples}
 
 
-def test(alerts, nodes):
+def all_series(job, well, machines):
+    return [series(job, well, number, key, changes) for number, changes in enumerate(machines) for key in well]
+
+
+def test(alerts, nodes, watchers):
     return {
-        "name": f"{alerts}: {nodes}",
+        "name": f"{alerts}: {nodes} {watchers}",
         "interval": "1m",
-        "input_series": [series(node, key, changes) for node, changes in enumerate(nodes) for key in WELL],
+        "input_series": all_series("heliograph", WELL, nodes) + all_series("node", WATCHER, watchers),
         "promql_expr_test": [firing(9, ""), firing(45, alerts), firing(95, "")],
     }
 
 
-tested = {alert for alerts, _ in SITUATIONS for alert in alerts.split()}
+tested = {alert for alerts, _ in SITUATIONS + WATCHER_SITUATIONS for alert in alerts.split()}
 assert tested == set(re.findall(r"alert: Heliograph(\w+)", RULES.read_text())), "each alert needs a situation"
+tests = [test(alerts, nodes, []) for alerts, nodes in SITUATIONS]
+tests += [test(alerts, [{}], watchers) for alerts, watchers in WATCHER_SITUATIONS]
 with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
-    json.dump({"rule_files": [str(RULES)], "tests": [test(*situation) for situation in SITUATIONS]}, file)
+    json.dump({"rule_files": [str(RULES)], "tests": tests}, file)
     file.flush()
     sys.exit(subprocess.call(["promtool", "test", "rules", file.name]))

@@ -1,11 +1,12 @@
-// Asks Prometheus every query of the dashboard; each must return data.
-// node dashboard.mjs DASHBOARD PROMETHEUS
+// Asks Prometheus every query of the dashboard's panels about nodes, or about watchers; each must return data.
+// node dashboard.mjs DASHBOARD PROMETHEUS [watchers]
 
 import { readFile } from "node:fs/promises";
 
-const [file, prometheus] = process.argv.slice(2);
-const { panels } = JSON.parse(await readFile(file, "utf8"));
-const faults = [];
+const [file, prometheus, subject] = process.argv.slice(2);
+const dashboard = JSON.parse(await readFile(file, "utf8"));
+const panels = dashboard.panels.filter(({ title }) => title.startsWith("Watchers:") === (subject === "watchers"));
+const faults = panels.length ? [] : ["there are no such panels"];
 for (const { title, targets } of panels) {
   for (const { expr } of targets) {
     const query = expr.replaceAll("$__rate_interval", "10s");
