@@ -1,0 +1,405 @@
+"""Follows docs/recipes.md on a server with a real systemd. This process plays the cameras, the PCs and the receivers of the workers.
+recipes.py HELIO S3_SERVER WORK [RECIPE...]"""
+
+import ftplib
+import io
+import json
+import os
+import re
+import shutil
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import threading
+import time
+from contextlib import ExitStack, contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from urllib.parse import parse_qs, urlencode, urlsplit
+from urllib.request import urlopen
+
+from machines import PATIENCE, Machine, Page, host, make_network, wait_for
+
+TOP = Path(__file__).resolve().parents[2]
+PAGE = Page(TOP / "docs/recipes.md")
+HELIO, S3_SERVER, WORK = sys.argv[1], sys.argv[2], Path(sys.argv[3])
+SERVER, OUTSIDE = "10.0.0.1", "10.0.0.2"
+IMAGE = (TOP / "tools/images/retina.jpg").read_bytes()
+OTHER_IMAGE = (TOP / "tools/images/grace_hopper.jpg").read_bytes()
+HALF = len(IMAGE) // 2
+#: The programs out here get no proxy, credentials or settings of the user.
+ENVIRONMENT = {"PATH": os.environ["PATH"], "HOME": str(WORK)}
+
+
+def equal(found, expected) -> None:
+    assert found == expected, f"found {found!r:.500}, expected {expected!r:.500}"
+
+
+def filled(text: str, values: dict[str, str]) -> str:
+    for placeholder, value in values.items():
+        assert placeholder in text, f"the page does not say {placeholder}"
+        text = text.replace(placeholder, value)
+    return text
+
+
+@contextmanager
+def running(*command: str, **options):
+    with open(WORK / "outside.log", "a") as log:
+        process = subprocess.Popen(command, env=ENVIRONMENT, cwd=WORK, stdout=log, stderr=log, **options)
+    try:
+        yield process
+    finally:
+        process.kill()
+        process.wait()
+
+
+def make_root(root: Path) -> None:
+    """This machine's programs without its services, and what the package installs."""
+    package = TOP / "tools/package"
+    host(f"""mkdir -p {root} {WORK}/changes; mount -t tmpfs tmpfs {WORK}/changes; mkdir {WORK}/changes/{{upper,work}}
+        mount -t overlay overlay -o lowerdir=/,upperdir={WORK}/changes/upper,workdir={WORK}/changes/work {root}
+        for folder in root srv tmp var/tmp var/log etc/heliograph etc/systemd/system etc/init.d var/lib/heliograph; do
+            mkdir -p {WORK}/disk/$folder {root}/$folder; mount --bind {WORK}/disk/$folder {root}/$folder
+        done
+        cd {root}; chmod 1777 tmp var/tmp; : >etc/fstab; mkdir -p etc/heliograph/{{send,work}} var/log/samba
+        echo '127.0.0.1 localhost server' >etc/hosts; echo server >etc/hostname
+        install {HELIO} usr/bin/helio
+        install -m 644 {package}/*.service usr/lib/systemd/system
+        install -D -m 644 -t usr/share/heliograph {package}/own-user.conf
+        install -D -m 644 -t usr/share/doc/heliograph/examples {TOP}/tools/recipes/move-whole-images
+        install {package}/debian/postinst root
+        # With an empty machine id, systemd would enable every installed service.
+        mkdir -p etc/systemd/system-preset; echo 'disable *' >etc/systemd/system-preset/00-none.preset""")
+
+
+def start_node(server: Machine) -> None:
+    (server.root / "etc/heliograph/node.toml").write_text(f"""node = 1
+        cores = 1
+        data = "/var/lib/heliograph/node"
+        key = "/etc/heliograph/node-1.pem"
+        client = "{SERVER}:7400"
+        peer = "{SERVER}:7500"
+        {PAGE.file("/etc/heliograph/node.toml")}""")
+    server.profile = f"export HELIO_NODES={SERVER}:7400 HELIO_KEY=/root/heliograph-keys/admin.pem\n"
+    server.run(f"""./postinst configure; helio keys init --nodes 1 --hosts {SERVER}
+        install -g heliograph -m 640 heliograph-keys/{{node-1.pem,s3.secret}} /etc/heliograph; systemctl start heliograph""")
+    server.until("helio status")
+    (server.home / "image.jpg").write_bytes(IMAGE)
+    (server.home / "other.jpg").write_bytes(OTHER_IMAGE)
+
+
+def files_in(folder: Path) -> dict[str, bytes]:
+    files = (path for path in folder.rglob("*") if path.is_file() and not path.name.startswith("."))
+    return {str(path.relative_to(folder)): path.read_bytes() for path in files}
+
+
+def expect(server: Machine, expected: dict[str, bytes]) -> None:
+    """Exactly these images have arrived in `archive` since the last call."""
+    folder = server.home / "received"
+
+    def have_arrived() -> bool:
+        server.run("helio inbox archive --keep-paths --out received")
+        return len(files_in(folder)) >= len(expected)
+
+    wait_for(f"{list(expected)} have arrived", have_arrived)
+    found = files_in(folder)
+    equal(sorted(found), sorted(expected))
+    for path, content in expected.items():
+        assert found[path] == content, f"{path} has other bytes"
+        (folder / path).unlink()
+
+
+def wait_until_refused(server: Machine, *paths: str) -> None:
+    for path in paths:
+        server.until(f"journalctl --unit move-whole-images | grep -F \"incoming/{path}' stays\"")
+
+
+def folder_for_uploads(server: Machine) -> None:
+    if (server.root / "srv/uploads").exists():
+        return
+    server.run(PAGE.block("keys client uploads"))
+    PAGE.write(server, "/etc/systemd/system/move-whole-images.service", "/etc/heliograph/send/uploads.conf")
+    server.run(PAGE.block("enable --now move-whole-images"))
+
+
+def camera(user: str = "gate") -> ftplib.FTP:
+    return ftplib.FTP(SERVER, user, "PASSWORD", timeout=PATIENCE)
+
+
+def upload(path: str, content: bytes, offset=None) -> None:
+    with camera() as session:
+        session.storbinary(f"STOR {path}", io.BytesIO(content), rest=offset)
+
+
+def upload_half(path: str) -> tuple[ftplib.FTP, socket.socket]:
+    session = camera()
+    session.voidcmd("TYPE I")
+    data = session.transfercmd(f"STOR {path}")
+    data.sendall(IMAGE[:HALF])
+    return session, data
+
+
+def ftp(server: Machine) -> None:
+    folder_for_uploads(server)
+    PAGE.write(server, "/etc/vsftpd.conf", "/etc/pam.d/vsftpd-uploads")
+    server.run(PAGE.block("restart vsftpd"))
+    server.until("ss -Hltn sport 21 | grep .")
+    with camera() as session:
+        session.mkd("day")
+    upload("day/a.jpg", IMAGE)
+    expect(server, {"gate/day/a.jpg": IMAGE})
+
+    # One upload pauses. One camera restarts, which the server takes for a complete upload. One connection is reset.
+    slow_session, slow = upload_half("slow.jpg")
+    closed_session, closed = upload_half("closed.jpg")
+    reset_session, reset = upload_half("reset.jpg")
+    closed.close()
+    assert closed_session.voidresp().startswith("226")
+    wait_until_refused(server, "gate/slow.jpg", "gate/closed.jpg", "gate/reset.jpg")
+    reset.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    for connection in (reset, reset_session, closed_session):
+        connection.close()
+    upload("later.jpg", OTHER_IMAGE)
+    expect(server, {"gate/later.jpg": OTHER_IMAGE})
+
+    slow.sendall(IMAGE[HALF:])
+    slow.close()
+    slow_session.voidresp()
+    slow_session.close()
+    upload("closed.jpg", IMAGE[HALF:], offset=HALF)
+    upload("reset.jpg", IMAGE)
+    expect(server, {"gate/slow.jpg": IMAGE, "gate/closed.jpg": IMAGE, "gate/reset.jpg": IMAGE})
+
+    # A name is used twice while the cluster is away.
+    server.run("systemctl stop heliograph")
+    for content in (IMAGE, OTHER_IMAGE):
+        upload("same.jpg", content)
+        server.until("test ! -e /srv/uploads/incoming/gate/same.jpg")
+    server.run("systemctl start heliograph")
+    expect(server, {"gate/same.jpg": IMAGE, "gate/same~2.jpg": OTHER_IMAGE})
+    wait_for("all uploads are deleted", lambda: not files_in(server.root / "srv/uploads"))
+
+    server.run("useradd --create-home --home-dir /srv/visitor visitor; echo visitor:PASSWORD | chpasswd")
+    try:
+        camera("visitor").close()
+    except ftplib.error_perm:
+        return
+    raise AssertionError("a user outside the group has logged in")
+
+
+def share(server: Machine) -> None:
+    folder_for_uploads(server)
+    PAGE.write(server, "/etc/samba/smb.conf")
+    server.run(PAGE.block("restart smbd"))
+    (WORK / "a.jpg").write_bytes(IMAGE)
+    own_folders = "".join(f"{name} = {WORK}\n" for name in ("lock directory", "state directory", "cache directory", "private dir"))
+    (WORK / "smb.conf").write_text(f"[global]\n{own_folders}")
+    client = ["smbclient", f"//{SERVER}/images", "--configfile=smb.conf", "--user=bench%PASSWORD", "--command"]
+
+    def copy(commands: str) -> None:
+        subprocess.run([*client, commands], env=ENVIRONMENT, cwd=WORK, check=True, capture_output=True, timeout=PATIENCE)
+
+    copy("mkdir day; put a.jpg day/a.jpg")
+    expect(server, {"bench/day/a.jpg": IMAGE})
+
+    # smbclient gathers megabytes before it writes, so this image is padded with comments.
+    large = IMAGE[:2] + (b"\xff\xfe\xff\xff" + bytes(0xFFFD)) * 320 + IMAGE[2:]
+    with running(*client, "put - slow.jpg", stdin=subprocess.PIPE) as slow, running(*client, "put - cut.jpg", stdin=subprocess.PIPE) as cut:
+        for process in (slow, cut):
+            process.stdin.write(large[:-HALF])
+            process.stdin.flush()
+        wait_until_refused(server, "bench/slow.jpg", "bench/cut.jpg")
+        cut.kill()
+        slow.communicate(large[-HALF:], timeout=PATIENCE)
+    assert 0 < (server.root / "srv/uploads/incoming/bench/cut.jpg").stat().st_size < len(large)
+    # Windows sets the length of a copy first, so one that breaks off ends with zeros.
+    (WORK / "zeros.jpg").write_bytes(IMAGE[:HALF].ljust(len(IMAGE), b"\0"))
+    copy("put zeros.jpg")
+    wait_until_refused(server, "bench/zeros.jpg")
+    expect(server, {"bench/slow.jpg": large})
+    copy("put a.jpg cut.jpg; put a.jpg zeros.jpg")
+    expect(server, {"bench/cut.jpg": IMAGE, "bench/zeros.jpg": IMAGE})
+
+
+def rclone(server: Machine) -> None:
+    server.run(PAGE.block("keys client microscope"))
+    pc = WORK / "pc"
+    images = pc / "images"
+    (images / "day").mkdir(parents=True)
+    shutil.copy(server.home / "heliograph.crt", pc)
+    credentials = re.findall(r"^aws_(\w+) = (.*)", (server.home / "microscope.s3").read_text(), re.M)
+    (pc / "rclone.conf").write_text(filled(PAGE.file("rclone.conf"), {name.upper(): value for name, value in credentials}))
+    command = filled(PAGE.block("rclone move"), {"C:\\images": "images"}).strip()
+    an_hour_ago = int(time.time()) - 3600
+
+    def save(path: str, content: bytes) -> None:
+        (images / path).write_bytes(content)
+        os.utime(images / path, (an_hour_ago, an_hour_ago))
+
+    def move(more: str = "") -> subprocess.CompletedProcess:
+        return subprocess.run(f"{command} {more}", shell=True, env=ENVIRONMENT, cwd=pc, capture_output=True, timeout=PATIENCE)
+
+    save("day/a.jpg", IMAGE)
+    save("b.jpg.tmp", IMAGE[:HALF])
+    server.run("systemctl stop heliograph")
+    assert move("--retries 1 --low-level-retries 1").returncode != 0
+    equal(sorted(files_in(images)), ["b.jpg.tmp", "day/a.jpg"])
+    server.run("systemctl start heliograph")
+    # The second time, the file is there as if rclone had ended before deleting it.
+    for expected in ({"day/a.jpg": IMAGE}, {}):
+        save("day/a.jpg", IMAGE)
+        (images / "growing.jpg").write_bytes(IMAGE[:HALF])
+        moved = move()
+        assert moved.returncode == 0, moved.stderr
+        equal(sorted(files_in(images)), ["b.jpg.tmp", "growing.jpg"])
+        expect(server, expected)
+
+
+def waiting(server: Machine, pool: str) -> list[dict]:
+    return [json.loads(line) for line in server.run(f"helio peek {pool} --json").splitlines()]
+
+
+def archive(server: Machine) -> None:
+    server.run(PAGE.block("keys client s3"))
+    PAGE.write(server, "/usr/local/bin/archive-image")
+    settings = filled(PAGE.file("/etc/heliograph/work/s3.conf"), {"https://s3.example.com": f"http://{OUTSIDE}:9000"})
+    (server.root / "etc/heliograph/work/s3.conf").write_text(settings)
+    server.run(PAGE.block("enable --now heliograph-work@s3"))
+    server.run("helio send image.jpg --label line=3 --to s3; helio send other.jpg --name image.jpg --to s3")
+    server.run("helio send other.jpg --name 'für $(mich) *.jpg' --to s3")
+    server.until("journalctl --unit heliograph-work@s3 | grep 'connection refused'")
+    equal(len(waiting(server, "s3")), 3)
+
+    bucket = WORK / "s3/images"
+    bucket.mkdir(parents=True)
+    with running(S3_SERVER, "serve", "s3", "s3", f"--addr={OUTSIDE}:9000", "--auth-key=ACCESS_KEY_ID,SECRET_ACCESS_KEY"):
+        wait_for("the pool is empty", lambda: not waiting(server, "s3"))
+    objects = files_in(bucket)
+    folders = {"/".join(key.split("/")[:2]) for key in objects}
+    found = [
+        (Path(key).name, content, json.loads(objects[f"{folder}/labels.json"]))
+        for folder in folders
+        for key, content in objects.items()
+        if key.startswith(f"{folder}/image/")
+    ]
+    equal(len(objects), 6)
+    for image in [("image.jpg", IMAGE, {"line": "3"}), ("image.jpg", OTHER_IMAGE, {}), ("für $(mich) *.jpg", OTHER_IMAGE, {})]:
+        assert image in found, f"{image[0]} is not among {list(objects)}"
+    server.run("systemctl stop heliograph-work@s3")
+
+
+class Receiver(BaseHTTPRequestHandler):
+    """For each path, `answers` has a status for each call. None closes the connection without an answer."""
+
+    answers = {"image.jpg": [503, None, 200], "moved & more.jpg": [302, 204], "bad.jpg": [422]}
+    calls = {path: [] for path in answers}
+
+    def do_POST(self) -> None:
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        query = parse_qs(urlsplit(self.path).query)
+        path = query["path"][0]
+        self.calls[path].append((self.headers, json.loads(query["labels"][0]), body))
+        if status := self.answers[path][len(self.calls[path]) - 1]:
+            self.send_response(status)
+            self.end_headers()
+
+    def log_message(self, *_) -> None:
+        pass
+
+
+def webhook(server: Machine) -> None:
+    server.run(PAGE.block("keys client webhook"))
+    PAGE.write(server, "/usr/local/bin/post-image")
+    with ThreadingHTTPServer((OUTSIDE, 0), Receiver) as receiver:
+        threading.Thread(target=receiver.serve_forever, daemon=True).start()
+        url = {"https://example.com": f"http://{OUTSIDE}:{receiver.server_port}"}
+        (server.root / "etc/heliograph/work/webhook.conf").write_text(filled(PAGE.file("/etc/heliograph/work/webhook.conf"), url))
+        server.run(PAGE.block("enable --now heliograph-work@webhook"))
+        for path in Receiver.answers:
+            server.run(f"helio send image.jpg --name '{path}' --label line=3 --to webhook")
+        wait_for("one image is left", lambda: [image["name"] for image in waiting(server, "webhook")] == ["bad.jpg"])
+        server.run("systemctl stop heliograph-work@webhook")
+        receiver.shutdown()
+    assert "with 422" in server.run("helio peek webhook --failed")
+    keys = set()
+    for path, calls in Receiver.calls.items():
+        equal(len(calls), len(Receiver.answers[path]))
+        for headers, labels, body in calls:
+            equal((headers["Authorization"], headers["Content-Type"], labels), ("Bearer TOKEN", "image/jpeg", {"line": "3"}))
+            assert body == IMAGE, f"{path} has other bytes"
+        own_keys = {headers["Idempotency-Key"] for headers, _, _ in calls}
+        equal(len(own_keys), 1)
+        keys |= own_keys
+    equal(len(keys), len(Receiver.calls))
+
+
+def monitoring(server: Machine) -> None:
+    """The alerts and the dashboard get what they ask for from a real watcher, through the node exporter."""
+    page = Page(TOP / "docs/monitoring.md")
+    folder_for_uploads(server)
+    server.run(filled(page.block("setfacl"), {"heliograph-client": "helio-send-uploads"}))
+    server.run(f"""sed -i 's|^OPTIONS=.*|& {page.block("--metrics-file").strip()}|' /etc/heliograph/send/uploads.conf
+        systemctl restart heliograph-send@uploads prometheus-node-exporter""")
+    rules = TOP / "docs/alerts.yml"
+    settings = f"global: {{ scrape_interval: 2s, evaluation_interval: 2s }}\nrule_files: [{rules}]\nscrape_configs:\n"
+    (WORK / "prometheus.yml").write_text(settings + page.block("job_name: node"))
+    address = f"{OUTSIDE}:9090"
+
+    def query(expression: str) -> list:
+        try:
+            with urlopen(f"http://{address}/api/v1/query?{urlencode({'query': expression})}", timeout=PATIENCE) as answer:
+                return json.load(answer)["data"]["result"]
+        except OSError:
+            return []
+
+    def wait_for_alert(name: str) -> None:
+        wait_for(f"{name} is pending", lambda: query(f'ALERTS{{alertname="Heliograph{name}"}}'))
+
+    with running("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=prometheus", f"--web.listen-address={address}"):
+        for name in set(re.findall(r"heliograph_watch_\w+", rules.read_text())):
+            wait_for(f"{name} is served", lambda name=name: query(name))
+        wait_for("there is a rate", lambda: query("rate(heliograph_watch_accepted_total[10s])"))
+        dashboard = [TOP / "tests/doors/dashboard.mjs", TOP / "net/gateway/console/dashboard.json", f"http://{address}", "watchers"]
+        subprocess.run(["node", *dashboard], env=ENVIRONMENT, check=True, stdout=subprocess.DEVNULL, timeout=PATIENCE)
+        equal(query('ALERTS{alertname=~"HeliographWatcher.*"}'), [])
+
+        server.run("touch /srv/uploads/whole/empty.jpg")
+        wait_for_alert("WatcherFilesFail")
+        server.run("systemctl stop heliograph; install -m 644 image.jpg /srv/uploads/whole; touch -d yesterday /srv/uploads/whole/image.jpg")
+        wait_for_alert("WatcherBehind")
+        wait_for_alert("WatcherHeldUp")
+        server.run("systemctl stop heliograph-send@uploads; touch -d '3 minutes ago' /var/lib/prometheus/node-exporter/heliograph-*.prom")
+        wait_for_alert("WatcherDown")
+        server.run("systemctl stop prometheus-node-exporter")
+        wait_for_alert("WatcherSilent")
+
+
+def main(names: list[str]) -> None:
+    recipes = {recipe.__name__: recipe for recipe in (ftp, share, rclone, archive, webhook, monitoring)}
+    assert set(names) <= set(recipes), f"the recipes are {', '.join(recipes)}"
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    os.environ["no_proxy"] = "*"
+    make_network()
+    host(f"ip link set lo up; ip address add {OUTSIDE}/8 dev switch")
+    make_root(WORK / "server/root")
+    with ExitStack() as cleanup:
+        server = Machine(None, str(WORK), "server", SERVER)
+        cleanup.callback(server.close)
+        try:
+            start_node(server)
+            for name, recipe in recipes.items():
+                if name in names or not names:
+                    recipe(server)
+                    print(f"ok: {name}", flush=True)
+        except Exception:
+            print(server.run("journalctl --lines 40"))
+            host(f"touch {WORK}/outside.log; tail {WORK}/outside.log")
+            raise
+    if not names:
+        assert not PAGE.unused, f"blocks that were not used: {PAGE.unused}"
+        print("ok: every block of the page was used")
+
+
+main(sys.argv[4:])
