@@ -22,7 +22,7 @@ pub fn now() -> Result<ZonedDateTime, String> {
         (Err(_), None) => TimeZone::UTC,
         (Err(_), Some(name)) => {
             return Err(format!(
-                "TZ={} is no zone that this machine knows: correct it, or install tzdata",
+                "TZ={} is no known time zone: correct it, as in TZ=Europe/Berlin, or update tzdata",
                 name.display()
             ));
         }
