@@ -217,11 +217,15 @@ pub struct NodeConfig {
     pub insecure: bool,
     /// Rejoin the cluster with a new data directory, because the old one is lost or came from a snapshot. What it has
     /// is moved into a folder before-rejoin-N inside it, and must never be used again.
-    #[arg(long)]
+    #[arg(long, group = "rejoins")]
     #[serde(skip)]
     pub rejoin: bool,
-    /// With --rejoin: go on although the directory may have the last copies of images.
-    #[arg(long, requires = "rejoin")]
+    /// With a new data directory, ask the other members whether to form the cluster, join it, or rejoin it. It never
+    /// rejoins if the lost directory had the last copy of an image. For containers, which always have the same flags.
+    #[arg(long, group = "rejoins")]
+    pub auto_join: bool,
+    /// With --rejoin or --auto-join: go on although the directory may have the last copies of images.
+    #[arg(long, requires = "rejoins")]
     #[serde(skip)]
     pub lose: bool,
     /// Start a new node in an empty data directory. Without this flag, an empty directory counts as a volume that is
@@ -341,6 +345,7 @@ impl Default for NodeConfig {
             metrics_inboxes: 0,
             insecure: false,
             rejoin: false,
+            auto_join: false,
             join: String::new(),
             cluster: ClusterId::UNKNOWN,
             new: false,
@@ -359,6 +364,7 @@ impl NodeConfig {
         let file = self.clone();
         self.update_from_arg_matches(flags).expect("clap has checked the flags");
         // A switch that is missing on the command line reads as false, and names add up.
+        self.auto_join |= file.auto_join;
         self.https_only |= file.https_only;
         self.insecure |= file.insecure;
         self.poll |= file.poll;

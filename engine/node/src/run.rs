@@ -41,7 +41,7 @@ use crate::cpus;
 use crate::error::NodeError;
 use crate::keys::KeyFile;
 use crate::limits::{BIND_PATIENCE, BIND_PAUSE, END_PATIENCE, PEER_CONNECTIONS_MAX, STOP_SECONDS_MAX, WATCH_INTERVAL};
-use crate::setup::{beginning, join, obstacles, rejoin};
+use crate::setup::{auto_join, beginning, join, obstacles, rejoin};
 use crate::stop::StopHandle;
 
 /// The two listening sockets of a node, bound but not yet accepting.
@@ -133,6 +133,11 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
         tracing::warn!(%error, "the limit of open files cannot be raised");
     }
     let is_new = beginning::is_new(&config.data);
+    // From here on it says that the node, and not an operator, has chosen how it begins.
+    config.auto_join &= is_new && !config.rejoin;
+    if config.auto_join {
+        auto_join::choose(&mut config);
+    }
     if !config.join.is_empty() && (is_new || config.rejoin) {
         join::find_cluster(&mut config, &stop)?;
     }
@@ -163,6 +168,9 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     let writes = Writes::new(clock, dir.view().drives().map(|(drive, _)| drive));
     let handles = start_cores(&config, &dir, listeners, keys, (clock, &writes), &ending)?;
     last_start::note(dir.view(), config.rejoin);
+    if config.auto_join && begins && config.join.is_empty() {
+        auto_join::end_if_cluster_exists(config.clone(), ending.clone());
+    }
     let generations = Generations::start(&dir, &writes).map_err(|error| ending.fail(error));
     let ended = watch(handles, key.as_mut(), &ending);
     drop(generations);

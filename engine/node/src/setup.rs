@@ -1,5 +1,6 @@
 //! What a start checks and decides before any core runs.
 
+pub(crate) mod auto_join;
 pub(crate) mod beginning;
 pub(crate) mod clones;
 pub(crate) mod join;

@@ -10,6 +10,7 @@
 
 mod addresses;
 mod archives;
+mod auto_join;
 mod capacity;
 mod cores;
 mod crowd;

@@ -12,7 +12,7 @@ fn sender(cluster: &Cluster) -> Sender {
 }
 
 /// Waits until the node's log contains `part`.
-fn wait_said(cluster: &mut Cluster, number: u64, part: &str) {
+pub fn wait_said(cluster: &mut Cluster, number: u64, part: &str) {
     let said = |cluster: &mut Cluster| match cluster.log_tail(number, 200) {
         text if text.contains(part) => Ok(()),
         text => Err(Problem(text)),
@@ -21,7 +21,7 @@ fn wait_said(cluster: &mut Cluster, number: u64, part: &str) {
 }
 
 /// Waits until the node has healed, with this incarnation.
-fn wait_whole(cluster: &mut Cluster, number: u64, incarnation: u32) {
+pub fn wait_whole(cluster: &mut Cluster, number: u64, incarnation: u32) {
     cluster.wait_ready(PATIENCE).unwrap();
     let is_whole = |cluster: &mut Cluster| match cluster.status(number)? {
         status if status.healing || status.incarnation.0 != incarnation => Err(Problem(format!("{status:?}"))),

@@ -40,7 +40,10 @@ pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
         ClusterCommand::Drain { node, nodes } => drain(nodes, NodeId(*node)),
         ClusterCommand::Remove { node, lose, nodes } => remove(nodes, NodeId(*node), *lose),
         ClusterCommand::Gone { node, nodes } => gone(nodes, NodeId(*node)),
-        ClusterCommand::CanStop { node, nodes } => maintenance::can_stop(nodes, NodeId(*node)),
+        ClusterCommand::CanStop { node, wait: None, nodes } => maintenance::can_stop(nodes, NodeId(*node)),
+        ClusterCommand::CanStop { node, wait: Some(seconds), nodes } => {
+            maintenance::wait_until_it_can_stop(nodes, NodeId(*node), *seconds)
+        }
         ClusterCommand::GiveUp { node, yes, nodes } => maintenance::give_up(nodes, NodeId(*node), *yes),
         ClusterCommand::Upgraded { nodes } => upgraded(nodes),
     }

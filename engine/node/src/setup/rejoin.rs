@@ -54,13 +54,20 @@ pub(crate) fn open(config: &NodeConfig, cores: u16, stop: &StopHandle) -> Result
         }
         Rejoin::Refuses(text) => return Err(NodeError::Recovery { text: format!("{data}: --rejoin: {text}") }),
     };
-    if let Some(why) = &why
-        && !config.lose
-        && (why == TEXT_OF_USABLE || has_chunk_files(dir.view(), config))
-    {
+    let is_usable = why.as_deref() == Some(TEXT_OF_USABLE);
+    let may_have_copies = is_usable || why.is_some() && has_chunk_files(dir.view(), config);
+    // Without an operator, nobody has said that the former directory is lost for good.
+    if !config.lose && (may_have_copies || config.auto_join) {
         let Some(images) = count_last_copies(config, &held, stop) else { return Ok(None) };
+        if images > 0 && !may_have_copies {
+            let text = format!(
+                "{data}: --auto-join: this directory is new, and the node's former one has the last copies of {images} \
+                 images. Bring that one back. If it is lost for good, add --lose"
+            );
+            return Err(NodeError::Recovery { text });
+        }
         if images > 0 {
-            let usable = if why == TEXT_OF_USABLE { " If the directory is current, leave out --rejoin." } else { "" };
+            let usable = if is_usable { " If the directory is current, leave out --rejoin." } else { "" };
             let text = format!(
                 "{data}: --rejoin: this node may have the last copies of {images} images, and nothing was \
                  changed.{usable} Save them with `helio salvage {data} --out FOLDER`, then add --lose"

@@ -47,12 +47,16 @@ Examples:
 Exit code 0 if the other nodes are sure to have a majority, room for new images, and a readable copy of every image. Otherwise it says \
 why not, and ends with 3, or with 4 if no majority answers. It changes and reserves nothing, so stop one node at a time.
 
-Example:
-  helio cluster can-stop 3")]
+Examples:
+  helio cluster can-stop 3
+  helio cluster can-stop 3 --wait 1h")]
     CanStop {
         /// Id of the node.
-        #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(value_name = "NODE", env = "HELIO_ID", value_parser = clap::value_parser!(u64).range(1..))]
         node: u64,
+        /// Ask again for this long while the answer is no. It ends sooner if no majority answers for --timeout
+        #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(units::SECONDS, 0..=u64::MAX))]
+        wait: Option<u64>,
         #[command(flatten)]
         nodes: Nodes,
     },

@@ -1,6 +1,7 @@
 //! `helio cluster can-stop` and `give-up`. Both act on what all nodes say about themselves.
 
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use client::give_up_unreadable;
 use client::health::Obstacle;
@@ -13,9 +14,43 @@ use crate::exit::{Cause, Failure};
 use crate::survey::{Survey, look_briefly};
 use crate::table::counted;
 
+/// Time between two questions of `--wait`.
+const PAUSE: Duration = Duration::from_secs(1);
+
 /// Succeeds if the cluster is sure to work without this node.
 pub(super) fn can_stop(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
-    let survey = survey(nodes)?;
+    judge(&survey(nodes)?, node)
+}
+
+/// Gives the first yes, or else the last answer.
+pub(super) fn wait_until_it_can_stop(nodes: &Nodes, node: NodeId, seconds: u64) -> Result<(), Failure> {
+    let options = connect::options(nodes)?;
+    let began = Instant::now();
+    let mut answered = began;
+    let mut has_told = false;
+    loop {
+        let survey = look_briefly(&options);
+        let is_late = began.elapsed().as_secs() >= seconds;
+        match survey.verdict() {
+            Err(failure) if is_late || answered.elapsed().as_secs() >= nodes.timeout => return Err(failure),
+            Err(_) => {}
+            Ok(()) => {
+                answered = Instant::now();
+                match Obstacle::to_stopping(&survey.findings(), node).first() {
+                    Some(obstacle) if !is_late && survey.ring.member(node).is_some() => {
+                        if !std::mem::replace(&mut has_told, true) {
+                            note!("waiting until {node} can be stopped: {obstacle}");
+                        }
+                    }
+                    _ => return judge(&survey, node),
+                }
+            }
+        }
+        thread::sleep(PAUSE);
+    }
+}
+
+fn judge(survey: &Survey, node: NodeId) -> Result<(), Failure> {
     let obstacles = Obstacle::to_stopping(&survey.findings(), node);
     if obstacles.is_empty() {
         say!("node {node} can be stopped: the others have a majority, room for new images, and a copy of every image");
