@@ -206,6 +206,7 @@ fn program_package_and_modules_have_the_newest_version_of_the_changelog() {
         ("tools/Cargo.toml", "\nversion.workspace = true".to_owned()),
         ("net/python/pyproject.toml", format!("\nversion = \"{version}\"")),
         ("net/typescript/package.json", format!("\"version\": \"{version}\"")),
+        ("tools/chart/Chart.yaml", format!("\nversion: {version}\nappVersion: {version}\n")),
         ("docs/install.md", format!("heliograph_{version}-1_")),
     ];
     let stale = expected.iter().filter(|(path, text)| !tree[*path].contains(text));
