@@ -27,10 +27,8 @@ LINES = [line for block in BLOCKS for line in block.splitlines() if line]
 QUOTED = [quoted for text in PARTS[::2] for quoted in re.findall("`([^`\n]+)`", text)]
 PROGRAMS = {line.split()[0] for line in LINES} | {"age-keygen", "chown", "ulimit", "cargo", "docker"}
 COMMANDS = set(LINES) | {quoted for quoted in QUOTED if quoted.split()[0] in PROGRAMS}
-#: The package is built with the first. The second needs Docker; `run` tries its seccomp profile with runc.
-ELSEWHERE = {"cargo build --release", "docker compose --file tools/container/compose.yaml up --build"}
-#: These machines have no cargo. `.ci/run blocking` checks this build.
-ELSEWHERE.add("cargo build --release --no-default-features")
+#: These machines have no cargo.
+ELSEWHERE = {"cargo build --release"}
 SERVICES = Page(TOP / "docs/services.md")
 DATA = "/var/lib/heliograph/node"
 HTTP = "http://127.0.0.1:7480"
@@ -133,6 +131,18 @@ def routes(alone: Machine) -> None:
     assert "would go to archive, review" in said and "removed rule 2" in said, said
     alone.run("helio inbox review --out routed; cmp cat.png routed/*1-cat.png")
     alone.run("helio route remove line --all --yes; helio unregister archive review --yes")
+
+
+def reviews(alone: Machine) -> None:
+    alone.run("helio register approved")
+    follow_block(alone, "route add judged")
+    alone.run("helio send cat.png --from reviewer --to judged --label verdict=scratch")
+    follow_block(alone, "find approved --out")
+    alone.run("cmp cat.png set/*cat.png; grep scratch set/*.json; rm -r set")
+    follow(alone, next(line for line in LINES if line.startswith("helio find approved --label")))
+    alone.run("cmp cat.png set/reviewer/cat.png")
+    assert "judged" in follow(alone, "helio audit")
+    alone.run("helio route remove judged --all --yes; helio unregister approved rework --yes")
 
 
 def folders(alone: Machine) -> None:
@@ -398,6 +408,7 @@ def main(base: str, package: str, work: str) -> None:
         chapter(pools, own)
         chapter(history, own)
         chapter(routes, own)
+        chapter(reviews, own)
         chapter(watching, own)
         chapter(http_and_seals, own)
         own.run("systemctl stop heliograph; sed -i /^gallery/d .config/heliograph/known-receivers")
