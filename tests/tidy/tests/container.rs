@@ -8,14 +8,22 @@ fn lines(name: &str) -> Vec<String> {
     text.lines().map(str::trim).filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
 }
 
-/// Several builds of one tag at the same time fail each other.
 #[test]
-fn one_service_builds_the_image_and_none_pulls_it() {
-    let lines = lines("compose.yaml");
-    let services = lines.iter().position(|line| line == "services:").expect("there are services");
-    let builds: Vec<usize> = (0..lines.len()).filter(|at| lines[*at].starts_with("build:")).collect();
-    assert!(matches!(builds[..], [at] if at > services), "`build` belongs to one service, not to what all share");
-    assert!(lines[..services].iter().any(|line| line == "pull_policy: never"));
+fn image_needs_no_registry() {
+    assert_eq!(
+        Vec::from_iter(lines("Containerfile").into_iter().filter(|line| line.starts_with("FROM "))),
+        ["FROM scratch"]
+    );
+    assert!(lines("compose.yaml").iter().any(|line| line == "pull_policy: never"));
+}
+
+/// Without no-new-privileges, the runtime loads the profile before it changes to the image's user.
+#[test]
+fn seccomp_profile_lets_the_runtime_drop_its_privileges() {
+    let lines = lines("seccomp.json");
+    for call in ["capset", "setgid", "setgroups", "setuid"] {
+        assert!(lines.contains(&format!("\"{call}\",")), "{call}");
+    }
 }
 
 #[test]
@@ -24,8 +32,7 @@ fn user_of_the_image_is_numeric_and_owns_the_volume() {
     let user = lines.iter().rev().find_map(|line| line.strip_prefix("USER ")).expect("a user is set");
     let (uid, gid) = user.split_once(':').expect("a user and a group");
     assert!([uid, gid].iter().all(|id| id.parse::<u32>().is_ok_and(|id| id > 0)), "{user}");
-    let made = format!("--uid {uid} --gid {gid} --create-home --home-dir /var/lib/heliograph");
-    assert!(lines.iter().any(|line| line.contains(&made)), "no user is made with `{made}`");
+    assert!(lines.contains(&format!("COPY --chown={user} home/ /var/lib/")), "{user} does not own the volume");
 }
 
 fn setting(service: &str, key: &str) -> Option<String> {
@@ -35,7 +42,7 @@ fn setting(service: &str, key: &str) -> Option<String> {
 
 #[test]
 fn services_of_clients_restart_after_every_error() {
-    for service in ["inbox", "send", "work"] {
+    for service in ["inbox", "python", "send", "work"] {
         assert_eq!(setting(service, "Restart").as_deref(), Some("always"), "{service}");
         assert_eq!(setting(service, "StartLimitIntervalSec").as_deref(), Some("0"), "{service}");
         assert_eq!(setting(service, "RestartPreventExitStatus"), None, "{service}");
@@ -43,12 +50,24 @@ fn services_of_clients_restart_after_every_error() {
 }
 
 #[test]
-fn service_of_a_worker_outlives_its_jobs_and_may_use_gpus() {
-    assert_eq!(setting("work", "OOMPolicy").as_deref(), Some("continue"));
-    assert_eq!(setting("work", "SupplementaryGroups").as_deref(), Some("video render"));
-    for key in
-        ["ProtectClock", "PrivateDevices", "DevicePolicy", "DeviceAllow", "PrivateUsers", "MemoryDenyWriteExecute"]
-    {
-        assert_eq!(setting("work", key), None, "{key} gets in the way of GPUs");
+fn services_of_workers_outlive_their_jobs_and_may_use_gpus() {
+    let forbidden =
+        ["ProtectClock", "PrivateDevices", "DevicePolicy", "DeviceAllow", "PrivateUsers", "MemoryDenyWriteExecute"];
+    for service in ["python", "work"] {
+        assert_eq!(setting(service, "OOMPolicy").as_deref(), Some("continue"), "{service}");
+        assert_eq!(setting(service, "KillMode").as_deref(), Some("mixed"), "{service}");
+        assert_eq!(setting(service, "SupplementaryGroups").as_deref(), Some("video render"), "{service}");
+        for key in forbidden {
+            assert_eq!(setting(service, key), None, "{service}: {key} gets in the way of GPUs");
+        }
+    }
+}
+
+/// Installations depend on both: their folders belong to this user, and a watcher without its journal sends everything again.
+#[test]
+fn services_of_clients_keep_their_default_user_and_state() {
+    for service in ["inbox", "python", "send", "work"] {
+        assert_eq!(setting(service, "User").as_deref(), Some("heliograph-client"), "{service}");
+        assert_eq!(setting(service, "StateDirectory"), Some(format!("heliograph-{service}/%i")));
     }
 }
