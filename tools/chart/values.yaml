@@ -19,7 +19,7 @@ keys:
 # Inboxes, routes and settings, as `helio definitions export` writes them. They are applied after each install and upgrade.
 definitions: ""
 
-# Each node's volumes. These cannot change after the install.
+# Each node's volumes. These values cannot change after the install: enlarge the claims instead.
 storage:
   size: 100Gi
   # Empty means the default class.
@@ -38,6 +38,7 @@ resources:
 # Further flags of `helio node`, such as --image-bytes-max=256M.
 flags: []
 
+# The S3 API on port 9000. It needs s3.secret among the nodes' keys.
 s3:
   enabled: false
 

@@ -95,17 +95,23 @@ fn node_that_starts_before_its_cluster_ends_and_then_rejoins() {
 }
 
 #[test]
-fn question_whether_a_node_can_stop_waits_for_a_yes() {
+fn nodes_that_wait_until_they_can_stop_take_turns() {
     let (mut cluster, ..) = start_with_images(&[]);
-    let nodes = cluster.client_addresses().join(",");
-    cluster.kill(3).unwrap();
-    helio_words(&nodes, "cluster can-stop 2 --wait 2").fails(3, "do not stop");
-    helio_words(&nodes, "cluster can-stop 9 --wait 1h").fails(3, "no such node");
+    let nodes = &cluster.client_addresses().join(",");
+    cluster.kill(2).unwrap();
+    helio_words(nodes, "cluster can-stop 1 --wait 2").fails(3, "do not stop");
+    helio_words(nodes, "cluster can-stop 9 --wait 1h").fails(3, "no such node");
     std::thread::scope(|scope| {
-        let waiting = scope.spawn(|| helio_words(&nodes, "cluster can-stop 2 --wait 60"));
-        cluster.start_node(3).unwrap();
-        waiting.join().unwrap().ok();
+        let [first, third] = ["cluster can-stop 1 --wait 60", "cluster can-stop 3 --wait 120"]
+            .map(|words| scope.spawn(move || helio_words(nodes, words)));
+        cluster.start_node(2).unwrap();
+        first.join().unwrap().ok();
+        cluster.kill(1).unwrap();
+        helio_words(nodes, "cluster can-stop 3 --wait 3").fails(3, "do not stop");
+        assert!(!third.is_finished(), "both nodes got their yes together");
+        cluster.start_node(1).unwrap();
+        third.join().unwrap().ok();
     });
     cluster.kill_together(&[1, 2, 3]).unwrap();
-    helio_words(&nodes, "cluster can-stop 2 --wait 1h --timeout 1").fails(4, "no node answered");
+    helio_words(nodes, "cluster can-stop 2 --wait 1h --timeout 1").fails(4, "no node answered");
 }

@@ -1,6 +1,3 @@
-{{- if gt (len .Release.Name) 45 }}
-{{- fail "the release's name is a part of host names: choose one of at most 45 characters" }}
-{{- end }}
 {{- $volumes := list "data" }}
 {{- range until (int .Values.storage.extraDrives) }}
 {{- $volumes = append $volumes (printf "drive-%d" (add1 .)) }}
@@ -76,7 +73,7 @@ spec:
             - --s3-secret=/etc/heliograph/s3.secret
             {{- end }}
             {{- if .Values.metrics.enabled }}
-            - --metrics-inboxes={{ .Values.metrics.inboxes }}
+            - --metrics-inboxes={{ int .Values.metrics.inboxes }}
             {{- end }}
             - --machine-cpus=$(REQUESTED_CPUS)
             {{- range .Values.flags }}
@@ -113,7 +110,8 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: [helio, cluster, can-stop, "--wait={{ int .Values.stopWaitSeconds }}"]
+                # After an uninstall the nodes' names are gone, so the timeout ends it.
+                command: [helio, cluster, can-stop, "--wait={{ int .Values.stopWaitSeconds }}", --timeout=15]
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: keys, mountPath: /etc/heliograph, readOnly: true}

@@ -54,7 +54,8 @@ Examples:
         /// Id of the node.
         #[arg(value_name = "NODE", env = "HELIO_ID", value_parser = clap::value_parser!(u64).range(1..))]
         node: u64,
-        /// Ask again for this long while the answer is no. It ends sooner if no majority answers for --timeout
+        /// Ask again for this long while the answer is no. A yes must last 5 seconds for each node with a lower id, so
+        /// that nodes which wait together take turns. It ends sooner if no majority answers for --timeout
         #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(units::SECONDS, 0..=u64::MAX))]
         wait: Option<u64>,
         #[command(flatten)]

@@ -16,34 +16,42 @@ use crate::table::counted;
 
 /// Time between two questions of `--wait`.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Time for a node to end after its yes.
+const TURN: Duration = Duration::from_secs(5);
 
 /// Succeeds if the cluster is sure to work without this node.
 pub(super) fn can_stop(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
     judge(&survey(nodes)?, node)
 }
 
-/// Gives the first yes, or else the last answer.
+/// Nodes that wait together would get their yes together. So it must last for one turn for each node with a lower id,
+/// and a node that stops meanwhile makes it a no again. When the time is up, the last answer counts.
 pub(super) fn wait_until_it_can_stop(nodes: &Nodes, node: NodeId, seconds: u64) -> Result<(), Failure> {
     let options = connect::options(nodes)?;
     let began = Instant::now();
     let mut answered = began;
+    let mut yes_since = None;
     let mut has_told = false;
     loop {
         let survey = look_briefly(&options);
         let is_late = began.elapsed().as_secs() >= seconds;
-        match survey.verdict() {
-            Err(failure) if is_late || answered.elapsed().as_secs() >= nodes.timeout => return Err(failure),
-            Err(_) => {}
-            Ok(()) => {
-                answered = Instant::now();
-                match Obstacle::to_stopping(&survey.findings(), node).first() {
-                    Some(obstacle) if !is_late && survey.ring.member(node).is_some() => {
-                        if !std::mem::replace(&mut has_told, true) {
-                            note!("waiting until {node} can be stopped: {obstacle}");
-                        }
-                    }
-                    _ => return judge(&survey, node),
-                }
+        if let Err(failure) = survey.verdict() {
+            if is_late || answered.elapsed().as_secs() >= nodes.timeout {
+                return Err(failure);
+            }
+            yes_since = None;
+        } else {
+            answered = Instant::now();
+            let obstacles = Obstacle::to_stopping(&survey.findings(), node);
+            yes_since = yes_since.or(Some(answered)).filter(|_| obstacles.is_empty());
+            let turns = survey.ring.members().iter().filter(|member| member.node < node).count() as u32;
+            let has_turn = yes_since.is_some_and(|since: Instant| since.elapsed() >= TURN * turns);
+            if has_turn || is_late || survey.ring.member(node).is_none() {
+                return judge(&survey, node);
+            }
+            if let Some(obstacle) = obstacles.first().filter(|_| !has_told) {
+                note!("waiting until {node} can be stopped: {obstacle}");
+                has_told = true;
             }
         }
         thread::sleep(PAUSE);
