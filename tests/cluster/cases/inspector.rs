@@ -198,7 +198,9 @@ fn a_log_whose_begin_is_gone_is_told_with_a_snapshot(cluster: &Cluster, late: Im
     assert_eq!(ran.stderr.matches("got its name in an entry that is not in this log").count(), 1, "{ran:?}");
     let told = trace(&late.to_string(), &all);
     let note = told["notes"][0].as_str().unwrap();
-    assert!(note.starts_with("entries below ") && note.contains("what happened before is not in the log"), "{told:#}");
+    // Which of them it is depends on when the last snapshots were made.
+    let reasons = ["what happened before is not in the log", "a snapshot covers them"];
+    assert!(note.starts_with("entries below ") && reasons.iter().any(|reason| note.ends_with(reason)), "{told:#}");
     assert_eq!(events(&told, "freed").len(), 1, "{told:#}");
 
     let told = trace(&kept.image.to_string(), &all);
