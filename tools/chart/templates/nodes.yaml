@@ -110,7 +110,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # After an uninstall the nodes' names are gone, so the timeout ends it.
+                # After an uninstall the other nodes' names are gone, so the timeout ends it.
                 command: [helio, cluster, can-stop, "--wait={{ int .Values.stopWaitSeconds }}", --timeout=15]
           resources: {{ toJson .Values.resources }}
           volumeMounts:

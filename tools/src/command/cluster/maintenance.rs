@@ -35,7 +35,7 @@ pub(super) fn wait_until_it_can_stop(nodes: &Nodes, node: NodeId, seconds: u64) 
     loop {
         let survey = look_briefly(&options);
         let is_late = began.elapsed().as_secs() >= seconds;
-        if let Err(failure) = survey.verdict() {
+        if let Err(failure) = survey.verdict().and_then(|()| need_other_answers(&survey)) {
             if is_late || answered.elapsed().as_secs() >= nodes.timeout {
                 return Err(failure);
             }
@@ -56,6 +56,14 @@ pub(super) fn wait_until_it_can_stop(nodes: &Nodes, node: NodeId, seconds: u64) 
         }
         thread::sleep(PAUSE);
     }
+}
+
+/// A pod knows its own name after an uninstall has removed all others. The nodes stay connected, but no yes can come.
+fn need_other_answers(survey: &Survey) -> Result<(), Failure> {
+    if survey.nodes.len() > 1 || survey.ring.members().len() == 1 {
+        return Ok(());
+    }
+    Err(Failure::new(Cause::Unreachable, "only one node answers: run this where all nodes can be reached"))
 }
 
 fn judge(survey: &Survey, node: NodeId) -> Result<(), Failure> {
