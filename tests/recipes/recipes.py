@@ -82,7 +82,7 @@ def start_node(server: Machine) -> None:
         client = "{SERVER}:7400"
         peer = "{SERVER}:7500"
         {PAGE.file("/etc/heliograph/node.toml")}""")
-    server.profile = f"export HELIO_NODES={SERVER}:7400 HELIO_KEY=/root/heliograph-keys/admin.pem\n"
+    server.profile = f"export HELIO_NODES={SERVER}:7400 HELIO_KEY=$HOME/heliograph-keys/admin.pem\n"
     server.run(f"""./postinst configure; helio keys init --nodes 1 --hosts {SERVER}
         install -g heliograph -m 640 heliograph-keys/{{node-1.pem,s3.secret}} /etc/heliograph; systemctl start heliograph""")
     server.until("helio status")
