@@ -115,3 +115,19 @@ fn nodes_that_wait_until_they_can_stop_take_turns() {
     cluster.kill_together(&[1, 2, 3]).unwrap();
     helio_words(nodes, "cluster can-stop 2 --wait 1h --timeout 1").fails(4, "no node answered");
 }
+
+/// As in a pod after an uninstall: the nodes stay connected, but the names of the others lead nowhere.
+#[test]
+fn wait_ends_if_only_one_node_answers() {
+    let mut cluster = Cluster::prepare(Setup { nodes: 3, spare: 2, ..shaped() }).unwrap();
+    let flags = [(1, 1), (2, 4), (3, 5)].map(|(number, published)| {
+        format!("--member={number}={},{}", cluster.address(published).client, cluster.address(number).peer)
+    });
+    for number in 1..=3 {
+        let client = format!("--client={}", cluster.address(number).client);
+        cluster.start_node_with(number, &[&client, &flags[0], &flags[1], &flags[2]]).unwrap();
+    }
+    wait_enabled(&mut cluster, 1);
+    helio_words(&cluster.address(1).client, "cluster can-stop 1 --wait 1h --timeout 5")
+        .fails(4, "only one node answers");
+}
