@@ -139,7 +139,7 @@ def reviews(alone: Machine) -> None:
     alone.run("helio send cat.png --from reviewer --to judged --label verdict=scratch")
     follow_block(alone, "find approved --out")
     alone.run("cmp cat.png set/*cat.png; grep scratch set/*.json; rm -r set")
-    follow(alone, next(line for line in LINES if line.startswith("helio find approved --label")))
+    follow_block(alone, "find approved --label")
     alone.run("cmp cat.png set/reviewer/cat.png")
     assert "judged" in follow(alone, "helio audit")
     alone.run("helio route remove judged --all --yes; helio unregister approved rework --yes")
