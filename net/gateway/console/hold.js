@@ -46,6 +46,8 @@ export class Hold {
     const lease = this.#lease = randomId();
     const worker = reviewerName(this.rights).slice(0, NAME_MAX);
     const wish = { place: `${this.image.place}`, ...(worker && { worker }) };
+    // The page may end before the answer comes.
+    addEventListener("pagehide", this.#leave);
     const got = await changePool(this.selection, `leases/${lease}`, wish, { method: "PUT" }).catch(async (error) => {
       await this.release();
       throw error;
@@ -55,7 +57,6 @@ export class Hold {
     if (!this.isHeld) return false;
     this.#renewing = window.setInterval(() => this.#renew().catch(() => undefined), got.lease_ms / 4);
     this.selection.signal.addEventListener("abort", this.#leave);
-    addEventListener("pagehide", this.#leave);
     return true;
   }
 

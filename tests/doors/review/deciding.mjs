@@ -167,6 +167,7 @@ export async function sealed() {
   };
   await sendOn("open", "the cluster could read it");
   await sendOn("vault", "is sent on");
+  await viewing(page, "IMG_02.png");
   await page.reload();
   await page.goto(`${site()}/#/inboxes/open/1`);
   await sendOn("nobody", "nobody");

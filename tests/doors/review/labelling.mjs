@@ -140,6 +140,22 @@ export async function holding() {
   await close(lena, mark);
 }
 
+/** The page ends while the answer to its request for a lease is on the way. */
+export async function leaving() {
+  await helio("register", "left", "--pool", "--lease=10m");
+  await send(photographs("a", 1), "--to=left");
+  const page = await signedIn(adminKey, `${site()}/#/inboxes/left`);
+  await page.evaluate(() => {
+    const ask = window.fetch;
+    window.fetch = (address, options) => ask(address, options).then((answer) => (options?.method === "PUT" ? new Promise(() => {}) : answer));
+  });
+  await page.getByText("Start reviewing").click();
+  await leased("left", 1);
+  await page.goto("about:blank");
+  await leased("left", 0);
+  await close(page);
+}
+
 /** The cluster knows who holds an image, and who has finished or rejected it. */
 export async function names() {
   await helio("register", "signed", "--pool");
