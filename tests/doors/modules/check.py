@@ -920,10 +920,11 @@ def test_asyncio_works_inside_fastapi_until_ctrl_c(ground):
 def test_handler_outcomes_arrive_once_and_bad_ones_fail_alone(ground):
     pool = ground.pool()
     helio.register_pool(pool, attempts=2, retry_after_ms=100)
-    bad = ["long", "many", "null", "bare", "typo"]
+    bad = ["long", "many", "key", "bare", "typo"]
     for name in "pass", "crops", *bad:
         helio.send(b"cat", sender="camera", to=pool, name=name)
-    assert User(ground, "work_outcomes", name=pool, to=ground.name).result() == [2, ["camera"]]
+    counted = User(ground, "work_outcomes", name=pool, to=ground.name).result()
+    assert counted == [2, ["camera"]], counted
     images = helio.waiting(ground.name)
     assert [(image.name, image.read()) for image in images] == [("pass", b"cat"), ("crops-1", b"11"), ("crops-2", b"22"), ("boxes.json", b"{}")]
     assert images[0].labels.items() > {"score": "0.9", "ok": "false", "text": "a=b&c +%41\n😀"}.items()

@@ -234,8 +234,8 @@ async function workOutcomes() {
     pass: () => new PassOn({ labels: { score: 0.9, ok: false, text: "a=b&c +%41\n😀" } }),
     crops: (image) => new Result(Buffer.from("{}"), { name: "boxes.json", outputs: crops(image) }),
     long: () => new PassOn({ labels: { text: "x".repeat(99_000) } }),
-    many: () => new PassOn({ labels: new Map(Array.from({ length: 32 }, (_, number) => [`k${number}`, number])) }),
-    null: () => new PassOn({ labels: { score: null } }),
+    many: () => new PassOn({ labels: new Map(Array.from({ length: 65 }, (_, number) => [`k${number}`, number])) }),
+    key: () => new PassOn({ labels: { "no key": 1 } }),
     bare: () => new PassOn({ outputs: [Buffer.from("crop")] }),
     typo: () => new PassOn({ score: 0.9 }),
   };

@@ -328,8 +328,8 @@ def work_outcomes():
         "pass": lambda _: PassOn(labels={"score": 0.9, "ok": False, "text": "a=b&c +%41\n😀"}),
         "crops": lambda image: Result(b"{}", name="boxes.json", outputs=crops(image)),
         "long": lambda _: PassOn(labels={"text": "x" * 99_000}),
-        "many": lambda _: PassOn(labels={f"k{number}": number for number in range(32)}),
-        "null": lambda _: PassOn(labels={"score": None}),
+        "many": lambda _: PassOn(labels={f"k{number}": number for number in range(65)}),
+        "key": lambda _: PassOn(labels={"no key": 1}),
         "bare": lambda _: PassOn(outputs=[b"crop"]),
         "typo": lambda _: PassOn(score=0.9),
     }
