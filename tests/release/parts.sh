@@ -40,12 +40,12 @@ start_node() { # One node with keys on loopback, and the inbox `gallery`.
     soon "$helio" register gallery
 }
 
-load_image() { # load_image [OPTION...]: gives podman the image `heliograph`, in a storage of its own.
+load_image() { # load_image ARCHITECTURE: gives podman the image `heliograph`, in a storage of its own.
     printf '[storage]\ndriver = "overlay"\ngraphroot = "%s/storage"\nrunroot = "/run/storage"\n' "$WORK" >storage.conf
     # The machine may allow lower limits than podman's defaults.
     printf '[containers]\ndefault_ulimits = []\n[engine]\ncgroup_manager = "cgroupfs"\nevents_logger = "file"\nlock_type = "file"\n' \
         >containers.conf
     printf '[network]\nnetwork_config_dir = "%s/networks"\n' "$WORK" >>containers.conf
     export CONTAINERS_STORAGE_CONF=$WORK/storage.conf CONTAINERS_CONF=$WORK/containers.conf
-    podman tag "$(podman pull --quiet "$@" "oci-archive:$archive")" heliograph
+    podman tag "$(podman pull --quiet --arch "$1" "oci-archive:$archive")" heliograph
 }
