@@ -20,8 +20,10 @@ mod target_site;
 mod watching;
 
 use std::env;
+use std::fs;
 use std::path::Path;
 use std::process::{Command, ExitCode};
+use std::time::{Duration, Instant};
 
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 
@@ -82,6 +84,15 @@ fn resize(folder: &Path, bytes: u64, nodes: u64) {
     let option = format!("remount,size={}", bytes + nodes * further_files_bytes());
     command.args(["--options-mode", "ignore", "-o", &option]).arg(folder);
     setup::run(command).ok();
+}
+
+/// Waits for a condition. A failure shows the log of the process that should bring it about.
+fn until(what: &str, log: &Path, is_so: impl Fn() -> bool) {
+    let since = Instant::now();
+    while !is_so() {
+        assert!(since.elapsed() < setup::PATIENCE, "waited in vain: {what}\n{}", fs::read_to_string(log).unwrap());
+        std::thread::sleep(Duration::from_millis(20));
+    }
 }
 
 fn main() -> ExitCode {

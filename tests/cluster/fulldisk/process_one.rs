@@ -2,13 +2,13 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use cluster::Process;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::setup::PATIENCE;
 use crate::target_site::Site;
+use crate::until;
 
 pub const FILESYSTEM_BYTES: u64 = 64 << 20;
 
@@ -24,25 +24,18 @@ fn children(pid: u32) -> Vec<u32> {
     processes.filter_map(|process| fs::read_to_string(process.path().join("stat")).ok()).filter_map(child).collect()
 }
 
-fn until(what: &str, is_so: impl Fn() -> bool) {
-    let since = Instant::now();
-    while !is_so() {
-        assert!(since.elapsed() < PATIENCE, "waited in vain: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 pub fn run(folder: &Path) {
     let site = Site::new(folder);
     assert_eq!(site.shell(&format!("{ALONE} list --no-such-flag")).code, 2);
 
     // Each job leaves an orphan.
     let mut command = site.command(&format!("{ALONE} work pool --follow -- sh -c 'sleep 0.1 &'"));
-    let mut worker = Process::start(&mut command, &folder.join("worker.txt")).unwrap();
+    let log = folder.join("worker.txt");
+    let mut worker = Process::start(&mut command, &log).unwrap();
     (0..3).for_each(|_| site.send("pool"));
-    until("all jobs are done", || site.waiting("pool") == 0);
+    until("all jobs are done", &log, || site.waiting("pool") == 0);
     let first = children(worker.id())[0];
-    until("the orphans are collected", || children(first).len() == 1);
+    until("the orphans are collected", &log, || children(first).len() == 1);
 
     kill_process(Pid::from_raw(first as i32).unwrap(), Signal::TERM).unwrap();
     assert_eq!(worker.wait(PATIENCE).unwrap().unwrap().code(), Some(0));

@@ -3,7 +3,6 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use cluster::Process;
 
@@ -58,11 +57,7 @@ impl Watcher<'_> {
     }
 
     fn until(&self, what: &str, is_so: impl Fn() -> bool) {
-        let since = Instant::now();
-        while !is_so() {
-            assert!(since.elapsed() < PATIENCE, "waited in vain: {what}\n{}", self.said());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        crate::until(what, &self.site.home.join("watcher.txt"), is_so);
     }
 
     fn until_accepted(&self, count: u64) {
