@@ -29,6 +29,13 @@ mod frozen {
         mod signatures;
         mod types;
     }
+
+    #[path = "fb2e7839"]
+    pub mod fourth {
+        pub mod library;
+        mod signatures;
+        mod types;
+    }
 }
 
 use std::fs;
@@ -228,6 +235,60 @@ mod third_release {
     }
 }
 
+/// What fb2e7839 added.
+mod fourth_release {
+    use super::{frozen, site};
+
+    #[test]
+    fn every_flag_is_understood() {
+        site().run(include_str!("fb2e7839/flags.steps"));
+    }
+
+    #[test]
+    fn commands_find_erase_and_audit() {
+        site().run(include_str!("fb2e7839/commands.steps"));
+    }
+
+    #[test]
+    fn definitions_are_exported_and_applied() {
+        site().run(include_str!("fb2e7839/definitions.steps"));
+    }
+
+    #[test]
+    fn every_key_of_the_configuration_is_understood() {
+        site().run(include_str!("fb2e7839/config.steps"));
+    }
+
+    #[test]
+    fn every_route_answers() {
+        site().run(include_str!("fb2e7839/http.steps"));
+    }
+
+    #[test]
+    fn s3_decodes_labels() {
+        site().run(include_str!("fb2e7839/s3.steps"));
+    }
+
+    #[test]
+    fn rust_program_works() {
+        frozen::fourth::library::run(site()).unwrap();
+    }
+
+    #[test]
+    fn stored_node_keeps_its_images_reviews_and_audit_trail() {
+        let mut site = site();
+        site.run(include_str!("fb2e7839/unpack.steps"));
+        site.run(include_str!("fb2e7839/stored.steps"));
+    }
+
+    #[test]
+    fn stored_definitions_rebuild_a_cluster() {
+        let mut site = site();
+        site.run(include_str!("fb2e7839/unpack.steps"));
+        site.run(include_str!("fb2e7839/rebuild.steps"));
+    }
+}
+
 /// The lines that `sha256sum` prints for all files in `folder`.
 fn checksums(folder: &Path) -> Vec<String> {
     let lines = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).flat_map(|path| {
@@ -243,7 +304,7 @@ fn checksums(folder: &Path) -> Vec<String> {
 
 #[test]
 fn frozen_files_are_unchanged() {
-    let releases = ["238621f", "3dc9b88", "981ba18", "93aacb89"];
+    let releases = ["238621f", "3dc9b88", "981ba18", "93aacb89", "fb2e7839"];
     let found = releases.map(|release| checksums(&Path::new(COMPAT).join(release))).concat();
     let listed: Vec<String> = include_str!("SHA256SUMS").lines().map(str::to_owned).collect();
     let odd = found.iter().chain(&listed).filter(|line| !found.contains(line) || !listed.contains(line));
