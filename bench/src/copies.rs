@@ -230,6 +230,7 @@ fn send(arguments: &CopiesArguments, loss: &Loss, in_flight: usize) -> Result<Se
         duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
         keys: None,
         there: None,
+        backlog_max: None,
     };
     let (before, begin) = (loss.stored()?, Instant::now());
     let outcome = stream::run(&loss.cluster.options(Routing::Home, PATIENCE), &plan)?;

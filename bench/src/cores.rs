@@ -109,6 +109,7 @@ fn measure(arguments: &CoresArguments, cluster: &Cluster, series: &mut Series) -
         duration,
         keys: None,
         there: None,
+        backlog_max: None,
     };
     // Files, connections and caches are ready after this.
     stream::run(&options, &Plan { duration: duration / 2, ..images.clone() })?;

@@ -70,6 +70,7 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
         duration: WARM_UP + Duration::from_secs_f64(arguments.seconds),
         keys: None,
         there: None,
+        backlog_max: None,
     };
     let crowd = Plan { senders: receivers.len(), receivers, in_flight: 1, ..one.clone() };
     let mut rates = [Vec::new(), Vec::new()];

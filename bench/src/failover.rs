@@ -125,6 +125,7 @@ fn kill(cluster: &mut Cluster, arguments: &FailoverArguments, victim: Victim) ->
         duration: if arguments.silent { ALL_SILENT } else { ALL },
         keys: None,
         there: None,
+        backlog_max: None,
     };
     let options = cluster.options(Routing::Home, PATIENCE);
     let stream = thread::spawn(move || stream::run(&options, &plan));

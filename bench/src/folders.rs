@@ -171,6 +171,7 @@ impl Ground {
             duration: STREAM_TIME,
             keys: None,
             there: None,
+            backlog_max: None,
         };
         finish(&mut self.sync())?;
         let outcome = stream::run(&self.options, &plan)?;

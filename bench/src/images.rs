@@ -21,6 +21,7 @@ use crate::ceiling::Blocks;
 use crate::failure::failed;
 use crate::leader::{self, Leader, Role};
 use crate::load::{Load, Snapshot};
+use crate::names::{Kind, Names};
 use crate::node::Started;
 use crate::numbers::{PERCENTILES, at_us, percentiles_json, round, table};
 use crate::stream::{self, Outcome, Plan};
@@ -40,6 +41,9 @@ const LIMIT_TIME: Duration = Duration::from_millis(400);
 const CEILING_TIME: Duration = Duration::from_secs(2);
 /// Copies of each image, by default.
 const COPIES: f64 = 2.0;
+/// How far senders may get ahead of receivers in a running cluster, beyond twice the images in flight.
+const BACKLOG_IMAGES_MAX: usize = 1024;
+const BACKLOG_BYTES_MAX: usize = 64 << 20;
 /// Kernel ticks in a second.
 const TICKS: f64 = 100.0;
 
@@ -47,7 +51,7 @@ const TICKS: f64 = 100.0;
 #[derive(Args, Debug)]
 pub struct ImagesArguments {
     /// Client addresses of a running cluster; HELIO_KEY names the key. Without it, three nodes are started on this
-    /// machine.
+    /// machine. In a running cluster, the inboxes get unique names, retain nothing, and are removed at the end.
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,...")]
     nodes: Vec<String>,
     /// Size of each image.
@@ -150,29 +154,45 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
         return Err("--rate must be above 0; leave it out to send as fast as possible".to_owned());
     }
     let contents = Arc::new(pictures(arguments)?);
-    let mean = contents.iter().map(|content| content.len()).sum::<usize>() / contents.len();
     let (mut started, options) = subject(arguments)?;
     let shape = match &started {
         Some(started) => started.shape,
         None => shape::of_cluster(&options).map_err(failed("--nodes"))?,
     };
-    if arguments.pool {
-        return pool::compare(&options, shape, &contents, (arguments.workers, arguments.seconds), arguments.json);
-    }
+    let names = match started {
+        Some(_) => Names::fixed(&options)?,
+        None => Names::temporary(&options, shape.has_history)?,
+    };
     let mut processes = vec![std::process::id()];
     if let Some(Started { cluster, .. }) = &mut started {
         processes.extend(cluster.numbers().into_iter().map(|number| cluster.process(number).id()));
     }
-    let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;
-    let receivers = leader::receivers(&mut client, arguments.receivers.max(1), arguments.leader)?;
-    let keys = arguments.sealed.then(|| Arc::new(Keys::generate()));
-    for name in &receivers {
-        let registered = match &keys {
-            Some(keys) => client.register_sealed(name, &keys.public()),
-            None => client.register(name),
-        };
-        registered.map_err(|error| error.to_string())?;
+    if arguments.pool {
+        pool::compare(&options, &names, shape, &contents, (arguments.workers, arguments.seconds), arguments.json)?;
+    } else {
+        measure(arguments, &options, &names, shape, &contents, &processes)?;
     }
+    names.remove()
+}
+
+/// With ordered inboxes. `processes` are this one and the started nodes.
+fn measure(
+    arguments: &ImagesArguments,
+    options: &Options,
+    names: &Names,
+    shape: Shape,
+    contents: &Arc<Vec<Arc<Vec<u8>>>>,
+    processes: &[u32],
+) -> Result<(), String> {
+    let mean = contents.iter().map(|content| content.len()).sum::<usize>() / contents.len();
+    let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;
+    let receivers = leader::receivers(&mut client, names, arguments.receivers.max(1), arguments.leader)?;
+    let keys = arguments.sealed.then(|| Arc::new(Keys::generate()));
+    let public = keys.as_ref().map(|keys| keys.public());
+    for name in &receivers {
+        names.register(name, public.as_deref().map_or(Kind::Ordered, Kind::Sealed))?;
+    }
+    let backlog_max = (!arguments.nodes.is_empty()).then(|| BACKLOG_IMAGES_MAX.min(BACKLOG_BYTES_MAX / mean.max(1)));
     let plan_of = |in_flight: usize| Plan {
         contents: contents.clone(),
         senders: arguments.senders.max(1),
@@ -182,28 +202,29 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
         duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
         keys: keys.clone(),
         there: None,
+        backlog_max,
     };
     if let Some(rules) = arguments.rules {
         let plans = Vec::from_iter(arguments.in_flight.iter().copied().map(plan_of));
-        return routes::compare(&options, shape, &plans, rules, arguments.json);
+        return routes::compare(options, names, shape, &plans, rules, arguments.json);
     }
     let mut steps = Vec::new();
     for &in_flight in &arguments.in_flight {
         let plan = plan_of(in_flight);
         // Files, connections and caches are ready after this.
-        stream::run(&options, &Plan { duration: plan.duration / 4, ..plan.clone() })?;
-        let leader = Leader::now(&options);
+        stream::run(options, &Plan { duration: plan.duration / 4, ..plan.clone() })?;
+        let leader = Leader::now(options);
         let threads = Threads::now(&processes[1..]);
         let (before, counts, begin) =
-            (Snapshot::now(&processes), Counts::now(&processes[1..], &arguments.dir), Instant::now());
-        let outcome = stream::run(&options, &plan)?;
+            (Snapshot::now(processes), Counts::now(&processes[1..], &arguments.dir), Instant::now());
+        let outcome = stream::run(options, &plan)?;
         let seconds = outcome.times.last().map_or(begin.elapsed(), |last| *last).as_secs_f64();
         let spent = Counts::now(&processes[1..], &arguments.dir).since(counts);
         let threads = Threads::now(&processes[1..]).since(&threads);
-        let load = before.until(Snapshot::now(&processes));
+        let load = before.until(Snapshot::now(processes));
         let images = outcome.times.len().max(1) as f64;
-        let leader = leader.and_then(|before| Leader::now(&options)?.since(before, &threads, images));
-        let counted = || stream::run(&options, &Plan { duration: plan.duration / 2, ..plan.clone() });
+        let leader = leader.and_then(|before| Leader::now(options)?.since(before, &threads, images));
+        let counted = || stream::run(options, &Plan { duration: plan.duration / 2, ..plan.clone() });
         let system_calls = match system_calls::during(&processes[1..], counted) {
             Some((calls, outcome)) => Some(round(calls as f64 / outcome?.times.len().max(1) as f64)),
             None => None,

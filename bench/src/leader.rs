@@ -9,6 +9,7 @@ use proto::ring::Member;
 use serde_json::{Value, json};
 
 use crate::failure::failed;
+use crate::names::Names;
 use crate::numbers::round;
 use crate::threads::Threads;
 
@@ -26,7 +27,7 @@ pub enum Role {
 }
 
 /// The names of receivers. With a role, only such for which the leader has it, and that core 0 does not serve.
-pub fn receivers(client: &mut Client, count: usize, role: Option<Role>) -> Result<Vec<String>, String> {
+pub fn receivers(client: &mut Client, names: &Names, count: usize, role: Option<Role>) -> Result<Vec<String>, String> {
     let status = client.status().map_err(failed("the status"))?;
     let fits = |name: &String| {
         let spares_core_0 = |member: &Member| member.cores == 1 || member.core_for(name).core != CoreId(0);
@@ -34,7 +35,7 @@ pub fn receivers(client: &mut Client, count: usize, role: Option<Role>) -> Resul
             |role| status.ring.successors(name).nth(role as usize).is_some_and(|at| at.node == status.leader);
         role.is_none_or(|role| has_role(role) && status.ring.members().iter().all(|member| spares_core_0(member)))
     };
-    let names = (0..1000 * count).map(|number| format!("bench-{number}")).filter(fits);
+    let names = (0..1000 * count).map(|number| names.of(&number.to_string())).filter(fits);
     let names: Vec<String> = names.take(count).collect();
     if names.len() < count { Err("--leader: the cluster needs a leader and three nodes".to_owned()) } else { Ok(names) }
 }

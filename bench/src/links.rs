@@ -73,6 +73,7 @@ pub fn run(arguments: &LinksArguments) -> Result<(), String> {
         duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
         keys: None,
         there: None,
+        backlog_max: None,
     };
     let west = prepare(arguments)?;
     let west = start(west)?;

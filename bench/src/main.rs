@@ -20,6 +20,7 @@ mod leader;
 mod links;
 mod load;
 mod loopback;
+mod names;
 mod node;
 mod nodes;
 mod numbers;

@@ -5,11 +5,12 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Client, Inbox, MemorySource, Options, Rules, Sender, Worker};
+use client::{Inbox, MemorySource, Options, Sender, Worker};
 use cluster::Shape;
 use serde_json::json;
 
 use crate::failure::failed;
+use crate::names::{Kind, Names};
 use crate::numbers::{median, table};
 use crate::shape;
 
@@ -29,29 +30,23 @@ type Taken = Option<(usize, Instant)>;
 /// Measures and prints.
 pub fn compare(
     options: &Options,
+    names: &Names,
     shape: Shape,
     contents: &[Arc<Vec<u8>>],
     (workers, seconds): (u16, f64),
     is_json: bool,
 ) -> Result<(), String> {
-    let mut client = Client::new(options.clone()).map_err(failed("client"))?;
-    let names = ["ordered", "pool"].map(|kind| format!("bench-{kind}-{}", std::process::id()));
-    client.register(&names[0]).map_err(failed("registering"))?;
-    client.configure(&names[1], true, Rules::default(), "").map_err(failed("registering"))?;
+    let inboxes = [names.of("ordered"), names.of("pool")];
+    names.register(&inboxes[0], Kind::Ordered)?;
+    names.register(&inboxes[1], Kind::Pool)?;
     let time = Duration::from_secs_f64(seconds);
     let mut found: [[Vec<f64>; 2]; 2] = Default::default();
     for _ in 0..ROUNDS {
-        for ((name, workers), [rates, times]) in names.iter().zip([0, workers]).zip(&mut found) {
+        for ((name, workers), [rates, times]) in inboxes.iter().zip([0, workers]).zip(&mut found) {
             let turn = Turn { options, contents, name, workers };
             rates.push(turn.run(IN_FLIGHT, time)?.len() as f64 / seconds);
             times.push(median(&mut turn.run(1, time / 4)?));
         }
-    }
-    for name in &names {
-        client
-            .inbox(name)
-            .and_then(|inbox| client.unregister(&inbox, true, |_| {}))
-            .map_err(failed("unregistering"))?;
     }
     let [ordered, pool] = found.map(|figures| figures.map(|mut figure| median(&mut figure)));
     if is_json {

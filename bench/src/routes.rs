@@ -10,6 +10,7 @@ use cluster::Shape;
 use serde_json::{Value, json};
 
 use crate::failure::failed;
+use crate::names::Names;
 use crate::numbers::{median, round, table};
 use crate::shape;
 use crate::stream::{self, Plan};
@@ -20,26 +21,28 @@ const ROUNDS: usize = 6;
 const NAMES_TRIED: usize = 10_000;
 
 /// Measures and prints each plan. All have the same single receiver.
-pub fn compare(options: &Options, shape: Shape, plans: &[Plan], rules: u16, is_json: bool) -> Result<(), String> {
+pub fn compare(
+    options: &Options,
+    names: &Names,
+    shape: Shape,
+    plans: &[Plan],
+    rules: u16,
+    is_json: bool,
+) -> Result<(), String> {
     let inbox = &plans[0].receivers[0];
     let mut client = Client::new(options.clone()).map_err(failed("client"))?;
     let ring = client.status().map_err(failed("status"))?.ring;
     let home = |name: &str| ring.home(name).map(|member| member.node);
     let mut ways = vec![("direct", inbox.clone())];
     for (way, is_near) in [("route, same home", true), ("route, other home", false)] {
-        let mut names = (0..NAMES_TRIED).map(|number| format!("bench-route-{number}"));
-        ways.extend(names.find(|name| (home(name) == home(inbox)) == is_near).map(|name| (way, name)));
+        let mut tried = (0..NAMES_TRIED).map(|number| names.of(&format!("route-{number}")));
+        ways.extend(tried.find(|name| (home(name) == home(inbox)) == is_near).map(|name| (way, name)));
     }
     let all: Vec<RouteRule> = (0..rules).map(|at| rule(at, inbox)).collect::<Result<_, _>>().map_err(failed("rule"))?;
     for (_, name) in &ways[1..] {
-        let changed = client.change_route(name, |route| {
-            route.rules.clear();
-            all.iter().for_each(|rule| _ = route.add(rule));
-        });
-        changed.map_err(failed("--rules"))?;
+        names.add_route(name, &all).map_err(failed("--rules"))?;
     }
     let measured: Result<Vec<_>, _> = plans.iter().map(|plan| measure(options, plan, &ways, rules)).collect();
-    ways[1..].iter().try_for_each(|(_, name)| client.remove_route(name)).map_err(failed("removing a route"))?;
     print(shape, &measured?.concat(), rules, is_json);
     Ok(())
 }

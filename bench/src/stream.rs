@@ -4,11 +4,11 @@
 //! sender thread: submit --> waits for the outcomes in order: accepted latency, times of acceptance
 //! receiver thread: receive, compare --> delivered latency, lost, duplicates, order, wrong bytes
 //! ```
-//! The name of an image says which one it is and when it was due, so nothing else is shared.
+//! The name of an image says which one it is and when it was due, so the threads share only a count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -25,6 +25,9 @@ const MISSING_FOR: Duration = Duration::from_secs(20);
 
 /// Once nothing came from another cluster for this long, everything is there.
 const LINK_QUIET: Duration = Duration::from_secs(3);
+
+/// How often a sender that is too far ahead looks at the backlog.
+const BACKLOG_PAUSE: Duration = Duration::from_micros(200);
 
 /// What is sent.
 #[derive(Clone)]
@@ -45,6 +48,39 @@ pub struct Plan {
     pub keys: Option<Arc<Keys>>,
     /// The receivers are in another cluster.
     pub there: Option<There>,
+    /// Senders pause while so many images are not received yet, beyond twice those in flight. Waiting images take room
+    /// from the history of a cluster's users.
+    pub backlog_max: Option<usize>,
+}
+
+/// Images that are sent and not yet received.
+struct Backlog {
+    images: AtomicUsize,
+    images_max: Option<usize>,
+}
+
+impl Backlog {
+    fn of(plan: &Plan) -> Backlog {
+        let under_way = plan.in_flight.saturating_mul(plan.senders).saturating_mul(2);
+        Backlog { images: AtomicUsize::new(0), images_max: plan.backlog_max.map(|max| max.saturating_add(under_way)) }
+    }
+
+    /// Waits until another image fits, and counts it. False if none does before `end`.
+    fn add(&self, end: Instant) -> bool {
+        let Some(max) = self.images_max else { return true };
+        while self.images.load(Ordering::Relaxed) >= max {
+            if Instant::now() >= end {
+                return false;
+            }
+            thread::sleep(BACKLOG_PAUSE);
+        }
+        self.images.fetch_add(1, Ordering::Relaxed);
+        true
+    }
+
+    fn remove(&self) {
+        _ = self.images.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |images| images.checked_sub(1));
+    }
 }
 
 /// Another cluster, and what the senders' own cluster calls it.
@@ -150,15 +186,16 @@ pub type Address<'a> = &'a (dyn Fn(u64, &str, &str) -> (Description, String) + S
 /// The same, with details or through a route.
 pub fn run_addressed(options: &Options, plan: &Plan, timed: Duration, address: Address<'_>) -> Result<Outcome, String> {
     let (begin, is_over) = (Instant::now(), AtomicBool::new(false));
+    let backlog = &Backlog::of(plan);
     thread::scope(|scope| {
         let there = plan.there.as_ref().map_or(options, |there| &there.options);
         let receivers: Vec<_> = plan
             .receivers
             .iter()
-            .map(|name| scope.spawn(|| receive(there, plan, name, (begin, timed), &is_over)))
+            .map(|name| scope.spawn(|| receive(there, plan, backlog, name, (begin, timed), &is_over)))
             .collect();
         let senders: Vec<_> = (0..plan.senders)
-            .map(|number| scope.spawn(move || send(options, plan, address, number, (begin, timed))))
+            .map(|number| scope.spawn(move || send(options, plan, backlog, address, number, (begin, timed))))
             .collect();
         let sent: Vec<Result<Sent, String>> = senders.into_iter().map(join).collect();
         is_over.store(true, Ordering::Release);
@@ -214,6 +251,7 @@ impl Sent {
 fn send(
     options: &Options,
     plan: &Plan,
+    backlog: &Backlog,
     address: Address<'_>,
     number: usize,
     (begin, timed): (Instant, Duration),
@@ -230,6 +268,9 @@ fn send(
             scope.spawn(move || outcomes.into_iter().for_each(|flying| settled.settle(flying, (begin, timed))));
         let mut alone = Sent { latencies: histogram(), accepted: Vec::new(), bytes: 0, failed: 0 };
         for turn in 0u64.. {
+            if !backlog.add(begin + plan.duration) {
+                break;
+            }
             let mut due = begin.elapsed();
             if let Some(interval) = interval {
                 let planned = interval.mul_f64(turn as f64);
@@ -262,6 +303,7 @@ fn send(
 fn receive(
     options: &Options,
     plan: &Plan,
+    backlog: &Backlog,
     name: &str,
     (begin, timed): (Instant, Duration),
     is_over: &AtomicBool,
@@ -288,6 +330,7 @@ fn receive(
             continue;
         };
         over_since = None;
+        backlog.remove();
         let delivery = match &plan.keys {
             Some(keys) => delivery.open(keys).map_err(|error| error.to_string())?,
             None => delivery,
@@ -310,4 +353,18 @@ fn receive(
     }
     inbox.flush(Duration::from_secs(10)).map_err(|error| error.to_string())?;
     Ok(received)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_backlog_takes_an_image_only_after_one_was_received() {
+        let backlog = Backlog { images: AtomicUsize::new(0), images_max: Some(1) };
+        assert!(backlog.add(Instant::now()));
+        assert!(!backlog.add(Instant::now()));
+        backlog.remove();
+        assert!(backlog.add(Instant::now()));
+    }
 }

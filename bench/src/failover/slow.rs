@@ -192,6 +192,7 @@ fn flow(arguments: &Arguments, options: &Options, receivers: &[String], timed: D
         duration: timed + arguments.seconds,
         keys: None,
         there: None,
+        backlog_max: None,
     };
     thread::scope(|scope| {
         let plans = receivers.iter().map(plan);

@@ -80,6 +80,7 @@ impl Ground {
             duration: self.duration,
             keys: None,
             there: None,
+            backlog_max: None,
         };
         let Outcome { times, audit, .. } = stream::run(&self.options, &plan)?;
         Ok((times.len() as f64 / times.last().unwrap_or(&self.duration).as_secs_f64(), audit))
