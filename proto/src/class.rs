@@ -95,6 +95,10 @@ impl ClientRequest {
             Self::Find { .. } => (None, Question, Right::Any),
             Self::Status { request } | Self::InboxEnd { request } => (Some(request), Question, Right::Any),
             Self::GiveUp { request, .. } => (Some(request), Question, Right::Administer),
+            Self::Missing { request, is_stranded, .. } => {
+                (Some(request), if *is_stranded { Question } else { Query(Committed) }, Right::Administer)
+            }
+            Self::TakeBack { request, .. } => (Some(request), Transfer, Right::Administer),
             // Core 0 answers these with what the key may see.
             Self::Postponed { request, .. } => (Some(request), Query(CommittedIfLed), Right::Any),
             Self::Inboxes { request, .. } | Self::Received { request, .. } => {

@@ -28,8 +28,8 @@ use crate::grants::{Grant, GrantPage, KeyId};
 use crate::guide::Guide;
 use crate::history::{Forwarded, Forwarding, Histories, HistoryChange};
 use crate::ids::{
-    ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, RequestId,
-    Sequence, SessionId, Term,
+    ClusterId, CoreId, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, ObjectId,
+    RequestId, Sequence, SessionId, Term,
 };
 use crate::inboxes::{InboxDrop, InboxDropped, InboxPage, PlacedImage, WaitingPage};
 use crate::links::{Link, LinkChange};
@@ -434,6 +434,32 @@ pub enum ClientRequest {
         request: RequestId,
         /// The `AuditEvent::record` before the first one that is wanted.
         after: LogIndex,
+    },
+    /// Lists the images whose bytes are needed and missing. Needs a node of `Version::LAST_COPIES`. Answered by
+    /// `Missing`.
+    #[wire(kind = 0x012b)]
+    Missing {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// The last one of the previous page.
+        after: ImageId,
+        /// Those that are stranded on this core, instead of the cluster's damaged ones.
+        is_stranded: bool,
+    },
+    /// Gives this core a chunk of such an image; the body of the frame. `ProbeDone` says that it is being written.
+    /// The image is back once `Missing` leaves it out.
+    #[wire(kind = 0x012c, body)]
+    TakeBack {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// The image.
+        image: ImageId,
+        /// Its length and checksum.
+        fingerprint: Fingerprint,
+        /// Of the first byte; a multiple of the chunk size.
+        offset: u64,
+        /// CRC-32 of the body.
+        crc32: u32,
     },
 }
 
@@ -842,6 +868,14 @@ pub enum ClientReply {
         /// The events.
         page: crate::audit::AuditPage,
     },
+    /// To `Missing`.
+    #[wire(kind = 0x0227)]
+    Missing {
+        /// Of the request.
+        request: RequestId,
+        /// Ascending. More may follow if there are `MISSING_PAGE`.
+        objects: Vec<ObjectId>,
+    },
 }
 
 impl ClientReply {
@@ -896,6 +930,7 @@ impl ClientReply {
             | ClientReply::Routes { .. }
             | ClientReply::Timelines { .. }
             | ClientReply::Audit { .. }
+            | ClientReply::Missing { .. }
             | ClientReply::Previewed { .. }
             | ClientReply::Postponed { .. }
             | ClientReply::Guide(_)

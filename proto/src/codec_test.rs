@@ -345,6 +345,8 @@ fn table_without_its_required_fields_is_refused() {
         Kind::PeerFollow,
         Kind::PeerLag,
         Kind::PeerListening,
+        Kind::PeerCopiesAsk,
+        Kind::PeerCopiesTold,
     ];
     assert_eq!(accepted, all_zero);
     assert!(decode_record(meta).is_err());

@@ -3,6 +3,7 @@
 use wire_derive::Wire;
 
 use crate::capacity::Memory;
+use crate::copies::HolderSet;
 use crate::discards::Discards;
 use crate::ids::NodeId;
 
@@ -58,6 +59,11 @@ pub struct Condition {
     pub missing_files: Vec<String>,
     /// Frames between its core 0 and other nodes since it started, in both directions.
     pub frames: u64,
+    /// Whether it knows of no fault in any copy that the log counts on it. New copies that it is still fetching are no
+    /// fault. `None` before `Version::LAST_COPIES`.
+    pub reads_all: Option<bool>,
+    /// Where all images are. `None` before `Version::LAST_COPIES`, or if there are more than `HOLDER_SETS_MAX`.
+    pub holder_sets: Option<Vec<HolderSet>>,
 }
 
 /// A directory for images on which reads or writes fail.

@@ -14,6 +14,7 @@ pub mod class;
 pub mod client;
 pub mod codec;
 pub mod condition;
+pub mod copies;
 pub mod counts;
 pub mod description;
 pub mod discards;

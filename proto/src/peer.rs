@@ -411,6 +411,24 @@ pub enum PeerMessage {
         /// Of this inbox.
         inbox: InboxId,
     },
+    /// Leader to core 0, once `Version::LAST_COPIES` is enabled: can you read all your copies?
+    #[wire(kind = 0x042b)]
+    CopiesAsk {
+        /// Those that the records up to this one name.
+        applied: LogIndex,
+        /// By the leader's clock.
+        asked_us: u64,
+    },
+    /// Answers `CopiesAsk`, after reading a sample from each drive.
+    #[wire(kind = 0x042c)]
+    CopiesTold {
+        /// From the question.
+        applied: LogIndex,
+        /// From the question.
+        asked_us: u64,
+        /// See `Condition::reads_all`.
+        reads_all: bool,
+    },
 }
 
 /// Messages that form a cluster or readmit a member. A node with an empty data directory takes part in nothing else
@@ -460,6 +478,9 @@ pub enum Bootstrap {
         /// Its versions.
         #[wire(flat(runs, floor))]
         span: Span,
+        /// Whether it wants to be refused if its former directory has last copies. Leaders before
+        /// `Version::LAST_COPIES` ignore this.
+        keeps_last_copies: bool,
     },
     /// The leader: "You are a member." The record that says so is committed and applied.
     #[wire(kind = 0x0421, table = BootstrapAdmitted)]
@@ -485,6 +506,8 @@ pub enum Bootstrap {
         text: String,
         /// What the cluster has enabled. The floor of the asking node must be as high.
         enabled: Version,
+        /// Whether the reason is that its former directory has last copies.
+        is_refused: bool,
     },
 }
 

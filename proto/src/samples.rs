@@ -4,6 +4,7 @@
 //! so that a codec that mixes up two fields does not survive its round trip.
 
 mod audit;
+mod copies;
 mod health;
 mod history;
 mod pages;
@@ -139,7 +140,7 @@ impl Message {
     fn has_body(&self) -> bool {
         matches!(
             self,
-            Message::Request(ClientRequest::Chunk(_))
+            Message::Request(ClientRequest::Chunk(_) | ClientRequest::TakeBack { .. })
                 | Message::Reply(ClientReply::Chunk { .. } | ClientReply::Peeked { .. })
                 | Message::Peer(PeerMessage::Store { .. } | PeerMessage::Fetched { .. })
         )
@@ -390,6 +391,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
     ])
     .chain(history::later_requests(REQUEST))
     .chain(audit::requests(REQUEST))
+    .chain(copies::requests(REQUEST))
     .collect()
 }
 
@@ -544,6 +546,7 @@ pub fn client_replies() -> Vec<ClientReply> {
         history::replies(REQUEST),
         timelines::replies(REQUEST),
         vec![audit::reply(REQUEST)],
+        copies::replies(REQUEST),
         vec![
             ClientReply::Routes { request: REQUEST, page: routes::page() },
             ClientReply::Leased { request: REQUEST, leases: pools::leases(waiting_image()) },
@@ -758,6 +761,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
             peer_address: "10.0.0.2:7501".to_owned(),
             span: SPAN,
             joins: true,
+            keeps_last_copies: false,
         }),
         PeerMessage::Bootstrap(Bootstrap::Admitted {
             cluster: CLUSTER,
@@ -770,6 +774,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
             incarnation: Incarnation(3),
             enabled: Version(8),
             text: "it is up".to_owned(),
+            is_refused: false,
         }),
         PeerMessage::Store {
             image: IMAGE,
@@ -837,6 +842,7 @@ pub fn peer_messages() -> Vec<PeerMessage> {
     all.extend(pages::peer_messages());
     all.extend(runs::peer_messages());
     all.push(PeerMessage::Listening { inbox: INBOX });
+    all.extend(copies::peer_messages());
     all.push(PeerMessage::Receiving { inboxes: vec![INBOX, InboxId(40)] });
     all.extend(leader_answers().into_iter().map(|body| PeerMessage::Answer { request: REQUEST, body }));
     all

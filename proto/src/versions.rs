@@ -60,6 +60,8 @@ impl Version {
     pub const AUDIT: Version = Version(10);
     /// The cluster knows all that was made of an image, and erases it together.
     pub const FAMILIES: Version = Version(10);
+    /// Nodes tell the leader whether their copies can be read, and take back the bytes of a former data directory.
+    pub const LAST_COPIES: Version = Version(11);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -17,7 +17,7 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 44] = [
+const LATER_KINDS: [(Kind, &str); 49] = [
     (Kind::RequestChangeInbox, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSlip, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSearch, "nothing: a client sends it only to a node of version 8"),
@@ -36,6 +36,8 @@ const LATER_KINDS: [(Kind, &str); 44] = [
     (Kind::RequestTimelines, "nothing: a client sends it only to a node of version 10"),
     (Kind::RequestPreviewHistory, "nothing: a client sends it only once version 10 is enabled"),
     (Kind::RequestAudit, "nothing: a client sends it only once version 10 is enabled"),
+    (Kind::RequestMissing, "nothing: a client sends it only to a node of version 11"),
+    (Kind::RequestTakeBack, "nothing: a client sends it only to a node of version 11"),
     (Kind::ReplyInboxChanged, "nothing: it answers `ChangeInbox`"),
     (Kind::ReplySlip, "nothing: it answers `Slip`"),
     (Kind::ReplyFound, "nothing: it answers `Search`"),
@@ -48,6 +50,7 @@ const LATER_KINDS: [(Kind, &str); 44] = [
     (Kind::ReplyLeased, "nothing: it answers a request for a batch"),
     (Kind::ReplyTimelines, "nothing: it answers `Timelines`"),
     (Kind::ReplyAudit, "nothing: it answers `Audit`"),
+    (Kind::ReplyMissing, "nothing: it answers `Missing`"),
     (Kind::LinkKept, "nothing: bodies are sent whole again"),
     (Kind::PeerLag, "nothing: it is sent only once version 8 is enabled"),
     (Kind::PeerReceiving, "nothing: it is sent only once version 8 is enabled"),
@@ -62,6 +65,8 @@ const LATER_KINDS: [(Kind, &str); 44] = [
     (Kind::PeerWhole, "nothing: it is sent only once version 10 is enabled"),
     (Kind::PeerAccepted, "nothing: it is sent only once version 10 is enabled"),
     (Kind::PeerListening, "nothing: it is sent only once version 10 is enabled"),
+    (Kind::PeerCopiesAsk, "nothing: it is sent only once version 11 is enabled"),
+    (Kind::PeerCopiesTold, "nothing: it is sent only once version 11 is enabled"),
 ];
 
 #[test]
@@ -108,6 +113,7 @@ fn every_reply_reaches_protocol_7_in_a_frame_and_with_codes_that_it_knows() {
                 | ClientReply::Leased { .. }
                 | ClientReply::Timelines { .. }
                 | ClientReply::Audit { .. }
+                | ClientReply::Missing { .. }
         ) {
             continue; // Protocol 7 cannot ask for it.
         }

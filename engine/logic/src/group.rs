@@ -54,6 +54,7 @@ use self::recovery::FOR_GOOD;
 use self::running::Running;
 use crate::group::consensus::{RaftManager, Request, group_address};
 use crate::group::leader::answers::refuse_all;
+use crate::group::leader::joining::Cluster;
 use crate::group::log::vote::Vote;
 use crate::group::membership::bootstrap::Bootstrap;
 use crate::group::membership::identity::{Identity, IdentityError, IdentityState, MemberIdentity, Membership};
@@ -247,7 +248,7 @@ impl Group {
             }
             (Phase::Running(running), question @ peer::Bootstrap::Rejoin { .. }) => {
                 let Running { duties, state, manager, membership, .. } = &mut **running;
-                duties.on_rejoin(cx, (state, manager.state()), (membership, &self.heard), from, question);
+                duties.on_rejoin(cx, &Cluster { state, manager, membership, heard: &self.heard }, from, question);
             }
             (Phase::Running(_), peer::Bootstrap::Deferred { incarnation, text, .. }) => {
                 let own = self.identity.incarnation();
@@ -266,6 +267,12 @@ impl Group {
             }
             (Phase::Rejoining(rejoining), message) => {
                 if let Some((membership, vote)) = rejoining.on_message(cx, from.node, message) {
+                    if self.config.beginning == Beginning::AsksToRejoin {
+                        let text = "the leader has admitted this node".to_owned();
+                        return cx.out.push(Effect::End { is_removed: false, text });
+                    }
+                    let Membership { cluster, incarnation, .. } = membership;
+                    tracing::info!(%cluster, %incarnation, "joined the cluster; recovering the log from peers");
                     let (ticket, sector) = (cx.tickets.next(), vote.encode());
                     cx.out.push(Effect::VoteWrite { ticket, sector: sector.clone() });
                     self.phase = Phase::Voting(ticket, Box::new((membership, sector)));
@@ -411,7 +418,13 @@ impl Group {
                         Condition::default(),
                     ),
                 };
-                self.reports.on_report(cx, *report, status);
+                let state = if let Phase::Running(running) = &phase { Some(&running.state) } else { None };
+                self.reports.on_report(cx, *report, state, status);
+            }
+            (Phase::Running(running), CoreNote::Sampled { has_read }) => {
+                running
+                    .sampling
+                    .on_sampled(cx, has_read, || self.reports.reads_all(&running.state, self.identity.node));
             }
             (_, CoreNote::StatusAsk { conn, request }) => {
                 if let Some(standing) = self.consensus().map(RaftManager::state) {
@@ -465,6 +478,9 @@ impl Group {
                 self.reports.on_tick(cx, &running.state);
                 if let Some(drives) = self.reports.room().filter(|_| !running.claims.is_walking()) {
                     running.room.on_tick(cx, &running.state, self.config.memory_bytes, drives);
+                }
+                if !running.claims.is_walking() {
+                    running.sampling.on_tick(cx, running.state.applied(), self.config.cores);
                 }
                 if is_due {
                     running.ask_to_return(cx, &self.config);

@@ -366,6 +366,7 @@ impl Stages {
                 self.ingest.on_begin(cx, (conn, payer), begin, fault, &mut self.clients.shares);
             }
             _ if let Some((refusal, why)) = fault => {
+                body.into_iter().for_each(|body| cx.release(body.buf));
                 self.clients.refuse(cx, conn, &message, (refusal, &why));
                 let payer = self.clients.payer(conn);
                 if self.clients.shares.on_refused(payer, cx.now.mono_us) {
@@ -397,6 +398,19 @@ impl Stages {
                 tracing::warn!("giving up the copies that cannot be read now, on an operator's order");
                 (0..self.cores).for_each(|core| cx.tell(CoreId(core), CoreNote::GiveUp));
                 cx.reply(conn, ClientReply::ProbeDone { request, index: LogIndex(0) });
+            }
+            ClientRequest::Missing { request, after, is_stranded: true } => {
+                cx.reply(conn, ClientReply::Missing { request, objects: self.holder.stranded_after(after) });
+            }
+            ClientRequest::TakeBack { request, image, fingerprint, offset, .. } => {
+                let body = body.expect("the shell gives a chunk its body");
+                match self.holder.take_back(cx, ObjectId { image, fingerprint }, offset, body) {
+                    Ok(()) => cx.reply(conn, ClientReply::ProbeDone { request, index: LogIndex(0) }),
+                    Err((refusal, text)) => {
+                        cx.release(body.buf);
+                        cx.fail(conn, request, refusal, &text);
+                    }
+                }
             }
             ClientRequest::Ping => cx.reply(conn, ClientReply::Pong),
             ClientRequest::Find { name } => self.clients.find(cx, conn, name),
@@ -479,6 +493,8 @@ impl Stages {
             | PeerMessage::Stored { .. }
             | PeerMessage::FullThere { .. }
             | PeerMessage::Receiving { .. }
+            | PeerMessage::CopiesAsk { .. }
+            | PeerMessage::CopiesTold { .. }
             | PeerMessage::Listening { .. }
             | PeerMessage::Lag { .. }
             | PeerMessage::Compare(_)
@@ -651,8 +667,13 @@ impl Stages {
                 self.group.iter_mut().for_each(|group| group.on_note(cx, from, CoreNote::GiveUp));
             }
             CoreNote::LookOn => self.delivery.look(cx),
+            CoreNote::SampleAsk => {
+                self.holder.sample.begin(cx, &mut self.holder.chunks, self.cores);
+                self.report_sample(cx);
+            }
             CoreNote::ReportAsk => self.report(cx),
             CoreNote::Unclaimed { .. }
+            | CoreNote::Sampled { .. }
             | CoreNote::ClaimsTaken
             | CoreNote::HoldersAsk { .. }
             | CoreNote::InboxSubscribe { .. }
@@ -681,6 +702,11 @@ impl Stages {
             ReadPurpose::Probe => {
                 self.holder.chunks.space.on_probed(&slot, read.is_ok());
                 read.into_iter().for_each(|body| cx.release(body.buf));
+            }
+            ReadPurpose::Sample => {
+                read.into_iter().for_each(|body| cx.release(body.buf));
+                self.holder.sample.on_read(read.is_ok());
+                self.report_sample(cx);
             }
             ReadPurpose::Verify => {
                 self.holder.on_verified(cx, slot, read.map(drop));
@@ -787,6 +813,13 @@ impl Stages {
         cx.tell(CoreId(0), CoreNote::Report(Box::new(report)));
         let images = self.holder.next_unclaimed();
         self.ask_finished(cx, images);
+    }
+
+    fn report_sample(&mut self, cx: &mut Context<'_>) {
+        if let Some(has_read) = self.holder.sample.has_read() {
+            self.report(cx);
+            cx.tell(CoreId(0), CoreNote::Sampled { has_read });
+        }
     }
 
     fn ask_finished(&mut self, cx: &mut Context<'_>, images: Vec<proto::ids::ImageId>) {

@@ -261,7 +261,7 @@ async fn understand(
     let message = decode_client_request(&frame.header, frame.meta).map_err(|error| malformed(&error))?;
     let body = match (&message, frame.body) {
         (ClientRequest::Hello { .. }, _) => return Err((Refusal::NotMember, "a second hello".to_owned())),
-        (ClientRequest::Chunk(_), Some(mut body)) => {
+        (ClientRequest::Chunk(_) | ClientRequest::TakeBack { .. }, Some(mut body)) => {
             upload.on_complete(&mut body.buffer).await;
             let ReceivedBody { buffer: SharedBuffer { chunk, share }, length, crc32, crc64, credit } = body;
             Some(core.buffers.add(Filled { chunk, length, crc32, crc64 }, Dues { credit, share }))

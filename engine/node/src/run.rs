@@ -58,6 +58,14 @@ impl Listeners {
         Ok(Listeners { client: bind("clients", &config.client)?, peer: bind("peers", &config.peer)?, guests: None })
     }
 
+    /// The same ports, without guests.
+    fn try_clone(&self) -> Result<Listeners, NodeError> {
+        let clone = |role, bound: &Bound| {
+            bound.try_clone().map_err(|error| NodeError::Listen { role, text: error.to_string() })
+        };
+        Ok(Listeners { client: clone("clients", &self.client)?, peer: clone("peers", &self.peer)?, guests: None })
+    }
+
     /// Where clients reach the node.
     pub fn client_address(&self) -> SocketAddr {
         self.client.address()
@@ -142,20 +150,25 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
         join::find_cluster(&mut config, &stop)?;
     }
     let begins = is_new && !config.rejoin;
-    if begins {
+    if is_new {
         beginning::check(&config)?;
     }
     drives::check(&config.data, config.node_id(), config.wanted_drives()).map_err(NodeError::of_drive)?;
     check_machine(&config, cores, is_new)?;
+    let sizes = config.sizes(cores);
+    config.memory_bytes = sizes.memory_bytes;
+    config.connections_max = sizes.connections_max;
+    let entry = Entry::of(&config, key.as_ref().map(KeyFile::keys))?;
+    let ask = |scratch| ask_to_rejoin(&config, scratch, &listeners, &entry, &stop);
     let dir = Arc::new(match config.rejoin {
-        true => match rejoin::open(&config, cores, &stop)? {
+        true => match rejoin::open(&config, cores, &stop, ask)? {
             Some(dir) => dir,
             None => return Ok(()),
         },
         false => open(&config, cores)?,
     });
     tracing::info!(node = config.node, data = %config.data.display(), cores, "starting");
-    choose_sizes(&mut config, cores);
+    tell_sizes(sizes);
     if begins {
         beginning::tell_alone(&config);
         beginning::tell_owner(&config.data);
@@ -163,10 +176,9 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
         tracing::warn!("--new has no effect, this node is not new: leave it out, so that a missing volume is noticed");
     }
     let ending = Ending::new(stop);
-    let keys = key.as_ref().map(KeyFile::keys);
     let clock = Clock::start();
     let writes = Writes::new(clock, dir.view().drives().map(|(drive, _)| drive));
-    let handles = start_cores(&config, &dir, listeners, keys, (clock, &writes), &ending)?;
+    let handles = start_cores(&config, &dir, listeners, &entry, (clock, &writes), &ending)?;
     last_start::note(dir.view(), config.rejoin);
     if config.auto_join && begins && config.join.is_empty() {
         auto_join::end_if_cluster_exists(config.clone(), ending.clone());
@@ -178,10 +190,46 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
     ending.take_failure().map_or(ended, Err)
 }
 
-/// Fills in the sizes that follow from the machine, and logs them.
-fn choose_sizes(config: &mut NodeConfig, cores: u16) {
-    let Sizes { machine_cpus, machine_memory_bytes, cores, core_bytes, memory_bytes, connections_max } =
-        config.sizes(cores);
+/// How a process presents itself to its cluster.
+#[derive(Clone)]
+struct Entry {
+    keys: Option<Keys>,
+    beginning: Beginning,
+    entropy: [u64; 4], // of core 0; a new data directory takes its nonce from it
+}
+
+impl Entry {
+    fn of(config: &NodeConfig, keys: Option<Keys>) -> Result<Entry, NodeError> {
+        let beginning = match (config.rejoin, config.join.is_empty()) {
+            (true, _) if config.lose => Beginning::RejoinsAnyway,
+            (true, _) => Beginning::Rejoins,
+            (false, true) => Beginning::Forms,
+            (false, false) => Beginning::Joins,
+        };
+        Ok(Entry { keys, beginning, entropy: draw()? })
+    }
+}
+
+/// Runs a core on `scratch` until the leader has admitted or refused this node, or until it is stopped.
+fn ask_to_rejoin(
+    config: &NodeConfig,
+    scratch: DataDir,
+    listeners: &Listeners,
+    entry: &Entry,
+    stop: &StopHandle,
+) -> Result<(), NodeError> {
+    let config = NodeConfig { cpus: Default::default(), ..config.clone() };
+    let entry = Entry { beginning: Beginning::AsksToRejoin, ..entry.clone() };
+    let ending = Ending::new(stop.clone());
+    let clock = Clock::start();
+    let writes = Writes::new(clock, scratch.view().drives().map(|(drive, _)| drive));
+    let threads = start_cores(&config, &Arc::new(scratch), listeners.try_clone()?, &entry, (clock, &writes), &ending)?;
+    let ended = watch(threads, None, &ending);
+    ending.take_failure().map_or(ended, Err)
+}
+
+fn tell_sizes(sizes: Sizes) {
+    let Sizes { machine_cpus, machine_memory_bytes, cores, core_bytes, memory_bytes, connections_max } = sizes;
     tracing::info!(
         machine_cpus,
         machine_memory_bytes,
@@ -191,8 +239,6 @@ fn choose_sizes(config: &mut NodeConfig, cores: u16) {
         connections_max,
         "sizes of the node"
     );
-    config.memory_bytes = memory_bytes;
-    config.connections_max = connections_max;
 }
 
 fn open(config: &NodeConfig, cores: u16) -> Result<DataDir, NodeError> {
@@ -233,7 +279,7 @@ fn start_cores(
     config: &NodeConfig,
     dir: &Arc<DataDir>,
     listeners: Listeners,
-    keys: Option<Keys>,
+    entry: &Entry,
     (clock, writes): (Clock, &Writes),
     ending: &Ending,
 ) -> Result<Vec<CoreThread>, NodeError> {
@@ -264,7 +310,7 @@ fn start_cores(
         let own_cpu = own_cpus.get(usize::from(core)).map(|&cpu| OwnCpu { cpu, polls: config.poll });
         let core_start = CoreStart {
             cpus: own_cpu.zip(other_cpus.clone()),
-            config: shard_config(config, core, cores, directory)?,
+            config: shard_config(config, entry, core, cores, directory)?,
             cluster: config.cluster,
             dir: dir.clone(),
             flush: flush_method(config.flush),
@@ -275,7 +321,7 @@ fn start_cores(
             endpoint,
             start,
             listeners: listeners.take(),
-            keys: keys.clone(),
+            keys: entry.keys.clone(),
             key_file: config.key_file().map(Path::to_owned),
             connections: of_clients.clone(),
             client_percent: config.client_percent,
@@ -352,7 +398,13 @@ fn connections_a_client(config: &NodeConfig, clients_max: u64) -> usize {
     usize::try_from(clients_max * u64::from(config.client_percent) / 100).unwrap_or(usize::MAX)
 }
 
-fn shard_config(config: &NodeConfig, core: u16, cores: u16, directory: u64) -> Result<ShardConfig, NodeError> {
+fn shard_config(
+    config: &NodeConfig,
+    entry: &Entry,
+    core: u16,
+    cores: u16,
+    directory: u64,
+) -> Result<ShardConfig, NodeError> {
     let members = config.members_or_self().into_iter().map(|member| InitialMember {
         node: NodeId(member.node),
         client_address: member.client,
@@ -361,7 +413,7 @@ fn shard_config(config: &NodeConfig, core: u16, cores: u16, directory: u64) -> R
     Ok(ShardConfig {
         address: Address { node: config.node_id(), core: CoreId(core) },
         cores,
-        entropy: draw()?,
+        entropy: if core == 0 { entry.entropy } else { draw()? },
         directory,
         members: members.collect(),
         copies: config.copies,
@@ -375,11 +427,7 @@ fn shard_config(config: &NodeConfig, core: u16, cores: u16, directory: u64) -> R
         version: Version::OWN,
         scrub_pass_us: config.scrub_seconds * 1_000_000,
         copy_bytes_per_second: config.copy_bytes_per_second,
-        beginning: match (config.rejoin, config.join.is_empty()) {
-            (true, _) => Beginning::Rejoins,
-            (false, true) => Beginning::Forms,
-            (false, false) => Beginning::Joins,
-        },
+        beginning: entry.beginning,
     })
 }
 

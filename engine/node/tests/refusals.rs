@@ -189,6 +189,7 @@ fn messages_of_a_newcomer_count_once_it_is_a_member_on_the_link_that_it_has() {
     let (welcome, mut stream) = register_as_peer(&at, hello.clone(), "mallory");
     assert!(matches!(welcome, PeerWelcome::Welcome { .. }), "{welcome:?}");
     let question = Bootstrap::Rejoin {
+        keeps_last_copies: true,
         node: NodeId(9),
         nonce: 7,
         replaces: Incarnation(0),

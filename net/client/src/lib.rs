@@ -80,6 +80,7 @@ pub use shell::administration::one_node::{NodeReport, give_up_unreadable, report
 pub use shell::administration::pools::Taken;
 pub use shell::administration::postponing::{LimitsPreview, PostponedLimits};
 pub use shell::administration::replay::{Forward, Replay};
+pub use shell::administration::taking_back::TakingBack;
 pub use shell::claim::InboxClaim;
 pub use shell::client::{Client, Look, Settled, look_at, status_of};
 pub use shell::directory_inbox::DirectoryInbox;

@@ -398,6 +398,7 @@ impl RequestSession {
                 let answer = if wants_terms { Answer::Keys(page, terms) } else { Answer::Grants(page) };
                 self.on_answer(request, answer, actions);
             }
+            ClientReply::Missing { .. } => {} // Only `TakingBack` asks, on a connection of its own.
             ClientReply::Audit { request, page } => self.on_answer(request, Answer::Audit(page), actions),
             ClientReply::Timelines { request, timelines, applied } => {
                 self.on_answer(request, Answer::Timelines(Timelines::new(timelines, applied)), actions);

@@ -89,6 +89,13 @@ impl Bound {
         Ok(Bound { listener, address })
     }
 
+    /// The same port once more. It stays taken until both are dropped.
+    pub fn try_clone(&self) -> Result<Bound, ListenError> {
+        let address = self.address;
+        let listener = self.listener.try_clone().map_err(|error| ListenError::Io { address, error })?;
+        Ok(Bound { listener, address })
+    }
+
     /// The address, with the actual port.
     pub fn address(&self) -> SocketAddr {
         self.address

@@ -6,6 +6,7 @@ use super::{
     receiver_name, receiver_names, seal,
 };
 use crate::client::{Begin, ClientReply, ClientRequest, ImageHead, NodeStatus, Target};
+use crate::copies::{HOLDER_SETS_MAX, MISSING_PAGE};
 use crate::frame::Kept;
 use crate::inboxes::{InboxStatus, WaitingImage};
 use crate::limits::{
@@ -73,6 +74,12 @@ impl ClientRequest {
             ClientRequest::ChangeInbox { request: _, change, worker } => change.check_with(worker.as_deref()),
             ClientRequest::Drop { request: _, drop, witness: _ } => inner_name("name", &drop.name),
             ClientRequest::Timelines { request: _, is_whole: _ } | ClientRequest::Audit { .. } => Ok(()),
+            ClientRequest::Missing { .. } => Ok(()),
+            ClientRequest::TakeBack { image: id, fingerprint: bytes, offset, .. } => {
+                image(*id)?;
+                fingerprint(*bytes)?;
+                chunk_offset(*offset)
+            }
             ClientRequest::ChangeCluster { request: _, change } => cluster_change(change),
             ClientRequest::ChangeLink { request: _, change } => link_change(change),
             ClientRequest::Received { request: _, records, wait_ms: _ } => {
@@ -184,6 +191,10 @@ impl ClientReply {
             ClientReply::Slip { request: _, slip } => slip.iter().try_for_each(crate::slips::Slip::check),
             ClientReply::Findings { request: _, findings } => findings.check(),
             ClientReply::Audit { page, .. } => page.check(),
+            ClientReply::Missing { objects, .. } => {
+                length("objects", objects.len(), 0, MISSING_PAGE)?;
+                objects.iter().try_for_each(|object| image(object.image).and(fingerprint(object.fingerprint)))
+            }
             ClientReply::Timelines { timelines, .. } => {
                 length("timelines", timelines.len(), 0, crate::timelines::TIMELINES_MAX)
             }
@@ -270,6 +281,7 @@ impl crate::condition::Condition {
         length("unreached", self.unreached.len(), 0, NODES_MAX)?;
         length("contradicting", self.contradicting.len(), 0, NODES_MAX)?;
         length("last_copies", self.last_copies.len(), 0, NODES_MAX)?;
+        length("holder_sets", self.holder_sets.as_ref().map_or(0, Vec::len), 0, HOLDER_SETS_MAX)?;
         length("shortages", self.shortages.len(), 0, crate::condition::FAULTS_MAX)?;
         length("missing_files", self.missing_files.len(), 0, crate::condition::FAULTS_MAX)?;
         length("sole_copies", self.sole_copies.len(), 0, NODES_MAX)

@@ -90,6 +90,8 @@ impl PeerMessage {
             PeerMessage::Follow { .. }
             | PeerMessage::HealAsk { .. }
             | PeerMessage::Lag { .. }
+            | PeerMessage::CopiesAsk { .. }
+            | PeerMessage::CopiesTold { .. }
             | PeerMessage::Listening { .. } => Ok(()),
             PeerMessage::HealAnswer { voters: nodes, .. } => voters(nodes),
             PeerMessage::SnapshotPart { data, offset, .. } => {

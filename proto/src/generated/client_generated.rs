@@ -5449,6 +5449,286 @@ impl ::core::fmt::Debug for Audit<'_> {
       ds.finish()
   }
 }
+pub enum MissingOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Missing<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Missing<'a> {
+  type Inner = Missing<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Missing<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_AFTER: ::flatbuffers::VOffsetT = 6;
+  pub const VT_STRANDED: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Missing { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args MissingArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Missing<'bldr>> {
+    let mut builder = MissingBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.after { builder.add_after(x); }
+    builder.add_stranded(args.stranded);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Missing::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn after(&self) -> &'a super::ids::ImageId {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::ImageId>(Missing::VT_AFTER, None).unwrap()}
+  }
+  #[inline]
+  pub fn stranded(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Missing::VT_STRANDED, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Missing<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<super::ids::ImageId>("after", Self::VT_AFTER, true)?
+     .visit_field::<bool>("stranded", Self::VT_STRANDED, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct MissingArgs<'a> {
+    pub request: u64,
+    pub after: Option<&'a super::ids::ImageId>,
+    pub stranded: bool,
+}
+impl<'a> Default for MissingArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    MissingArgs {
+      request: 0,
+      after: None, // required field
+      stranded: false,
+    }
+  }
+}
+
+pub struct MissingBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> MissingBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Missing::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_after(&mut self, after: &super::ids::ImageId) {
+    self.fbb_.push_slot_always::<&super::ids::ImageId>(Missing::VT_AFTER, after);
+  }
+  #[inline]
+  pub fn add_stranded(&mut self, stranded: bool) {
+    self.fbb_.push_slot::<bool>(Missing::VT_STRANDED, stranded, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> MissingBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    MissingBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Missing<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Missing::VT_AFTER,"after");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Missing<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Missing");
+      ds.field("request", &self.request());
+      ds.field("after", &self.after());
+      ds.field("stranded", &self.stranded());
+      ds.finish()
+  }
+}
+pub enum TakeBackOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct TakeBack<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for TakeBack<'a> {
+  type Inner = TakeBack<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> TakeBack<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_FINGERPRINT: ::flatbuffers::VOffsetT = 8;
+  pub const VT_OFFSET: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    TakeBack { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args TakeBackArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<TakeBack<'bldr>> {
+    let mut builder = TakeBackBuilder::new(_fbb);
+    builder.add_offset(args.offset);
+    builder.add_request(args.request);
+    if let Some(x) = args.fingerprint { builder.add_fingerprint(x); }
+    if let Some(x) = args.image { builder.add_image(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(TakeBack::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn image(&self) -> &'a super::ids::ImageId {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::ImageId>(TakeBack::VT_IMAGE, None).unwrap()}
+  }
+  #[inline]
+  pub fn fingerprint(&self) -> &'a super::ids::Fingerprint {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<super::ids::Fingerprint>(TakeBack::VT_FINGERPRINT, None).unwrap()}
+  }
+  #[inline]
+  pub fn offset(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(TakeBack::VT_OFFSET, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for TakeBack<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<super::ids::ImageId>("image", Self::VT_IMAGE, true)?
+     .visit_field::<super::ids::Fingerprint>("fingerprint", Self::VT_FINGERPRINT, true)?
+     .visit_field::<u64>("offset", Self::VT_OFFSET, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct TakeBackArgs<'a> {
+    pub request: u64,
+    pub image: Option<&'a super::ids::ImageId>,
+    pub fingerprint: Option<&'a super::ids::Fingerprint>,
+    pub offset: u64,
+}
+impl<'a> Default for TakeBackArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    TakeBackArgs {
+      request: 0,
+      image: None, // required field
+      fingerprint: None, // required field
+      offset: 0,
+    }
+  }
+}
+
+pub struct TakeBackBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TakeBackBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(TakeBack::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_image(&mut self, image: &super::ids::ImageId) {
+    self.fbb_.push_slot_always::<&super::ids::ImageId>(TakeBack::VT_IMAGE, image);
+  }
+  #[inline]
+  pub fn add_fingerprint(&mut self, fingerprint: &super::ids::Fingerprint) {
+    self.fbb_.push_slot_always::<&super::ids::Fingerprint>(TakeBack::VT_FINGERPRINT, fingerprint);
+  }
+  #[inline]
+  pub fn add_offset(&mut self, offset: u64) {
+    self.fbb_.push_slot::<u64>(TakeBack::VT_OFFSET, offset, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> TakeBackBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    TakeBackBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<TakeBack<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, TakeBack::VT_IMAGE,"image");
+    self.fbb_.required(o, TakeBack::VT_FINGERPRINT,"fingerprint");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for TakeBack<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("TakeBack");
+      ds.field("request", &self.request());
+      ds.field("image", &self.image());
+      ds.field("fingerprint", &self.fingerprint());
+      ds.field("offset", &self.offset());
+      ds.finish()
+  }
+}
 }  // pub mod request
 
 #[allow(unused_imports, dead_code)]
@@ -9554,6 +9834,120 @@ impl ::core::fmt::Debug for FailedDrive<'_> {
       ds.finish()
   }
 }
+pub enum HolderSetOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct HolderSet<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for HolderSet<'a> {
+  type Inner = HolderSet<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> HolderSet<'a> {
+  pub const VT_NODES: ::flatbuffers::VOffsetT = 4;
+  pub const VT_IMAGES: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    HolderSet { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args HolderSetArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<HolderSet<'bldr>> {
+    let mut builder = HolderSetBuilder::new(_fbb);
+    builder.add_images(args.images);
+    if let Some(x) = args.nodes { builder.add_nodes(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn nodes(&self) -> ::flatbuffers::Vector<'a, u64> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(HolderSet::VT_NODES, None).unwrap()}
+  }
+  #[inline]
+  pub fn images(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(HolderSet::VT_IMAGES, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for HolderSet<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("nodes", Self::VT_NODES, true)?
+     .visit_field::<u64>("images", Self::VT_IMAGES, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct HolderSetArgs<'a> {
+    pub nodes: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub images: u64,
+}
+impl<'a> Default for HolderSetArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    HolderSetArgs {
+      nodes: None, // required field
+      images: 0,
+    }
+  }
+}
+
+pub struct HolderSetBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HolderSetBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_nodes(&mut self, nodes: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(HolderSet::VT_NODES, nodes);
+  }
+  #[inline]
+  pub fn add_images(&mut self, images: u64) {
+    self.fbb_.push_slot::<u64>(HolderSet::VT_IMAGES, images, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HolderSetBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    HolderSetBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<HolderSet<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, HolderSet::VT_NODES,"nodes");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for HolderSet<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("HolderSet");
+      ds.field("nodes", &self.nodes());
+      ds.field("images", &self.images());
+      ds.finish()
+  }
+}
 pub enum ConditionOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -9590,6 +9984,8 @@ impl<'a> Condition<'a> {
   pub const VT_SHORTAGES: ::flatbuffers::VOffsetT = 38;
   pub const VT_MISSING_FILES: ::flatbuffers::VOffsetT = 40;
   pub const VT_FRAMES: ::flatbuffers::VOffsetT = 42;
+  pub const VT_READS_ALL: ::flatbuffers::VOffsetT = 44;
+  pub const VT_HOLDER_SETS: ::flatbuffers::VOffsetT = 46;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -9609,6 +10005,7 @@ impl<'a> Condition<'a> {
     builder.add_in_one_zone(args.in_one_zone);
     builder.add_stranded(args.stranded);
     builder.add_unreadable(args.unreadable);
+    if let Some(x) = args.holder_sets { builder.add_holder_sets(x); }
     if let Some(x) = args.missing_files { builder.add_missing_files(x); }
     if let Some(x) = args.shortages { builder.add_shortages(x); }
     if let Some(x) = args.last_copies { builder.add_last_copies(x); }
@@ -9618,6 +10015,7 @@ impl<'a> Condition<'a> {
     if let Some(x) = args.contradicting { builder.add_contradicting(x); }
     if let Some(x) = args.unreached { builder.add_unreached(x); }
     if let Some(x) = args.failed_drives { builder.add_failed_drives(x); }
+    if let Some(x) = args.reads_all { builder.add_reads_all(x); }
     builder.add_log_full(args.log_full);
     builder.add_copies_min(args.copies_min);
     builder.add_log_unreadable(args.log_unreadable);
@@ -9765,6 +10163,20 @@ impl<'a> Condition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Condition::VT_FRAMES, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn reads_all(&self) -> Option<bool> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Condition::VT_READS_ALL, None)}
+  }
+  #[inline]
+  pub fn holder_sets(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<HolderSet<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<HolderSet>>>>(Condition::VT_HOLDER_SETS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Condition<'_> {
@@ -9793,6 +10205,8 @@ impl ::flatbuffers::Verifiable for Condition<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("shortages", Self::VT_SHORTAGES, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("missing_files", Self::VT_MISSING_FILES, false)?
      .visit_field::<u64>("frames", Self::VT_FRAMES, false)?
+     .visit_field::<bool>("reads_all", Self::VT_READS_ALL, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<HolderSet>>>>("holder_sets", Self::VT_HOLDER_SETS, false)?
      .finish();
     Ok(())
   }
@@ -9818,6 +10232,8 @@ pub struct ConditionArgs<'a> {
     pub shortages: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
     pub missing_files: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
     pub frames: u64,
+    pub reads_all: Option<bool>,
+    pub holder_sets: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<HolderSet<'a>>>>>,
 }
 impl<'a> Default for ConditionArgs<'a> {
   #[inline]
@@ -9843,6 +10259,8 @@ impl<'a> Default for ConditionArgs<'a> {
       shortages: None,
       missing_files: None,
       frames: 0,
+      reads_all: None,
+      holder_sets: None,
     }
   }
 }
@@ -9933,6 +10351,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Condition::VT_FRAMES, frames, 0);
   }
   #[inline]
+  pub fn add_reads_all(&mut self, reads_all: bool) {
+    self.fbb_.push_slot_always::<bool>(Condition::VT_READS_ALL, reads_all);
+  }
+  #[inline]
+  pub fn add_holder_sets(&mut self, holder_sets: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<HolderSet<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_HOLDER_SETS, holder_sets);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ConditionBuilder {
@@ -9974,6 +10400,8 @@ impl ::core::fmt::Debug for Condition<'_> {
       ds.field("shortages", &self.shortages());
       ds.field("missing_files", &self.missing_files());
       ds.field("frames", &self.frames());
+      ds.field("reads_all", &self.reads_all());
+      ds.field("holder_sets", &self.holder_sets());
       ds.finish()
   }
 }
@@ -12990,6 +13418,120 @@ impl ::core::fmt::Debug for Audit<'_> {
     let mut ds = f.debug_struct("Audit");
       ds.field("request", &self.request());
       ds.field("page", &self.page());
+      ds.finish()
+  }
+}
+pub enum MissingOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Missing<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Missing<'a> {
+  type Inner = Missing<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Missing<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_OBJECTS: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Missing { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args MissingArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Missing<'bldr>> {
+    let mut builder = MissingBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.objects { builder.add_objects(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Missing::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn objects(&self) -> ::flatbuffers::Vector<'a, super::ids::Object> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Object>>>(Missing::VT_OBJECTS, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Missing<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Object>>>("objects", Self::VT_OBJECTS, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct MissingArgs<'a> {
+    pub request: u64,
+    pub objects: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Object>>>,
+}
+impl<'a> Default for MissingArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    MissingArgs {
+      request: 0,
+      objects: None, // required field
+    }
+  }
+}
+
+pub struct MissingBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> MissingBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Missing::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_objects(&mut self, objects: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Object>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Missing::VT_OBJECTS, objects);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> MissingBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    MissingBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Missing<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Missing::VT_OBJECTS,"objects");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Missing<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Missing");
+      ds.field("request", &self.request());
+      ds.field("objects", &self.objects());
       ds.finish()
   }
 }

@@ -5607,197 +5607,6 @@ impl<'a> RaftEntry {
 
 }
 
-// struct Object, aligned to 8
-#[repr(transparent)]
-#[derive(Clone, Copy, PartialEq)]
-pub struct Object(pub [u8; 32]);
-impl Default for Object { 
-  fn default() -> Self { 
-    Self([0; 32])
-  }
-}
-impl ::core::fmt::Debug for Object {
-  fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
-    f.debug_struct("Object")
-      .field("session", &self.session())
-      .field("sequence", &self.sequence())
-      .field("length", &self.length())
-      .field("checksum", &self.checksum())
-      .finish()
-  }
-}
-
-impl ::flatbuffers::SimpleToVerifyInSlice for Object {}
-impl<'a> ::flatbuffers::Follow<'a> for Object {
-  type Inner = &'a Object;
-  #[inline]
-  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
-    unsafe { <&'a Object>::follow(buf, loc) }
-  }
-}
-impl<'a> ::flatbuffers::Follow<'a> for &'a Object {
-  type Inner = &'a Object;
-  #[inline]
-  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
-    unsafe { ::flatbuffers::follow_cast_ref::<Object>(buf, loc) }
-  }
-}
-impl<'b> ::flatbuffers::Push for Object {
-    type Output = Object;
-    #[inline]
-    unsafe fn push(&self, dst: &mut [u8], _written_len: usize) {
-        let src = unsafe { ::core::slice::from_raw_parts(self as *const Object as *const u8, <Self as ::flatbuffers::Push>::size()) };
-        dst.copy_from_slice(src);
-    }
-    #[inline]
-    fn alignment() -> ::flatbuffers::PushAlignment {
-        ::flatbuffers::PushAlignment::new(8)
-    }
-}
-
-impl<'a> ::flatbuffers::Verifiable for Object {
-  #[inline]
-  fn run_verifier(
-    v: &mut ::flatbuffers::Verifier, pos: usize
-  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
-    v.in_buffer::<Self>(pos)
-  }
-}
-
-impl<'a> Object {
-  #[allow(clippy::too_many_arguments)]
-  pub fn new(
-    session: u64,
-    sequence: u64,
-    length: u64,
-    checksum: u64,
-  ) -> Self {
-    let mut s = Self([0; 32]);
-    s.set_session(session);
-    s.set_sequence(sequence);
-    s.set_length(length);
-    s.set_checksum(checksum);
-    s
-  }
-
-  pub fn session(&self) -> u64 {
-    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
-    // Safety:
-    // Created from a valid Table for this object
-    // Which contains a valid value in this slot
-    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
-      ::core::ptr::copy_nonoverlapping(
-        self.0[0..].as_ptr(),
-        mem.as_mut_ptr() as *mut u8,
-        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
-      );
-      mem.assume_init()
-    })
-  }
-
-  pub fn set_session(&mut self, x: u64) {
-    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
-    // Safety:
-    // Created from a valid Table for this object
-    // Which contains a valid value in this slot
-    unsafe {
-      ::core::ptr::copy_nonoverlapping(
-        &x_le as *const _ as *const u8,
-        self.0[0..].as_mut_ptr(),
-        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
-      );
-    }
-  }
-
-  pub fn sequence(&self) -> u64 {
-    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
-    // Safety:
-    // Created from a valid Table for this object
-    // Which contains a valid value in this slot
-    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
-      ::core::ptr::copy_nonoverlapping(
-        self.0[8..].as_ptr(),
-        mem.as_mut_ptr() as *mut u8,
-        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
-      );
-      mem.assume_init()
-    })
-  }
-
-  pub fn set_sequence(&mut self, x: u64) {
-    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
-    // Safety:
-    // Created from a valid Table for this object
-    // Which contains a valid value in this slot
-    unsafe {
-      ::core::ptr::copy_nonoverlapping(
-        &x_le as *const _ as *const u8,
-        self.0[8..].as_mut_ptr(),
-        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
-      );
-    }
-  }
-
-  pub fn length(&self) -> u64 {
-    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
-    // Safety:
-    // Created from a valid Table for this object
-    // Which contains a valid value in this slot
-    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
-      ::core::ptr::copy_nonoverlapping(
-        self.0[16..].as_ptr(),
-        mem.as_mut_ptr() as *mut u8,
-        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
-      );
-      mem.assume_init()
-    })
-  }
-
-  pub fn set_length(&mut self, x: u64) {
-    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
-    // Safety:
-    // Created from a valid Table for this object
-    // Which contains a valid value in this slot
-    unsafe {
-      ::core::ptr::copy_nonoverlapping(
-        &x_le as *const _ as *const u8,
-        self.0[16..].as_mut_ptr(),
-        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
-      );
-    }
-  }
-
-  pub fn checksum(&self) -> u64 {
-    let mut mem = ::core::mem::MaybeUninit::<<u64 as ::flatbuffers::EndianScalar>::Scalar>::uninit();
-    // Safety:
-    // Created from a valid Table for this object
-    // Which contains a valid value in this slot
-    ::flatbuffers::EndianScalar::from_little_endian(unsafe {
-      ::core::ptr::copy_nonoverlapping(
-        self.0[24..].as_ptr(),
-        mem.as_mut_ptr() as *mut u8,
-        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
-      );
-      mem.assume_init()
-    })
-  }
-
-  pub fn set_checksum(&mut self, x: u64) {
-    let x_le = ::flatbuffers::EndianScalar::to_little_endian(x);
-    // Safety:
-    // Created from a valid Table for this object
-    // Which contains a valid value in this slot
-    unsafe {
-      ::core::ptr::copy_nonoverlapping(
-        &x_le as *const _ as *const u8,
-        self.0[24..].as_mut_ptr(),
-        ::core::mem::size_of::<<u64 as ::flatbuffers::EndianScalar>::Scalar>(),
-      );
-    }
-  }
-
-}
-
 // struct Acceptance, aligned to 8
 #[repr(transparent)]
 #[derive(Clone, Copy, PartialEq)]
@@ -7301,6 +7110,7 @@ impl<'a> BootstrapRejoin<'a> {
   pub const VT_JOINS: ::flatbuffers::VOffsetT = 16;
   pub const VT_RUNS: ::flatbuffers::VOffsetT = 18;
   pub const VT_FLOOR: ::flatbuffers::VOffsetT = 20;
+  pub const VT_KEEPS_LAST_COPIES: ::flatbuffers::VOffsetT = 22;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -7320,6 +7130,7 @@ impl<'a> BootstrapRejoin<'a> {
     builder.add_floor(args.floor);
     builder.add_runs(args.runs);
     builder.add_cores(args.cores);
+    builder.add_keeps_last_copies(args.keeps_last_copies);
     builder.add_joins(args.joins);
     builder.finish()
   }
@@ -7388,6 +7199,13 @@ impl<'a> BootstrapRejoin<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u16>(BootstrapRejoin::VT_FLOOR, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn keeps_last_copies(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(BootstrapRejoin::VT_KEEPS_LAST_COPIES, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for BootstrapRejoin<'_> {
@@ -7405,6 +7223,7 @@ impl ::flatbuffers::Verifiable for BootstrapRejoin<'_> {
      .visit_field::<bool>("joins", Self::VT_JOINS, false)?
      .visit_field::<u16>("runs", Self::VT_RUNS, false)?
      .visit_field::<u16>("floor", Self::VT_FLOOR, false)?
+     .visit_field::<bool>("keeps_last_copies", Self::VT_KEEPS_LAST_COPIES, false)?
      .finish();
     Ok(())
   }
@@ -7419,6 +7238,7 @@ pub struct BootstrapRejoinArgs<'a> {
     pub joins: bool,
     pub runs: u16,
     pub floor: u16,
+    pub keeps_last_copies: bool,
 }
 impl<'a> Default for BootstrapRejoinArgs<'a> {
   #[inline]
@@ -7433,6 +7253,7 @@ impl<'a> Default for BootstrapRejoinArgs<'a> {
       joins: false,
       runs: 0,
       floor: 0,
+      keeps_last_copies: false,
     }
   }
 }
@@ -7479,6 +7300,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BootstrapRejoinBuilder<'a, 'b
     self.fbb_.push_slot::<u16>(BootstrapRejoin::VT_FLOOR, floor, 0);
   }
   #[inline]
+  pub fn add_keeps_last_copies(&mut self, keeps_last_copies: bool) {
+    self.fbb_.push_slot::<bool>(BootstrapRejoin::VT_KEEPS_LAST_COPIES, keeps_last_copies, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BootstrapRejoinBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     BootstrapRejoinBuilder {
@@ -7508,6 +7333,7 @@ impl ::core::fmt::Debug for BootstrapRejoin<'_> {
       ds.field("joins", &self.joins());
       ds.field("runs", &self.runs());
       ds.field("floor", &self.floor());
+      ds.field("keeps_last_copies", &self.keeps_last_copies());
       ds.finish()
   }
 }
@@ -7697,6 +7523,7 @@ impl<'a> BootstrapDeferred<'a> {
   pub const VT_INCARNATION: ::flatbuffers::VOffsetT = 4;
   pub const VT_TEXT: ::flatbuffers::VOffsetT = 6;
   pub const VT_ENABLED: ::flatbuffers::VOffsetT = 8;
+  pub const VT_REFUSED: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -7711,6 +7538,7 @@ impl<'a> BootstrapDeferred<'a> {
     if let Some(x) = args.text { builder.add_text(x); }
     builder.add_incarnation(args.incarnation);
     builder.add_enabled(args.enabled);
+    builder.add_refused(args.refused);
     builder.finish()
   }
 
@@ -7736,6 +7564,13 @@ impl<'a> BootstrapDeferred<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u16>(BootstrapDeferred::VT_ENABLED, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn refused(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(BootstrapDeferred::VT_REFUSED, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for BootstrapDeferred<'_> {
@@ -7747,6 +7582,7 @@ impl ::flatbuffers::Verifiable for BootstrapDeferred<'_> {
      .visit_field::<u32>("incarnation", Self::VT_INCARNATION, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("text", Self::VT_TEXT, true)?
      .visit_field::<u16>("enabled", Self::VT_ENABLED, false)?
+     .visit_field::<bool>("refused", Self::VT_REFUSED, false)?
      .finish();
     Ok(())
   }
@@ -7755,6 +7591,7 @@ pub struct BootstrapDeferredArgs<'a> {
     pub incarnation: u32,
     pub text: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub enabled: u16,
+    pub refused: bool,
 }
 impl<'a> Default for BootstrapDeferredArgs<'a> {
   #[inline]
@@ -7763,6 +7600,7 @@ impl<'a> Default for BootstrapDeferredArgs<'a> {
       incarnation: 0,
       text: None, // required field
       enabled: 0,
+      refused: false,
     }
   }
 }
@@ -7783,6 +7621,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BootstrapDeferredBuilder<'a, 
   #[inline]
   pub fn add_enabled(&mut self, enabled: u16) {
     self.fbb_.push_slot::<u16>(BootstrapDeferred::VT_ENABLED, enabled, 0);
+  }
+  #[inline]
+  pub fn add_refused(&mut self, refused: bool) {
+    self.fbb_.push_slot::<bool>(BootstrapDeferred::VT_REFUSED, refused, false);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> BootstrapDeferredBuilder<'a, 'b, A> {
@@ -7806,6 +7648,7 @@ impl ::core::fmt::Debug for BootstrapDeferred<'_> {
       ds.field("incarnation", &self.incarnation());
       ds.field("text", &self.text());
       ds.field("enabled", &self.enabled());
+      ds.field("refused", &self.refused());
       ds.finish()
   }
 }
@@ -11728,11 +11571,11 @@ impl<'a> Whole<'a> {
 
 
   #[inline]
-  pub fn objects(&self) -> ::flatbuffers::Vector<'a, Object> {
+  pub fn objects(&self) -> ::flatbuffers::Vector<'a, super::ids::Object> {
     // Safety:
     // Created from valid Table for this object
     // which contains a valid value in this slot
-    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, Object>>>(Whole::VT_OBJECTS, None).unwrap()}
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Object>>>(Whole::VT_OBJECTS, None).unwrap()}
   }
   #[inline]
   pub fn incarnation(&self) -> u32 {
@@ -11749,14 +11592,14 @@ impl ::flatbuffers::Verifiable for Whole<'_> {
     v: &mut ::flatbuffers::Verifier, pos: usize
   ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
     v.visit_table(pos)?
-     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, Object>>>("objects", Self::VT_OBJECTS, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Object>>>("objects", Self::VT_OBJECTS, true)?
      .visit_field::<u32>("incarnation", Self::VT_INCARNATION, false)?
      .finish();
     Ok(())
   }
 }
 pub struct WholeArgs<'a> {
-    pub objects: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, Object>>>,
+    pub objects: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Object>>>,
     pub incarnation: u32,
 }
 impl<'a> Default for WholeArgs<'a> {
@@ -11775,7 +11618,7 @@ pub struct WholeBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
 }
 impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WholeBuilder<'a, 'b, A> {
   #[inline]
-  pub fn add_objects(&mut self, objects: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , Object>>) {
+  pub fn add_objects(&mut self, objects: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Object>>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Whole::VT_OBJECTS, objects);
   }
   #[inline]
@@ -12031,6 +11874,249 @@ impl ::core::fmt::Debug for Listening<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Listening");
       ds.field("inbox", &self.inbox());
+      ds.finish()
+  }
+}
+pub enum CopiesAskOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct CopiesAsk<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for CopiesAsk<'a> {
+  type Inner = CopiesAsk<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> CopiesAsk<'a> {
+  pub const VT_APPLIED: ::flatbuffers::VOffsetT = 4;
+  pub const VT_ASKED_US: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    CopiesAsk { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args CopiesAskArgs
+  ) -> ::flatbuffers::WIPOffset<CopiesAsk<'bldr>> {
+    let mut builder = CopiesAskBuilder::new(_fbb);
+    builder.add_asked_us(args.asked_us);
+    builder.add_applied(args.applied);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn applied(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(CopiesAsk::VT_APPLIED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn asked_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(CopiesAsk::VT_ASKED_US, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for CopiesAsk<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("applied", Self::VT_APPLIED, false)?
+     .visit_field::<u64>("asked_us", Self::VT_ASKED_US, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct CopiesAskArgs {
+    pub applied: u64,
+    pub asked_us: u64,
+}
+impl<'a> Default for CopiesAskArgs {
+  #[inline]
+  fn default() -> Self {
+    CopiesAskArgs {
+      applied: 0,
+      asked_us: 0,
+    }
+  }
+}
+
+pub struct CopiesAskBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CopiesAskBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_applied(&mut self, applied: u64) {
+    self.fbb_.push_slot::<u64>(CopiesAsk::VT_APPLIED, applied, 0);
+  }
+  #[inline]
+  pub fn add_asked_us(&mut self, asked_us: u64) {
+    self.fbb_.push_slot::<u64>(CopiesAsk::VT_ASKED_US, asked_us, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> CopiesAskBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    CopiesAskBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<CopiesAsk<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for CopiesAsk<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("CopiesAsk");
+      ds.field("applied", &self.applied());
+      ds.field("asked_us", &self.asked_us());
+      ds.finish()
+  }
+}
+pub enum CopiesToldOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct CopiesTold<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for CopiesTold<'a> {
+  type Inner = CopiesTold<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> CopiesTold<'a> {
+  pub const VT_APPLIED: ::flatbuffers::VOffsetT = 4;
+  pub const VT_ASKED_US: ::flatbuffers::VOffsetT = 6;
+  pub const VT_READS_ALL: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    CopiesTold { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args CopiesToldArgs
+  ) -> ::flatbuffers::WIPOffset<CopiesTold<'bldr>> {
+    let mut builder = CopiesToldBuilder::new(_fbb);
+    builder.add_asked_us(args.asked_us);
+    builder.add_applied(args.applied);
+    builder.add_reads_all(args.reads_all);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn applied(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(CopiesTold::VT_APPLIED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn asked_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(CopiesTold::VT_ASKED_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn reads_all(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(CopiesTold::VT_READS_ALL, Some(false)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for CopiesTold<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("applied", Self::VT_APPLIED, false)?
+     .visit_field::<u64>("asked_us", Self::VT_ASKED_US, false)?
+     .visit_field::<bool>("reads_all", Self::VT_READS_ALL, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct CopiesToldArgs {
+    pub applied: u64,
+    pub asked_us: u64,
+    pub reads_all: bool,
+}
+impl<'a> Default for CopiesToldArgs {
+  #[inline]
+  fn default() -> Self {
+    CopiesToldArgs {
+      applied: 0,
+      asked_us: 0,
+      reads_all: false,
+    }
+  }
+}
+
+pub struct CopiesToldBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CopiesToldBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_applied(&mut self, applied: u64) {
+    self.fbb_.push_slot::<u64>(CopiesTold::VT_APPLIED, applied, 0);
+  }
+  #[inline]
+  pub fn add_asked_us(&mut self, asked_us: u64) {
+    self.fbb_.push_slot::<u64>(CopiesTold::VT_ASKED_US, asked_us, 0);
+  }
+  #[inline]
+  pub fn add_reads_all(&mut self, reads_all: bool) {
+    self.fbb_.push_slot::<bool>(CopiesTold::VT_READS_ALL, reads_all, false);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> CopiesToldBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    CopiesToldBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<CopiesTold<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for CopiesTold<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("CopiesTold");
+      ds.field("applied", &self.applied());
+      ds.field("asked_us", &self.asked_us());
+      ds.field("reads_all", &self.reads_all());
       ds.finish()
   }
 }

@@ -99,7 +99,7 @@ structs! {
     ids::Address(node, core) = Address: (Address { node, core });
     ids::Holder(node, incarnation, core) = Holder: (Holder { address: Address { node, core }, incarnation });
     ids::InboxPlace(inbox, seq) = (InboxId, InboxSeq): (inbox, seq);
-    peer::Object(session, sequence, length, checksum) = ObjectId:
+    ids::Object(session, sequence, length, checksum) = ObjectId:
         (ObjectId { image: ImageId { session, sequence }, fingerprint: Fingerprint { length, checksum } });
     peer::Acceptance(request, index, holders) = Acceptance: (Acceptance { request, index, holders });
     reply::CoreStatus(core, connections, uploads, images, image_bytes, chunk_files, room_bytes, repairs) = CoreStatus:

@@ -163,6 +163,12 @@ impl CoreDisk {
         })
     }
 
+    /// The bytes of a chunk that was written here.
+    pub fn chunk(&self, object: ObjectId, number: u32) -> Option<Facts> {
+        let slot = self.copies.get(&(object, number))?.first()?;
+        Some(Facts { length: slot.length, crc32: slot.crc32, crc64: slot.crc64 })
+    }
+
     /// Describes what this core has of an image, for people.
     pub fn describe(&self, image: ImageId) -> String {
         let slots: Vec<&Slot> = self.fronts.values().filter(|slot| slot.object.image == image).collect();

@@ -7,6 +7,7 @@ use proto::condition::Condition;
 use proto::ids::{Address, CoreId, NodeId, ObjectId, RequestId};
 use proto::members::ClusterChange;
 
+use crate::disk::Facts;
 use crate::faults::Fault;
 use crate::node::{Done, Node};
 use crate::scenario::Run;
@@ -185,7 +186,7 @@ impl Run {
     }
 
     /// Stores images of three chunks for a receiver that is away, until no cache has them. Returns a node that holds them.
-    fn keep_images(&mut self, count: u64) -> NodeId {
+    pub(crate) fn keep_images(&mut self, count: u64) -> NodeId {
         self.send_away(true);
         self.pass(3 * SECOND_US); // Every drive has its first file.
         (0..count).for_each(|_| self.submit_one(3 << 20));
@@ -250,20 +251,24 @@ impl Run {
     }
 
     pub(crate) fn ask_node(&mut self, node: NodeId, request: ClientRequest) -> ClientReply {
-        let conn = self.world.connect(Address { node, core: CoreId(0) }, hello(Target::Any));
-        self.world.request(conn, request, None);
+        self.ask_core(Address { node, core: CoreId(0) }, request, None)
+    }
+
+    pub(crate) fn ask_core(&mut self, at: Address, request: ClientRequest, body: Option<Facts>) -> ClientReply {
+        let conn = self.world.connect(at, hello(Target::Any));
+        self.world.request(conn, request, body);
         let deadline_us = self.world.now_us + PATIENCE_US;
         while self.world.now_us < deadline_us {
             for heard in self.step() {
                 if let Heard::Reply(from, reply, _) = heard
                     && from == conn
-                    && !matches!(reply, ClientReply::Welcome { .. })
+                    && !matches!(reply, ClientReply::Welcome { .. } | ClientReply::Credit { .. })
                 {
                     self.world.hang_up(conn);
                     return reply;
                 }
             }
         }
-        panic!("{node} does not answer");
+        panic!("{at} does not answer");
     }
 }

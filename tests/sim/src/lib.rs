@@ -56,5 +56,6 @@ mod stalls;
 mod trace;
 mod user;
 mod versions;
+mod volumes;
 mod watcher;
 pub mod world;

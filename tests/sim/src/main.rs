@@ -131,6 +131,7 @@ fn run_all(arguments: &Arguments, jobs: usize) -> ExitCode {
     let limits = Limits {
         versions: true,
         unequal: mutant == Mutant::None,
+        volumes: mutant == Mutant::None,
         pools: mutant == Mutant::None || mutants::is_of_pools(mutant),
         visitors: mutant == Mutant::None || mutants::is_of_visitors(mutant),
         history: mutant == Mutant::None || mutants::history_schedule(mutant).is_some(),
@@ -207,7 +208,7 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
     println!("faults: {}", faults.join(", "));
     println!(
         "{seeds} seeds in {:.0} s: {:.2} simulated hours, {} images, {} deliveries checked, {} answers that no more images wait, {} answers that an image was received, {} images checked while called healthy, {} leases, {} images in batches, {} results, {} queries checked, {} images retained, {} forwarded, {} passed on, {} routed, {} records overtaken by a route, {} erased, {} sealed files on tracks, {} records committed, {} checks, \
-         {} snapshots, {} installed from another node, {} logs healed, {} nodes rejoined, {} removed, voters changed {} times, {} nodes found slow, {} starts of an older program, {} copies given up, {} images damaged, {} nodes lost; {failures} violations; hash {:016x}",
+         {} snapshots, {} installed from another node, {} logs healed, {} nodes rejoined, {} refused, {} removed, voters changed {} times, {} nodes found slow, {} starts of an older program, {} copies given up, {} images damaged, {} nodes lost; {failures} violations; hash {:016x}",
         took.as_secs_f64(),
         sum.simulated_us as f64 / 3.6e9,
         sum.images,
@@ -232,6 +233,7 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
         sum.caught_up,
         sum.healed,
         sum.rejoined,
+        sum.refused_rejoins,
         sum.removed,
         sum.elected,
         sum.marked_slow,

@@ -185,6 +185,12 @@ pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
             Mutant::ReleaseUnjudged | Mutant::RemoveWhileNamed | Mutant::RemovedLifeAgain => {
                 try_with(3 + 4 * seed, scheduled, |run| run.nodes_are_replaced_while_images_wait()).err()?
             }
+            Mutant::RejoinUnjudged | Mutant::RelyOnDownHolder | Mutant::RelyWithoutReading => {
+                try_with(seed, scheduled, |run| run.volumes_go_missing(Mask::NONE)).err()?
+            }
+            Mutant::ReleaseLastCopy => {
+                try_with(4 * seed, scheduled, |run| run.holder_leaves_beside_a_failed_drive()).err()?
+            }
             Mutant::LastHolderRemoved => {
                 try_with(3 + 4 * seed, scheduled, |run| run.only_holder_dies_while_it_leaves()).err()?
             }

@@ -251,6 +251,7 @@ impl World {
             let address = Address { node: id, core: CoreId(core) };
             let entropy = [0; 4].map(|_: u64| self.random.draw());
             let beginning = match &node.lives {
+                Lives { rejoins: true, loses: true, .. } => Beginning::RejoinsAnyway,
                 Lives { rejoins: true, .. } => Beginning::Rejoins,
                 Lives { joined: true, .. } => Beginning::Joins,
                 _ => Beginning::Forms,

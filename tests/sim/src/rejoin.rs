@@ -23,6 +23,10 @@ pub(crate) struct Lives {
     pub is_new: bool,
     /// It is started with the option to rejoin.
     pub rejoins: bool,
+    /// Even if that gives up last copies.
+    pub loses: bool,
+    /// No operator has ordered that. So after a refusal it stays down.
+    pub is_automatic: bool,
     /// It joined a cluster that ran.
     pub joined: bool,
     /// It was removed, and ended.
@@ -126,9 +130,19 @@ impl World {
         let node = self.nodes.get_mut(&id).expect("a known node");
         node.put_new_directory();
         (node.lives.is_emptied, node.lives.rejoins) = (false, true);
+        node.lives.loses = false;
         node.is_lost = false;
         self.trace.add(self.now_us, || format!("{id} is to rejoin"));
         self.start(id)
+    }
+
+    /// The leader has refused a rejoin. An operator who knows that the directory is lost insists.
+    pub(crate) fn note_refusal(&mut self, id: NodeId) {
+        self.crash(id, Fault::End);
+        self.refused_rejoins += 1;
+        let node = self.nodes.get_mut(&id).expect("a known node");
+        node.is_lost = node.lives.is_automatic;
+        node.lives.loses = true;
     }
 
     /// A process reports that it belongs to a cluster, with this incarnation.

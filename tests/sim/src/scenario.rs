@@ -70,6 +70,8 @@ pub struct Limits {
     pub visitors: bool,
     /// Somebody changes routes and retentions, and finds, replays and erases images meanwhile.
     pub history: bool,
+    /// In some seeds, nodes start on empty volumes instead of all that.
+    pub volumes: bool,
 }
 
 impl Limits {
@@ -86,6 +88,7 @@ impl Limits {
         pools: false,
         visitors: false,
         history: false,
+        volumes: false,
     };
 }
 
@@ -140,6 +143,8 @@ pub struct Done {
     pub damaged: u64,
     /// Nodes that began a new life with a new directory.
     pub rejoined: u64,
+    /// Rejoins that the leader refused.
+    pub refused_rejoins: u64,
     /// Nodes that were removed.
     pub removed: u64,
     /// How often other nodes voted from then on.
@@ -185,6 +190,7 @@ impl Done {
         self.lost_copies += done.lost_copies;
         self.damaged += done.damaged;
         self.rejoined += done.rejoined;
+        self.refused_rejoins += done.refused_rejoins;
         self.removed += done.removed;
         self.elected += done.elected;
         self.marked_slow += done.marked_slow;
@@ -622,6 +628,7 @@ impl Run {
             damaged: self.world.damaged,
             lost_copies: self.world.checks.lost,
             rejoined: self.world.rejoined,
+            refused_rejoins: self.world.refused_rejoins,
             removed: self.world.removed,
             elected: self.world.checks.elected,
             marked_slow: self.world.checks.marked_slow,
@@ -1017,6 +1024,9 @@ impl Run {
 
     /// Faults, healing, checks.
     pub(crate) fn whole(&mut self, seed: u64, limits: Limits) -> Done {
+        if limits.volumes && seed % 19 < 2 && self.world.nodes().len() > 1 {
+            return self.volumes_go_missing(limits.mask);
+        }
         if self.world.nodes().len() == 1 && limits.mask.has(Fault::Join) {
             (0..2).for_each(|_| _ = self.world.join());
         }

@@ -251,6 +251,8 @@ pub struct World {
     pub damaged: u64,
     /// Nodes that began a new life with a new directory.
     pub rejoined: u64,
+    /// Rejoins that the leader refused.
+    pub refused_rejoins: u64,
     /// Nodes that were removed and ended.
     pub removed: u64,
     /// Starts with an older program.
@@ -295,6 +297,7 @@ impl World {
             healed: 0,
             damaged: 0,
             rejoined: 0,
+            refused_rejoins: 0,
             removed: 0,
             older_starts: 0,
             torn_rounds: 0,
@@ -571,6 +574,9 @@ impl World {
         if self.astray == Some(at.node) && effects.iter().any(|effect| matches!(effect, Effect::Fatal { .. })) {
             return self.crash(at.node, Fault::End);
         }
+        if effects.iter().any(|effect| matches!(effect, Effect::NotAdmitted { .. })) {
+            return self.note_refusal(at.node);
+        }
         match effects.iter().find(|effect| matches!(effect, Effect::End { .. })) {
             Some(Effect::End { is_removed: true, .. }) => return self.retire(at.node),
             Some(_) => return self.crash(at.node, Fault::End),
@@ -606,7 +612,9 @@ impl World {
                         | PeerMessage::Store { is_batched: true, .. }
                         | PeerMessage::Request { body: LeaderRequest::Batch { .. }, .. }
                 );
-                if is_of_batches && self.checks.state().enabled() < Version::BATCHES {
+                let is_of_copies = matches!(message, PeerMessage::CopiesAsk { .. } | PeerMessage::CopiesTold { .. });
+                let enabled = self.checks.state().enabled();
+                if is_of_batches && enabled < Version::BATCHES || is_of_copies && enabled < Version::LAST_COPIES {
                     self.sent_early = Some(format!("{at} sends {message:?}"));
                 }
             }
@@ -634,7 +642,7 @@ impl World {
 
     fn effect(&mut self, at: Address, effect: Effect) {
         let done = match effect {
-            Effect::Tell { .. } | Effect::End { .. } => unreachable!("sorted out"),
+            Effect::Tell { .. } | Effect::End { .. } | Effect::NotAdmitted { .. } => unreachable!("sorted out"),
             Effect::Send { to, lane, message, body } => return self.send(at, to, lane, message, body),
             Effect::ClientSend { conn, message, body } => {
                 let facts = body.map(|body| self.facts(at, body.buf));

@@ -1,5 +1,6 @@
 //! Clusters that grow and shrink.
 
+use sim::faults::Mask;
 use sim::scenario::Run;
 use sim::world::Plan;
 
@@ -52,4 +53,16 @@ fn leader_hands_over_and_leaves_even_if_only_one_other_voter_is_left() {
 #[test]
 fn node_joins_a_cluster_whose_leader_it_does_not_know() {
     (1..=4).for_each(|seed| world(seed, 1).leader_is_newer_than_a_joining_node());
+}
+
+#[test]
+fn nodes_on_empty_volumes_give_up_no_last_copy() {
+    let runs = Vec::from_iter((1..=8).map(|seed| world(seed, 3 + seed % 2 * 2).volumes_go_missing(Mask::ALL)));
+    assert!(runs.iter().any(|done| done.refused_rejoins > 0));
+    assert!(runs.iter().any(|done| done.rejoined > done.refused_rejoins));
+}
+
+#[test]
+fn node_that_leaves_keeps_its_copies_until_others_can_be_read() {
+    (1..=4).for_each(|seed| world(seed, 3).holder_leaves_beside_a_failed_drive());
 }

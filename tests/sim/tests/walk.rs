@@ -73,6 +73,7 @@ fn every_kind_of_record_and_request_occurs() {
         Run::new(plan(46, Limits { versions: false, ..Limits::FULL })).full_node_loses_a_drive();
         healthy(1, 3).track_outlasts_sessions(1);
         healthy(1, 3).bring_lost_bytes_back();
+        (1..=4).for_each(|seed| _ = healthy(seed, 5).volumes_go_missing(Mask::NONE));
     });
     let declared = census::declared();
     for seed in 1..=100 {

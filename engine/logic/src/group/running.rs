@@ -37,6 +37,7 @@ use crate::group::membership::reach::Reach;
 use crate::group::membership::rejoin::{TEXT_OF_REMOVED, lives_in, text_of_replaced};
 use crate::group::membership::revoking::Revoking;
 use crate::group::membership::room::RoomReports;
+use crate::group::membership::sampling::{Query, Sampling};
 use crate::group::queries::Queries;
 use crate::group::recovery::{Recovered, apply};
 use crate::group::scribe::Scribe;
@@ -67,6 +68,7 @@ pub(super) struct Running {
     pub accepted_us: Option<u64>, // when the record of a new image was applied last
     pub lags: Lags,
     pub room: RoomReports,
+    pub sampling: Sampling,
     pub reach: Reach,
     pub histories: Histories,
     led_us: Option<u64>, // when it last had contact with a leader, or began to run
@@ -111,6 +113,7 @@ impl Running {
             gate: Gate::new(Span { floor: identity.floor, runs: config.version }),
             lags: Lags::default(),
             room: RoomReports::default(),
+            sampling: Sampling::default(),
             reach: Reach::default(),
             histories: Histories::default(),
             led_us: None,
@@ -194,6 +197,14 @@ impl Running {
                 }
             }
             PeerMessage::Listening { inbox } => self.queries.listeners.on_listening(inbox, from.node, cx.now.mono_us),
+            PeerMessage::CopiesAsk { applied, asked_us } => self.sampling.on_query(Query { from, applied, asked_us }),
+            // It means the copies of other records.
+            PeerMessage::CopiesTold { .. } if self.histories.contradicting().contains(&from.node) => {
+                cx.discard(Discard::Invalid)
+            }
+            PeerMessage::CopiesTold { applied, asked_us, reads_all } => {
+                duties.admission.other_copies.on_told(from.node, applied, asked_us, reads_all, cx.now);
+            }
             PeerMessage::Lag { lag_us } => duties.on_lag(state, from.node, lag_us, cx.now),
             PeerMessage::Ping { unreached } => reach.on_ping(cx, from.node, unreached, manager.can_lead()),
             PeerMessage::Pong { reached } => {
@@ -558,7 +569,7 @@ impl Running {
             Some(member) => (member.incarnation, "another data directory has replaced this one".to_owned()),
             None => (Incarnation(self.state.members().incarnation_of(to).0 + 1), TEXT_OF_REMOVED.to_owned()),
         };
-        let told = peer::Bootstrap::Deferred { incarnation, text, enabled: self.state.enabled() };
+        let told = peer::Bootstrap::Deferred { incarnation, text, enabled: self.state.enabled(), is_refused: false };
         cx.send(group_address(to), PeerMessage::Bootstrap(told));
     }
 

@@ -15,9 +15,10 @@
 //! | `object` | the chunks of an image |
 //! | `packed`, `packing` | images that nothing is happening to, as rows |
 //! | `wholes` | one report to each ingest for all that a write has finished |
-//! | `scrub` | finds damaged bytes |
+//! | `scrub`, `sample` | finds damaged bytes; tries each drive when the leader asks |
 //! | `repair`, `repair_queue`, `throttle` | fetches them from other holders, as fast as the senders allow |
 //! | `faults`, `spares` | what read errors and failed drives mean for images; older slots that may be the last copy |
+//! | `taking_back` | bytes that an operator brings from a former data directory |
 //! | `moves`, `moving` | moves chunks to make room |
 //! | `neighbours`, `yielding` | the free space of the other cores; a full holder leaves an image to another node |
 
@@ -30,8 +31,10 @@ mod packed;
 mod packing;
 mod repair;
 mod repair_queue;
+mod sample;
 mod scrub;
 mod spares;
+mod taking_back;
 mod throttle;
 mod wholes;
 mod yielding;
@@ -55,6 +58,7 @@ use self::object::{Chunk, Object};
 use self::packed::Packed;
 pub(crate) use self::repair::is_of_repair;
 use self::repair_queue::Repairs;
+use self::sample::Sample;
 use self::scrub::Scrub;
 use self::spares::Spares;
 use crate::image::store::chunks::{ChunkId, Chunks, ReadPurpose, Unread};
@@ -87,6 +91,7 @@ pub(crate) struct Holder {
     repairs: Repairs,
     spares: Spares,
     bad_before: Vec<RangeInclusive<ImageId>>, // from the bookmark: read again before they count
+    pub sample: Sample,
     pub scrub: Scrub,
 }
 
@@ -119,6 +124,7 @@ impl Holder {
             repairs: Repairs::new(config.entropy[3], config.copy_bytes_per_second),
             spares: Spares::default(),
             bad_before: Vec::new(),
+            sample: Sample::default(),
             scrub: Scrub::new(config.scrub_pass_us, config.cores, now),
         }
     }
@@ -332,6 +338,9 @@ impl Holder {
         if !is_whole {
             // Right after a start, later records may free what is missing.
             self.repairs.lack(object, if is_coming { now_us } else { now_us + REPAIR_AFTER_US });
+            if is_coming && !was_bad {
+                self.repairs.coming.insert(object);
+            }
         } else if is_coming {
             self.repairs.note_copied(object);
         }

@@ -111,6 +111,8 @@ fn changes_of_the_cluster_are_only_for_administrators() {
             | ClientRequest::Restrict { .. }
             | ClientRequest::Links { .. }
             | ClientRequest::Audit { .. }
+            | ClientRequest::Missing { .. }
+            | ClientRequest::TakeBack { .. }
             | ClientRequest::Grants { .. } => true,
             _ => false,
         };

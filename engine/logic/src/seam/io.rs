@@ -237,7 +237,7 @@ pub enum Input {
         conn: ConnId,
         /// What it says.
         message: ClientRequest,
-        /// The bytes of `ClientRequest::Chunk`.
+        /// The bytes of `ClientRequest::Chunk` or `TakeBack`.
         body: Option<Body>,
     },
     /// The connection is gone.
@@ -643,6 +643,11 @@ pub enum Effect {
         /// For the operator.
         text: String,
     },
+    /// The process must end: the leader has refused to let this node rejoin.
+    NotAdmitted {
+        /// For the operator, with the remedy.
+        text: String,
+    },
     /// The process must end: a promise could not be kept otherwise.
     Fatal {
         /// For the operator, with the remedy.
@@ -810,6 +815,13 @@ pub enum CoreNote {
     LookOn,
     /// An operator gives up what cannot be read now.
     GiveUp,
+    /// From core 0: read a few chunks of each drive.
+    SampleAsk,
+    /// To core 0: that is done, and the report before this note has the faults.
+    Sampled {
+        /// False if it has chunks, and could read none.
+        has_read: bool,
+    },
     /// From core 0: send a report now.
     ReportAsk,
     /// To core 0: the status of a core. Sent every `REPORT_US`, and when core 0 asks.
@@ -911,6 +923,10 @@ pub struct StoreStatus {
     pub unreadable: u64,
     /// Those of them that no other holder supplied.
     pub stranded: u64,
+    /// Those of its repairs that are new copies without a fault.
+    pub coming: u64,
+    /// Whether its scrub is late and has found faults, so that more are likely.
+    pub expects_faults: bool,
 }
 
 /// What a core that fetches missing chunks must leave room for.

@@ -182,6 +182,15 @@ pub const RESCAN_US_MAX: u64 = 30_000_000;
 pub const ABSENT_FORGET_US: u64 = 3_000_000;
 /// Chunks that are read in a tick, to learn how much of a drive fails.
 pub const PROBE_READS: usize = 16;
+/// Chunks of each drive that a node reads before it tells the leader that its copies can be read. Each core reads at
+/// least one, and at most `PROBE_READS`.
+pub const SAMPLE_READS: usize = 64;
+/// The leader waits this long for such an answer.
+pub const COPIES_TIMEOUT_US: u64 = 20_000_000;
+/// And relies on it for this long.
+pub const COPIES_KNOWN_US: u64 = 3_000_000;
+/// A node ends when its rejoin has been refused for this long. Other holders may have been starting at the same time.
+pub const REJOIN_REFUSED_US: u64 = 5_000_000;
 /// Images whose bytes are fetched again at the same time.
 pub const REPAIRS_MAX: usize = 32;
 /// Images that a core keeps ready for repair. Further ones stay packed until their turn.

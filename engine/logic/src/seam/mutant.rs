@@ -215,6 +215,14 @@ mutants! {
     RejoinBeforeCommit = "rejoin-before-commit",
     /// A node that rejoins keeps its incarnation: records that name its former life count for the new one (P1).
     RejoinKeepsLife = "rejoin-keeps-life",
+    /// The leader admits every node that rejoins, as if an image always had its other copies (P10).
+    RejoinUnjudged = "rejoin-unjudged",
+    /// A holder that is down counts as another copy, so two nodes that rejoin rely on each other (P10).
+    RelyOnDownHolder = "rely-on-down-holder",
+    /// A holder counts as another copy without reading from its drives (P10).
+    RelyWithoutReading = "rely-without-reading",
+    /// A node that leaves gives up its copies although the other holders cannot read theirs (P10).
+    ReleaseLastCopy = "release-last-copy",
     /// A version is enabled although a member that is down has not reported it: that member cannot read the log (P4).
     EnableWhileDown = "enable-while-down",
     /// A version is enabled when all members run it, although an older program could still start with their directories (P4).

@@ -65,8 +65,12 @@ pub struct ShardConfig {
 pub enum Beginning {
     /// The initial members form it, once all of them are there.
     Forms,
-    /// It was a member and lost its data directory: the leader admits it again.
+    /// It was a member and lost its data directory: the leader admits it again, unless that directory has last copies.
     Rejoins,
+    /// The same, but the node ends once it is admitted, and writes nothing of that. A start with the same nonce continues.
+    AsksToRejoin,
+    /// It rejoins although that may give up last copies.
+    RejoinsAnyway,
     /// It is new: the leader admits it to a cluster that exists.
     Joins,
 }

@@ -139,7 +139,9 @@ impl Passage {
             }
             request = match next_request(reader).await {
                 // Uploads are not passed on, and `Begin` is the only way to one.
-                Ok(ClientRequest::Begin(_) | ClientRequest::Chunk(_)) | Err(_) => return,
+                Ok(ClientRequest::Begin(_) | ClientRequest::Chunk(_) | ClientRequest::TakeBack { .. }) | Err(_) => {
+                    return;
+                }
                 Ok(request) => request,
             };
         }

@@ -10,6 +10,7 @@ use proto::ids::CoreId;
 use crate::core::buffers::Use;
 use crate::core::relays::Relays;
 use crate::core::{Core, MeshItem, SmallWrite, SnapshotChange};
+use crate::error::NodeError;
 use crate::peers::route;
 use crate::relaying;
 use crate::storage::{self, ChunkRead, drives, group, snapshots};
@@ -107,6 +108,7 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
             tracing::info!("{text}");
             core.ending.end();
         }
+        Effect::NotAdmitted { text } => core.ending.fail(NodeError::Recovery { text }),
         Effect::Fatal { text } => unreachable!("found above: {text}"),
     }
 }

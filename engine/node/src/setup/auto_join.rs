@@ -38,7 +38,7 @@ pub(crate) fn choose(config: &mut NodeConfig) {
 pub(crate) fn end_if_cluster_exists(config: NodeConfig, ending: Ending) {
     thread::spawn(move || {
         let mut found_at = None;
-        while !ending.is_due() && beginning::is_new(&config.data) {
+        while !ending.is_due() && !beginning::is_member(&config.data) {
             match found_at {
                 None => found_at = find_cluster(&config).map(|_| Instant::now()),
                 Some(at) if at.elapsed() < FORMING => {}

@@ -1,13 +1,18 @@
 //! A start with `--rejoin`: decides what to do with the data directory, before any core reads it.
+//!
+//! A refusal must leave the directory and its drives as they were. So a node that has any asks from a scratch
+//! directory, and sets their contents aside only once it is admitted.
 
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, io, thread};
 
+use client::health::{Findings, Obstacle};
 use client::{KeySource, NodeReport};
 use disk::drives::Wanted;
 use disk::{DataDir, DataDirView, LogFiles, SnapshotMaps, last_start, small_files};
 use logic::group::forecast::{Rejoin, TEXT_OF_USABLE, held_images, rejoin};
 use logic::group::membership::bootstrap::voters_of;
+use logic::seam::limits::REJOIN_REFUSED_US;
 use logic::seam::start::GroupStart;
 use proto::ids::{CoreId, NodeId};
 use proto::timelines::Past;
@@ -21,10 +26,17 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(200);
 /// The operator hears this often what the start waits for.
 const TELL_EVERY: Duration = Duration::from_secs(5);
+/// In the data directory. Every release tolerates a name that begins like this.
+const SCRATCH: &str = "before-rejoin-request";
 
 /// Opens the directory of a node that rejoins, and sets its contents aside, unless the node has already rejoined with
-/// them. `None` if the node was stopped meanwhile.
-pub(crate) fn open(config: &NodeConfig, cores: u16, stop: &StopHandle) -> Result<Option<DataDir>, NodeError> {
+/// them. `None` if the node was stopped meanwhile. `ask` asks the leader from the given directory.
+pub(crate) fn open(
+    config: &NodeConfig,
+    cores: u16,
+    stop: &StopHandle,
+    ask: impl FnOnce(DataDir) -> Result<(), NodeError>,
+) -> Result<Option<DataDir>, NodeError> {
     let members: Vec<NodeId> = config.members_or_self().iter().map(|member| NodeId(member.node)).collect();
     if voters_of(&members) == [config.node_id()] {
         let text = "--rejoin: the configuration names no other node that could admit this one: name one with --join (`join` in the \
@@ -56,24 +68,15 @@ pub(crate) fn open(config: &NodeConfig, cores: u16, stop: &StopHandle) -> Result
     };
     let is_usable = why.as_deref() == Some(TEXT_OF_USABLE);
     let may_have_copies = is_usable || why.is_some() && has_chunk_files(dir.view(), config);
-    // Without an operator, nobody has said that the former directory is lost for good.
     if !config.lose && (may_have_copies || config.auto_join) {
-        let Some(images) = count_last_copies(config, &held, stop) else { return Ok(None) };
-        if images > 0 && !may_have_copies {
-            let text = format!(
-                "{data}: --auto-join: this directory is new, and the node's former one has the last copies of {images} \
-                 images. Bring that one back. If it is lost for good, add --lose"
-            );
-            return Err(NodeError::Recovery { text });
-        }
-        if images > 0 {
-            let usable = if is_usable { " If the directory is current, leave out --rejoin." } else { "" };
-            let text = format!(
-                "{data}: --rejoin: this node may have the last copies of {images} images, and nothing was \
-                 changed.{usable} Save them with `helio salvage {data} --out FOLDER`, then add --lose"
-            );
-            return Err(NodeError::Recovery { text });
-        }
+        check_what_the_leader_cannot(config, &held, stop)?;
+    }
+    let has_drives = why.is_some() && config.drives.iter().any(|drive| disk::drives::is_drive(drive));
+    if !config.lose && (may_have_copies || has_drives) && !stop.is_stopped() {
+        with_scratch(config, ask)?;
+    }
+    if stop.is_stopped() {
+        return Ok(None);
     }
     dir.attach(config.wanted_drives()).map_err(NodeError::of_drive)?;
     why.map_or(Ok(()), |why| set_aside(&dir, &why))?;
@@ -85,45 +88,89 @@ fn has_chunk_files(view: &DataDirView, config: &NodeConfig) -> bool {
     (0..view.cores()).any(has_own) || config.drives.iter().any(|drive| disk::drives::has_images(drive))
 }
 
-/// How many images no other node has, as soon as one that has a leader says so. `None` if this node is stopped first.
-/// Those of `held` count too, if the cluster has gone back to before them.
-fn count_last_copies(config: &NodeConfig, held: &[Past], stop: &StopHandle) -> Option<u64> {
-    let others: Vec<_> = config.members.iter().filter(|member| member.node != config.node).collect();
-    let mut told = Instant::now();
-    for other in others.iter().cycle().take_while(|_| !stop.is_stopped()) {
-        if let Some(images) = last_copies_told_by(&other.client, config, held) {
-            return Some(images);
+/// Calls `work` with a new data directory of one core, and removes that afterwards.
+fn with_scratch(config: &NodeConfig, work: impl FnOnce(DataDir) -> Result<(), NodeError>) -> Result<(), NodeError> {
+    let path = config.data.join(SCRATCH);
+    let remove = || match fs::remove_dir_all(&path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(NodeError::Data { text: format!("{}: {error}; remove it, it has no images", path.display()) })
         }
-        if told.elapsed() >= TELL_EVERY {
-            told = Instant::now();
-            tracing::warn!(
-                "--rejoin: waiting for another node with a leader to say whether this one has last copies: start a \
-                 majority of the voters without --rejoin, and check their client addresses. If all nodes came from \
-                 snapshots, see docs/backups.md. --lose goes on without asking"
-            );
+        _ => Ok(()),
+    };
+    remove()?;
+    let done = DataDir::open(&path, config.node_id(), 1, true).map_err(NodeError::of_dir).and_then(work);
+    done.and(remove())
+}
+
+/// No leader knows those of `held` that the cluster has lost by going back, and one of an older version judges nothing.
+/// Waits until another node has a leader, or this one is stopped.
+fn check_what_the_leader_cannot(config: &NodeConfig, held: &[Past], stop: &StopHandle) -> Result<(), NodeError> {
+    let refusal = |text: String| NodeError::Recovery { text: format!("{}: {text}", config.data.display()) };
+    let others = config.members.iter().filter(|member| member.node != config.node);
+    let mut told = Instant::now();
+    let mut doubted_at = None;
+    for other in others.cycle().take_while(|_| !stop.is_stopped()) {
+        match told_by(&other.client, config, held) {
+            Some(Told { forgotten: images @ 1.., .. }) => {
+                return Err(refusal(format!(
+                    "--rejoin: this node may have the last copies of {images} images, and nothing was changed. The \
+                     cluster does not know them: save them with `helio salvage {} --out FOLDER`, then add --lose",
+                    config.data.display()
+                )));
+            }
+            Some(Told { obstacle: None | Some(Obstacle::NoMember), .. }) => break,
+            Some(Told { obstacle: Some(obstacle), .. }) => {
+                if doubted_at.get_or_insert_with(Instant::now).elapsed() >= Duration::from_micros(REJOIN_REFUSED_US) {
+                    return Err(refusal(format!(
+                        "this node's former data directory may have the last copies of images, and nothing was changed: \
+                         {obstacle}. Start the node with that directory, or try again when the others are healthy. \
+                         Otherwise save its images with `helio salvage`, then add --lose"
+                    )));
+                }
+            }
+            None if told.elapsed() < TELL_EVERY => {}
+            None => {
+                told = Instant::now();
+                tracing::warn!(
+                    "--rejoin: waiting for another node with a leader to say whether this one has last copies: start a \
+                     majority of the voters without --rejoin, and check their client addresses. If all nodes came from \
+                     snapshots, see docs/backups.md. --lose goes on without asking"
+                );
+            }
         }
         thread::sleep(PAUSE);
     }
-    None
+    Ok(())
 }
 
-fn last_copies_told_by(address: &str, config: &NodeConfig, held: &[Past]) -> Option<u64> {
-    let (node, key) = (config.node_id(), config.key_file().map(|path| KeySource::File(path.to_owned())));
-    let NodeReport { status, condition, .. } =
-        client::report_of(address, key.as_ref(), config.cluster, TIMEOUT).ok()?;
+struct Told {
+    forgotten: usize,
+    obstacle: Option<Obstacle>,
+}
+
+/// `None` unless that node answers and has a leader.
+fn told_by(address: &str, config: &NodeConfig, held: &[Past]) -> Option<Told> {
+    let node = config.node_id();
+    let key = config.key_file().map(|path| KeySource::File(path.to_owned()));
+    let report_of = |address: &str| client::report_of(address, key.as_ref(), config.cluster, TIMEOUT).ok();
+    let first = report_of(address)?;
+    let status = &first.status;
     if [NodeId(0), node].contains(&status.leader) {
         return None;
     }
-    let own = |counts: &[(NodeId, u64)]| counts.iter().find(|(other, _)| *other == node).map_or(0, |(_, count)| *count);
-    Some(match condition {
-        Some(condition) if status.version >= Version::TIMELINES => {
-            let timelines = client::timelines_of(address, key.as_ref(), config.cluster, TIMEOUT).ok()?;
-            own(&condition.last_copies) + held.iter().filter(|past| timelines.has_lost(**past)).count() as u64
-        }
-        // An older node does not count them.
-        _ if status.few_copies > 0 || status.settings.copies == Some(1) => own(&status.stored),
-        _ => 0,
-    })
+    let mut told = Told { forgotten: 0, obstacle: None };
+    if status.version >= Version::TIMELINES {
+        let timelines = client::timelines_of(address, key.as_ref(), config.cluster, TIMEOUT).ok()?;
+        told.forgotten = held.iter().filter(|past| timelines.has_lost(**past)).count();
+    }
+    if status.enabled < Version::LAST_COPIES {
+        let others =
+            status.ring.members().iter().filter(|member| member.up && ![node, status.node].contains(&member.node));
+        let others: Vec<NodeReport> = others.filter_map(|member| report_of(&member.client_address)).collect();
+        let answers = others.iter().chain([&first]).map(|report| (&report.status, report.condition.as_ref()));
+        told.obstacle = Obstacle::to_losing(&Findings::new(answers), node);
+    }
+    Some(told)
 }
 
 fn set_aside(dir: &DataDir, why: &str) -> Result<(), NodeError> {

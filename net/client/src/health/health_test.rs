@@ -1,5 +1,6 @@
 use proto::client::{CoreStatus, RelayStatus};
 use proto::condition::FailedDrive;
+use proto::copies::HolderSet;
 use proto::ids::{ClusterId, Incarnation, LogIndex, NodeId, RingEpoch};
 use proto::members::Settings;
 use proto::ring::{Member, Ring};
@@ -89,7 +90,7 @@ fn missing_nodes_degrade_and_then_stop_the_cluster() {
     check(&cluster(2, "v v vd"), "degraded counts_as_down:3 | 0 | 3");
     check(&cluster(2, "v v v sd"), "degraded down:4 | 0 | 2 3 4");
     check(&cluster(2, "v v v s"), "degraded silent:4 | 0 | 4");
-    check(&cluster(3, "v v vsdg"), "stopped cannot_store gone:3 | 0 |");
+    check(&cluster(3, "v v vsdg"), "stopped cannot_store gone:3 | 0 | 3");
     check(&cluster(2, "v vs vs"), "stopped no_majority silent:2 silent:3 | 0 |");
     check(&[], "stopped no_answer | 0 |");
 }
@@ -98,7 +99,7 @@ fn missing_nodes_degrade_and_then_stop_the_cluster() {
 fn full_nodes_degrade_and_then_stop_the_cluster() {
     check(&cluster(2, "v vf v"), "degraded full:2 | 1 | 2");
     check(&cluster(2, "v vf v0"), "degraded full:2 | 1 | 2");
-    check(&cluster(2, "v vf vf"), "stopped cannot_store full:2 full:3 | 1 |");
+    check(&cluster(2, "v vf vf"), "stopped cannot_store full:2 full:3 | 1 | 1 2 3");
 }
 
 #[test]
@@ -119,6 +120,29 @@ fn copies_whose_scrub_is_late_are_not_promised_but_their_node_may_restart() {
     let mut answers = cluster(2, "v v v");
     answers[1].0.scrub_seconds = 100_000;
     check(&answers, "degraded late_scrub:2 | 0 | 2");
+}
+
+/// Five voters with two copies, whose images are on 1 and 2, and on 3 and 4. These cannot read all of theirs.
+fn in_pairs(nodes: &str, faulty: &[u64]) -> Vec<Answer> {
+    let answers = with(cluster(2, nodes), &[1, 2, 3, 4, 5], |it| {
+        it.holder_sets = Some([[1, 2], [3, 4]].map(|nodes| HolderSet::new(nodes.map(NodeId).into(), 7)).into());
+        it.reads_all = Some(true);
+    });
+    with(answers, faulty, |it| it.reads_all = Some(false))
+}
+
+#[test]
+fn fault_keeps_only_the_nodes_that_share_its_images() {
+    check(&in_pairs("v vr v v v", &[2]), "degraded repairing:2 | 0 | 2 3 4 5");
+    check(&in_pairs("vr vr v v v", &[1, 2]), "degraded repairing:1 repairing:2 | 0 | 3 4 5");
+    check(&in_pairs("v v vs v v", &[]), "degraded silent:3 | 0 | 1 2 3 5");
+}
+
+#[test]
+fn new_copies_and_a_scrub_that_is_merely_late_keep_no_node() {
+    let mut answers = in_pairs("v vr v v v", &[]);
+    answers[2].0.scrub_seconds = 100_000;
+    check(&answers, "degraded repairing:2 late_scrub:3 | 0 | 1 2 3 4 5");
 }
 
 #[test]
@@ -200,7 +224,7 @@ fn stall_is_a_trouble_unless_another_one_explains_it() {
     let stalled = |nodes| with(cluster(2, nodes), &[2], |it| it.stalled_deliveries = 1);
     check(&stalled("v v v"), "degraded stalled:2 | 1 | 1 2 3");
     check(&stalled("v v vsd"), "degraded down:3 stalled:2 | 0 | 3");
-    check(&stalled("vf vf v"), "stopped cannot_store full:1 full:2 | 1 |");
+    check(&stalled("vf vf v"), "stopped cannot_store full:1 full:2 | 1 | 1 2 3");
 }
 
 #[test]

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use proto::copies::LastCopies;
 use proto::ids::NodeId;
 use proto::ring::Member;
 
@@ -27,7 +28,7 @@ pub struct Survives {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Obstacle {
-    /// The cluster accepts no images as it is.
+    /// The cluster has no leader, so nothing is sure.
     Stopped(Trouble),
     /// The cluster has no such node.
     NoMember,
@@ -73,32 +74,39 @@ impl Survives {
 }
 
 impl Obstacle {
-    /// Empty if the other nodes are sure to have a majority, room for new images, and a readable copy of every image.
+    /// Empty if stopping the node is sure to make nothing worse: the others have a majority, a readable copy of each of
+    /// its images, and room for new ones if there is any now.
     pub fn to_stopping(found: &Findings<'_>, node: NodeId) -> Vec<Obstacle> {
-        if let Some(trouble) = verdict::stop(found) {
-            return vec![Obstacle::Stopped(trouble)];
-        }
+        let has_memory = match verdict::stop(found) {
+            // The remedies for these need restarts.
+            Some(Trouble::ImageMemory { .. }) => false,
+            Some(Trouble::CannotStore { .. }) | None => true,
+            Some(trouble) => return vec![Obstacle::Stopped(trouble)],
+        };
         let Some(member) = found.member(node) else { return vec![Obstacle::NoMember] };
         let rest = Rest::new(found, Some(node));
         let mut obstacles = Vec::new();
-        if rest.voters.len() < found.majority() {
+        if member.voter && rest.voters.len() < found.majority() {
             obstacles.push(Obstacle::Votes { left: rest.voters.len(), needed: found.majority() });
         }
-        if rest.storing < found.copies() {
+        // A node that is down may be back in a moment.
+        let may_store = |member: &Member| !found.is_full(member.node) && !found.is_gone(member.node);
+        let has_room = has_memory && found.members().filter(|member| may_store(member)).count() >= found.copies();
+        if has_room && member.up && may_store(member) && rest.storing < found.copies() {
             obstacles.push(Obstacle::Room { left: rest.storing, needed: found.copies() });
         }
-        let sole = found.census().and_then(|census| census.sole_copies.iter().find(|(other, _)| *other == node));
-        // If the census holds for all other nodes, it is known that this one has no image's last copy.
-        let is_exact = found.census().is_some() && rest.doubted.iter().all(|other| !other.up);
-        let own = usize::from(!is_exact && member.up && found.stored(node) > 0);
-        if let Some(&(_, images)) = sole {
-            obstacles.push(Obstacle::SoleCopies(images));
-        } else if found.copies() == 1 && member.up && member.weight > 0 {
-            obstacles.push(Obstacle::OneCopy);
-        } else if rest.copies <= own {
-            obstacles.push(Obstacle::Doubt(rest.doubted.iter().map(|other| other.node).collect()));
+        match rest.last_copies(found, member) {
+            Some(sole @ Obstacle::SoleCopies(_)) => obstacles.push(sole),
+            _ if found.copies() == 1 && member.up && member.weight > 0 => obstacles.push(Obstacle::OneCopy),
+            other => obstacles.extend(other),
         }
         obstacles
+    }
+
+    /// `None` if the node is sure to have no last copy.
+    pub fn to_losing(found: &Findings<'_>, node: NodeId) -> Option<Obstacle> {
+        let Some(member) = found.member(node) else { return Some(Obstacle::NoMember) };
+        Rest::new(found, Some(node)).last_copies(found, member).filter(|_| found.stored(node) > 0)
     }
 }
 
@@ -128,15 +136,30 @@ impl<'a> Rest<'a> {
                 rest.voters.push(member);
             }
             rest.storing += usize::from(serves && !found.is_full(node));
-            // A scrub pauses among many faults, so more may follow. A late node itself may stop: the remedy needs a restart.
-            let is_late = |node| found.status(node).is_some_and(|status| status.scrub_seconds > 0);
-            let is_unchecked = is_late(node) && !stopped.is_some_and(is_late);
-            if found.stored(node) > 0 && (is_unchecked || !(serves && has_images(found, node))) {
+            if found.stored(node) > 0 && !(serves && has_images(found, node, stopped)) {
                 rest.doubted.push(member);
                 rest.copies = rest.copies.saturating_sub(member.up.into());
             }
         }
         rest
+    }
+
+    /// Why the node that is to be stopped may have last copies.
+    fn last_copies(&self, found: &Findings<'_>, member: &Member) -> Option<Obstacle> {
+        let node = member.node;
+        let sole = found.census().and_then(|census| census.sole_copies.iter().find(|(other, _)| *other == node));
+        if let Some(&(_, images)) = sole {
+            return Some(Obstacle::SoleCopies(images));
+        }
+        let doubted: Vec<NodeId> = self.doubted.iter().map(|other| other.node).collect();
+        if let Some(sets) = found.census().and_then(|census| census.holder_sets.as_ref()) {
+            let last = LastCopies::on(node, sets, |other| !doubted.contains(&other));
+            return (last.images > 0).then(|| Obstacle::Doubt(last.doubted.into_iter().collect()));
+        }
+        // An older or very large cluster does not say who shares images, so any nodes may.
+        let is_exact = found.census().is_some() && self.doubted.iter().all(|other| !other.up);
+        let own = usize::from(!is_exact && member.up && found.stored(node) > 0);
+        (self.copies <= own).then_some(Obstacle::Doubt(doubted))
     }
 }
 
@@ -147,8 +170,19 @@ fn has_log(found: &Findings<'_>, node: NodeId) -> bool {
             .is_none_or(|condition| !condition.is_log_unreadable && condition.missing_files.is_empty())
 }
 
-/// The images of a retired drive count as repairs. Of one whose reads fail, only those that were tried do.
-fn has_images(found: &Findings<'_>, node: NodeId) -> bool {
+/// Whether a node can read its copies. Without a node to stop, this is for a promise, which also needs a scrub in time.
+fn has_images(found: &Findings<'_>, node: NodeId, stopped: Option<NodeId>) -> bool {
+    if stopped.is_some()
+        && let Some(reads_all) = found.condition(node).and_then(|condition| condition.reads_all)
+    {
+        return reads_all;
+    }
+    // A scrub pauses among many faults, so more may follow. A late node itself may stop: the remedy needs a restart.
+    let is_late = |node| found.status(node).is_some_and(|status| status.scrub_seconds > 0);
+    if is_late(node) && !stopped.is_some_and(is_late) {
+        return false;
+    }
+    // The images of a retired drive count as repairs. Of one whose reads fail, only those that were tried do.
     found.repairs(node) == 0
         && found.condition(node).is_none_or(|condition| {
             condition.unreadable == 0 && condition.failed_drives.iter().all(|drive| drive.is_retired)

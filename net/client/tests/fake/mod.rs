@@ -418,6 +418,8 @@ impl Connection {
             | ClientRequest::Routes { .. }
             | ClientRequest::Timelines { .. }
             | ClientRequest::Audit { .. }
+            | ClientRequest::Missing { .. }
+            | ClientRequest::TakeBack { .. }
             | ClientRequest::ChangeRoute { .. }
             | ClientRequest::Restrict { .. }
             | ClientRequest::SignIn { .. }

@@ -13,7 +13,7 @@ use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::{Address, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, SessionId, Term};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxRequest, InboxStatus};
 use proto::links::{self, LinkAction, LinkChange, OUTBOXES, link_of};
-use proto::members::ClusterChange;
+use proto::members::{ClusterChange, Leaving};
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::pools::{InboxAction, InboxChange, InboxChanged};
 use proto::record::{Copies, Ready, Record, RecordBody};
@@ -27,6 +27,7 @@ use proto::versions::Version;
 use crate::group::consensus::{Desk, LogRoom, ProposeError, Request, group_address};
 use crate::group::leader::answers::{Acceptances, Asker, answer, refuse, refuse_all};
 use crate::group::leader::full_there::FullThere;
+use crate::group::leader::other_copies::{OtherCopies, text_of_doubted};
 use crate::group::leader::runs::{Proposed, hardest_of};
 use crate::group::leader::tidying::Tidying;
 use crate::group::leader::trimming::Trimming;
@@ -48,6 +49,7 @@ pub(crate) struct Admission {
     riders: Vec<(Asker, RecordBody)>,      // they wait for other records, or for the next tick
     riding_us: u64,                        // until when more images are expected
     pub acceptances: Acceptances,
+    pub other_copies: OtherCopies,
     undecided: Undecided,
     pub(super) full_there: FullThere,
     pub(super) trimming: Trimming,
@@ -429,6 +431,11 @@ impl LeaderDesk<'_> {
         if let Some(text) = self.state.fault_of_change(&change) {
             return refuse(self.out, asker, Refusal::BadRequest, &text);
         }
+        if let ClusterChange::Leave(node, Leaving::Safely) = change
+            && let Err((refusal, text)) = self.check_removal(node)
+        {
+            return refuse(self.out, asker, refusal, &text);
+        }
         let body = match change {
             ClusterChange::Gone(node) => {
                 let incarnation = self.state.ring().member(node).expect("else there is a fault").incarnation;
@@ -447,6 +454,27 @@ impl LeaderDesk<'_> {
             ClusterChange::Leave(node, leaving) => RecordBody::Leave { node, leaving },
         };
         self.admission.propose(Some(asker), body);
+    }
+
+    /// A node that is down cannot hand over its last copies.
+    fn check_removal(&mut self, node: NodeId) -> Result<(), (Refusal, String)> {
+        if self.state.ring().member(node).is_some_and(|member| member.up) {
+            return Ok(());
+        }
+        let Some(last) = self.admission.other_copies.last_copies(self.state, node, self.now) else {
+            return Err((Refusal::Busy, "the other nodes are checking their copies; try again".to_owned()));
+        };
+        if last.images == 0 {
+            return Ok(());
+        }
+        let text = format!(
+            "node {node} is down and has the only copy of {} images: {}. Start it, and repeat this command; or give \
+             these images up with --lose.{}",
+            last.images,
+            self.state.names_of_last_copies(node, &last).join(", "),
+            text_of_doubted(&last)
+        );
+        Err((Refusal::BadRequest, text))
     }
 
     fn restrict(&mut self, asker: Asker, grant: Grant) {
@@ -623,6 +651,11 @@ impl Admission {
 
     fn propose_riders(&mut self) {
         std::mem::take(&mut self.riders).into_iter().for_each(|(asker, body)| self.propose(Some(asker), body));
+    }
+
+    /// The records that wait for `turn`.
+    pub fn due(&self) -> impl Iterator<Item = &RecordBody> {
+        self.due.iter().map(|(_, record)| record)
     }
 
     /// Whether records wait for `turn`.

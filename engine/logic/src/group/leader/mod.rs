@@ -12,6 +12,7 @@
 //! | `forwarding`, `trimming` | judges forwards; when history is trimmed, and gives way to new images |
 //! | `full_there` | clients of other clusters for whom no new images are accepted |
 //! | `copying`, `yielders` | which nodes are gone, and who gets new copies; holders that want to be replaced |
+//! | `joining`, `other_copies` | admits new and rejoining nodes; whose copies can be relied on |
 //! | `slowness` | which nodes are slow, and when they have recovered |
 //! | `voting` | who should vote, and the next step towards that |
 
@@ -21,6 +22,8 @@ mod copying;
 mod forwarding;
 mod full_there;
 mod inboxes;
+pub mod joining;
+mod other_copies;
 mod roster;
 mod runs;
 mod slowness;
@@ -34,7 +37,6 @@ mod yielders;
 use proto::checksum::crc64;
 use proto::codec::{Encoder, encode_record_with};
 use proto::ids::{Address, Incarnation, LogIndex, NodeId, Term};
-use proto::limits::NODES_MAX;
 use proto::members::Leaving;
 use proto::peer::{self, PeerMessage};
 use proto::record::{Record, RecordBody};
@@ -43,15 +45,16 @@ use proto::versions::Version;
 
 use self::admission::Admission;
 use self::copying::Copying;
+use self::joining::Cluster;
 use self::slowness::Slowness;
 use self::voting::Step;
 use crate::group::consensus::{RaftManager, Standing, group_address};
-use crate::group::membership::gate::{Gate, text_of_outdated};
+use crate::group::membership::gate::Gate;
 use crate::group::membership::heard::Heard;
 use crate::group::membership::identity::Membership;
 use crate::group::state::{Outcome, State};
 use crate::seam::context::Context;
-use crate::seam::io::{Effect, Now};
+use crate::seam::io::Now;
 use crate::seam::limits::{
     DOWN_US, ENABLE_AFTER_REMOVAL_US, FORMER_LOOKS_MAX, MEMBERS_LOOK_US, PARTING_US, REQUEST_RETRY_US,
 };
@@ -177,7 +180,8 @@ impl Duties {
             admission.look_after(state, now);
             admission.log_ms = log_time_ms;
             admission.look_after_inboxes(cx.out, state, now);
-            leading.release_holders(state, admission);
+            leading.release_holders(state, admission, now);
+            admission.other_copies.on_tick(cx, state);
             leading.look_at_members(cx, (state, manager), admission, log_time_ms);
             let has_parted =
                 |&(_, until_us): &(NodeId, u64)| until_us + ENABLE_AFTER_REMOVAL_US <= now.mono_us + PARTING_US;
@@ -215,82 +219,14 @@ impl Duties {
         is_due
     }
 
-    /// Admits a node, for the first time or again (`peer::Bootstrap::Rejoin`), or says why not yet.
-    pub fn on_rejoin(
-        &mut self,
-        cx: &mut Context<'_>,
-        (state, standing): (&State, Standing),
-        (membership, heard): (&Membership, &Heard),
-        from: Address,
-        question: peer::Bootstrap,
-    ) {
+    /// A node asks to be admitted (`peer::Bootstrap::Rejoin`).
+    pub fn on_rejoin(&mut self, cx: &mut Context<'_>, cluster: &Cluster<'_>, from: Address, question: peer::Bootstrap) {
+        let standing = cluster.manager.state();
         let Some(leading) = self.leading.as_ref().filter(|_| standing.serving) else {
             return self.introduce(cx, standing, from.node, question);
         };
-        let peer::Bootstrap::Rejoin { node, nonce, replaces, cores, client_address, peer_address, joins, span } =
-            question
-        else {
-            return;
-        };
-        let member = state.ring().member(node);
-        let is_introduced = node != from.node;
-        if node == cx.me.node || is_introduced && state.ring().member(from.node).is_none() {
-            return;
-        }
-        let known = state.members().incarnation_of(node);
-        let next = Incarnation(known.0 + 1);
-        if member.is_none_or(|member| !member.up && !joins) {
-            // For the answer.
-            cx.out.push(Effect::PeerAddress { node, address: peer_address.clone() });
-        }
-        let enabled = state.enabled();
-        let deferred = |text| PeerMessage::Bootstrap(peer::Bootstrap::Deferred { incarnation: known, text, enabled });
-        if is_introduced {
-            // Only its own request admits a node.
-            return cx.send(group_address(node), deferred(String::new()));
-        }
-        if span.floor < enabled && !Mutant::AdmitOlder.is_planted() {
-            // A node that is new enough raises its floor, and asks again.
-            let text = if span.runs < enabled { text_of_outdated(span.runs, enabled) } else { String::new() };
-            return cx.send(from, deferred(text));
-        }
-        let is_early = Mutant::RejoinBeforeCommit.is_planted();
-        if state.members().rejoined_with(node) == Some(nonce) || is_early {
-            let (cluster, members, term) = (membership.cluster, membership.founders(), standing.term);
-            let incarnation = if is_early { next } else { known };
-            let admitted = peer::Bootstrap::Admitted { cluster, members, incarnation, nonce, term };
-            return cx.send(from, PeerMessage::Bootstrap(admitted));
-        }
-        let silent_us = leading.silent_after_us(heard, node);
-        let text = match member {
-            None if !joins => format!("the cluster has no node {node}: start it with --join, and not with --rejoin"),
-            Some(_) if joins => format!(
-                "the cluster already has a node {}: start the new one with another --id. If node {0} lost its data directory for \
-                 good, start it with --rejoin",
-                node.0
-            ),
-            None if state.ring().members().len() >= NODES_MAX => {
-                format!("the cluster has {NODES_MAX} nodes, and cannot have more")
-            }
-            Some(member) if member.up || cx.now.mono_us <= silent_us => {
-                tracing::debug!(%node, "a node asks to rejoin, but ran a moment ago");
-                format!(
-                    "node {node} ran a moment ago. If it does not end, another process has its id: stop that one first"
-                )
-            }
-            _ => {
-                if replaces == known && !self.admission.is_enabling() && self.admission.may_change_ring(node, cx.now) {
-                    tracing::info!(%node, life = %next, "admitting a node with a new data directory");
-                    self.admission.begin_life(node, next);
-                    let (incarnation, up, rejoin) = (next, false, Some(nonce));
-                    let change =
-                        RecordBody::RingChange { node, incarnation, cores, up, client_address, peer_address, rejoin };
-                    self.admission.propose(None, change);
-                }
-                String::new()
-            }
-        };
-        cx.send(from, deferred(text));
+        let has_just_run = cx.now.mono_us <= leading.silent_after_us(cluster.heard, from.node);
+        joining::answer(cx, cluster, &mut self.admission, from, question, has_just_run);
     }
 
     /// Passes a node's own request on to the leader, which may have joined after that node looked up the members.
@@ -328,9 +264,10 @@ impl Leading {
     }
 
     /// Removes holders from records that do not need them: their incarnations are over, or their nodes leave.
-    fn release_holders(&mut self, state: &State, admission: &mut Admission) {
+    fn release_holders(&mut self, state: &State, admission: &mut Admission, now: Now) {
         let Some(from) = self.former_from else { return };
-        let (record, next) = state.superfluous(from, FORMER_LOOKS_MAX);
+        let reads_all = |node| admission.other_copies.reads_all(state, node, now) == Some(true);
+        let (record, next) = state.superfluous(from, FORMER_LOOKS_MAX, reads_all);
         self.found_former |= record.is_some();
         // A record names one holder, so the search is repeated until it finds nothing.
         self.former_from = next.or_else(|| std::mem::take(&mut self.found_former).then_some(LogIndex(0)));

@@ -7,6 +7,7 @@
 //! | `copied` | whether a start in a copy of the directory is a move or a restore |
 //! | `heard`, `reach` | which nodes are alive; which answer, and who should lead across a cut |
 //! | `lags`, `room` | reports this node's lag, its memory, and how full it is |
+//! | `sampling` | tells the leader whether this node's copies can be read |
 //! | `gate` | reports this node's version; when a version is enabled, and which requests wait for it |
 //! | `revoking` | keys that unapplied entries revoke at a start |
 
@@ -20,3 +21,4 @@ pub(crate) mod reach;
 pub(crate) mod rejoin;
 pub(crate) mod revoking;
 pub(super) mod room;
+pub(super) mod sampling;

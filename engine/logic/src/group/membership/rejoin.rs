@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! rejoining node -> every member: Rejoin, again and again       only a leader that serves answers; the others tell it
-//! leader -> rejoining node: Deferred                            the life it knows, and why not yet
+//! leader -> rejoining node: Deferred                            the life it knows, and why not yet; it may refuse
 //! leader: RingChange with the nonce, committed and applied      by others: the asking node acknowledges nothing
 //! leader -> rejoining node: Admitted                            vote durable, then identity durable; then it heals
 //! ```
@@ -17,14 +17,15 @@ use proto::codec::decode_record;
 use proto::ids::{Incarnation, LogIndex, NodeId};
 use proto::peer::{self, PeerMessage};
 use proto::record::{Record, RecordBody};
-use proto::versions::Span;
+use proto::versions::{Span, Version};
 
 use crate::group::consensus::group_address;
 use crate::group::log::vote::{Healing, Vote};
 use crate::group::membership::bootstrap::Minted;
 use crate::group::membership::identity::Membership;
 use crate::seam::context::Context;
-use crate::seam::limits::POSITION_START_MAX;
+use crate::seam::io::Effect;
+use crate::seam::limits::{POSITION_START_MAX, REJOIN_REFUSED_US};
 use crate::seam::mutant::Mutant;
 use crate::seam::start::{Beginning, ShardConfig};
 
@@ -32,10 +33,11 @@ use crate::seam::start::{Beginning, ShardConfig};
 #[derive(Debug)]
 pub(crate) struct Rejoining {
     nonce: u128,
-    replaces: Incarnation,  // 0 until a leader has told it
-    counter: u64,           // of the vote file, if it was written before
-    told: String,           // by the leader, for the operator
-    leader: Option<NodeId>, // that answered last; the configuration may lack it
+    replaces: Incarnation,   // 0 until a leader has told it
+    counter: u64,            // of the vote file, if it was written before
+    told: String,            // by the leader, for the operator
+    leader: Option<NodeId>,  // that answered last; the configuration may lack it
+    refused_us: Option<u64>, // when it was first refused
 }
 
 impl Rejoining {
@@ -43,7 +45,7 @@ impl Rejoining {
     pub fn new(nonce: u128, vote: Option<Vote>) -> Rejoining {
         tracing::info!("asking the leader to admit this node with a new data directory");
         let counter = vote.map_or(0, |vote| vote.counter);
-        Rejoining { nonce, replaces: Incarnation(0), counter, told: String::new(), leader: None }
+        Rejoining { nonce, replaces: Incarnation(0), counter, told: String::new(), leader: None, refused_us: None }
     }
 
     /// Asks every other member. The leader answers.
@@ -58,6 +60,7 @@ impl Rejoining {
             peer_address: me.peer_address.clone(),
             joins: config.beginning == Beginning::Joins,
             span,
+            keeps_last_copies: config.beginning != Beginning::RejoinsAnyway && span.runs >= Version::LAST_COPIES,
         };
         let known = BTreeSet::from_iter(config.members.iter().map(|member| member.node).chain(self.leader));
         for node in known.into_iter().filter(|node| *node != me.node) {
@@ -68,15 +71,18 @@ impl Rejoining {
     /// Handles a message of another node. Once this node is admitted, returns its membership and its first vote.
     pub fn on_message(
         &mut self,
-        cx: &Context<'_>,
+        cx: &mut Context<'_>,
         from: NodeId,
         message: peer::Bootstrap,
     ) -> Option<(Membership, Vote)> {
         match message {
-            peer::Bootstrap::Deferred { incarnation, text, .. } => {
+            peer::Bootstrap::Deferred { incarnation, text, is_refused, .. } => {
                 self.replaces = self.replaces.max(incarnation);
                 self.leader = Some(from);
-                if !text.is_empty() && self.told != text {
+                let now_us = cx.now.mono_us;
+                if is_refused && now_us >= *self.refused_us.get_or_insert(now_us) + REJOIN_REFUSED_US {
+                    cx.out.push(Effect::NotAdmitted { text });
+                } else if !text.is_empty() && self.told != text {
                     tracing::warn!(leader = %from, "the cluster does not admit this node yet: {text}");
                     self.told = text;
                 }
@@ -85,7 +91,6 @@ impl Rejoining {
             peer::Bootstrap::Admitted { cluster, members, incarnation, nonce, term } => {
                 let is_sane = nonce == self.nonce && term.0 > 0 && term.0 <= POSITION_START_MAX;
                 let minted = Minted::checked(cluster, &members).filter(|_| is_sane)?;
-                tracing::info!(%cluster, %incarnation, "joined the cluster; recovering the log from peers");
                 // The node counts as having voted for the leader that admitted it, in that leader's term. It cannot vote
                 // again until it has everything that this leader had.
                 let healing = if Mutant::RejoinVotes.is_planted() { Healing::Whole } else { Healing::Rot };
@@ -120,7 +125,8 @@ pub(crate) const TEXT_OF_REMOVED: &str = "this node was removed from its cluster
 pub(crate) fn text_of_replaced(node: NodeId, known: Incarnation, own: Incarnation) -> String {
     format!(
         "node {node} rejoined as {known} with another data directory; this one belongs to {own} and must not \
-         be used any more: start the node with the other one"
+         be used any more: start the node with the other one, or with --rejoin. If images are damaged, \
+         `helio cluster take-back DIR` takes them from this one"
     )
 }
 

@@ -281,6 +281,9 @@ impl Queries {
                 let timelines = if is_whole { all.collect() } else { all.rev().take(1).collect() };
                 asker.tell(cx, ClientReply::Timelines { request, timelines, applied: state.applied() });
             }
+            ClientRequest::Missing { request, after, .. } => {
+                asker.tell(cx, ClientReply::Missing { request, objects: state.images().lost_after(after) });
+            }
             ClientRequest::Audit { request, after } => {
                 asker.tell(cx, ClientReply::Audit { request, page: state.trail().page_after(after) });
             }

@@ -78,6 +78,7 @@ impl Reports {
         &mut self,
         cx: &mut Context<'_>,
         report: CoreReport,
+        state: Option<&State>,
         status: impl Fn() -> (NodeStatus, Condition),
     ) {
         let from = report.status.core;
@@ -93,6 +94,7 @@ impl Reports {
             let mut status = Box::new(self.with_cores(status));
             status.cores[0].repairs += unchecked;
             self.last.values().for_each(|report| add_faults(&mut condition, report));
+            condition.reads_all = Some(unchecked == 0 && state.is_some_and(|state| self.reads_all(state, cx.me.node)));
             condition.stalled_relays = self.outboxes.count();
             cx.tell(core, CoreNote::StatusTold { conn, request, status, condition: Box::new(condition) });
         }
@@ -122,6 +124,18 @@ impl Reports {
         let all = self.last.values().map(|report| &report.status);
         let used = all.map(|core| core.image_bytes.max(core.images * BLOCK_BYTES as u64)).sum();
         self.has_all().then(|| (used, self.room_bytes()))
+    }
+
+    /// See `Condition::reads_all`. The cores must have reported since they heard their claims.
+    pub fn reads_all(&self, state: &State, node: NodeId) -> bool {
+        let sum = |count: fn(&CoreReport) -> u64| self.last.values().map(count).sum::<u64>();
+        // After a start, a core may not know that a new copy counts already.
+        let coming = sum(|report| report.store.coming).min(state.images().coming().get(&node).copied().unwrap_or(0));
+        // The images of a retired drive count as repairs. Of one whose reads fail, only those that were tried do.
+        let has_faults = |CoreReport { store, .. }: &CoreReport| {
+            store.unreadable > 0 || store.expects_faults || store.failed_drives.iter().any(|drive| !drive.is_retired)
+        };
+        sum(|report| report.status.repairs) <= coming && !self.last.values().any(has_faults)
     }
 
     fn has_all(&self) -> bool {

@@ -52,6 +52,7 @@ impl Holder {
             }
         }
         if !self.undecided.contains(&object) {
+            self.scrub.note_fault();
             self.repairs.bad.insert(object);
             self.repairs.lack(object, cx.now.mono_us + REPAIR_AFTER_US);
         }
@@ -115,6 +116,8 @@ impl Holder {
             failed_drives: space.failed(),
             unreadable,
             stranded: unreadable.min(self.repairs.stranded.len() as u64),
+            coming: self.repairs.coming.len() as u64 + self.packed.deferred_coming(),
+            expects_faults: self.scrub.expects_faults(),
         }
     }
 
@@ -163,7 +166,9 @@ impl Holder {
                     self.objects.get_mut(&object).expect("listed above").touched_us = cx.now.mono_us;
                     self.verify(cx, object);
                     self.tell_leader(cx, object);
-                } else if !self.chunks.space.may_hide_chunks() {
+                } else if !self.chunks.space.may_hide_chunks()
+                    && cx.now.mono_us >= self.objects[&object].supplied_until_us
+                {
                     self.drop_object(cx, object);
                 }
             }

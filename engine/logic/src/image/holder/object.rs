@@ -10,12 +10,13 @@ use crate::image::store::slot::Slot;
 /// What this core has of an object.
 #[derive(Debug, Default)]
 pub(super) struct Object {
-    pub chunks: Vec<Chunk>, // by number, all of them
-    pub claim: LogIndex,    // the record that names this core as holder; 0 while the image is undecided
-    pub is_whole: bool,     // undecided, and that was reported
-    pub is_coming: bool,    // claimed, and the leader does not know yet that it is whole
-    pub is_asked: bool,     // its ingest wants to hear when it is whole
-    pub is_batched: bool,   // its ingest tells the leader
+    pub chunks: Vec<Chunk>,     // by number, all of them
+    pub claim: LogIndex,        // the record that names this core as holder; 0 while the image is undecided
+    pub is_whole: bool,         // undecided, and that was reported
+    pub is_coming: bool,        // claimed, and the leader does not know yet that it is whole
+    pub is_asked: bool,         // its ingest wants to hear when it is whole
+    pub is_batched: bool,       // its ingest tells the leader
+    pub supplied_until_us: u64, // an operator is sending its chunks
     pub touched_us: u64,
     pub ingest: Option<Address>, // who sent the last chunk, or asked last
     pub promised_blocks: u64,    // set aside for missing chunks

@@ -39,6 +39,7 @@ pub(super) struct Packed {
     claimed: u64,          // objects
     unjudged: u64,         // rows
     deferred: Table<2, 6>, // claims that need a repair while too many others do
+    deferred_coming: u64,  // those of them that are new copies
 }
 
 impl Packed {
@@ -53,6 +54,10 @@ impl Packed {
 
     pub fn deferred(&self) -> u64 {
         self.deferred.len()
+    }
+
+    pub fn deferred_coming(&self) -> u64 {
+        self.deferred_coming
     }
 
     /// Adds a chunk, or changes its claim.
@@ -90,6 +95,8 @@ impl Packed {
     }
 
     pub fn defer(&mut self, Claim { image, fingerprint: Fingerprint { length, checksum }, index, is_coming }: Claim) {
+        self.take_deferred(image);
+        self.deferred_coming += u64::from(is_coming);
         self.deferred.insert([image.session.0, image.sequence.0, length, checksum, index.0, is_coming.into()]);
     }
 
@@ -99,6 +106,7 @@ impl Packed {
 
     pub fn take_deferred(&mut self, image: ImageId) -> Option<Claim> {
         let [_, _, length, checksum, index, is_coming] = self.deferred.remove([image.session.0, image.sequence.0])?;
+        self.deferred_coming -= is_coming;
         Some(Claim {
             image,
             fingerprint: Fingerprint { length, checksum },

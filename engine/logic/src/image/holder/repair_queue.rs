@@ -15,6 +15,7 @@ use crate::seam::mutant::sized;
 pub(super) struct Repairs {
     pub lacking: BTreeMap<ObjectId, u64>, // claimed objects that are not sound, and when to try next
     pub hopeless: BTreeSet<ObjectId>,     // no other holder has the chunks of these
+    pub coming: BTreeSet<ObjectId>,       // of `lacking`: new copies that have had no fault
     pub bad: BTreeSet<ObjectId>,          // of `lacking`: a chunk read wrong, or not at all
     pub stranded: BTreeSet<ObjectId>, // of `lacking`: neither a drive nor another holder gave a chunk that may be here
     pub yielding: BTreeSet<ObjectId>, // of `lacking`: there is no room, and the leader is to hear it
@@ -97,6 +98,7 @@ impl Repairs {
     /// A claimed object lacks a chunk, which is fetched from then on.
     pub fn lack(&mut self, object: ObjectId, from_us: u64) {
         self.lacking.entry(object).or_insert(from_us);
+        self.coming.remove(&object);
         self.copied.remove(&object);
     }
 
@@ -108,6 +110,7 @@ impl Repairs {
     /// The object is whole, or gone.
     pub fn end(&mut self, object: ObjectId) {
         self.lacking.remove(&object);
+        self.coming.remove(&object);
         self.hopeless.remove(&object);
         self.yielding.remove(&object);
         self.bad.remove(&object);

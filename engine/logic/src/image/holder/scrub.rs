@@ -40,6 +40,7 @@ pub(crate) struct Scrub {
     reads: Vec<(ImageId, u32)>, // under way, the oldest first
     reading: u64,               // bytes
     late_us: u64,               // how long a pass takes, if that is longer than `pass_us`; else 0
+    has_faults: bool,           // some were found since the last pass ended
 }
 
 #[derive(Debug)]
@@ -62,7 +63,16 @@ struct Sample {
 impl Scrub {
     pub fn new(pass_us: u64, cores: u16, now: Now) -> Scrub {
         let rate_min = RATE_MIN / u64::from(cores);
-        Scrub { pass_us, rate_min, next: now.after(pass_us), pass: None, reads: Vec::new(), reading: 0, late_us: 0 }
+        Scrub {
+            pass_us,
+            rate_min,
+            next: now.after(pass_us),
+            pass: None,
+            reads: Vec::new(),
+            reading: 0,
+            late_us: 0,
+            has_faults: false,
+        }
     }
 
     /// For the bookmark.
@@ -83,6 +93,16 @@ impl Scrub {
     /// Seconds that a pass takes, if that is longer than it should; else 0.
     pub fn late_seconds(&self) -> u64 {
         self.late_us.div_ceil(1_000_000)
+    }
+
+    /// A chunk has read wrong, or not at all.
+    pub(super) fn note_fault(&mut self) {
+        self.has_faults = true;
+    }
+
+    /// A pass pauses among many faults, so a late one may have more before it.
+    pub(super) fn expects_faults(&self) -> bool {
+        self.has_faults && self.late_us > 0
     }
 
     /// Begins a pass when it is due, and adapts its rate to what is stored.
@@ -150,6 +170,7 @@ impl Scrub {
 
     fn end(&mut self, now_us: u64) {
         let pass = self.pass.take().expect("the caller is in a pass");
+        self.has_faults = false;
         self.judge(now_us - pass.begun_us);
     }
 

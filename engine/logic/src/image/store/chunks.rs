@@ -63,6 +63,8 @@ pub(crate) enum ReadPurpose {
     Move,
     /// To learn how much of a drive fails.
     Probe,
+    /// To learn whether a drive can be relied on.
+    Sample,
 }
 
 /// Why a chunk was not read.

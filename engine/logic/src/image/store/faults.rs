@@ -140,6 +140,21 @@ impl Drives {
         }
     }
 
+    /// Up to `count` chunks of each drive. They follow those of the last call, which may have been repaired since.
+    pub fn take_sample(&mut self, count: usize) -> Vec<Slot> {
+        let mut slots = Vec::new();
+        for Drive { space, faults, .. } in &mut self.drives {
+            let (file, block) = faults.sample_from;
+            let earlier =
+                space.slots_from(FileId(0), 0).take_while(|slot| (slot.extent.file, slot.extent.block) < (file, block));
+            for slot in space.slots_from(file, block).chain(earlier).take(count) {
+                faults.sample_from = (slot.extent.file, slot.extent.block + 1);
+                slots.push(slot);
+            }
+        }
+        slots
+    }
+
     /// The chunks to probe now. Report each to `on_probed`.
     pub fn take_probes(&mut self) -> Vec<Slot> {
         let mut slots = Vec::new();

@@ -8,6 +8,7 @@
 //! | `family`, `erasure` | all that was made of an image; erasing many images |
 //! | `keys`, `links`, `routes` | keys, other clusters, and routes |
 //! | `one_node`, `enabling` | questions to one certain node; the version that is enabled |
+//! | `taking_back` | gives one core the bytes of images that the cluster misses |
 //! | `probe` | the load of commit measurements |
 
 pub mod client;
@@ -24,3 +25,4 @@ pub mod probe;
 pub(crate) mod reading;
 pub(crate) mod replay;
 pub(crate) mod routes;
+pub(crate) mod taking_back;

@@ -82,10 +82,13 @@ pub fn give_up_unreadable(
     block_on(call.ask(&request, |reply| matches!(reply, ClientReply::ProbeDone { .. }).then_some(())))
 }
 
-struct Call<'a> {
+pub(super) struct Call<'a> {
     address: &'a str,
     connection: Connection,
     timeout: Duration,
+    pub version: Version,
+    credit: u64, // body bytes in all
+    sent: u64,
 }
 
 impl<'a> Call<'a> {
@@ -96,8 +99,26 @@ impl<'a> Call<'a> {
         cluster: ClusterId,
         timeout: Duration,
     ) -> Result<Call<'a>, ClientError> {
-        match Connection::open_in_steps(runtime, address, key, (Target::Any, cluster), timeout, || {}).await {
-            Ok((connection, _)) => Ok(Call { address, connection, timeout }),
+        Call::open_at(runtime, address, Target::Any, key, cluster, timeout).await
+    }
+
+    pub async fn open_at(
+        runtime: Runtime,
+        address: &'a str,
+        target: Target,
+        key: Option<&KeySource>,
+        cluster: ClusterId,
+        timeout: Duration,
+    ) -> Result<Call<'a>, ClientError> {
+        match Connection::open_in_steps(runtime, address, key, (target, cluster), timeout, || {}).await {
+            Ok((connection, welcome)) => Ok(Call {
+                address,
+                connection,
+                timeout,
+                version: Version(welcome.version),
+                credit: welcome.credit,
+                sent: 0,
+            }),
             Err(ConnectFailure::Unreachable { text }) => Err(ClientError::Connection { address: address.into(), text }),
             Err(ConnectFailure::Refused { refusal, text, .. }) => Err(ClientError::Refused { refusal, text }),
         }
@@ -113,15 +134,30 @@ impl<'a> Call<'a> {
         Ok(NodeReport { status, condition, certificate: self.connection.certificate() })
     }
 
-    /// Waits for the reply that `pick` takes. Others say that the members changed meanwhile.
     async fn ask<T>(
         &mut self,
         request: &ClientRequest,
         pick: impl Fn(ClientReply) -> Option<T>,
     ) -> Result<T, ClientError> {
+        self.send(request, &[]).await?;
+        self.reply(pick).await
+    }
+
+    /// A body waits for credit.
+    pub async fn send(&mut self, request: &ClientRequest, body: &[u8]) -> Result<(), ClientError> {
+        let sent = self.sent + body.len() as u64;
+        if sent > self.credit {
+            self.reply(|reply| matches!(reply, ClientReply::Credit { credit } if credit >= sent).then_some(())).await?;
+        }
+        self.sent = sent;
+        let queued = self.connection.queue(request, body).and_then(|()| self.connection.push());
+        queued.map_err(|error| ClientError::Connection { address: self.address.to_owned(), text: error.to_string() })
+    }
+
+    /// Waits for the reply that `pick` takes. Others say that the members changed meanwhile.
+    pub async fn reply<T>(&mut self, pick: impl Fn(ClientReply) -> Option<T>) -> Result<T, ClientError> {
         let failed = |text: String| ClientError::Connection { address: self.address.to_owned(), text };
         let connection = &mut self.connection;
-        connection.queue(request, &[]).and_then(|()| connection.push()).map_err(|error| failed(error.to_string()))?;
         let until = Instant::now() + self.timeout;
         loop {
             let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
@@ -129,6 +165,9 @@ impl<'a> Call<'a> {
                 connection.next(&mut Vec::new(), Some(left)).await.map_err(|error| failed(error.to_string()))?;
             if let Some(ClientReply::Failure { refusal, text, .. }) = reply {
                 return Err(ClientError::Refused { refusal, text });
+            }
+            if let Some(ClientReply::Credit { credit }) = reply {
+                self.credit = self.credit.max(credit);
             }
             match reply.map(&pick) {
                 Some(Some(answer)) => return Ok(answer),

@@ -105,6 +105,15 @@ impl Members {
         living
     }
 
+    /// The nodes that have all bytes, ascending. One that is gone may still come back with them.
+    pub(crate) fn storing(&self, holders: &Holders) -> Vec<NodeId> {
+        let present = holders.whole.iter().filter(|holder| !self.is_over(holder));
+        let mut nodes: Vec<NodeId> = present.map(|holder| holder.address.node).collect();
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes
+    }
+
     pub(crate) fn get(&self, node: NodeId) -> Option<&Member> {
         self.ring.member(node)
     }
@@ -362,7 +371,7 @@ mod tests {
                 }),
             );
         }
-        assert_eq!(state.superfluous(LogIndex(0), 10), (None, None));
+        assert_eq!(state.superfluous(LogIndex(0), 10, |_| true), (None, None));
         let (client_address, peer_address) = (String::new(), String::new());
         let (node, incarnation, rejoin) = (NodeId(2), Incarnation(2), Some(5));
         apply(
@@ -371,10 +380,13 @@ mod tests {
         );
         let lost =
             |records: &[u64]| Copies { holder: holder(2, 1), records: records.iter().map(|&i| LogIndex(i)).collect() };
-        assert_eq!(state.superfluous(LogIndex(0), 2), (Some(RecordBody::Lost(lost(&[4, 5]))), Some(LogIndex(6))));
-        assert_eq!(state.superfluous(LogIndex(6), 2), (Some(RecordBody::Lost(lost(&[7]))), None));
+        assert_eq!(
+            state.superfluous(LogIndex(0), 2, |_| true),
+            (Some(RecordBody::Lost(lost(&[4, 5]))), Some(LogIndex(6)))
+        );
+        assert_eq!(state.superfluous(LogIndex(6), 2, |_| true), (Some(RecordBody::Lost(lost(&[7]))), None));
         apply(&mut state, RecordBody::Lost(lost(&[4, 5, 7])));
-        assert_eq!(state.superfluous(LogIndex(0), 10), (None, None));
+        assert_eq!(state.superfluous(LogIndex(0), 10, |_| true), (None, None));
         assert_eq!(state.images().holders_of(LogIndex(4)), Some(&[holder(1, 1)][..]));
     }
 

@@ -14,8 +14,9 @@ mod texts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use proto::copies::MISSING_PAGE;
 use proto::description::Description;
-use proto::ids::{Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, Sequence, SessionId};
+use proto::ids::{Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, ObjectId, Sequence, SessionId};
 use proto::limits::{IMAGE_BYTES_MAX, READY_INBOXES_MAX};
 
 pub(crate) use self::descriptions::{Descriptions, TextPage};
@@ -77,6 +78,12 @@ impl Images {
     /// The record of an image that is needed, and whose bytes no node has.
     pub fn lost_record_of(&self, image: ImageId) -> Option<LogIndex> {
         self.lost.range((image, LogIndex(0))..=(image, LogIndex(u64::MAX))).next().map(|(_, index)| *index)
+    }
+
+    /// The next page of such images.
+    pub fn lost_after(&self, after: ImageId) -> Vec<ObjectId> {
+        let lost = self.lost.range((after, LogIndex(u64::MAX))..).filter_map(|(_, index)| self.image_at(*index));
+        lost.map(|(image, fingerprint)| ObjectId { image, fingerprint }).take(MISSING_PAGE).collect()
     }
 
     /// Whether the image of this record was erased, and still has a row.

@@ -2,9 +2,11 @@
 //!
 //! A member is removed only once no image names it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::condition::Condition;
+use proto::copies::{HOLDER_SETS_MAX, HolderSet, LastCopies, is_last_copy};
 use proto::ids::{Holder, InboxId, Incarnation, LogIndex, NodeId};
 use proto::limits::LOST_MAX;
 use proto::members::{ClusterChange, Leaving, Seat, Settings};
@@ -48,6 +50,18 @@ impl State {
     pub fn count_copies(&self, condition: &mut Condition) {
         condition.damaged_retained = self.images.damaged_retained();
         self.cluster.placement().count(self.images.lists_of_holders(), condition);
+        let sets = self.holder_sets();
+        condition.holder_sets = (sets.len() <= HOLDER_SETS_MAX).then_some(sets);
+    }
+
+    /// Where all images are.
+    pub fn holder_sets(&self) -> Vec<HolderSet> {
+        let mut counts: BTreeMap<Vec<NodeId>, u64> = BTreeMap::new();
+        for (holders, images) in self.images.lists_of_holders() {
+            *counts.entry(self.members().storing(holders)).or_default() += images;
+        }
+        counts.retain(|nodes, _| !nodes.is_empty());
+        counts.into_iter().map(|(nodes, images)| HolderSet::new(nodes, images)).collect()
     }
 
     /// Undelivered images that too few nodes store. Damaged ones do not count: nobody can copy them.
@@ -106,13 +120,28 @@ impl State {
 
     /// Looks at up to `count` records from `from` on whose receivers have not all acknowledged. Returns a record that
     /// removes a holder from up to `LOST_MAX` of them, if one is not needed any more; and where to continue, if records
-    /// are left.
-    pub fn superfluous(&self, from: LogIndex, count: usize) -> (Option<RecordBody>, Option<LogIndex>) {
+    /// are left. A node that leaves keeps its last copies, as judged by `reads_all`.
+    pub fn superfluous(
+        &self,
+        from: LogIndex,
+        count: usize,
+        mut reads_all: impl FnMut(NodeId) -> bool,
+    ) -> (Option<RecordBody>, Option<LogIndex>) {
         let members = self.members();
         let placement = self.cluster.placement();
-        let is_needed = |holders: &Holders, holder: &Holder| {
+        let leaving = |node| members.get(node).map(|member| member.leaving);
+        // Two that leave must not rely on each other.
+        let mut is_kept = |holders: &Holders, node| {
+            leaving(node) == Some(Leaving::Safely)
+                && !Mutant::ReleaseLastCopy.is_planted()
+                && !Mutant::ReleaseUnjudged.is_planted()
+                && is_last_copy(node, &members.storing(holders), |other| {
+                    leaving(other) == Some(Leaving::No) && reads_all(other)
+                })
+        };
+        let mut is_needed = |holders: &Holders, holder: &Holder| {
             let is_over = members.is_over(holder) && members.may_lose(holders, holder);
-            !is_over && !placement.is_superfluous(holders, holder)
+            !is_over && (!placement.is_superfluous(holders, holder) || is_kept(holders, holder.address.node))
         };
         let mut lists = self.images.lists_of_holders();
         if from.0 == 0 && lists.all(|(holders, _)| holders.all().all(|holder| is_needed(holders, &holder))) {
@@ -310,7 +339,7 @@ impl State {
             ClusterChange::Gone(_) if member.up => {
                 Some(format!("node {node} is running: stop it first, then repeat this command"))
             }
-            ClusterChange::Leave(_, leaving) => self.fault_of_leaving(member, *leaving),
+            ClusterChange::Leave(..) => self.members().fault_of_leaving(node),
             _ => None,
         }
     }
@@ -330,30 +359,11 @@ impl State {
         Outcome::Removed(node)
     }
 
-    fn fault_of_leaving(&self, member: &Member, leaving: Leaving) -> Option<String> {
-        if let Some(fault) = self.members().fault_of_leaving(member.node) {
-            return Some(fault);
-        }
-        if member.up || leaving == Leaving::Anyway {
-            return None;
-        }
-        let (count, names) = self.only_on(member.node);
-        (count > 0).then(|| {
-            let (node, names) = (member.node, names.join(", "));
-            format!(
-                "node {node} is down and has the only copy of {count} images: {names}. Start it, and repeat this command; or give \
-                 these images up with --lose"
-            )
-        })
-    }
-
-    /// How many images only this node stores, and the names of some.
-    fn only_on(&self, node: NodeId) -> (u64, Vec<String>) {
-        let is_elsewhere = |holder: &Holder| holder.address.node != node && self.members().is_living(holder);
-        let is_only_here = |Holders { whole, .. }: &Holders| {
-            whole.iter().any(|holder| holder.address.node == node) && !whole.iter().any(is_elsewhere)
+    /// The names of some of these images.
+    pub fn names_of_last_copies(&self, node: NodeId, last: &LastCopies) -> Vec<String> {
+        let is_only_here = |holders: &Holders| {
+            is_last_copy(node, &self.members().storing(holders), |other| !last.doubted.contains(&other))
         };
-        let count = self.count_images(is_only_here);
         let oldest = self.images.from(LogIndex(0)).take(FORMER_LOOKS_MAX);
         let mut names = Vec::new();
         for (_, ready) in oldest.filter(|(_, ready)| is_only_here(&ready.holders)).take(NAMES_SHOWN) {
@@ -362,10 +372,10 @@ impl State {
                 None => format!("{} from {}", ready.image, ready.sender),
             });
         }
-        if count > names.len() as u64 {
+        if last.images > names.len() as u64 {
             names.push("...".to_owned());
         }
-        (count, names)
+        names
     }
 }
 

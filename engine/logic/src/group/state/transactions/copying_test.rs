@@ -195,7 +195,7 @@ fn node_that_leaves_keeps_an_image_that_no_other_node_may_take() {
     for node in [3, 4].map(NodeId) {
         apply(&mut state, RecordBody::Seat(Seat { node, weight: Some(0), zone: None }));
     }
-    assert_eq!(state.superfluous(LogIndex(0), 10), (None, None));
+    assert_eq!(state.superfluous(LogIndex(0), 10, |_| true), (None, None));
     check(&state, &[1, 2], &[]);
 }
 

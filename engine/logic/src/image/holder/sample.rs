@@ -1,0 +1,33 @@
+//! Reads a few chunks of each drive when the leader wants to rely on them: an idle drive may have failed unnoticed.
+//! Faults are noted as for any read.
+
+use crate::image::store::chunks::{Chunks, ReadPurpose};
+use crate::seam::context::Context;
+use crate::seam::limits::{PROBE_READS, SAMPLE_READS};
+use crate::seam::mutant::Mutant;
+
+/// Core 0 asks for one at a time.
+#[derive(Debug, Default)]
+pub(crate) struct Sample {
+    reads: usize, // under way
+    has_read: bool,
+}
+
+impl Sample {
+    pub fn begin(&mut self, cx: &mut Context<'_>, chunks: &mut Chunks, cores: u16) {
+        let count = (SAMPLE_READS / usize::from(cores)).clamp(1, PROBE_READS);
+        let slots = if Mutant::RelyWithoutReading.is_planted() { Vec::new() } else { chunks.space.take_sample(count) };
+        *self = Sample { reads: slots.len(), has_read: slots.is_empty() };
+        slots.into_iter().for_each(|slot| chunks.read(cx, slot, ReadPurpose::Sample));
+    }
+
+    pub fn on_read(&mut self, is_good: bool) {
+        self.reads -= 1;
+        self.has_read |= is_good;
+    }
+
+    /// Once all reads have ended: false if none succeeded, which may also be for lack of file descriptors.
+    pub fn has_read(&self) -> Option<bool> {
+        (self.reads == 0).then_some(self.has_read)
+    }
+}

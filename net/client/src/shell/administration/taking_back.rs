@@ -1,0 +1,110 @@
+//! Gives one core the bytes of images that the cluster misses, as `helio cluster take-back` does.
+
+use std::fmt;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use futures_lite::future::block_on;
+use proto::checksum::crc32;
+use proto::client::{ClientReply, ClientRequest, Target};
+use proto::copies::MISSING_PAGE;
+use proto::error::Refusal;
+use proto::ids::{ClusterId, CoreId, ObjectId, RequestId};
+use proto::limits::CHUNK_BYTES_MAX;
+use proto::versions::Version;
+
+use crate::credentials::KeySource;
+use crate::error::ClientError;
+use crate::shell::administration::one_node::Call;
+use crate::shell::transport::runtime::Runtime;
+
+const REQUEST: RequestId = RequestId(1);
+/// Before a busy node is asked again.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// A connection to one core, for an administrator. All calls block.
+pub struct TakingBack<'a> {
+    call: Call<'a>,
+    timeout: Duration,
+}
+
+impl<'a> TakingBack<'a> {
+    /// Connects to a core of the node at `address`. This and each later step may take `timeout`.
+    pub fn open(
+        address: &'a str,
+        core: CoreId,
+        key: Option<&KeySource>,
+        cluster: ClusterId,
+        timeout: Duration,
+    ) -> Result<TakingBack<'a>, ClientError> {
+        let call = block_on(Call::open_at(Runtime::Threads, address, Target::Core(core), key, cluster, timeout))?;
+        if call.version < Version::LAST_COPIES {
+            let text = format!("this needs version {}: upgrade the node at {address}", Version::LAST_COPIES);
+            return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
+        }
+        Ok(TakingBack { call, timeout })
+    }
+
+    /// The waiting and retained images whose bytes no node has. Any core takes them.
+    pub fn damaged(&mut self) -> Result<Vec<ObjectId>, ClientError> {
+        self.list(false)
+    }
+
+    /// The images that this core cannot read, and that no other holder supplies. Only this core takes them.
+    pub fn stranded(&mut self) -> Result<Vec<ObjectId>, ClientError> {
+        self.list(true)
+    }
+
+    /// Sends one chunk of such an image. That proves nothing: the image is back only once it has left its list.
+    pub fn send(&mut self, object: ObjectId, offset: u64, chunk: &[u8]) -> Result<(), ClientError> {
+        let ObjectId { image, fingerprint } = object;
+        let request = ClientRequest::TakeBack { request: REQUEST, image, fingerprint, offset, crc32: crc32(chunk) };
+        if request.check().is_err() || !(1..=CHUNK_BYTES_MAX).contains(&chunk.len()) {
+            let text = "this is no chunk of an image: send pieces of 1 MiB, and then the rest".to_owned();
+            return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
+        }
+        self.ask(&request, chunk, |reply| matches!(reply, ClientReply::ProbeDone { .. }).then_some(()))
+    }
+
+    fn list(&mut self, is_stranded: bool) -> Result<Vec<ObjectId>, ClientError> {
+        let mut all: Vec<ObjectId> = Vec::new();
+        loop {
+            let after = all.last().map(|object| object.image).unwrap_or_default();
+            let page =
+                self.ask(&ClientRequest::Missing { request: REQUEST, after, is_stranded }, &[], |reply| match reply {
+                    ClientReply::Missing { objects, .. } => Some(objects),
+                    _ => None,
+                })?;
+            all.extend(&page);
+            if page.len() < MISSING_PAGE {
+                return Ok(all);
+            }
+        }
+    }
+
+    fn ask<T>(
+        &mut self,
+        request: &ClientRequest,
+        body: &[u8],
+        pick: fn(ClientReply) -> Option<T>,
+    ) -> Result<T, ClientError> {
+        let began = Instant::now();
+        loop {
+            block_on(self.call.send(request, body))?;
+            match block_on(self.call.reply(pick)) {
+                Err(ClientError::Refused { refusal: Refusal::Busy | Refusal::NotReady, .. })
+                    if began.elapsed() < self.timeout =>
+                {
+                    thread::sleep(PAUSE)
+                }
+                answer => return answer,
+            }
+        }
+    }
+}
+
+impl fmt::Debug for TakingBack<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("TakingBack").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,60 @@
+//! The one definition of a last copy, for stopping, removing and rejoining a node.
+//!
+//! A node has the last copy of an image if no other holder is known to be able to read it. So a holder that is down,
+//! silent or faulty does not count, and two absent nodes never rely on each other.
+
+use std::collections::BTreeSet;
+
+use wire_derive::Wire;
+
+use crate::ids::NodeId;
+
+/// Items of `Condition::holder_sets`.
+pub const HOLDER_SETS_MAX: usize = 256;
+/// Objects in one `ClientReply::Missing`.
+pub const MISSING_PAGE: usize = 1024;
+
+/// The waiting and retained images that exactly these nodes store.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = reply::HolderSet)]
+#[non_exhaustive]
+pub struct HolderSet {
+    /// Ascending. Those that are down or gone are among them.
+    pub nodes: Vec<NodeId>,
+    /// How many.
+    pub images: u64,
+}
+
+impl HolderSet {
+    /// So many images are on these nodes.
+    pub fn new(nodes: Vec<NodeId>, images: u64) -> HolderSet {
+        HolderSet { nodes, images }
+    }
+}
+
+/// Whether `node` has the last copy of an image that is on these nodes.
+pub fn is_last_copy(node: NodeId, holders: &[NodeId], mut reads_all: impl FnMut(NodeId) -> bool) -> bool {
+    holders.contains(&node) && !holders.iter().any(|&other| other != node && reads_all(other))
+}
+
+/// The last copies on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LastCopies {
+    /// How many.
+    pub images: u64,
+    /// The other nodes that should have some of them.
+    pub doubted: BTreeSet<NodeId>,
+}
+
+impl LastCopies {
+    /// Counts them.
+    pub fn on(node: NodeId, sets: &[HolderSet], mut reads_all: impl FnMut(NodeId) -> bool) -> LastCopies {
+        let mut last = LastCopies::default();
+        for set in sets.iter().filter(|set| is_last_copy(node, &set.nodes, &mut reads_all)) {
+            last.images = last.images.saturating_add(set.images);
+            last.doubted.extend(set.nodes.iter().filter(|other| **other != node));
+        }
+        last
+    }
+}

@@ -1,0 +1,43 @@
+//! Samples of what `Version::LAST_COPIES` adds.
+
+use crate::client::{ClientReply, ClientRequest};
+use crate::condition::Condition;
+use crate::copies::HolderSet;
+use crate::ids::{Fingerprint, ImageId, Incarnation, LogIndex, NodeId, ObjectId, RequestId, Sequence, SessionId};
+use crate::peer::{Bootstrap, PeerMessage};
+use crate::versions::Version;
+
+const OBJECT: ObjectId = ObjectId {
+    image: ImageId { session: SessionId(8), sequence: Sequence(3) },
+    fingerprint: Fingerprint { length: 3 << 20, checksum: 77 },
+};
+
+pub(super) fn requests(request: RequestId) -> [ClientRequest; 2] {
+    let ObjectId { image, fingerprint } = OBJECT;
+    [
+        ClientRequest::Missing { request, after: image, is_stranded: true },
+        ClientRequest::TakeBack { request, image, fingerprint, offset: 1 << 20, crc32: 0x89ab_cdef },
+    ]
+}
+
+pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
+    let holder_sets = Some(vec![HolderSet::new(vec![NodeId(1), NodeId(3)], 9)]);
+    let condition = Condition { reads_all: Some(false), holder_sets, ..Condition::default() };
+    vec![
+        ClientReply::Missing { request, objects: vec![OBJECT] },
+        ClientReply::Status { request, status: Box::default(), condition: Some(Box::new(condition)) },
+    ]
+}
+
+pub(super) fn peer_messages() -> [PeerMessage; 3] {
+    [
+        PeerMessage::CopiesAsk { applied: LogIndex(40), asked_us: 5 },
+        PeerMessage::CopiesTold { applied: LogIndex(40), asked_us: 5, reads_all: true },
+        PeerMessage::Bootstrap(Bootstrap::Deferred {
+            incarnation: Incarnation(3),
+            text: "it has last copies".to_owned(),
+            enabled: Version::LAST_COPIES,
+            is_refused: true,
+        }),
+    ]
+}

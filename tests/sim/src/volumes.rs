@@ -1,0 +1,186 @@
+//! Nodes that start on empty volumes and rejoin by themselves: several at once, and beside failed drives.
+//!
+//! No image may lose its last readable copy unless an operator insists, and then the former volumes bring it back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use logic::seam::limits::CACHED_US;
+use proto::client::{ClientReply, ClientRequest};
+use proto::ids::{Address, CoreId, ImageId, LogIndex, NodeId, ObjectId, RequestId};
+use proto::limits::CHUNK_BYTES_MAX;
+use proto::members::{ClusterChange, Leaving, Settings};
+
+use crate::disk::{CoreDisk, GroupDisk};
+use crate::faults::{Fault, Mask};
+use crate::rejoin::Lives;
+use crate::scenario::{Done, Run};
+
+const SECOND_US: u64 = 1_000_000;
+const REQUEST: RequestId = RequestId(1);
+/// What else goes wrong while the leader judges.
+const MEANWHILE: [Fault; 7] =
+    [Fault::Loss, Fault::Duplicate, Fault::Reorder, Fault::LinkBreak, Fault::Isolate, Fault::Stop, Fault::End];
+
+/// What a node had before it started on an empty volume.
+struct Volume {
+    cores: Vec<CoreDisk>,
+    group: GroupDisk,
+    lives: Lives,
+}
+
+impl Run {
+    /// See the top of this file. The seed draws the copies, the nodes, the failed drive, and what the operator does.
+    pub fn volumes_go_missing(&mut self, mask: Mask) -> Done {
+        self.world.upgrade(true);
+        if self.world.nodes().len() == 3 && self.weather.chance(60) {
+            (0..2).for_each(|_| assert!(self.world.join()));
+        }
+        let copies = if self.weather.chance(15) { 1 } else { 2 };
+        self.set_copies(copies);
+        let meanwhile = Mask::of(&Vec::from_iter(MEANWHILE.into_iter().filter(|fault| mask.has(*fault))));
+        for _ in 0..3 {
+            self.until_all_take_part();
+            self.send_away(true);
+            self.submit(8);
+            self.eventually("the images are accepted", |run| run.book.open() == 0);
+            let pause_us = self.weather.within(0, 10 * SECOND_US) + if self.weather.chance(50) { CACHED_US } else { 0 };
+            self.pass(pause_us);
+            self.lose_volumes(meanwhile);
+            self.send_away(false);
+            assert_eq!(self.settle().damaged, 0, "images without bytes arrived");
+        }
+        self.done()
+    }
+
+    /// A node leaves whose copies are spare by the log, while the other holder's drive has failed unnoticed.
+    pub fn holder_leaves_beside_a_failed_drive(&mut self) {
+        let leaving = self.keep_images(4);
+        self.set_copies(1);
+        self.world.nodes().into_iter().filter(|node| *node != leaving).for_each(|node| self.break_drives(node));
+        self.change(ClusterChange::Leave(leaving, Leaving::Safely));
+        self.eventually("it is removed", |run| run.world.is_removed(leaving));
+        assert!(self.sound_copies().values().all(|nodes| !nodes.is_empty()), "{leaving} has left with last copies");
+        self.receive_all();
+    }
+
+    fn lose_volumes(&mut self, meanwhile: Mask) {
+        let emptied = self.draw_victims();
+        let mut readable = self.sound_copies();
+        readable.retain(|_, nodes| !nodes.is_empty());
+        let volumes: BTreeMap<NodeId, Volume> = emptied.iter().map(|&node| (node, self.start_empty(node))).collect();
+        self.torment(meanwhile, Mask::NONE, 1);
+        self.world.rates = Default::default();
+        self.pass(4 * SECOND_US);
+        self.eventually("each is admitted or refused", |run| {
+            emptied.iter().all(|node| run.world.is_lost(*node) || !run.world.nodes[node].lives.is_new)
+        });
+        let is_refused = |node: &NodeId| {
+            self.world.checks.state().members().incarnation_of(*node) == volumes[node].lives.incarnation
+        };
+        let refused: BTreeSet<NodeId> = emptied.iter().copied().filter(is_refused).collect();
+        for record in self.unreadable(&readable) {
+            assert!(!readable[&record].is_disjoint(&refused), "{emptied:?} have given up the last copy of {record}");
+            assert!(readable[&record].is_subset(&refused), "one of {emptied:?} has relied on another for {record}");
+        }
+        emptied.iter().for_each(|&node| self.node(node).is_lost = false);
+        if self.weather.chance(40) {
+            // They start again, and insist.
+            self.until_all_take_part();
+            self.eventually("the images are taken back", |run| {
+                run.take_back(&volumes);
+                run.unreadable(&readable).is_empty() && run.world.checks.state().images().damaged() == 0
+            });
+            return;
+        }
+        for (id, volume) in volumes.into_iter().filter(|(node, _)| refused.contains(node)) {
+            let node = self.node(id);
+            node.cores = volume.cores;
+            node.group = volume.group;
+            node.lives = volume.lives;
+            assert!(self.world.start(id), "{id} was refused, and cannot start on its former volume");
+        }
+    }
+
+    /// Draws an image. Each of its holders is to lose its volume, has a drive that fails, or is spared. A majority stays.
+    fn draw_victims(&mut self) -> Vec<NodeId> {
+        let mut all: Vec<BTreeSet<NodeId>> = self.sound_copies().into_values().collect();
+        let holders = all.swap_remove(self.weather.within(0, all.len() as u64) as usize);
+        let voters = self.world.checks.voters();
+        let mut spare_votes = (voters.len() - 1) / 2;
+        let mut emptied = Vec::new();
+        for node in holders {
+            let votes = usize::from(voters.contains(&node));
+            if votes <= spare_votes && (emptied.is_empty() || self.weather.chance(60)) {
+                spare_votes -= votes;
+                emptied.push(node);
+            } else if self.weather.chance(60) {
+                self.break_drives(node);
+            }
+        }
+        emptied
+    }
+
+    fn break_drives(&mut self, node: NodeId) {
+        self.node(node).cores.iter_mut().for_each(|core| core.break_sectors(|_| true));
+    }
+
+    fn start_empty(&mut self, id: NodeId) -> Volume {
+        self.world.crash(id, Fault::End);
+        let node = self.node(id);
+        let volume = Volume { cores: node.cores.clone(), group: node.group.clone(), lives: node.lives.clone() };
+        node.lives.is_automatic = true;
+        self.world.empty(id, true);
+        assert!(self.world.rejoin(id));
+        volume
+    }
+
+    /// Those of these images that are still needed, and that no holder can read.
+    fn unreadable(&self, images: &BTreeMap<LogIndex, BTreeSet<NodeId>>) -> Vec<LogIndex> {
+        let sound = self.sound_copies();
+        let needed = images.keys().filter(|record| self.world.checks.history.needed.contains_key(record));
+        needed.filter(|record| sound.get(record).is_none_or(BTreeSet::is_empty)).copied().collect()
+    }
+
+    /// As `helio cluster take-back`, at one core. It offers an image that nobody misses, too.
+    fn take_back(&mut self, volumes: &BTreeMap<NodeId, Volume>) {
+        let nodes = self.world.nodes();
+        let node = nodes[self.weather.within(0, nodes.len() as u64) as usize];
+        let at = Address { node, core: CoreId(self.weather.within(0, self.world.cores_of(node).into()) as u16) };
+        let first = self.world.checks.holders.values().next();
+        let mut offered = Vec::from_iter(first.map(|&(image, fingerprint, _)| ObjectId { image, fingerprint }));
+        for is_stranded in [false, true] {
+            let request = ClientRequest::Missing { request: REQUEST, after: ImageId::default(), is_stranded };
+            if let ClientReply::Missing { objects, .. } = self.ask_core(at, request, None) {
+                offered.extend(objects);
+            }
+        }
+        for object @ ObjectId { image, fingerprint } in offered {
+            let Some(disk) = volumes.values().flat_map(|volume| &volume.cores).find(|disk| disk.has(object)) else {
+                continue;
+            };
+            for (offset, number) in (0..fingerprint.length).step_by(CHUNK_BYTES_MAX).zip(0..) {
+                let facts = disk.chunk(object, number).expect("it has all of them");
+                let request =
+                    ClientRequest::TakeBack { request: REQUEST, image, fingerprint, offset, crc32: facts.crc32 };
+                self.ask_core(at, request, Some(facts));
+            }
+        }
+    }
+
+    fn set_copies(&mut self, copies: u8) {
+        self.eventually("the copies are set", |run| {
+            run.change(ClusterChange::Set(Settings { copies: Some(copies), ..Settings::default() }));
+            run.world.checks.copies() == copies
+        });
+    }
+
+    fn until_all_take_part(&mut self) {
+        self.eventually("all nodes take part", |Run { world, .. }| {
+            let takes_part = |node| {
+                world.standing(node).is_some_and(|standing| !standing.healing)
+                    && world.checks.ring().member(node).is_some_and(|member| member.up)
+            };
+            world.nodes().into_iter().all(takes_part) && world.is_upgraded()
+        });
+    }
+}
