@@ -27,7 +27,7 @@ fn start_with_images(settings: &[&str]) -> (Cluster, Ledger, u64) {
     (cluster, ledger, holder)
 }
 
-fn exit_code(cluster: &mut Cluster, number: u64) -> Option<i32> {
+pub fn exit_code(cluster: &mut Cluster, number: u64) -> Option<i32> {
     cluster.process(number).wait(PATIENCE).unwrap();
     cluster.take_ended(number).unwrap().unwrap().code()
 }

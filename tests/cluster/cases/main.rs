@@ -23,6 +23,7 @@ mod histories;
 mod history;
 mod inspector;
 mod key_files;
+mod last_copies;
 mod logs;
 mod majority;
 mod members;

@@ -31,7 +31,7 @@ pub fn wait_whole(cluster: &mut Cluster, number: u64, incarnation: u32) {
 }
 
 /// All paths in a directory, with the lengths of the files.
-fn listing(path: &std::path::Path) -> Vec<(String, u64)> {
+pub fn listing(path: &std::path::Path) -> Vec<(String, u64)> {
     let mut all = Vec::new();
     for entry in fs::read_dir(path).unwrap() {
         let entry = entry.unwrap();

@@ -3,6 +3,8 @@
 mod arguments;
 mod maintenance;
 pub mod settings;
+#[cfg(feature = "engine")]
+mod taking_back;
 
 use std::sync::Arc;
 use std::thread;
@@ -45,6 +47,8 @@ pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
             maintenance::wait_until_it_can_stop(nodes, NodeId(*node), *seconds)
         }
         ClusterCommand::GiveUp { node, yes, nodes } => maintenance::give_up(nodes, NodeId(*node), *yes),
+        #[cfg(feature = "engine")]
+        ClusterCommand::TakeBack { directories, nodes } => taking_back::run(nodes, directories),
         ClusterCommand::Upgraded { nodes } => upgraded(nodes),
     }
 }

@@ -62,7 +62,7 @@ pub struct SalvageArguments {
 
 /// Saves what it can, and says what it could not.
 pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
-    let directories = directory::open_all(&arguments.directories)?;
+    let directories = directory::open_all(&arguments.directories, directory::InUse::Refuse)?;
     let paths: Vec<&Path> = directories.iter().map(|directory| directory.path.as_path()).collect();
     if let Some(out) = &arguments.out {
         check_outside(out, "--out", &paths)?;

@@ -50,6 +50,7 @@ pub struct Chunks {
     /// Of which objects each directory has chunks.
     pub held: Vec<BTreeSet<ObjectId>>,
     objects: BTreeMap<ObjectId, Vec<Chunk>>, // ascending by number and checksum
+    wanted: Option<BTreeSet<ObjectId>>,      // all others are left out
     slotless: Vec<Location>,
     searched_bytes: AtomicI64,
 }
@@ -64,7 +65,12 @@ pub struct Bytes {
 impl Chunks {
     /// Reads every chunk file once.
     pub fn find(directories: &[Directory]) -> Chunks {
-        let mut chunks = Chunks::default();
+        Chunks::find_only(directories, None)
+    }
+
+    /// The same, but memory grows only with the objects that are wanted.
+    pub fn find_only(directories: &[Directory], wanted: Option<BTreeSet<ObjectId>>) -> Chunks {
+        let mut chunks = Chunks { wanted, ..Chunks::default() };
         let mut buffer = vec![0; TABLE_BYTES];
         for directory in directories {
             chunks.held.push(BTreeSet::new());
@@ -144,6 +150,9 @@ impl Chunks {
     }
 
     fn add(&mut self, path: &Arc<Path>, slot: &Slot) {
+        if self.wanted.as_ref().is_some_and(|wanted| !wanted.contains(&slot.object)) {
+            return;
+        }
         self.held.last_mut().expect("the directory has its set").insert(slot.object);
         let location = Location { path: path.clone(), block: slot.extent.block };
         let number = slot.chunk.into();

@@ -25,7 +25,15 @@ pub struct Part<H> {
     pub header: Option<H>,
 }
 
-/// No node can start on a directory while this value lives, unless the directory has lost its lock file.
+/// What to do about a directory that a node uses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum InUse {
+    Refuse,
+    /// For a reader that relies on checksums alone.
+    Read,
+}
+
+/// With `InUse::Refuse`, no node can start on a directory while this value lives, unless it has lost its lock file.
 pub struct Directory {
     /// Absolute, without symbolic links.
     pub path: PathBuf,
@@ -38,12 +46,12 @@ pub struct Directory {
 }
 
 /// Opens the named directories, and their drives that are still in place. Each comes once.
-pub fn open_all(paths: &[PathBuf]) -> Result<Vec<Directory>, Error> {
-    let mut all = paths.iter().map(|path| Directory::open(path)).collect::<Result<Vec<_>, _>>()?;
+pub fn open_all(paths: &[PathBuf], in_use: InUse) -> Result<Vec<Directory>, Error> {
+    let mut all = paths.iter().map(|path| Directory::open(path, in_use)).collect::<Result<Vec<_>, _>>()?;
     let mut drives = Vec::new();
     for owner in &all {
         for drive in owner.view.iter().flat_map(DataDirView::drive_paths) {
-            match owner.has_drive(&drive).then(|| Directory::open(&drive)) {
+            match owner.has_drive(&drive).then(|| Directory::open(&drive, in_use)) {
                 Some(Ok(directory)) => drives.push(directory),
                 Some(Err(failure)) => warn!("warning: a drive of {} is left out: {failure}", owner.path.display()),
                 None => warn!(
@@ -86,11 +94,11 @@ pub fn cluster_of(directories: &[Directory]) -> Result<ClusterId, Error> {
 }
 
 impl Directory {
-    fn open(named: &Path) -> Result<Directory, Error> {
+    fn open(named: &Path, in_use: InUse) -> Result<Directory, Error> {
         let refusal = |text: &str| Error::Data(format!("{}: {text}", named.display()));
         let path = fs::read_dir(named).and_then(|_| named.canonicalize());
         let path = path.map_err(|error| refusal(&format!("{error}: name a directory that you can read")))?;
-        let lock = files::open(&path.join("LOCK")).ok();
+        let lock = if in_use == InUse::Refuse { files::open(&path.join("LOCK")).ok() } else { None };
         if matches!(lock.as_ref().map(File::try_lock_shared), Some(Err(TryLockError::WouldBlock))) {
             return Err(refusal("is in use: stop its node first"));
         }

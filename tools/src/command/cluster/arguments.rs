@@ -44,8 +44,8 @@ Examples:
     },
     /// Say by the exit code whether a node can be stopped now
     #[command(after_help = "\
-Exit code 0 if the other nodes are sure to have a majority, room for new images, and a readable copy of every image. Otherwise it says \
-why not, and ends with 3, or with 4 if no majority answers. It changes and reserves nothing, so stop one node at a time.
+Exit code 0 if the other nodes are sure to have a majority, a readable copy of each of its images, and room for new ones if there is \
+any now. Otherwise it says why not, and ends with 3, or with 4 if no majority answers. It changes and reserves nothing, so stop one node at a time.
 
 Examples:
   helio cluster can-stop 3
@@ -123,6 +123,22 @@ Example:
         /// Do not ask. Required without a terminal.
         #[arg(long)]
         yes: bool,
+        #[command(flatten)]
+        nodes: Nodes,
+    },
+    /// Take back damaged and stranded images from a former data directory
+    #[cfg(feature = "engine")]
+    #[command(after_help = "\
+Use this when a volume turns up after its node has rejoined or was removed. The cluster takes the images that still wait or are retained \
+and whose bytes it misses, in their old places. Erased images stay erased. The directories are only read, and the command may be repeated. \
+It ends with code 16 if images are still missing.
+
+Example:
+  helio cluster take-back /mnt/old/heliograph")]
+    TakeBack {
+        /// Former data directories, drives, or folders before-rejoin-N.
+        #[arg(value_name = "DIR", required = true)]
+        directories: Vec<std::path::PathBuf>,
         #[command(flatten)]
         nodes: Nodes,
     },

@@ -69,7 +69,7 @@ fn need_other_answers(survey: &Survey) -> Result<(), Failure> {
 fn judge(survey: &Survey, node: NodeId) -> Result<(), Failure> {
     let obstacles = Obstacle::to_stopping(&survey.findings(), node);
     if obstacles.is_empty() {
-        say!("node {node} can be stopped: the others have a majority, room for new images, and a copy of every image");
+        say!("node {node} can be stopped: the others have a majority, and a copy of each of its images");
         return Ok(());
     }
     for trouble in survey.health().troubles {
@@ -124,7 +124,7 @@ pub(super) fn give_up(nodes: &Nodes, node: NodeId, is_confirmed: bool) -> Result
 }
 
 /// Fails as `helio status` does.
-fn survey(nodes: &Nodes) -> Result<Survey, Failure> {
+pub(super) fn survey(nodes: &Nodes) -> Result<Survey, Failure> {
     let survey = look_briefly(&connect::options(nodes)?);
     survey.verdict().map(|()| survey)
 }
