@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use client::{Client, Forward, Query};
+use client::{Client, Forward, Query, Reach};
 use cluster::{Problem, problem};
 use proto::ids::InboxSeq;
 
@@ -25,6 +25,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
     without_the_checks_of_the_commands(&ground)?;
     replaying(&ground)?;
     deleting(&ground)?;
+    interrupted_erasure(&ground)?;
     Ok("history is read, replayed and erased only with the right to its inbox".to_owned())
 }
 
@@ -94,4 +95,30 @@ fn deleting(ground: &Ground) -> Result<(), Problem> {
     }
     let said = says(ground, "review", "find --everywhere", "1 image")?;
     ensure(!said.contains("archive"), || said.clone())
+}
+
+/// Each step has a new plan, as after a kill. The search finds only the places in `team-detect`.
+fn interrupted_erasure(ground: &Ground) -> Result<(), Problem> {
+    ground.client("team", &["--receive", "team-*"])?;
+    ground.run("admin", "register team-detect team-crops --pool --retain-for 1d")?;
+    ground.run("admin", "register team-originals team-results others")?;
+    ground.run("admin", "send c --to team-results")?;
+    ground.run("admin", "send a b --to team-detect,team-originals --label customer=acme")?;
+    ground.run("admin", "work team-detect --result-to team-crops,team-results,others -- echo crop")?;
+    ground.run("admin", "work team-crops --result-to team-results -- echo size")?;
+    // Results wait behind `c`. As long as they stay, no repetition succeeds.
+    for _ in 0..2 {
+        ensure_refused(ground.run("team", "erase team-detect --label customer=acme --derived --yes"), "find it again")?;
+    }
+    ground.run("team", "drop team-results 1 --yes")?;
+    let mut client = Client::new(ground.options(&ground.file("team.pem"))).map_err(problem("client"))?;
+    let mut query = Query::of("team-detect");
+    query.details = query.details.with_label("customer", "acme").map_err(problem("label"))?;
+    for _ in 0..10 {
+        let mut erasure = client.plan_erasure(&query, Reach::Derived).map_err(problem("plan"))?;
+        client.continue_erasure(&mut erasure).map_err(problem("erase"))?;
+    }
+    let left = client.find_in_all(&Query::everywhere()).map_err(problem("find"))?.images;
+    ensure(left.is_empty(), || format!("the erasure has left {left:?}"))?;
+    says(ground, "admin", "find others --out others", "2 of 2").map(drop)
 }

@@ -19,6 +19,7 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::error::ClientError;
 use crate::shell::administration::client::AsyncClient;
+use crate::shell::administration::erasure_steps::{self, Places, Step, parents};
 use crate::shell::administration::family::{Members, check_count, gather, has_it, own_grant};
 
 /// What an erasure takes with the images that it is given.
@@ -40,8 +41,13 @@ pub struct Erasure {
     grant: Option<Grant>,
     named: BTreeSet<LogIndex>, // originals
     members: Members,
-    left: Vec<FoundImage>, // the last one goes next
+    matches: Places,
+    originals: Vec<Original>, // what an administrator has left to do; the last one goes next
+    steps: Vec<Step>,         // the same for any other key
     kept: BTreeMap<(InboxId, InboxSeq), Whereabouts>,
+    blocked_from: BTreeMap<InboxId, InboxSeq>, // the lowest place that an inbox has refused
+    held: BTreeSet<LogIndex>,                  // images through which a repetition finds a kept result
+    held_before: LogIndex, // all earlier matches count as held, since a kept result's input is unknown
 }
 
 impl Erasure {
@@ -79,14 +85,32 @@ impl Erasure {
     }
 
     /// The places in ordered inboxes that only an administrator can erase, since other images wait before them. They
-    /// show while it goes on.
+    /// show while it goes on. Those for which `is_held` is true are listed, too.
     pub fn kept(&self) -> impl ExactSizeIterator<Item = &Whereabouts> {
         self.kept.values()
     }
 
+    /// Whether a place of `kept` stays only because a result does. A repetition would not find that result without it.
+    pub fn is_held(&self, at: &Whereabouts) -> bool {
+        self.kept.contains_key(&(at.inbox, at.place)) && !self.is_blocked(at)
+    }
+
+    /// Refuses a plan with more `pictures` than the caller expects. Call it before the first step.
+    pub fn check_at_most(&self, expected: u64) -> Result<(), ClientError> {
+        let pictures = self.pictures();
+        if pictures <= expected {
+            return Ok(());
+        }
+        let text = format!(
+            "this would erase more images than the {expected} expected, namely {pictures}, so nothing was erased: \
+             check the filters, or raise the number"
+        );
+        Err(ClientError::Refused { refusal: Refusal::BadRequest, text })
+    }
+
     /// How much is still to do. It is finished at 0.
     pub fn left(&self) -> u64 {
-        self.left.len() as u64
+        (self.originals.len() + self.steps.len()) as u64
     }
 
     fn takes(&self, image: &FoundImage) -> bool {
@@ -97,6 +121,29 @@ impl Erasure {
 
     fn loses(&self, at: &Whereabouts) -> bool {
         has_it(at, self.grant.as_ref()) && !self.kept.contains_key(&(at.inbox, at.place))
+    }
+
+    fn is_blocked(&self, at: &Whereabouts) -> bool {
+        self.blocked_from.get(&at.inbox).is_some_and(|first| *first <= at.place)
+    }
+
+    fn keep(&mut self, step: &Step) {
+        self.kept.insert((step.at.inbox, step.at.place), step.at.clone());
+        let image = &self.members[&step.record];
+        if step.is_match || self.named.contains(&image.original_record) {
+            return;
+        }
+        let mut children = vec![image];
+        while let Some(child) = children.pop() {
+            for parent in parents(child) {
+                match self.members.get(&parent) {
+                    Some(image) if self.held.insert(parent) => children.push(image),
+                    Some(_) => {}
+                    None if self.named.contains(&child.original_record) => {}
+                    None => self.held_before = self.held_before.max(parent),
+                }
+            }
+        }
     }
 
     fn action(&self, originals: Vec<Original>) -> HistoryAction {
@@ -112,14 +159,16 @@ pub(super) async fn plan_erasure(
 ) -> Result<Erasure, ClientError> {
     let order = order_of(query)?;
     let mut named = BTreeSet::new();
+    let mut matches = Places::new();
     let mut rest = Some(query.clone());
     while let Some(query) = rest {
         let page = find_to_erase(client, &query).await?;
         rest = query.after(&page);
         named.extend(page.images.iter().map(|image| image.original_record));
+        matches.extend(places_of(&page.images));
         check_count(named.len())?;
     }
-    plan(client, named, &order, reach).await
+    plan(client, named, matches, &order, reach).await
 }
 
 /// See `AsyncClient::plan_erasure_of`.
@@ -129,7 +178,7 @@ pub(super) async fn plan_erasure_of(
     order: &str,
     reach: Reach,
 ) -> Result<Erasure, ClientError> {
-    plan(client, images.iter().map(|image| image.original_record).collect(), order, reach).await
+    plan(client, images.iter().map(|image| image.original_record).collect(), places_of(images), order, reach).await
 }
 
 /// See `AsyncClient::find_to_erase`.
@@ -142,43 +191,93 @@ pub(super) async fn find_to_erase(client: &mut AsyncClient, query: &Query) -> Re
 
 /// See `AsyncClient::continue_erasure`.
 pub(super) async fn continue_erasure(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<(), ClientError> {
-    let has_families = erasure.is_everywhere() && client.enabled >= Version::FAMILIES;
-    let from = erasure.left.len().saturating_sub(if has_families { ORIGINALS_MAX } else { 1 });
-    let Some(first) = erasure.left.get(from) else { return Ok(()) };
-    if has_families {
-        let original = |image: &FoundImage| Original { record: image.original_record, image: image.original };
-        let action = erasure.action(erasure.left[from..].iter().map(original).collect());
-        client.change_history(HistoryChange::of_cluster(action)).await?;
-    } else if erasure.is_everywhere() {
-        client.erase(first).await?;
-    } else {
-        for at in first.receivers.iter().filter(|at| has_it(at, erasure.grant.as_ref())) {
-            let (record, image) = (first.record, first.original);
-            let body = match client.enabled >= Version::FAMILIES {
-                true => erasure.action(vec![Original { record, image }]),
-                false => HistoryAction::Erase { record, original: image },
-            };
-            match client.change_history(HistoryChange { name: at.name.clone(), inbox: at.inbox, body }).await {
-                Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }) => {
-                    erasure.kept.insert((at.inbox, at.place), at.clone());
-                }
-                erased => _ = erased?,
-            }
-        }
-    }
+    if erasure.is_everywhere() { erase_originals(client, erasure).await } else { erase_place(client, erasure).await }
+}
+
+async fn erase_originals(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<(), ClientError> {
+    let has_families = client.enabled >= Version::FAMILIES;
+    let from = erasure.originals.len().saturating_sub(if has_families { ORIGINALS_MAX } else { 1 });
+    let Some(first) = erasure.originals.get(from) else { return Ok(()) };
+    let action = match has_families {
+        true => erasure.action(erasure.originals[from..].to_vec()),
+        false => HistoryAction::Erase { record: first.record, original: first.image },
+    };
+    client.change_history(HistoryChange::of_cluster(action)).await?;
     if from == 0 && has_families && erasure.reach == Reach::Copies {
         // Workers went on until now.
         let mut later = Members::new();
         gather(client, erasure.members.keys().copied().collect(), &mut later, forget_description).await?;
         later.into_iter().for_each(|(record, image)| _ = erasure.members.entry(record).or_insert(image));
     }
-    erasure.left.truncate(from);
+    erasure.originals.truncate(from);
     Ok(())
+}
+
+async fn erase_place(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<(), ClientError> {
+    let Some(step) = erasure.steps.last().cloned() else { return Ok(()) };
+    let Step { record, ref at, .. } = step;
+    let FoundImage { original, original_record, .. } = erasure.members[&record];
+    let is_held = erasure.held.contains(&original_record) || step.is_match && original_record < erasure.held_before;
+    if is_held || erasure.is_blocked(at) {
+        erasure.keep(&step);
+    } else {
+        let body = match client.enabled >= Version::FAMILIES {
+            true => erasure.action(vec![Original { record, image: original }]),
+            false => HistoryAction::Erase { record, original },
+        };
+        match client.change_history(HistoryChange { name: at.name.clone(), inbox: at.inbox, body }).await {
+            Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }) => {
+                erasure.blocked_from.insert(at.inbox, at.place);
+                erasure.keep(&step);
+            }
+            erased => _ = erased?,
+        }
+    }
+    if erasure.steps.len() > 1 {
+        erasure.steps.pop();
+        return Ok(());
+    }
+    // Workers went on until now.
+    let mut later = Members::new();
+    gather(client, erasure.members.keys().copied().collect(), &mut later, forget_description).await?;
+    later.retain(|record, _| !erasure.members.contains_key(record));
+    check_count(erasure.members.len() + later.len())?;
+    erasure.steps = steps_for(client, erasure, &later).await?;
+    erasure.members.append(&mut later);
+    Ok(())
+}
+
+/// For a key that is no administrator's.
+async fn steps_for(client: &mut AsyncClient, erasure: &Erasure, members: &Members) -> Result<Vec<Step>, ClientError> {
+    let mut steps = Vec::new();
+    let mut names = BTreeSet::new();
+    for image in members.values().filter(|image| erasure.takes(image)) {
+        for at in image.receivers.iter().filter(|at| erasure.loses(at)) {
+            let is_match = erasure.matches.contains(&(at.inbox, at.place));
+            steps.push(Step { record: image.record, at: at.clone(), is_match });
+            if at.fate == Fate::Waiting {
+                names.insert(at.name.clone());
+            }
+        }
+    }
+    let mut ordered = BTreeSet::new();
+    for name in names {
+        let inbox = client.inbox(&name).await?;
+        if inbox.pool.is_none() {
+            ordered.insert(inbox.inbox);
+        }
+    }
+    Ok(erasure_steps::sorted(steps, members, &ordered))
+}
+
+fn places_of(images: &[FoundImage]) -> Places {
+    images.iter().flat_map(|image| &image.receivers).map(|at| (at.inbox, at.place)).collect()
 }
 
 async fn plan(
     client: &mut AsyncClient,
     named: BTreeSet<LogIndex>,
+    matches: Places,
     order: &str,
     reach: Reach,
 ) -> Result<Erasure, ClientError> {
@@ -187,14 +286,26 @@ async fn plan(
     gather(client, named.clone(), &mut members, forget_description).await?;
     let mut order = if reach == Reach::Derived { format!("--derived {order}") } else { order.to_owned() };
     order.truncate(order.floor_char_boundary(DETAIL_BYTES_MAX));
-    let mut erasure = Erasure { order, reach, grant, named, members, left: Vec::new(), kept: BTreeMap::new() };
-    let mut left: Vec<FoundImage> = erasure.images().cloned().collect();
+    let mut erasure = Erasure {
+        order,
+        reach,
+        grant,
+        named,
+        members,
+        matches,
+        originals: Vec::new(),
+        steps: Vec::new(),
+        kept: BTreeMap::new(),
+        blocked_from: BTreeMap::new(),
+        held: BTreeSet::new(),
+        held_before: LogIndex(0),
+    };
     if erasure.is_everywhere() {
-        left.retain(|image| image.record == image.original_record);
+        let owners = erasure.images().filter(|image| image.record == image.original_record);
+        erasure.originals = owners.map(|image| Original { record: image.record, image: image.original }).collect();
     } else {
-        left.reverse(); // An ordered inbox gives up only its first image.
+        erasure.steps = steps_for(client, &erasure, &erasure.members).await?;
     }
-    erasure.left = left;
     Ok(erasure)
 }
 

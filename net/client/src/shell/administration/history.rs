@@ -10,7 +10,7 @@ use proto::audit::{AuditPage, EVENTS_PAGE};
 use proto::error::Refusal;
 use proto::finding::{Findings, FoundImage, Query};
 use proto::history::{Histories, HistoryAction, HistoryChange, Retention};
-use proto::ids::{InboxId, InboxSeq, LogIndex};
+use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDrop, InboxStatus, PlacedImage};
 use proto::timelines::{Past, Timelines, Witness};
 use proto::versions::Version;
@@ -176,6 +176,7 @@ impl AsyncClient {
     /// let mut query = client::Query::everywhere();
     /// query.details = query.details.with_label("customer", "acme")?;
     /// let mut erasure = client.plan_erasure(&query, client::Reach::Derived)?;
+    /// erasure.check_at_most(500)?;
     /// while erasure.left() > 0 {
     ///     client.continue_erasure(&mut erasure)?;
     /// }
@@ -303,6 +304,11 @@ impl AsyncClient {
         let Answer::Timelines(timelines) = self.ask("asking for the timelines", question).await? else { unmatched() };
         Ok(Some(timelines))
     }
+}
+
+/// The id of an inbox among all clusters, as `inbox=` has it in HTTP addresses. See `Client::restored`.
+pub fn inbox_address_id(cluster: ClusterId, restored: u64, inbox: InboxId) -> String {
+    if restored == 0 { format!("{cluster}-{}", inbox.0) } else { format!("{cluster}.{restored:016x}-{}", inbox.0) }
 }
 
 fn change_of(inbox: &InboxStatus, body: HistoryAction) -> HistoryChange {

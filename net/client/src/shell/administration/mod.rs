@@ -5,7 +5,7 @@
 //! | `client` | the type; registering, lists and status |
 //! | `pools`, `postponing` | an inbox's rules, single images of a pool, and limits that begin later |
 //! | `history`, `replay`, `reading` | finding, erasing and sending again; the audit trail; timelines; reading an image that stays |
-//! | `family`, `erasure` | all that was made of an image; erasing many images |
+//! | `family`, `erasure`, `erasure_steps` | all that was made of an image; erasing many images |
 //! | `keys`, `links`, `routes` | keys, other clusters, and routes |
 //! | `one_node`, `enabling` | questions to one certain node; the version that is enabled |
 //! | `taking_back` | gives one core the bytes of images that the cluster misses |
@@ -14,6 +14,7 @@
 pub mod client;
 pub(crate) mod enabling;
 pub(crate) mod erasure;
+mod erasure_steps;
 pub(crate) mod family;
 pub(crate) mod history;
 pub(crate) mod keys;
