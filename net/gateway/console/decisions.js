@@ -101,7 +101,7 @@ export async function retryAll(selection, places) {
 export async function discard(hold) {
   const { selection, image } = hold;
   if (!await agrees(`Delete ${titleOf(image)}?`, `It is removed from “${selection.name}” for good.`, "Delete")) return undefined;
-  await hold.decide(async (lease) => (await changePool(selection, `images/${image.place}`, { lease }, { method: "DELETE" })).images);
+  await hold.decide(async (lease) => (await changePool(selection, `images/${image.place}`, { lease, proof: image.proof }, { method: "DELETE" })).images);
   return `${titleOf(image)} is deleted.`;
 }
 

@@ -19,6 +19,7 @@ pub mod reader;
 pub mod relay;
 pub mod sizes;
 pub mod spool;
+pub mod unread;
 pub mod uploads;
 pub mod viewer;
 pub mod waiting;

@@ -334,7 +334,7 @@ fn unknown_query_parameters_are_reported() {
         ("GET /v1/inboxes/gallery?after=0&limit=1&key=x", "", "key"),
         ("GET /v1/inboxes?prefix=g&after=a&limit=1", "", "limit"),
         ("GET /v1/keys?to=gallery&from=a", "", "from"),
-        ("POST /v1/inboxes/gallery/ack?upto=1", r#"{"upto": 0}"#, "upto"),
+        ("POST /v1/inboxes/gallery/ack?_=1", r#"{"upto": 0}"#, "_"),
     ] {
         let notes = &gallery.ask(line, &[], body.as_bytes()).json()["notes"];
         assert_eq!(*notes, json!([format!("the query parameter \"{name}\" was ignored")]), "{line}");

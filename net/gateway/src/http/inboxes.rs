@@ -32,6 +32,7 @@ use crate::shared::door::{Door, Shared};
 use crate::shared::limits::{JSON_BYTES_MAX, LIST_MAX};
 use crate::shared::openapi::{Filter, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
+use crate::shared::unread::KnownQuery;
 use crate::shared::viewer::{Image, List, Meant, Viewer};
 use crate::shared::way::receivers_of;
 
@@ -351,6 +352,7 @@ async fn acknowledge(
     State(door): Shared,
     Path(name): Path<String>,
     (Query(meant), Query(seen)): (Query<Meant>, Query<Seen>),
+    _: KnownQuery,
     notes: Notes,
     headers: HeaderMap,
     body: Body,
@@ -373,6 +375,7 @@ async fn acknowledge(
         let text = format!("'{name}' is a pool: lease and finish its images under /v1/pools/{name}");
         return Err(Problem::new(StatusCode::CONFLICT, text));
     }
+    seen.check_covers(upto)?;
     let witness = seen.at(upto)?;
     if (witness.is_some() || meant.inbox.is_some()) && check_reached(&inbox, upto).is_err() {
         // A leader that was deposed may only lack the image.

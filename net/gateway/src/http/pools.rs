@@ -30,6 +30,7 @@ use crate::shared::limits::LEASE_WAIT_MS_MAX;
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::reader::small_images;
+use crate::shared::unread::NothingUnread;
 use crate::shared::viewer::{Image, Meant, Viewer};
 
 /// The routes of this file.
@@ -393,8 +394,9 @@ async fn done(
     (Query(known), Query(seen)): (Query<Known>, Query<Seen>),
     notes: Notes,
     headers: HeaderMap,
-    _: UnusedBody,
+    _: NothingUnread,
 ) -> Result<Json<Changed>, Problem> {
+    seen.check_covers(path.place)?;
     let action = InboxAction::Done { places: vec![InboxSeq(path.place)] };
     Pool::of((&door, &headers), path.name, known.inbox).await?.with_proof(&seen)?.count(action, &notes).await
 }
@@ -446,7 +448,7 @@ async fn done_several(
     (Query(known), Query(seen)): (Query<Known>, Query<Seen>),
     notes: Notes,
     headers: HeaderMap,
-    _: UnusedBody,
+    _: NothingUnread,
 ) -> Result<Json<Changed>, Problem> {
     let action = InboxAction::Done { places: places.parse()? };
     Pool::of((&door, &headers), name, known.inbox).await?.with_proof(&seen)?.count(action, &notes).await
@@ -514,8 +516,9 @@ async fn discard(
     Query(under): Query<Under>,
     notes: Notes,
     headers: HeaderMap,
-    _: UnusedBody,
+    _: NothingUnread,
 ) -> Result<Json<Changed>, Problem> {
+    seen.check_covers(path.place)?;
     let lease = under.lease.as_deref().map_or(Ok(0), number_of)?;
     let action = InboxAction::Discard { places: vec![InboxSeq(path.place)], is_received: false, lease };
     Pool::of((&door, &headers), path.name, known.inbox).await?.with_proof(&seen)?.count(action, &notes).await

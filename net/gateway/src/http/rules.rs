@@ -13,11 +13,11 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers;
 use crate::shared::door::{Door, Shared};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Notes, Path, Problem, Query};
+use crate::shared::unread::Unread;
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
@@ -52,6 +52,14 @@ struct Rules {
     /// How long one attempt may take: at least a second, by default an hour.
     #[param(nullable = false)]
     attempt_time_ms: Option<u64>,
+}
+
+impl Rules {
+    /// A limit can delete images, so nothing beside it may be ignored.
+    fn check(&self, unread: Unread) -> Result<(), Problem> {
+        let has_limit = self.max_images.max(self.max_bytes).max(self.keep_for_ms) > Some(0);
+        if has_limit || self.drops_oldest == Some(true) { unread.0 } else { Ok(()) }
+    }
 }
 
 /// The rules of an inbox, and what they and workers have done.
@@ -134,8 +142,9 @@ async fn register_pool(
     Query(rules): Query<Rules>,
     notes: Notes,
     headers: HeaderMap,
-    _: UnusedBody,
+    unread: Unread,
 ) -> Result<Json<Configured>, Problem> {
+    rules.check(unread)?;
     configure(door, (name, true, rules), &notes, &headers).await
 }
 
@@ -151,8 +160,9 @@ async fn change_rules(
     Query(rules): Query<Rules>,
     notes: Notes,
     headers: HeaderMap,
-    _: UnusedBody,
+    unread: Unread,
 ) -> Result<Json<Configured>, Problem> {
+    rules.check(unread)?;
     configure(door, (name, false, rules), &notes, &headers).await
 }
 

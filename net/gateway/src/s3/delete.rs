@@ -11,6 +11,7 @@ use proto::pools::{InboxAction, PLACES_MAX};
 use proto::slips::{WITHDRAWAL, replaced_under};
 use proto::versions::Version;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use tokio::task::JoinSet;
 
 use super::call::Call;
@@ -26,6 +27,8 @@ use super::xml::Xml;
 use crate::shared::viewer::Viewer;
 
 const KEYS_MAX: usize = 1000;
+/// Those of DeleteObject. DeleteObjects has them in its body.
+const CONDITIONS: [&str; 3] = ["if-match", "x-amz-if-match-size", "x-amz-if-match-last-modified-time"];
 /// Queries for slips that one request has under way. Each waits for a read barrier.
 const QUERIES_MAX: usize = 16;
 
@@ -37,6 +40,8 @@ enum Document {
         quiet: bool,
         #[serde(default)]
         object: Vec<Named>,
+        #[serde(default, rename = "$value")]
+        unknown: Vec<IgnoredAny>,
     },
 }
 
@@ -48,6 +53,9 @@ struct Named {
     size: Option<String>,
     last_modified_time: Option<String>,
     version_id: Option<String>,
+    /// Elements of any other name.
+    #[serde(default, rename = "$value")]
+    unknown: Vec<IgnoredAny>,
 }
 
 /// One request's work on one inbox.
@@ -68,6 +76,7 @@ struct Target<'a> {
 
 pub async fn one(call: Call) -> Result<Response, Fault> {
     call.takes_only(&[])?;
+    check_conditions(&call, &CONDITIONS)?;
     let call = Arc::new(call);
     let header = |name| call.header(name).map(|text| text.map(str::to_owned));
     let named = Named {
@@ -76,6 +85,7 @@ pub async fn one(call: Call) -> Result<Response, Fault> {
         size: header("x-amz-if-match-size")?,
         last_modified_time: header("x-amz-if-match-last-modified-time")?,
         version_id: None,
+        unknown: Vec::new(),
     };
     match Deletion::open(&call).await?.run(&[named]).await?.pop_first() {
         Some((_, fault)) => Err(fault),
@@ -85,9 +95,14 @@ pub async fn one(call: Call) -> Result<Response, Fault> {
 
 pub async fn many(call: Call, body: Body) -> Result<Response, Fault> {
     call.takes_only(&["delete"])?;
+    check_conditions(&call, &[])?;
     let call = Arc::new(call);
     let deletion = Deletion::open(&call).await?;
-    let Document::Delete { quiet, object } = payload::document(&call, body, Checksums::OfBody).await?;
+    let Document::Delete { quiet, object, unknown } = payload::document(&call, body, Checksums::OfBody).await?;
+    if !unknown.is_empty() || object.iter().any(|named| !named.unknown.is_empty()) {
+        let text = "an element is unknown, so nothing was deleted: use Quiet, and Object with Key, ETag and Size";
+        return Err(Fault::bad("MalformedXML", text));
+    }
     if object.len() > KEYS_MAX {
         return Err(Fault::bad("MalformedXML", format!("one request deletes at most {KEYS_MAX} keys")));
     }
@@ -103,6 +118,18 @@ pub async fn many(call: Call, body: Body) -> Result<Response, Fault> {
         }
     }
     Ok(xml.finish())
+}
+
+/// Refuses every condition but these headers, since it would be ignored.
+fn check_conditions(call: &Call, heeded: &[&str]) -> Result<(), Fault> {
+    for name in CONDITIONS.into_iter().chain(["if-none-match", "if-unmodified-since"]) {
+        let count = call.head.headers.get_all(name).iter().count();
+        let is_in_query = call.extensions().filter(|(given, _)| given == name).count() > count;
+        if is_in_query || count > usize::from(heeded.contains(&name)) {
+            return Err(Fault::not_offered(&format!("deleting with this use of {name}")));
+        }
+    }
+    Ok(())
 }
 
 impl<'a> Deletion<'a> {

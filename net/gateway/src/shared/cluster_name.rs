@@ -19,5 +19,5 @@ impl ClusterName {
 
 /// The id of an inbox among all clusters.
 pub fn inbox_id(ClusterName { id, restored }: ClusterName, inbox: InboxId) -> String {
-    if restored == 0 { format!("{id}-{}", inbox.0) } else { format!("{id}.{restored:016x}-{}", inbox.0) }
+    client::inbox_address_id(id, restored, inbox)
 }

@@ -141,6 +141,8 @@ pub const KEY_BYTES_MAX: usize = 255;
 pub const LEASE_WAIT_MS_MAX: u32 = 20_000;
 /// Questions to a node for one search. The next request continues.
 pub const SEARCH_STEPS_MAX: usize = 16;
+/// Matches that one request plans to erase, if it must know all of them.
+pub const ERASURE_MATCHES_MAX: usize = 100_000;
 /// A request of a replay begins no further work after this long.
 pub const REPLAY_STEP: Duration = Duration::from_secs(1);
 /// Bytes of its body. By default, nginx passes as many.

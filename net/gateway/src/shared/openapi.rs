@@ -19,6 +19,7 @@ use utoipa_axum::routes;
 
 use crate::shared::door::Door;
 use crate::shared::problem::{Notes, quoted};
+use crate::shared::unread::UnknownParameters;
 
 /// Declares types that stand for a shared schema in annotations.
 macro_rules! schemas {
@@ -189,17 +190,20 @@ fn members(object: &mut Value) -> impl Iterator<Item = &mut Value> {
 }
 
 /// Notes the query parameters that the route does not have, and writes all notes into the answer.
-async fn report(State(document): State<Arc<Value>>, notes: Notes, request: Request, next: Next) -> Response {
+async fn report(State(document): State<Arc<Value>>, notes: Notes, mut request: Request, next: Next) -> Response {
     let operations = operations_of(&document, request.uri().path());
     let method = request.method().as_str().to_lowercase();
     let method = if request.method() == Method::HEAD && operations["head"].is_null() { "get" } else { &method };
     let known = operations[method]["parameters"].as_array().map_or(&[][..], Vec::as_slice);
     let Query(given) = Query::<Vec<(String, String)>>::try_from_uri(request.uri()).unwrap_or_default();
+    let mut unknown = Vec::new();
     for (name, _) in given {
         if !known.iter().any(|known| known["in"] == "query" && known["name"] == name) {
             notes.add(format!("the query parameter {} was ignored", quoted(&name)));
+            unknown.push(name);
         }
     }
+    request.extensions_mut().insert(UnknownParameters(unknown));
     let mut response = next.run(request).await;
     notes.write(response.headers_mut());
     response

@@ -43,6 +43,16 @@ impl Seen {
         Ok(self.witnesses()?.into_iter().find(|witness| witness.place.0 == place))
     }
 
+    /// For a request that deletes at this place, or up to it: proofs of other places alone would go unchecked.
+    pub fn check_covers(&self, place: u64) -> Result<(), Problem> {
+        if self.proof.is_some() && self.at(place)?.is_none() {
+            return Err(Problem::bad(format!(
+                "the proof is not for place {place}, so nothing was done: give that image's proof"
+            )));
+        }
+        Ok(())
+    }
+
     /// Whether the client saw another image at the place of this one.
     pub fn contradicts(&self, image: &WaitingImage) -> Result<bool, Problem> {
         Ok(self.at(image.seq.0)?.is_some_and(|witness| witness != Witness::of(image)))

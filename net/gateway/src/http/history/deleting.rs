@@ -14,11 +14,11 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers;
 use crate::shared::door::{Door, Shared};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Notes, Path, Problem, Query, Strict};
+use crate::shared::unread::NothingUnread;
 use crate::shared::viewer::{Meant, Viewer};
 
 /// The routes of this file.
@@ -84,10 +84,11 @@ async fn delete_waiting(
     (Query(known), Query(end)): (Query<Known>, Query<End>),
     Query(seen): Query<Seen>,
     headers: HeaderMap,
-    _: UnusedBody,
+    _: NothingUnread,
 ) -> Result<Json<Deleted>, Problem> {
     let mut viewer = Viewer::of(&door, &headers, name, known.into())?;
     let inbox = viewer.status().await?;
+    seen.check_covers(end.upto)?;
     viewer.check_seen(&inbox, end.upto, &seen).await?;
     if inbox.pool.is_some() {
         let text = format!("'{0}' is a pool: delete each image with DELETE /v1/pools/{0}/images/PLACE", inbox.name);
@@ -111,10 +112,11 @@ async fn delete_retained(
     (Query(known), Query(end)): (Query<Known>, Query<End>),
     Query(seen): Query<Seen>,
     headers: HeaderMap,
-    _: UnusedBody,
+    _: NothingUnread,
 ) -> Result<Json<Deleted>, Problem> {
     let mut viewer = Viewer::of(&door, &headers, name, known.into())?;
     let inbox = viewer.status().await?;
+    seen.check_covers(end.upto)?;
     viewer.check_seen(&inbox, end.upto, &seen).await?;
     let images =
         viewer.caller.client()?.delete_retained(&inbox, InboxSeq(end.upto)).await.map_err(Problem::of_history)?;
@@ -140,10 +142,11 @@ async fn erase_in_inbox(
     Query(known): Query<Known>,
     Query(seen): Query<Seen>,
     headers: HeaderMap,
-    _: UnusedBody,
+    _: NothingUnread,
 ) -> Result<Json<Deleted>, Problem> {
     let mut viewer = Viewer::of(&door, &headers, name, known.into())?;
     let inbox = viewer.status().await?;
+    seen.check_covers(place)?;
     viewer.check_seen(&inbox, place, &seen).await?;
     let was_there = match viewer.query_at(place, LogIndex(0)).await?.images.first() {
         Some(image) => viewer.caller.client()?.erase_in(&inbox, image).await?,
@@ -167,7 +170,7 @@ async fn erase(
     Path(id): Path<String>,
     Query(Proof { record, checksum }): Query<Proof>,
     headers: HeaderMap,
-    _: UnusedBody,
+    _: NothingUnread,
 ) -> Result<Json<Erased>, Problem> {
     let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
     let id: ImageId = id.parse().map_err(Problem::bad)?;

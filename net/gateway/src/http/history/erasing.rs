@@ -7,8 +7,10 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::{HeaderMap, Uri};
-use client::{Erasure, Reach};
+use axum::http::{HeaderMap, StatusCode, Uri};
+use client::{AsyncClient, Erasure, Reach};
+use proto::description::Description;
+use proto::finding::Findings;
 use proto::ids::LogIndex;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -16,12 +18,12 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::selection::Selection;
-use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers;
 use crate::shared::door::{Door, Shared};
-use crate::shared::limits::SEARCH_STEPS_MAX;
+use crate::shared::limits::{ERASURE_MATCHES_MAX, SEARCH_STEPS_MAX};
 use crate::shared::openapi::{Filter, Name};
 use crate::shared::problem::{Problem, Query, Strict, quoted};
+use crate::shared::unread::NothingUnread;
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
@@ -40,6 +42,10 @@ struct Extent {
     /// Only say what would go.
     #[serde(default)]
     dry_run: bool,
+    /// Erase nothing, and answer 409, if this step and all later ones would erase more images. The first
+    /// request is enough.
+    #[param(nullable = false)]
+    at_most: Option<u64>,
     /// The `next_past` of the last answer.
     #[serde(default)]
     past: u64,
@@ -56,7 +62,8 @@ struct ErasureStep {
     images: BTreeSet<String>,
     /// The ids of their results and outputs that stay, unless a later step takes them.
     remaining: BTreeSet<String>,
-    /// The places that only an administrator can erase, since other images wait before them. A dry run has none.
+    /// The places that only an administrator can erase, since other images wait before them, and those of the
+    /// images that they were made of. A dry run has none.
     kept: Vec<KeptPlace>,
     /// The receivers in other clusters to which some were sent. What has crossed stays there.
     linked: Vec<String>,
@@ -88,7 +95,7 @@ async fn erase_all(
     (Query(selection), Query(extent)): (Query<Selection>, Query<Extent>),
     uri: Uri,
     headers: HeaderMap,
-    _: UnusedBody,
+    _: NothingUnread,
 ) -> Result<Json<ErasureStep>, Problem> {
     let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
     if let Some(name) = extent.name.as_deref().filter(|name| proto::name::check_name(name).is_err()) {
@@ -100,22 +107,70 @@ async fn erase_all(
     let sealed = if is_blind { client.sealed_inboxes(&query.name).await? } else { Vec::new() };
     query.first = extent.past.saturating_add(1);
     query.before = extent.before.map(LogIndex);
+    let reach = if extent.derived { Reach::Derived } else { Reach::Copies };
+    let mut page = first_matches(&mut client, query.clone()).await?;
+    let before = query.before.get_or_insert(LogIndex(page.applied.0 + 1)).0;
+    if let Some(expected) = extent.at_most {
+        let all = all_matches(&mut client, &query, page.clone()).await?;
+        if all.next.is_some() {
+            let text = format!(
+                "at_most counts up to {ERASURE_MATCHES_MAX} matches, so nothing was erased: narrow the filters"
+            );
+            return Err(Problem::new(StatusCode::CONFLICT, text));
+        }
+        let plan = client.plan_erasure_of(&all.images, &order, reach).await?;
+        plan.check_at_most(expected).map_err(|error| Problem::new(StatusCode::CONFLICT, error))?;
+        if query.fates != 0 {
+            page = all; // By a later step, other images may have these states.
+        }
+    }
+    let plan = client.plan_erasure_of(&page.images, &order, reach).await?;
+    let mut step = if extent.dry_run { ErasureStep::of(&plan) } else { carry_out(&mut client, plan).await? };
+    if extent.derived && !step.kept.is_empty() && page.next.is_some() {
+        // What waits before the kept results may belong to later matches.
+        page = all_matches(&mut client, &query, page).await?;
+        let plan = client.plan_erasure_of(&page.images, &order, reach).await?;
+        let mut whole = carry_out(&mut client, plan).await?;
+        whole.images.append(&mut step.images);
+        whole.linked.append(&mut step.linked);
+        whole.linked.sort();
+        whole.linked.dedup();
+        step = whole;
+    }
+    Ok(Json(ErasureStep { sealed, next_past: page.next.map(|next| next - 1), before, ..step }))
+}
+
+/// The first answer of the search that has images, unless that takes long.
+async fn first_matches(client: &mut AsyncClient, mut query: client::Query) -> Result<Findings, Problem> {
     let mut steps = 0;
-    let page = loop {
+    loop {
         let page = client.find_to_erase(&query).await.map_err(Problem::of_history)?;
         steps += 1;
-        match query.after(&page).filter(|_| page.images.is_empty() && steps < SEARCH_STEPS_MAX) {
-            Some(rest) => query = rest,
-            None => break page,
+        match query.after(&page) {
+            Some(rest) if page.images.is_empty() && steps < SEARCH_STEPS_MAX => query = rest,
+            _ => return Ok(page),
         }
-    };
-    let reach = if extent.derived { Reach::Derived } else { Reach::Copies };
-    let mut erasure = client.plan_erasure_of(&page.images, &order, reach).await?;
-    while !extent.dry_run && erasure.left() > 0 {
+    }
+}
+
+/// Adds the further answers, without their descriptions, until there are more than `ERASURE_MATCHES_MAX` images.
+async fn all_matches(client: &mut AsyncClient, query: &client::Query, mut all: Findings) -> Result<Findings, Problem> {
+    while all.images.len() <= ERASURE_MATCHES_MAX
+        && let Some(rest) = query.after(&all)
+    {
+        let mut page = client.find_to_erase(&rest).await.map_err(Problem::of_history)?;
+        page.images.iter_mut().for_each(|image| image.description = Description::default());
+        all.images.append(&mut page.images);
+        all.next = page.next;
+    }
+    Ok(all)
+}
+
+async fn carry_out(client: &mut AsyncClient, mut erasure: Erasure) -> Result<ErasureStep, Problem> {
+    while erasure.left() > 0 {
         client.continue_erasure(&mut erasure).await?;
     }
-    let before = query.before.map_or(page.applied.0 + 1, |before| before.0);
-    Ok(Json(ErasureStep { sealed, next_past: page.next.map(|next| next - 1), before, ..ErasureStep::of(&erasure) }))
+    Ok(ErasureStep::of(&erasure))
 }
 
 impl ErasureStep {

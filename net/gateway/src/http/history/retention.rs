@@ -15,11 +15,11 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::shared::body::unused::UnusedBody;
 use crate::shared::callers;
 use crate::shared::door::{Door, Shared};
 use crate::shared::openapi::Name;
 use crate::shared::problem::{Notes, Path, Problem, Query, Strict};
+use crate::shared::unread::NothingUnread;
 use crate::shared::viewer::{Meant, Viewer};
 
 /// The routes of this file.
@@ -131,7 +131,7 @@ async fn retain_by_default(
     Strict(notes): Strict,
     Query(DefaultTime { for_ms }): Query<DefaultTime>,
     headers: HeaderMap,
-    _: UnusedBody,
+    _: NothingUnread,
 ) -> Result<Json<ClusterRetention>, Problem> {
     let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
     client.retain_by_default(Duration::from_millis(for_ms)).await.map_err(Problem::of_history)?;
@@ -171,7 +171,7 @@ async fn retain(
     Query(Retention { for_ms, bytes }): Query<Retention>,
     Query(meant): Query<Meant>,
     headers: HeaderMap,
-    _: UnusedBody,
+    _: NothingUnread,
 ) -> Result<Json<InboxRetention>, Problem> {
     if for_ms.is_none() && bytes.is_none() {
         return Err(Problem::bad("give for_ms, bytes or both in the query; DELETE returns to the cluster's default"));
@@ -191,7 +191,7 @@ async fn reset_retention(
     Path(name): Path<String>,
     Query(meant): Query<Meant>,
     headers: HeaderMap,
-    _: UnusedBody,
+    _: NothingUnread,
 ) -> Result<Json<InboxRetention>, Problem> {
     change(Viewer::of(&door, &headers, name, meant)?, None, &notes).await
 }

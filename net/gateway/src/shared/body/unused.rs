@@ -1,8 +1,7 @@
 //! Bodies of requests that need none. Success would tell `curl -T cat.jpg && rm cat.jpg` that the picture is safe.
 
-use axum::body::to_bytes;
+use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequest, FromRequestParts, Request};
-use axum::response::{IntoResponse, Response};
 
 use crate::shared::limits::JSON_BYTES_MAX;
 use crate::shared::problem::{Notes, Problem};
@@ -13,21 +12,24 @@ const REMEDY: &str = "send images with POST /v1/images, results with POST .../re
 pub struct UnusedBody;
 
 impl<S: Send + Sync> FromRequest<S> for UnusedBody {
-    type Rejection = Response;
+    type Rejection = Problem;
 
-    async fn from_request(request: Request, state: &S) -> Result<UnusedBody, Response> {
+    async fn from_request(request: Request, state: &S) -> Result<UnusedBody, Problem> {
         let (mut parts, body) = request.into_parts();
-        let notes = Notes::from_request_parts(&mut parts, state).await.map_err(IntoResponse::into_response)?;
-        match to_bytes(body, JSON_BYTES_MAX).await {
-            Ok(bytes) if bytes.is_empty() => {}
-            Ok(bytes) if is_text(&bytes) => notes.add(format!("the body was ignored: {REMEDY}")),
-            _ => {
-                return Err(
-                    Problem::bad(format!("this request stores no body, so nothing was done: {REMEDY}")).into_response()
-                );
-            }
+        let Ok(notes) = Notes::from_request_parts(&mut parts, state).await;
+        text_of(body, &notes).await.map(|_| UnusedBody)
+    }
+}
+
+/// Judges a body as `UnusedBody` does, and returns it.
+pub async fn text_of(body: Body, notes: &Notes) -> Result<String, Problem> {
+    match to_bytes(body, JSON_BYTES_MAX).await {
+        Ok(bytes) if bytes.is_empty() => Ok(String::new()),
+        Ok(bytes) if is_text(&bytes) => {
+            notes.add(format!("the body was ignored: {REMEDY}"));
+            Ok(String::from_utf8_lossy(&bytes).into_owned())
         }
-        Ok(UnusedBody)
+        _ => Err(Problem::bad(format!("this request stores no body, so nothing was done: {REMEDY}"))),
     }
 }
 

@@ -1,0 +1,82 @@
+//! Input that a route does not read. A route that deletes refuses it: it may have been meant to delete less.
+
+use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::http::header;
+use axum::http::request::Parts;
+
+use crate::shared::body::unused;
+use crate::shared::problem::{Notes, Problem, quoted};
+
+/// Clients add these to all of their requests: against caches, and to say who works. They select no images.
+const NEUTRAL_PARAMETERS: [&str; 3] = ["_", "worker", "lease"];
+/// What clients write for no body.
+const EMPTY_BODIES: [&str; 5] = ["", "{}", "[]", "null", "\"\""];
+
+/// The names in a request's query that its route does not have.
+#[derive(Clone)]
+pub struct UnknownParameters(pub Vec<String>);
+
+/// Refuses unknown parameters, for a route that reads its body and its preconditions itself.
+pub struct KnownQuery;
+
+/// Refuses unknown parameters, a body that says anything, and preconditions.
+pub struct NothingUnread;
+
+/// The same refusal, for a route that deletes only with some of its parameters.
+pub struct Unread(pub Result<(), Problem>);
+
+impl<S: Sync> FromRequestParts<S> for KnownQuery {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<KnownQuery, Problem> {
+        check_query(parts).map(|()| KnownQuery)
+    }
+}
+
+impl<S: Send + Sync> FromRequest<S> for NothingUnread {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &S) -> Result<NothingUnread, Problem> {
+        Unread::from_request(request, state).await?.0.map(|()| NothingUnread)
+    }
+}
+
+impl<S: Send + Sync> FromRequest<S> for Unread {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &S) -> Result<Unread, Problem> {
+        let (mut parts, body) = request.into_parts();
+        let Ok(notes) = Notes::from_request_parts(&mut parts, state).await;
+        let text = unused::text_of(body, &notes).await?;
+        Ok(Unread(check_query(&parts).and(check_body(&text)).and(check_preconditions(&parts))))
+    }
+}
+
+fn check_query(parts: &Parts) -> Result<(), Problem> {
+    let mut names = parts.extensions.get::<UnknownParameters>().into_iter().flat_map(|unknown| &unknown.0);
+    match names.find(|name| !NEUTRAL_PARAMETERS.contains(&name.as_str())) {
+        Some(name) => Err(refusal(&format!("parameter {}", quoted(name)), "/openapi.json lists its parameters")),
+        None => Ok(()),
+    }
+}
+
+fn check_body(text: &str) -> Result<(), Problem> {
+    if EMPTY_BODIES.contains(&String::from_iter(text.split_whitespace()).as_str()) {
+        return Ok(());
+    }
+    Err(refusal("body", "put its options into the query, as curl does with -G"))
+}
+
+fn check_preconditions(parts: &Parts) -> Result<(), Problem> {
+    for name in [header::IF_MATCH, header::IF_NONE_MATCH, header::IF_UNMODIFIED_SINCE] {
+        // Whatever gets deleted exists.
+        if parts.headers.get_all(&name).iter().any(|value| name != header::IF_MATCH || value != "*") {
+            return Err(refusal(&format!("header {name}"), "/openapi.json lists the conditions that its query takes"));
+        }
+    }
+    Ok(())
+}
+
+fn refusal(what: &str, remedy: &str) -> Problem {
+    Problem::bad(format!("this request can delete images and takes no {what}, so nothing was done: {remedy}"))
+}
