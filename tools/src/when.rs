@@ -57,6 +57,22 @@ pub fn parse(text: &str, now: &ZonedDateTime) -> Result<i64, String> {
     Ok(moment.as_millisecond())
 }
 
+/// Why `parse` may read it as a much later time than was meant.
+pub fn doubt_about(text: &str) -> Option<&'static str> {
+    if units_of(text).any(|unit| unit == "M") && !units_of(text).any(|unit| unit.eq_ignore_ascii_case("h")) {
+        return Some("M could mean minutes or months: write 30min, 180d or a date");
+    }
+    let text = text.trim();
+    let is_number = text.len() == 10 && text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_date = is_number && text.starts_with("20") && Date::strptime("%Y%m%d", &text[..8]).is_ok();
+    is_date.then_some("this could be a date with an hour, or seconds since 1970: write it as '2026-12-26 08:00'")
+}
+
+/// The units of a relative time, as they were typed.
+pub fn units_of(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|letter: char| !letter.is_alphabetic()).filter(|word| !word.is_empty() && *word != "ago")
+}
+
 /// Whether its meaning depends on the present.
 pub fn is_relative(text: &str) -> bool {
     let [then, now] =

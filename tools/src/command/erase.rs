@@ -41,7 +41,8 @@ Examples:
   helio erase s109.1
   helio erase gallery 17 --derived --yes
   helio erase DCIM/100/cat.png --all --yes
-  helio erase --everywhere --label customer=acme --derived --dry-run"
+  helio erase --everywhere --label customer=acme --derived --dry-run
+  helio erase --everywhere --label customer=acme --derived --at-most 500 --yes"
 )]
 pub struct EraseArguments {
     #[command(flatten)]
@@ -55,6 +56,9 @@ pub struct EraseArguments {
     /// If several images have that path, erase them all. Results have the path of their input.
     #[arg(long)]
     pub all: bool,
+    /// Erase nothing if more images than this would go. With --derived, results count too.
+    #[arg(long, value_name = "COUNT")]
+    pub at_most: Option<u64>,
     /// Only say what would go, and what would remain.
     #[arg(long)]
     pub dry_run: bool,
@@ -77,6 +81,7 @@ impl EraseArguments {
 
     /// `None` if they name an image.
     fn query(&self) -> Result<Option<Query>, Failure> {
+        self.filters.check_ends()?;
         let usage = |text| Err(Failure::new(Cause::Usage, text));
         match (self.filters.is_empty(), self.image.word()) {
             (true, _) if self.everywhere => usage("--everywhere needs a filter, such as --label customer=acme"),
@@ -90,7 +95,12 @@ impl EraseArguments {
         }
     }
 
+    fn check_count(&self, erasure: &Erasure) -> Result<(), Failure> {
+        Ok(self.at_most.map_or(Ok(()), |expected| erasure.check_at_most(expected))?)
+    }
+
     fn need_consent(&self, erasure: &Erasure) -> Result<(), Failure> {
+        self.check_count(erasure)?;
         let question = format!("Erase {} for good?", counted(erasure.pictures(), "image"));
         need_consent(self.yes || self.dry_run || erasure.left() == 0, &question, "nothing was erased")
     }
@@ -134,13 +144,18 @@ fn plan_search(
 
 fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Erasure, Failure> {
     let reference = arguments.image.read();
-    let named = reference.look_up(client, IMAGES_MAX + 1)?;
+    let mut named = reference.look_up(client, IMAGES_MAX + 1)?;
     if named.is_empty() {
         return Err(reference.unknown());
     }
     if named.len() > IMAGES_MAX {
         let text = format!("more than {IMAGES_MAX} images have this path: name its folders, too");
         return Err(Failure::new(Cause::Refused, text));
+    }
+    if let Reference::Place(name, _) = reference {
+        // A repetition finds the image only there, so that place must go last.
+        named[0].receivers.retain(|at| at.name == name);
+        arguments.image.check_address(client, name)?;
     }
     // The trail keeps the order, so that has no path.
     let order = Vec::from_iter(named.iter().take(3).map(|image| image.image.to_string())).join(" ");
@@ -165,7 +180,9 @@ fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Erasure
     }
     arguments.need_consent(&erasure)?;
     // Workers and replays went on while the user was thinking.
-    Ok(client.plan_erasure_of(&named, &order, arguments.reach())?)
+    let erasure = client.plan_erasure_of(&named, &order, arguments.reach())?;
+    arguments.check_count(&erasure)?;
+    Ok(erasure)
 }
 
 fn carry_out(client: &mut Client, watch: &Watch, erasure: &mut Erasure) -> Result<(), Failure> {

@@ -72,6 +72,20 @@ impl Filters {
             .find(|text| when::is_relative(text))
     }
 
+    /// For erasing: refuses an end that may have been meant as a much earlier time.
+    pub fn check_ends(&self) -> Result<(), Failure> {
+        for (flag, text) in [("--until", &self.until), ("--modified-until", &self.modified_until)] {
+            let Some(text) = text else { continue };
+            if let Some(doubt) = when::doubt_about(text) {
+                return Err(Failure::new(Cause::Usage, format!("{flag} '{text}': {doubt}")));
+            }
+            if when::units_of(text).eq(["m"]) {
+                note!("{flag} '{text}': m means minutes. For months, write days, as in 180d.");
+            }
+        }
+        Ok(())
+    }
+
     /// Whether none is given.
     pub fn is_empty(&self) -> bool {
         let Filters {

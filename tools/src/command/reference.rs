@@ -39,6 +39,21 @@ impl ReferenceArguments {
             && matches!(self.read(), Reference::Id(_) | Reference::Record(_))
     }
 
+    /// The place in an address counts only in the inbox that its query names.
+    pub fn check_address(&self, client: &mut Client, name: &str) -> Result<(), Failure> {
+        let Some((_, query)) = self.word().and_then(|address| address.split_once('?')) else { return Ok(()) };
+        let inbox = client.inbox(name)?.inbox;
+        let present = client::inbox_address_id(client.cluster(), client.restored(), inbox);
+        if query.split('&').filter_map(|pair| pair.strip_prefix("inbox=")).all(|meant| meant == present) {
+            return Ok(());
+        }
+        let text = format!(
+            "this address is of another inbox: '{name}' was registered anew, or this is another cluster, or a \
+             restored one. Look for the image with `helio find {name}`"
+        );
+        Err(Failure::new(Cause::Refused, text))
+    }
+
     pub fn read(&self) -> Reference<'_> {
         let text = self.image.as_deref().unwrap_or_default();
         let of_address = || {

@@ -20,12 +20,12 @@ impl Report<'_> {
         let erasure = self.erasure;
         let erased: Vec<&Whereabouts> = erasure.places().map(|(_, at)| at).collect();
         for at in erasure.kept() {
-            note!(
-                "{}, place {}: not erased: it waits behind other images in an ordered inbox: receive or drop those first, \
-                 or ask an administrator",
-                at.name,
-                at.place
-            );
+            let reason = if erasure.is_held(at) {
+                "a result could not be erased, and the same command needs this image to find it again"
+            } else {
+                "it waits behind other images in an ordered inbox: receive or drop those first, or ask an administrator"
+            };
+            note!("{}, place {}: not erased: {reason}", at.name, at.place);
         }
         if is_json {
             let line = json!({
