@@ -352,6 +352,7 @@ class Heliograph:
         receiver: str | None = None,
         derived: bool = False,
         dry_run: bool = False,
+        at_most: int | None = None,
         on_progress: Callable[[Erasure], object] | None = None,
         **wanted: Unpack[Filter],
     ) -> Erasure:
@@ -359,8 +360,9 @@ class Heliograph:
 
         `receiver` limits the search to one inbox; what it finds still leaves all. `derived` also erases results and outputs, through
         any number of pools. `dry_run` only counts. A key that is no administrator's erases only in its own inboxes.
+        If more images than `at_most` would go, none does. Give it in programs: a filter that is `None` does not apply.
         """
-        eraser = Eraser(self._door, receiver, derived, dry_run, wanted)
+        eraser = Eraser(self._door, receiver, derived, dry_run, at_most, wanted)
         while progress := run(eraser.step()):
             if on_progress:
                 on_progress(progress)

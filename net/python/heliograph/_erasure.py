@@ -4,16 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from numbers import Integral
 from typing import Any
 from urllib.parse import urlencode
 
 from ._door import Door
 from ._history import Filter, ask, filter_pairs
 
+#: In 1973. A smaller number is more likely a year, a date without dashes, or an age.
+_SECONDS_MIN = 100_000_000
+
 
 @dataclass(frozen=True)
 class KeptPlace:
-    """A place in an ordered inbox that only an administrator can erase, since other images wait before it."""
+    """A place in an ordered inbox that only an administrator can erase, since other images wait before it.
+
+    With `derived`, also a place of the image that it was made of: a repetition needs that to find it.
+    """
 
     name: str
     place: int
@@ -41,7 +48,11 @@ class Erasure:
 class Eraser:
     """One call of `erase_matching`."""
 
-    def __init__(self, door: Door, receiver: str | None, derived: bool, dry_run: bool, wanted: Filter) -> None:
+    def __init__(
+        self, door: Door, receiver: str | None, derived: bool, dry_run: bool, at_most: int | None, wanted: Filter
+    ) -> None:
+        _check_options(derived, dry_run, at_most)
+        _check_filter(wanted)
         pairs = filter_pairs(wanted)
         if not pairs:
             raise TypeError("erasing needs a filter, such as `labels` or `until`")
@@ -50,7 +61,8 @@ class Eraser:
         pairs += [("derived", "true" if derived else "false"), ("dry_run", "true" if dry_run else "false")]
         self._door = door
         self._path = f"/v1/erase?{urlencode(pairs)}"
-        self._position = ""
+        self._position = "" if at_most is None else f"&at_most={at_most}"  # The first request counts for all.
+        self._what = "erase by a filter" if at_most is None else "erase with `at_most`"
         self._erased: set[str] = set()
         self._remaining: dict[str, None] = {}  # in order, and none of `_erased`
         self.progress = Erasure()
@@ -59,7 +71,7 @@ class Eraser:
         """The progress after one more request; none after the last."""
         if self.progress.is_done:
             return None
-        answer = await ask(self._door, "POST", self._path + self._position, "remaining", what="erase by a filter")
+        answer = await ask(self._door, "POST", self._path + self._position, "remaining", what=self._what)
         self._position = f"&past={answer['next_past']}&before={answer['before']}"
         self._add(answer)
         return self.progress
@@ -80,3 +92,22 @@ class Eraser:
             is_everywhere=answer["everywhere"],
             is_done=answer["next_past"] is None,
         )
+
+
+def _check_options(derived: object, dry_run: object, at_most: object) -> None:
+    for name, value in ("derived", derived), ("dry_run", dry_run):
+        if value not in (True, False, None):
+            raise TypeError(f"`{name}` is True or False, not {value!r}")
+    if at_most is not None and (isinstance(at_most, bool) or not isinstance(at_most, Integral) or at_most < 0):
+        raise TypeError(f"`at_most` is a whole number of images, not {at_most!r}")
+
+
+def _check_filter(wanted: Mapping[str, object]) -> None:
+    """Refuses what a search would take for no filter, or for a time around 1970."""
+    for name, value in wanted.items():
+        if isinstance(value, bool):
+            raise TypeError(f"the filter `{name}` cannot be {value}: give a value, or None for no filter")
+        if name == "labels" and value is not None and not isinstance(value, Mapping):
+            raise TypeError(f"`labels` is a mapping, not {type(value).__name__}")
+        if name.endswith("since") and isinstance(value, (int, float)) and value != 0 and value < _SECONDS_MIN:
+            raise ValueError(f"`{name}` {value} looks like a year or an age, not seconds since 1970: give a datetime")

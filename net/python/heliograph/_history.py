@@ -19,6 +19,8 @@ from ._runtime import Body
 
 #: How a gateway without these routes refuses them. It takes a word after an inbox's name for a place.
 _NO_ROUTE = ("there is nothing here", "this resource does not know", "Invalid URL: Cannot parse")
+#: How one refuses `at_most` if it does not know it.
+_NO_LIMIT = 'the query parameter "at_most"'
 
 
 class Filter(TypedDict, total=False):
@@ -239,7 +241,7 @@ async def ask(
         try:
             return await door.with_retries(_UnlessOutdated).json(method, path, expects=expects, headers=headers, body=body)
         except HeliographError as failure:
-            if str(failure).startswith(_NO_ROUTE):
+            if str(failure).startswith((*_NO_ROUTE, _NO_LIMIT)):
                 return None
             raise
 

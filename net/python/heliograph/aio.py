@@ -335,11 +335,12 @@ class AsyncHeliograph:
         receiver: str | None = None,
         derived: bool = False,
         dry_run: bool = False,
+        at_most: int | None = None,
         on_progress: Callable[[Erasure], object] | None = None,
         **wanted: Unpack[Filter],
     ) -> Erasure:
         """As `Heliograph.erase_matching`. `on_progress` may be a coroutine function."""
-        eraser = Eraser(self._door, receiver, derived, dry_run, wanted)
+        eraser = Eraser(self._door, receiver, derived, dry_run, at_most, wanted)
         while progress := await eraser.step():
             if on_progress and inspect.isawaitable(reporting := on_progress(progress)):
                 await reporting

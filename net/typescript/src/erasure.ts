@@ -2,6 +2,10 @@
 
 import type { Door } from "./door.js";
 import { type Filter, ask, filterQuery, query } from "./history.js";
+import { isPlain, labelQuery } from "./labels.js";
+
+/** In 1973. An earlier `Date` was more likely made of seconds, a year or an age. */
+const MS_MIN = 1e11;
 
 export interface Erasing extends Filter {
   /** Search only this inbox. What is found still leaves all. */
@@ -10,13 +14,18 @@ export interface Erasing extends Filter {
   derived?: boolean;
   /** Only count. */
   dryRun?: boolean;
+  /** If more images would go, none does. Give it in programs: a filter that is `undefined` does not apply. */
+  atMost?: number;
   /** Is awaited after each step. */
   onProgress?: (erasure: Erasure) => unknown;
   /** Ends the call with its reason. */
   signal?: AbortSignal;
 }
 
-/** A place in an ordered inbox that only an administrator can erase, since other images wait before it. */
+/**
+ * A place in an ordered inbox that only an administrator can erase, since other images wait before it. With
+ * `derived`, also a place of the image that it was made of: a repetition needs that to find it.
+ */
 export interface KeptPlace {
   name: string;
   place: number;
@@ -48,17 +57,36 @@ interface Step extends Pick<Erasure, "remaining" | "kept" | "linked" | "sealed">
 }
 
 export async function eraseMatching(door: Door, erasing: Erasing): Promise<Erasure> {
-  const { receiver, derived, dryRun, onProgress, signal, ...filter } = erasing;
+  const { receiver, derived, dryRun, atMost, onProgress, signal, ...filter } = erasing;
+  check(erasing);
   const wanted = filterQuery(filter);
   if (!wanted) throw new TypeError("erasing needs a filter, such as `labels` or `until`");
   const path = `/v1/erase?${query({ name: receiver, derived, dry_run: dryRun })}${wanted}`;
   const tally = new Tally();
-  for (let position = ""; ; ) {
-    const step = await ask<Step>(door, "POST", path + position, { expects: "remaining", signal }, "erase by a filter");
+  const what = atMost === undefined ? "erase by a filter" : "erase with `atMost`";
+  // The first request counts for all.
+  for (let position = query({ at_most: atMost }); ; ) {
+    const step = await ask<Step>(door, "POST", path + position, { expects: "remaining", signal }, what);
     const progress = tally.add(step);
     await onProgress?.(progress);
     if (step.next_past === null) return progress;
     position = query({ past: step.next_past, before: step.before });
+  }
+}
+
+/** Refuses what a search would take for no filter, or for a time around 1970. */
+function check({ atMost, labels, since, modifiedSince }: Erasing): void {
+  if (atMost !== undefined && !(Number.isSafeInteger(atMost) && atMost >= 0)) {
+    throw new TypeError(`\`atMost\` is a whole number of images, not ${String(atMost)}`);
+  }
+  if (labels !== undefined && !labelQuery(labels) && !(labels instanceof Map) && !isPlain(labels)) {
+    throw new TypeError("`labels` is a plain object or a Map");
+  }
+  for (const [name, time] of Object.entries({ since, modifiedSince })) {
+    if (time instanceof Date && time.getTime() !== 0 && time.getTime() < MS_MIN) {
+      const remedy = "a Date counts milliseconds. If you mean that time, give it as a text";
+      throw new TypeError(`\`${name}\` is ${time.toISOString()}: ${remedy}`);
+    }
   }
 }
 

@@ -1,13 +1,17 @@
 // The requests about history: retaining, finding, tracing and deleting.
 
-import { type LabelValues, labelQuery } from "./labels.js";
+import { type LabelValues, isPlain, labelQuery } from "./labels.js";
 import type { Asking, Door } from "./door.js";
 import { HeliographError, ours } from "./errors.js";
 import type { Facts } from "./image.js";
 import { proofQuery, proofs } from "./proof.js";
 
-/** How a gateway without these routes refuses them. It takes a word after an inbox's name for a place. */
-const NO_ROUTE = /^(there is nothing here|this resource does not know|Invalid URL: Cannot parse)/;
+/**
+ * How a gateway without these routes, or without `at_most`, refuses them. It takes a word after an inbox's name
+ * for a place.
+ */
+const NO_ROUTE =
+  /^(there is nothing here|this resource does not know|Invalid URL: Cannot parse|the query parameter "at_most")/;
 
 /** Of an image that is in an inbox. */
 export type State = "waiting" | "leased" | "failed" | "received";
@@ -245,6 +249,11 @@ export function inboxPath(name: string): string {
 
 async function count(door: Door, method: string, path: string): Promise<number> {
   return (await ask<{ images: number }>(door, method, path, { expects: "images" })).images;
+}
+
+/** For calls that delete. JavaScript would drop options that they do not take, such as `{ dryRun: true }`. */
+export function refuseOptions(...surplus: unknown[]): void {
+  surplus.filter(isPlain).forEach(refuseUnknown);
 }
 
 /** A misspelled filter would select every image. */

@@ -77,6 +77,7 @@ export class Heliograph {
 
   /** Makes a new name a pool, whose images are shared by workers, or changes its rules. */
   async registerPool(name: string, rules: Rules = {}): Promise<void> {
+    history.refuseOptions(arguments[2]);
     await this.#door.json("PUT", poolPath(name, "", queryOf(rules)), { expects: "rules" });
   }
 
@@ -139,6 +140,7 @@ export class Heliograph {
 
   /** Says that this image and all before it were received. They are retained for as long as the inbox says. */
   async acknowledge(image: Image): Promise<void> {
+    history.refuseOptions(arguments[1]);
     if (filtered.has(image)) {
       throw new TypeError("this would also delete the images that the filter left out: list without `labels`, by `waiting`");
     }
@@ -238,37 +240,44 @@ export class Heliograph {
   }
 
   /** Sets both limits of an inbox's history. What exceeds them is deleted at once. */
-  retain(name: string, limits: history.Retaining): Promise<history.Retention> {
+  async retain(name: string, limits: history.Retaining): Promise<history.Retention> {
+    history.refuseOptions(arguments[2]);
     return history.retention(this.#door, "PUT", name, limits);
   }
 
   /** Returns an inbox to the cluster's default. What exceeds that is deleted at once. */
-  resetRetention(name: string): Promise<history.Retention> {
+  async resetRetention(name: string): Promise<history.Retention> {
+    history.refuseOptions(arguments[1]);
     return history.retention(this.#door, "DELETE", name);
   }
 
   /** Sets the cluster's default, as an administrator. What is older is deleted at once. */
-  async retainByDefault({ forMs }: { forMs: number }): Promise<void> {
+  async retainByDefault({ forMs, ...rest }: { forMs: number }): Promise<void> {
+    history.refuseOptions(rest, arguments[1]);
     await history.retainByDefault(this.#door, forMs);
   }
 
   /** Removes one image from its inbox for good. In an ordered inbox, no image may wait before it. */
   async delete(image: Image): Promise<void> {
+    history.refuseOptions(arguments[1]);
     await history.deleteOne(this.#door, image);
   }
 
   /** Deletes all images that wait in an ordered inbox up to this one, without retaining them. Returns how many. */
-  async deleteWaiting({ upto }: { upto: Image }): Promise<number> {
+  async deleteWaiting({ upto, ...rest }: { upto: Image }): Promise<number> {
+    history.refuseOptions(rest, arguments[1]);
     return history.deleteWaiting(this.#door, upto);
   }
 
   /** Deletes all images that an inbox retains up to this one. Returns how many. */
-  async deleteRetained({ upto }: { upto: Image }): Promise<number> {
+  async deleteRetained({ upto, ...rest }: { upto: Image }): Promise<number> {
+    history.refuseOptions(rest, arguments[1]);
     return history.deleteRetained(this.#door, upto);
   }
 
   /** Removes an image and its forwards from every inbox, as an administrator. Returns from how many places. Its results stay. */
-  erase(image: Receipt | history.Trace | Image): Promise<number> {
+  async erase(image: Receipt | history.Trace | Image): Promise<number> {
+    history.refuseOptions(arguments[1]);
     return history.erase(this.#door, image);
   }
 
@@ -277,7 +286,8 @@ export class Heliograph {
    *
    * A key that is no administrator's erases only in its own inboxes.
    */
-  eraseMatching(erasing: Erasing): Promise<Erasure> {
+  async eraseMatching(erasing: Erasing): Promise<Erasure> {
+    history.refuseOptions(arguments[1]);
     return eraseMatching(this.#door, erasing);
   }
 
