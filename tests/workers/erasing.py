@@ -95,11 +95,13 @@ def customer_is_found_and_erased_everywhere(stage):
     own = call(stage, "erase", stage.key, labels=ACME, dry_run=True)
     equal((own["pictures"], own["is_everywhere"]), (1, False))
     plan = call(stage, "erase", labels=ACME, dry_run=True)
+    # The first step alone would stay below that number.
+    matches(call(stage, "erase", labels=ACME, at_most=BULK + 2)["error"], f"namely {BULK + 3}")
     equal(left(stage, stage.receiver), before)
 
     # The first step leaves the crops, and the last one takes them for their own label.
     whole = {"pictures": BULK + 3, "remaining": [result], "kept": [], "linked": [], "sealed": [], "is_everywhere": True, "is_done": True}
-    for erasure in (plan, call(stage, "erase", labels=ACME)):
+    for erasure in (plan, call(stage, "erase", labels=ACME, at_most=BULK + 3)):
         steps = erasure.pop("steps")
         assert steps[0] < steps[-1] == BULK + 3, steps
         equal(erasure, whole)
@@ -112,3 +114,18 @@ def customer_is_found_and_erased_everywhere(stage):
     equal(call(stage, "find", labels=GLOBEX), [])
     equal(list(left(stage, stage.receiver)), [result])
     check_trail(stage)
+
+
+@scenario(("python",), has_own_cluster=True, needs_keys=True)
+def result_behind_that_of_a_later_step_is_erased(stage):
+    stage.allow("--receive", stage.pool, "--receive", stage.receiver)
+    stage.cluster.request("PUT", "retention", for_ms=3_600_000)
+    for number in range(BULK):
+        send(stage, f"bulk{number}", "acme", stage.pool)
+    address = {"inbox": stage.cluster.page(stage.pool)["inbox"], "from": "model", "to": stage.receiver}
+    for place in (BULK, 1):
+        stage.cluster.request("PUT", f"pools/{stage.pool}/leases/{place:016x}", place=place)
+        stage.cluster.request("POST", f"pools/{stage.pool}/images/{place}/result", b"box", **address)
+    erasure = call(stage, "erase", stage.key, receiver=stage.pool, labels=ACME, derived=True)
+    equal((erasure["pictures"], erasure["kept"]), (BULK + 2, []))
+    equal(call(stage, "find", labels=ACME), [])
