@@ -26,6 +26,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
     replaying(&ground)?;
     deleting(&ground)?;
     interrupted_erasure(&ground)?;
+    erasure_beside_a_worker(&ground)?;
     Ok("history is read, replayed and erased only with the right to its inbox".to_owned())
 }
 
@@ -121,4 +122,18 @@ fn interrupted_erasure(ground: &Ground) -> Result<(), Problem> {
     let left = client.find_in_all(&Query::everywhere()).map_err(problem("find"))?.images;
     ensure(left.is_empty(), || format!("the erasure has left {left:?}"))?;
     says(ground, "admin", "find others --out others", "2 of 2").map(drop)
+}
+
+/// The results are made after the plan, and the erasure is killed after its first step.
+fn erasure_beside_a_worker(ground: &Ground) -> Result<(), Problem> {
+    ground.run("admin", "send a b --to team-detect --label customer=globex")?;
+    let mut client = Client::new(ground.options(&ground.file("team.pem"))).map_err(problem("client"))?;
+    let mut query = Query::of("team-detect");
+    query.details = query.details.with_label("customer", "globex").map_err(problem("label"))?;
+    let mut erasure = client.plan_erasure(&query, Reach::Derived).map_err(problem("plan"))?;
+    ground.run("admin", "work team-detect --result-to team-crops -- echo crop")?;
+    client.continue_erasure(&mut erasure).map_err(problem("erase"))?;
+    ground.run("team", "erase team-detect --label customer=globex --derived --yes")?;
+    let left = client.find_in_all(&Query::everywhere()).map_err(problem("find"))?.images;
+    ensure(left.is_empty(), || format!("the erasure has left {left:?}"))
 }

@@ -199,9 +199,9 @@ fn carry_out(client: &mut Client, watch: &Watch, erasure: &mut Erasure) -> Resul
             ));
         }
         watch.on_news();
-        bar.set_position(all - erasure.left());
+        bar.set_position(all.saturating_sub(erasure.left()));
         if bar.is_hidden() && told_at.elapsed() >= PROGRESS_PAUSE {
-            note!("{} of {} erased", grouped(all - erasure.left()), counted(all, "image"));
+            note!("{} of {} erased", grouped(all.saturating_sub(erasure.left())), counted(all, "image"));
             told_at = Instant::now();
         }
     }

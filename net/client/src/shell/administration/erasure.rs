@@ -42,8 +42,9 @@ pub struct Erasure {
     named: BTreeSet<LogIndex>, // originals
     members: Members,
     matches: Places,
-    originals: Vec<Original>, // what an administrator has left to do; the last one goes next
-    steps: Vec<Step>,         // the same for any other key
+    originals: Vec<Original>,   // what an administrator has left to do; the last one goes next
+    steps: Vec<Step>,           // the same for any other key
+    previous: Option<LogIndex>, // the original of its last step
     kept: BTreeMap<(InboxId, InboxSeq), Whereabouts>,
     blocked_from: BTreeMap<InboxId, InboxSeq>, // the lowest place that an inbox has refused
     held: BTreeSet<LogIndex>,                  // images through which a repetition finds a kept result
@@ -214,6 +215,9 @@ async fn erase_originals(client: &mut AsyncClient, erasure: &mut Erasure) -> Res
 }
 
 async fn erase_place(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<(), ClientError> {
+    if has_new_results(client, erasure).await? {
+        add_new_members(client, erasure).await?;
+    }
     let Some(step) = erasure.steps.last().cloned() else { return Ok(()) };
     let Step { record, ref at, .. } = step;
     let FoundImage { original, original_record, .. } = erasure.members[&record];
@@ -233,33 +237,50 @@ async fn erase_place(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<
             erased => _ = erased?,
         }
     }
-    if erasure.steps.len() > 1 {
-        erasure.steps.pop();
-        return Ok(());
+    if erasure.steps.len() == 1 {
+        add_new_members(client, erasure).await?;
     }
-    // Workers went on until now.
-    let mut later = Members::new();
-    gather(client, erasure.members.keys().copied().collect(), &mut later, forget_description).await?;
-    later.retain(|record, _| !erasure.members.contains_key(record));
-    check_count(erasure.members.len() + later.len())?;
-    erasure.steps = steps_for(client, erasure, &later).await?;
-    erasure.members.append(&mut later);
+    // Only now, so that an error leaves something to do.
+    let done = erasure.steps.iter().rposition(|other| (other.at.inbox, other.at.place) == (at.inbox, at.place));
+    erasure.steps.remove(done.expect("no step was removed"));
+    erasure.previous = Some(original_record);
     Ok(())
 }
 
-/// For a key that is no administrator's.
-async fn steps_for(client: &mut AsyncClient, erasure: &Erasure, members: &Members) -> Result<Vec<Step>, ClientError> {
-    let mut steps = Vec::new();
-    let mut names = BTreeSet::new();
+/// Whether workers have added to the family of a match that goes next, or to the one before it. A repetition would not
+/// find those results once their match has gone.
+async fn has_new_results(client: &mut AsyncClient, erasure: &Erasure) -> Result<bool, ClientError> {
+    let Some(next) = erasure.steps.last() else { return Ok(false) };
+    if !next.is_match || erasure.reach != Reach::Derived || client.enabled < Version::FAMILIES {
+        return Ok(false);
+    }
+    let records = erasure.previous.into_iter().chain([erasure.members[&next.record].original_record]);
+    let mut family = Members::new();
+    gather(client, records.collect(), &mut family, forget_description).await?;
+    Ok(family.keys().any(|record| !erasure.members.contains_key(record)))
+}
+
+/// Adds the steps for all that workers have made since the plan.
+async fn add_new_members(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<(), ClientError> {
+    let mut later = Members::new();
+    let records = erasure.members.keys().chain(&erasure.named).copied().collect();
+    gather(client, records, &mut later, forget_description).await?;
+    later.retain(|record, _| !erasure.members.contains_key(record));
+    check_count(erasure.members.len() + later.len())?;
+    add_steps(client, erasure, later).await
+}
+
+/// For a key that is no administrator's. An error changes nothing.
+async fn add_steps(client: &mut AsyncClient, erasure: &mut Erasure, mut members: Members) -> Result<(), ClientError> {
+    let mut steps = erasure.steps.clone();
     for image in members.values().filter(|image| erasure.takes(image)) {
         for at in image.receivers.iter().filter(|at| erasure.loses(at)) {
             let is_match = erasure.matches.contains(&(at.inbox, at.place));
             steps.push(Step { record: image.record, at: at.clone(), is_match });
-            if at.fate == Fate::Waiting {
-                names.insert(at.name.clone());
-            }
         }
     }
+    let waiting = steps.iter().filter(|step| step.at.fate == Fate::Waiting);
+    let names: BTreeSet<String> = waiting.map(|step| step.at.name.clone()).collect();
     let mut ordered = BTreeSet::new();
     for name in names {
         let inbox = client.inbox(&name).await?;
@@ -267,7 +288,9 @@ async fn steps_for(client: &mut AsyncClient, erasure: &Erasure, members: &Member
             ordered.insert(inbox.inbox);
         }
     }
-    Ok(erasure_steps::sorted(steps, members, &ordered))
+    erasure.members.append(&mut members);
+    erasure.steps = erasure_steps::sorted(steps, &erasure.members, &ordered);
+    Ok(())
 }
 
 fn places_of(images: &[FoundImage]) -> Places {
@@ -295,6 +318,7 @@ async fn plan(
         matches,
         originals: Vec::new(),
         steps: Vec::new(),
+        previous: None,
         kept: BTreeMap::new(),
         blocked_from: BTreeMap::new(),
         held: BTreeSet::new(),
@@ -304,7 +328,8 @@ async fn plan(
         let owners = erasure.images().filter(|image| image.record == image.original_record);
         erasure.originals = owners.map(|image| Original { record: image.record, image: image.original }).collect();
     } else {
-        erasure.steps = steps_for(client, &erasure, &erasure.members).await?;
+        let members = std::mem::take(&mut erasure.members);
+        add_steps(client, &mut erasure, members).await?;
     }
     Ok(erasure)
 }
