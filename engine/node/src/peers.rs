@@ -168,7 +168,7 @@ fn is_of_log(message: &PeerMessage) -> bool {
     )
 }
 
-/// What every version answers to a hello from its own node id. A clone knows itself by it.
+/// What every version from 10 on answers to a hello from its own node id. A clone knows itself by it.
 pub(crate) fn text_of_twin(node: NodeId) -> String {
     format!("this is {node} already; give each node an id of its own")
 }

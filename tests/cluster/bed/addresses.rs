@@ -1,9 +1,11 @@
 //! Addresses as containers and clouds have them.
 
+use std::fs;
 use std::io;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::thread;
 
+use cluster::network::run;
 use cluster::{Problem, problem};
 
 use crate::hosts::{Host, Site};
@@ -70,6 +72,30 @@ pub fn new_addresses(bed: &Bed) -> Result<String, Problem> {
     }
     wait_empty(&mut nodes, PATIENCE)?;
     Ok(format!("{} pictures for a receiver at each node, across two moves", album.count()))
+}
+
+/// A clone runs on a host that may bind any address, as beside keepalived. It listens on all addresses, or on the original's.
+pub fn nonlocal_clone(bed: &Bed) -> Result<String, Problem> {
+    let site = Site::first()?;
+    let mut nodes = Nodes::prepare(bed, &site, "east", vec![site.host()?])?;
+    nodes.start_all()?;
+    nodes.stop(1)?;
+    let host = site.host()?;
+    host.inside(|| fs::write("/proc/sys/net/ipv4/ip_nonlocal_bind", "1").map_err(problem("ip_nonlocal_bind")))?;
+    let mut clones = Nodes::prepare(bed, &site, "clone", vec![host])?;
+    let copy = r#"for path in "$0"*/; do cp -aT --sparse=always "$path" "$1${path#"$0"}"; done"#;
+    run("sh", &["-ec", copy, &nodes.path(""), &clones.path("")])?;
+    nodes.start_all()?;
+    for flags in [wildcard_flags(&clones, 1), nodes.members()] {
+        let log = clones.path("1.log");
+        _ = fs::remove_file(&log);
+        clones.start(1, &flags)?;
+        nodes
+            .wait_for("the clone ends", PATIENCE, |_| ensure(clones.check_alive().is_err(), || format!("{flags:?}")))?;
+        let said = fs::read_to_string(&log).map_err(problem(&log))?;
+        ensure(said.contains("is a clone"), || said.clone())?;
+    }
+    Ok("both clones end".to_owned())
 }
 
 /// The cluster tells clients the addresses at which its nodes are reached. Pictures alone do not show that: they also

@@ -124,6 +124,7 @@ const SCENARIOS: &[Scenario] = &[
     fast("wildcard-members", addresses::wildcard_members),
     fast("wildcard-join", addresses::wildcard_join),
     fast("new-addresses", addresses::new_addresses),
+    fast("nonlocal-clone", addresses::nonlocal_clone),
     fast("one-port", addresses::one_port),
     fast("tus-relay", uploads::tus_relay),
 ];

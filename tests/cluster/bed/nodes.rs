@@ -243,7 +243,8 @@ impl<'a> Nodes<'a> {
         Ok(names)
     }
 
-    fn path(&self, file: &str) -> String {
+    /// A file or folder of this cluster.
+    pub fn path(&self, file: &str) -> String {
         format!("{}/{}-{file}", self.bed.folder.display(), self.name)
     }
 }

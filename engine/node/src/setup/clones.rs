@@ -2,7 +2,7 @@
 //! original still answers. See `docs/design/restores.md#clones`.
 
 use std::collections::BTreeSet;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use futures_lite::future::zip;
@@ -19,6 +19,8 @@ use crate::setup::join::status_at;
 
 /// A start waits this long for a machine that is silent.
 const PATIENCE: Duration = Duration::from_millis(700);
+/// Addresses of one name that are asked.
+const ADDRESSES_MAX: usize = 4;
 
 /// A node that has read its log, and has not spoken to any other yet.
 pub(crate) struct Starting<'a> {
@@ -68,6 +70,23 @@ impl Starting<'_> {
     }
 
     async fn probe(&self, address: &str) -> Result<(), NodeError> {
+        let name = address.to_owned();
+        let resolved = within(PATIENCE, executor::blocking(move || resolve(&name).unwrap_or_default())).await;
+        let others = resolved.into_iter().flatten().filter(|found| !leads_here(*found, self.bound));
+        for other in others.take(ADDRESSES_MAX) {
+            if within(PATIENCE, self.is_original_at(other)).await == Some(true) {
+                let text = format!(
+                    "node {} of this cluster already runs at {address}, so this is a clone, which would displace it. \
+                     To move the node, stop that process first. To test with a copy, see docs/backups.md",
+                    self.config.address.node.0
+                );
+                return Err(NodeError::Data { text });
+            }
+        }
+        Ok(())
+    }
+
+    async fn is_original_at(&self, address: SocketAddr) -> bool {
         let me = Address { node: self.config.address.node, core: CoreId(0) };
         let hello = PeerHello {
             version_min: PROTOCOL_VERSION_MIN,
@@ -81,28 +100,27 @@ impl Starting<'_> {
             address: String::new(),
         };
         let expected = self.keys.map(|keys| Expected::node(keys, me.node));
-        let answer = async {
-            let (name, bound) = (address.to_owned(), self.bound);
-            if executor::blocking(move || leads_here(&name, bound)).await {
-                return None;
-            }
-            link::refusal_of(address, &hello, expected.as_ref()).await
-        };
-        match within(PATIENCE, answer).await.flatten() {
-            Some(DialError::Refused { text, .. }) if text == text_of_twin(me.node) => Err(NodeError::Data {
-                text: format!(
-                    "node {} of this cluster already runs at {address}, so this is a clone, which would displace it. \
-                     To move the node, stop that process first. To test with a copy, see docs/backups.md",
-                    me.node.0
-                ),
-            }),
-            _ => Ok(()),
+        match link::refusal_of(&address.to_string(), &hello, expected.as_ref()).await {
+            Some(DialError::Refused { text, .. }) => text == text_of_twin(me.node),
+            Some(_) => false,
+            // Versions before 10 welcome their own id, and do not tell their incarnation.
+            None => true,
         }
     }
 }
 
-/// Whether this is the port of this very process, which accepts nothing yet. Blocking.
-fn leads_here(address: &str, bound: SocketAddr) -> bool {
-    let is_own = |ip| ip == bound.ip() || bound.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok();
-    resolve(address).is_ok_and(|found| found.iter().any(|found| found.port() == bound.port() && is_own(found.ip())))
+/// Whether this is surely the port of this very process, which accepts nothing yet. Asking it would only cost time.
+fn leads_here(address: SocketAddr, bound: SocketAddr) -> bool {
+    let is_covered =
+        address.ip() == bound.ip() || bound.ip().is_unspecified() && (bound.is_ipv6() || address.is_ipv4());
+    address.port() == bound.port() && is_covered && (address.ip().is_unspecified() || is_of_this_machine(address))
+}
+
+/// Asks for a route from the address to itself; nothing is sent. With `ip_nonlocal_bind`, a bind alone proves nothing.
+fn is_of_this_machine(address: SocketAddr) -> bool {
+    let ip = address.ip().to_canonical();
+    // IPv4 has no route from a foreign source. IPv6 does, so there the kernel must choose the source.
+    let source = if ip.is_ipv4() { ip } else { IpAddr::V6(Ipv6Addr::UNSPECIFIED) };
+    let Ok(socket) = UdpSocket::bind((source, 0)) else { return false };
+    socket.connect((ip, address.port())).is_ok() && socket.local_addr().is_ok_and(|local| local.ip() == ip)
 }
