@@ -44,7 +44,8 @@ in DIR, hidden ones too, so use a directory that has nothing but images. Every c
 A name has one receiver at a time: a new one ends the one before. Of a pool, the command is one worker among others.
 
 The file .heliograph-inbox in DIR records what was received, and from which cluster. With it, a later run stores no image \
-twice and refuses to mix two receivers. Keep it as long as you receive images there. Other files in DIR are ignored and \
+twice, warns of places that it skips, and refuses to mix two receivers. \
+Keep it as long as you receive images there. Other files in DIR are ignored and \
 never replaced. Images that are arriving have names that begin with .heliograph-partial.
 
 The command remembers where DIR is, in ~/.local/state/heliograph/folders. If its drive is not mounted, or a mount or link \

@@ -1,10 +1,11 @@
 //! The receiver that stores images as files in a directory.
 
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use proto::client::ImageHead;
-use proto::ids::ClusterId;
+use proto::ids::{ClusterId, InboxSeq};
 use proto::name::check_name;
 
 use crate::error::ClientError;
@@ -53,8 +54,14 @@ impl DirectoryInbox {
             options.cluster = cluster;
         }
         let opened = Inbox::open_as(options, name, expected.map(|(_, inbox)| inbox));
-        let inbox = opened.map_err(|error| store.explain(error))?;
+        let mut inbox = opened.map_err(|error| store.explain(error))?;
         store.bind(Owner { cluster: inbox.cluster(), inbox: inbox.inbox(), receiver: name.to_owned() })?;
+        let acked_upto = inbox.acked_upto();
+        let last = store.resume_after(acked_upto)?;
+        // A new directory begins wherever the inbox is.
+        if expected.is_some() {
+            inbox.0.report_gap(last, acked_upto);
+        }
         Ok(DirectoryInbox { inbox, store })
     }
 
@@ -160,6 +167,12 @@ impl DirectoryInbox {
     /// The image that is being received, and how many of its bytes have arrived.
     pub fn under_way(&self) -> Option<(&ImageHead, u64)> {
         self.inbox.under_way()
+    }
+
+    /// As `Inbox::last_skipped`. After `open`, these are the places that the inbox has passed since the directory's last
+    /// image, as when the directory was restored from a backup.
+    pub fn last_skipped(&self) -> Option<RangeInclusive<InboxSeq>> {
+        self.inbox.last_skipped()
     }
 
     /// Image bytes received so far, to show progress.

@@ -4,6 +4,7 @@
 //! A chunk is read once from the socket (CRC-32 and CRC-64 there), and that buffer goes to the sink.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use client_macros::blocking;
@@ -102,7 +103,10 @@ pub struct Inbox(pub(super) AsyncInbox);
 pub struct AsyncInbox {
     wire: Wire<()>,
     session: InboxSession,
+    name: String,
     opened: Option<InboxId>,
+    passed_upto: InboxSeq, // given to the user, or skipped
+    skipped: Option<RangeInclusive<InboxSeq>>,
     cluster: ClusterId,
     failure: Option<SessionFailure>,
     actions: Vec<Action<InboxEvent>>,
@@ -187,7 +191,10 @@ impl AsyncInbox {
         let mut inbox = AsyncInbox {
             wire: Wire::new(runtime, options.key.clone()),
             session,
+            name: name.to_owned(),
             opened: None,
+            passed_upto: InboxSeq(0),
+            skipped: None,
             cluster: options.cluster,
             failure: None,
             actions: Vec::new(),
@@ -221,6 +228,28 @@ impl AsyncInbox {
     /// Acknowledgements up to here are committed.
     pub fn acked_upto(&self) -> InboxSeq {
         self.session.acked_upto()
+    }
+
+    /// The latest places that this receiver has skipped, since they were dropped or went to another one. Each such gap is
+    /// also logged as a warning.
+    pub fn last_skipped(&self) -> Option<RangeInclusive<InboxSeq>> {
+        self.skipped.clone()
+    }
+
+    /// Reports the places after `last` and up to `acked_upto`, if there are any.
+    pub(super) fn report_gap(&mut self, last: InboxSeq, acked_upto: InboxSeq) {
+        if last >= acked_upto {
+            return;
+        }
+        let first = InboxSeq(last.0 + 1);
+        let name = &self.name;
+        let places =
+            if first == acked_upto { format!("place {first}") } else { format!("places {first} to {acked_upto}") };
+        tracing::warn!(
+            "the receiver of {name} skips {places}: dropped, expired, received elsewhere, or missing from a restored \
+             folder. `helio find {name} --out FOLDER` saves the images that the history still has"
+        );
+        self.skipped = Some(first..=acked_upto);
     }
 
     /// The image that is being received, and how many of its bytes have arrived.
@@ -352,6 +381,9 @@ impl AsyncInbox {
             }
             Some(other) => self.on_told(other)?,
         }
+        if let Some(head) = &place.finished {
+            self.passed_upto = self.passed_upto.max(head.seq);
+        }
         Ok(place.finished)
     }
 
@@ -435,10 +467,15 @@ impl AsyncInbox {
             && place.sink.has(head).map_err(|error| (head.seq, error))?
         {
             place.had = Some(head.seq);
+            self.passed_upto = self.passed_upto.max(head.seq);
             return Ok(());
         }
         match (event, place) {
-            (InboxEvent::Opened { inbox, .. }, _) => {
+            (InboxEvent::Opened { inbox, acked_upto }, _) => {
+                if self.opened.is_some() {
+                    self.report_gap(self.passed_upto, acked_upto);
+                }
+                self.passed_upto = self.passed_upto.max(acked_upto);
                 self.opened = Some(inbox);
                 self.stash.clear();
             }

@@ -6,6 +6,7 @@
 //! ```text
 //! line 0             heliograph inbox 3 CLUSTER INBOX RECEIVER       written once, before the first image
 //! line 1 + N % 1024  N IMAGE CRC-64 BYTES CRC-64 FILE                the image at place N of the inbox, as it came, and as it is in the file
+//!                    N skipped                                       or: the inbox went on after place N, and the user knows
 //! long line N % 1024 N IMAGE FILE/                                   if FILE above is "/"; these have 2,048 bytes and come last
 //! ```
 //! FILE is a path in the directory. It stands in a long line if it is longer than a file name, or ends like the padding.
@@ -121,6 +122,25 @@ impl Record {
         self.file.write_all_at(&line(&text, LINE_BYTES), line_offset(*seq))
     }
 
+    /// The last place up to `upto` that was received or skipped; 0 if the record is empty. `upto` itself if later places hide
+    /// the answer, as they do after the cluster has gone back.
+    pub fn last_place(&self, upto: InboxSeq) -> io::Result<InboxSeq> {
+        if self.place_in_line_of(upto)? >= Some(upto) {
+            return Ok(upto);
+        }
+        let mut places = Vec::new();
+        for line in 0..INBOX_RECORD_PLACES {
+            places.extend(self.place_in_line_of(InboxSeq(line))?);
+        }
+        let otherwise = if places.is_empty() { InboxSeq(0) } else { upto };
+        Ok(places.into_iter().filter(|place| *place <= upto).max().unwrap_or(otherwise))
+    }
+
+    /// Notes that the places up to this one will not come.
+    pub fn skip(&self, upto: InboxSeq) -> io::Result<()> {
+        self.file.write_all_at(&line(&format!("{} skipped", upto.0), LINE_BYTES), line_offset(upto))
+    }
+
     /// Removes the entry of this place, so that its image is received again.
     pub fn erase(&self, seq: InboxSeq) -> io::Result<()> {
         self.file.write_all_at(&line("", LINE_BYTES), line_offset(seq))
@@ -129,6 +149,11 @@ impl Record {
     /// On return everything written so far is durable, including what an earlier process wrote.
     pub fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
+    }
+
+    fn place_in_line_of(&self, seq: InboxSeq) -> io::Result<Option<InboxSeq>> {
+        let text = read_line::<LINE_BYTES>(&self.file, line_offset(seq))?;
+        Ok(text.and_then(|text| text.split(' ').next()?.parse().ok()).map(InboxSeq))
     }
 }
 

@@ -114,6 +114,20 @@ impl Store {
         Ok(())
     }
 
+    /// The inbox goes on after `acked_upto`. Returns the last place before that which this directory knows.
+    pub fn resume_after(&self, acked_upto: InboxSeq) -> Result<InboxSeq, ClientError> {
+        if acked_upto == InboxSeq(0) {
+            return Ok(acked_upto);
+        }
+        let record = self.record.as_ref().expect("`bind` was first");
+        let last = record.last_place(acked_upto).map_err(|error| self.directory.at(RECORD, error))?;
+        if last < acked_upto {
+            // If this is lost, the gap is only reported again.
+            let _ = record.skip(acked_upto);
+        }
+        Ok(last)
+    }
+
     /// Turns the session's "wrong cluster" into an error that names this directory, if it belongs to a cluster.
     pub fn explain(&self, error: ClientError) -> ClientError {
         match (error, self.owner()) {
