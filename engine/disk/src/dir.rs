@@ -13,7 +13,7 @@
 //! snapshots/ballast         space for the next snapshot: given up when the disk is full
 //! core-<n>/<16 digits>.chk  chunk files of core n
 //! core-<n>/scrub            how far its scrub has come
-//! inventory/                what the node has had: see `inventory`, `generations` and `last_start`
+//! inventory/                what the node has had: see `inventory`, `generations`, `stamp` and `last_start`
 //! before-rejoin-<n>/        old contents, moved there when the node rejoined the cluster (`set_aside`); only `helio salvage` reads it
 //! ```
 //! Invariants:

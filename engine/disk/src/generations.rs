@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use logic::seam::io::DriveId;
 
 use crate::dir::{DataDirView, INVENTORY, make_part, sync_dir};
-use crate::reading;
+use crate::{reading, stamp};
 
 /// The name of the file on a drive.
 pub(crate) const GENERATION: &str = "GENERATION";
@@ -29,6 +29,10 @@ pub(crate) enum Outdated {
 
 /// `None` if they fit each other, or if that cannot be told.
 pub(crate) fn compare(dir: &DataDirView, id: &str, drive: &Path) -> Option<Outdated> {
+    // No version that counts generations has used this directory, so none may have used its drive.
+    if dir.identity_path().exists() && matches!(dir.path().join(INVENTORY).try_exists(), Ok(false)) {
+        return read(&drive.join(GENERATION)).is_ok().then_some(Outdated::DataDirectory);
+    }
     let (lowest, highest) = read(&expectation(dir, id)).ok()?;
     match read(&drive.join(GENERATION)) {
         Ok((found, _)) if found < lowest => Some(Outdated::Drive),
@@ -39,8 +43,9 @@ pub(crate) fn compare(dir: &DataDirView, id: &str, drive: &Path) -> Option<Outda
 }
 
 /// Makes all earlier copies of the drive, and of the data directory, outdated. After a crash at any point the two fit.
+/// The data directory itself has a `stamp` in place of a generation.
 pub fn advance(dir: &DataDirView, drive: DriveId) -> io::Result<()> {
-    let Some(id) = dir.drive_id(drive) else { return Ok(()) };
+    let Some(id) = dir.drive_id(drive) else { return stamp::renew(dir) };
     let (own, expected) = (dir.drive_path(drive).join(GENERATION), expectation(dir, id));
     let found = read(&own).map_or(0, |(found, _)| found);
     let next = found.max(read(&expected).map_or(0, |(_, highest)| highest)) + 1;

@@ -1,9 +1,11 @@
 //! Tells a data directory from a copy of it, and a `--rejoin` that is meant from one that was left in a command.
 //!
 //! `inventory/last-start` has the word `plain`, or `rejoin` and the fingerprint of that time. `inventory/original` has
-//! the fingerprint with which the node last had a leader. All of this blocks.
+//! the fingerprint with which the node last had a leader, or a random number if `stamp` has shown a copy since. All of
+//! this blocks.
 
 use std::fs;
+use std::hash::{BuildHasher, RandomState};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
@@ -11,8 +13,9 @@ use std::time::UNIX_EPOCH;
 use proto::checksum::crc64;
 
 use crate::dir::{DataDirView, INVENTORY, LOCK};
+use crate::stamp::{self, Verdict};
 
-/// Changes when the files are copied or restored, but not with a snapshot of the whole volume. 0 if it cannot be read.
+/// Changes when `LOCK` is copied, or deleted by an operator who has restored a snapshot. 0 if it cannot be read.
 fn fingerprint(dir: &DataDirView) -> u64 {
     let Ok(lock) = fs::metadata(dir.path().join(LOCK)) else { return 0 };
     // Some filesystems number their inodes anew with each mount, and others keep no time of birth.
@@ -25,7 +28,7 @@ fn fingerprint(dir: &DataDirView) -> u64 {
 pub fn had_rejoin(dir: &DataDirView) -> bool {
     let text = fs::read_to_string(path(dir)).unwrap_or_default();
     // A power cut may have left it empty.
-    !text.ends_with('\n') || text == encode(dir, true)
+    !text.ends_with('\n') || text == encode(dir, true) && stamp::judge(dir) != Verdict::Copy
 }
 
 /// Notes this start. A failure only leaves the flag without effect.
@@ -33,12 +36,21 @@ pub fn note(dir: &DataDirView, has_rejoin: bool) {
     write(dir, &path(dir), &encode(dir, has_rejoin));
 }
 
-/// The fingerprint, if the files were copied since `note_original`; otherwise 0.
+/// A number for this copy, if the files may have been copied since `note_original`; otherwise 0. Call it before the node
+/// writes to them.
 #[must_use]
-pub fn copy(dir: &DataDirView) -> u64 {
-    let (text, fingerprint) = (fs::read_to_string(path_of_original(dir)).unwrap_or_default(), fingerprint(dir));
-    let original = text.strip_suffix('\n').and_then(|digits| u64::from_str_radix(digits, 16).ok());
-    if original.is_some_and(|original| original != fingerprint) { fingerprint } else { 0 }
+pub fn detect_copy(dir: &DataDirView) -> u64 {
+    let path = path_of_original(dir);
+    let original = if stamp::judge(dir) == Verdict::Original {
+        let text = fs::read_to_string(&path).unwrap_or_default();
+        text.strip_suffix('\n').and_then(|digits| u64::from_str_radix(digits, 16).ok())
+    } else {
+        // The stamp is about to be renewed, and the node may stop before it has a leader.
+        let unknown = RandomState::new().hash_one(&path);
+        write(dir, &path, &format!("{unknown:016x}\n"));
+        Some(unknown)
+    };
+    original.map_or(0, |original| original ^ fingerprint(dir))
 }
 
 /// These files count as the original from now on.

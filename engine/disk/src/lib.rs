@@ -48,6 +48,7 @@ pub mod repair;
 mod set_aside;
 pub mod small_files;
 pub mod snapshot_files;
+mod stamp;
 #[cfg(test)]
 mod test_dir;
 

@@ -14,6 +14,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
+use logic::group::log::vote::Vote;
 use proto::limits::{BLOCK_BYTES, SECTOR_BYTES};
 
 use crate::dir::{DataDir, DataDirView, publish, replace_file, sync_dir};
@@ -61,6 +62,15 @@ pub fn read_vote(dir: &DataDirView) -> io::Result<Option<[VoteSector; 2]>> {
     };
     let [first, second] = COPY_OFFSETS.map(read);
     Ok(Some([first?, second?]))
+}
+
+/// How often the vote has changed, by its first copy. It may be written meanwhile, so this avoids the page cache. Blocking.
+pub(crate) fn peek_vote_counter(dir: &DataDirView) -> Option<u64> {
+    let file = File::options().read(true).custom_flags(libc::O_DIRECT | libc::O_NONBLOCK).open(dir.vote_path()).ok()?;
+    let mut block = VoteBlock([0; BLOCK_BYTES]);
+    file.read_exact_at(&mut block.0, 0).ok()?;
+    let sector = block.0.first_chunk()?;
+    Some(Vote::choose([sector, sector]).ok()??.counter)
 }
 
 /// The identity file's content, made durable; `None` if it does not exist. Blocking.

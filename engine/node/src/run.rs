@@ -285,7 +285,7 @@ fn start_cores(
 ) -> Result<Vec<CoreThread>, NodeError> {
     let cores = dir.view().cores();
     let start = draw()?[0];
-    let directory = last_start::copy(dir.view());
+    let directory = last_start::detect_copy(dir.view());
     if directory == 0 {
         last_start::note_original(dir.view());
     }

@@ -1,6 +1,8 @@
 //! Operators restore, copy and clone nodes. What a client or a drive remembers counts only for the past that the
 //! cluster has.
 
+mod evidence;
+
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 
@@ -15,7 +17,9 @@ use crate::setup::{HELIO, PATIENCE, helio};
 const BACK_UP: &str = "tar --create --sparse --file backup.tar node1";
 const RESTORE: &str = "rm -r node1; tar --extract --file backup.tar";
 /// As from a snapshot of the volume: the node cannot tell that its files are copies.
-const ROLL_BACK: &str = "find node1 -mindepth 1 ! -name LOCK -delete; tar --extract --file backup.tar --exclude LOCK";
+const ROLL_BACK: &str = "mv node1/inventory/stamp .; find node1 -mindepth 1 ! -name LOCK -delete
+    tar --extract --file backup.tar --exclude LOCK
+    read file created votes <stamp; echo $file $created 0 >stamp; mv stamp node1/inventory";
 
 fn restart_after(site: &mut Site, script: &str, flags: &[&str]) {
     site.stop();
@@ -267,7 +271,10 @@ fn outdated_drive_or_data_directory_is_refused_and_nothing_is_given_up_for_it() 
     let mut site = Site::new(1);
     let flags = with_drive(&mut site);
     let flags = [&*flags[0], &*flags[1]];
-    shell(&site.path(""), "cp -a drive old-drive; cp -a node1 old-node1");
+    shell(
+        &site.path(""),
+        "pid=$(cat node1/LOCK); kill -STOP $pid; cp -a drive old-drive; cp -a node1 old-node1; kill -CONT $pid",
+    );
     site.send("later", &["gallery"], &[300_000; 12]);
     site.stop();
     let swap = |site: &Site, name: &str| {

@@ -1,4 +1,4 @@
-//! Advances the generation of each further drive while that is written, so that a copy of it is soon outdated.
+//! Advances the generation of each drive while that is written, so that a copy of it is soon outdated.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
@@ -25,7 +25,7 @@ impl Generations {
     pub(super) fn start(dir: &Arc<DataDir>, writes: &Writes) -> Result<Generations, NodeError> {
         let (alive, ended) = mpsc::channel();
         let mut generations = Generations { running: Vec::new(), ended };
-        let spawned = dir.view().drives().skip(1).try_for_each(|(drive, _)| {
+        let spawned = dir.view().drives().try_for_each(|(drive, _)| {
             let (running, stop) = mpsc::channel();
             generations.running.push(running);
             let (dir, writes, alive) = (dir.clone(), writes.clone(), alive.clone());

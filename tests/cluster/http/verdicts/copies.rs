@@ -84,7 +84,9 @@ fn full_node_has_room_again_when_images_are_dropped_or_received() {
 /// Stops a node, and deletes its images but not its log. Without its inventory it does not wait for the files.
 fn lose_images(operator: &mut Operator, number: u64) {
     operator.cluster.kill(number).unwrap();
-    fs::remove_dir_all(operator.cluster.data_path(number).join("inventory")).unwrap();
+    let inventory = operator.cluster.data_path(number).join("inventory");
+    fs::remove_dir_all(&inventory).unwrap();
+    fs::create_dir(&inventory).unwrap();
     for drive in operator.cluster.drive_paths(number) {
         for core in 0..operator.cluster.cores(number) {
             for entry in fs::read_dir(drive.join(format!("core-{core}"))).unwrap() {

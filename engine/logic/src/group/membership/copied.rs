@@ -3,7 +3,6 @@
 
 use proto::error::Refusal;
 use proto::peer::LeaderRequest;
-use proto::versions::Version;
 
 use crate::group::consensus::RaftManager;
 use crate::group::state::State;
@@ -63,7 +62,8 @@ impl Copied {
             && manager.mark_of(state.applied()).is_some_and(|mark| mark.term == standing.term);
         self.led_us = is_led.then(|| self.led_us.unwrap_or(now.mono_us));
         let is_over = |since_us: u64| now.mono_us >= since_us + PATIENCE_US;
-        let has_told = state.enabled() < Version::TIMELINES || state.timelines().is_open();
+        // The backup of an older version has its first timeline only once this version is enabled.
+        let has_told = state.timelines().is_open();
         if self.led_us.is_some_and(|led_us| has_told || is_over(led_us)) {
             self.directory = 0;
             return true;

@@ -1,0 +1,116 @@
+//! Notices a backup that was written over a data directory. See `docs/design/restores.md#telling-a-copy`.
+//!
+//! ```text
+//! inventory/stamp    IDENTITY CREATED VOTES: which file this is, its Unix time in seconds, the counter of the vote file
+//! ```
+//! The node keeps replacing the stamp by a new file that names itself. So the text in a backup names a file that is gone,
+//! whether a restore overwrites the stamp or replaces it. All of this blocks.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use crate::dir::{DataDirView, INVENTORY, LOCK, make_part, publish};
+use crate::{reading, small_files};
+
+const TEXT_BYTES_MAX: u64 = 128;
+/// From creating a stamp to renaming it, which is its last change.
+const WRITING_SECONDS_MAX: i64 = 2;
+
+/// What the files of a data directory are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// Those that the node wrote last.
+    Original,
+    /// Another program has touched them, and may have restored them.
+    Doubtful,
+    Copy,
+}
+
+/// Call it before the node writes to its log.
+pub(crate) fn judge(dir: &DataDirView) -> Verdict {
+    match reading::open(&path(dir)) {
+        Ok(stamp) => judge_stamp(dir, &stamp).unwrap_or(Verdict::Doubtful),
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !is_log_touched(dir) => Verdict::Original,
+        Err(_) => Verdict::Doubtful,
+    }
+}
+
+/// Makes all earlier copies of the directory recognisable. After a failure or a crash, the stamp is still valid.
+pub(crate) fn renew(dir: &DataDirView) -> io::Result<()> {
+    let target = path(dir);
+    let new = target.with_extension("new");
+    let votes = small_files::peek_vote_counter(dir).unwrap_or(0);
+    make_part(&dir.path().join(INVENTORY)).map_err(io::Error::other)?;
+    _ = fs::remove_file(&new);
+    let mut file = File::create_new(&new)?;
+    let metadata = file.metadata()?;
+    let identity = unique_identity(&file, &metadata).unwrap_or_else(|| metadata.ino().to_string());
+    file.write_all(format!("{identity} {} {votes}\n", metadata.ctime()).as_bytes())?;
+    file.sync_all()?;
+    drop(file);
+    publish(&new, &target)
+}
+
+/// `None` if it is damaged.
+fn judge_stamp(dir: &DataDirView, stamp: &File) -> Option<Verdict> {
+    let mut text = String::new();
+    stamp.take(TEXT_BYTES_MAX).read_to_string(&mut text).ok()?;
+    let mut words = text.strip_suffix('\n')?.split(' ');
+    let named = words.next()?;
+    let created: i64 = words.next()?.parse().ok()?;
+    let votes: u64 = words.next()?.parse().ok()?;
+    // The backup of an older version has no stamp, and leaves this one in place.
+    if small_files::peek_vote_counter(dir).is_some_and(|found| found < votes) {
+        return Some(Verdict::Copy);
+    }
+    let metadata = stamp.metadata().ok()?;
+    let is_untouched = metadata.ctime() <= created.saturating_add(WRITING_SECONDS_MAX);
+    Some(match unique_identity(stamp, &metadata) {
+        Some(identity) if identity == named => Verdict::Original,
+        Some(_) => Verdict::Copy,
+        // The number of an inode is soon given to another file.
+        None if metadata.ino().to_string() == named && is_untouched => Verdict::Original,
+        None => Verdict::Doubtful,
+    })
+}
+
+/// For the directory of an older version: whether its files were created or changed after the log's last write.
+fn is_log_touched(dir: &DataDirView) -> bool {
+    let Ok(rounds) = fs::metadata(dir.rounds_path()) else { return false };
+    let is_younger = |file: &Metadata| birth(file) > rounds.modified().ok();
+    let is_changed = (rounds.ctime(), rounds.ctime_nsec()) > (rounds.mtime(), rounds.mtime_nsec());
+    // Kubernetes' fsGroup changes all files at each mount, and lets the group write.
+    let is_explained = rounds.mode() & libc::S_IWGRP != 0;
+    is_younger(&rounds)
+        || fs::metadata(dir.path().join(LOCK)).is_ok_and(|lock| is_younger(&lock))
+        || is_changed && !is_explained
+}
+
+/// What no later file has, and neither `chown` nor a new mount changes.
+fn unique_identity(file: &File, metadata: &Metadata) -> Option<String> {
+    match birth(metadata) {
+        Some(born) => Some(format!("born-{}", born.duration_since(UNIX_EPOCH).ok()?.as_nanos())),
+        None => Some(format!("{}-{}", metadata.ino(), inode_generation(file)?)),
+    }
+}
+
+/// Some filesystems report 0 in place of none.
+fn birth(metadata: &Metadata) -> Option<SystemTime> {
+    metadata.created().ok().filter(|born| *born > UNIX_EPOCH)
+}
+
+#[allow(unsafe_code)]
+fn inode_generation(file: &File) -> Option<libc::c_long> {
+    let mut generation: libc::c_long = 0;
+    // SAFETY: the descriptor is open, and this request writes at most one `long`.
+    let result = unsafe { libc::ioctl(file.as_raw_fd(), libc::FS_IOC_GETVERSION, &raw mut generation) };
+    (result == 0 && generation != 0).then_some(generation)
+}
+
+fn path(dir: &DataDirView) -> PathBuf {
+    dir.path().join(INVENTORY).join("stamp")
+}
