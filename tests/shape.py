@@ -20,7 +20,7 @@ VALUES = {
     "keys": (SWITCH, "on or off"),
     "drives": ({str(count): count for count in range(1, 65)}, "1 to 64"),
     "history": (SWITCH, "on or off"),
-    "nodes": ({"1": 1, "3": 3}, "1 or 3"),
+    "nodes": ({"1": 1, "3": 3, "5": 5}, "1, 3 or, for tests/mistakes, 5"),
 }
 #: A node logs this when it discards a message for a reason that should never occur.
 DISCARD = "unexpected discard"

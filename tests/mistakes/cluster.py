@@ -8,7 +8,7 @@ import shutil
 import signal
 from pathlib import Path
 
-from processes import Failure, Process, note, wait_for
+from processes import Failure, Process, note, pause, wait_for
 from shape import chosen
 
 SHAPE = chosen()
@@ -82,8 +82,19 @@ class Cluster:
         members = [f"--member={other}={host}:{port},{host}:{port + 1}" for other, host in self.hosts.items()]
         doors = ["--http", f"{self.hosts[number]}:{port + 2}", "--s3", f"{self.hosts[number]}:{port + 3}"]
         keys = ["--key", self.keys / f"node-{number}.pem", "--s3-secret", self.keys / "s3.secret"] if self.keys else []
+        # As in a cluster that has grown from three nodes: a minority can have all copies of an image.
+        copies = ["--copies=2"] if SHAPE.nodes > 3 else []
         return ["helio", "node", "--id", number, *SHAPE.flags(folder / f"data-{number}"),
-                "--segment-bytes", "1M", *members, *doors, "--http-names", HOST_NAME, *keys]
+                "--segment-bytes", "1M", *members, *doors, "--http-names", HOST_NAME, *keys, *copies]
+
+    def is_ready(self, number: int) -> bool:
+        return self.attempt("GET", "/readyz", address=f"{self.hosts[number]}:{self.port + 2}")[0] == 200
+
+    def await_dispensable(self, number: int) -> None:
+        def can_stop() -> bool:
+            return Process("can-stop", "helio", "cluster", "can-stop", number, *self.flags).wait() == 0 or pause(0.5)
+
+        wait_for(f"node {number} to be dispensable", can_stop)
 
     def try_start(self, *flags):
         """Starts the nodes that are stopped. Returns None once all are ready, or the log of one that has ended."""
@@ -100,8 +111,7 @@ class Cluster:
                     del self.nodes[number]
                     refusal = f"{node.log.name}, exit code {node.returncode}:\n{node.log.read_text()[-2000:]}"
                     return True
-            addresses = [url.removeprefix("http://") for url in self.urls]
-            return all(self.attempt("GET", "/readyz", address=address)[0] == 200 for address in addresses)
+            return all(map(self.is_ready, self.hosts))
 
         wait_for("the nodes to start", is_decided)
         return refusal

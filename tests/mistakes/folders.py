@@ -21,6 +21,10 @@ def contents(folder):
                     yield Path(parent, name).read_bytes()
 
 
+def times_of(folders: list[Path]) -> dict[Path, int]:
+    return {path: path.stat().st_mtime_ns for folder in folders for path in folder.rglob("*") if path.is_file()}
+
+
 def hidden_contents():
     """The files in the bare mount points, which show in a bind mount of their parent."""
     os.mkdir("bare")

@@ -7,13 +7,14 @@ import shutil
 import signal
 from contextlib import contextmanager
 
-from backups import Backup
+from backups import IN_PLACE, Backup
 from cluster import SHAPE
-from folders import contents
-from processes import Failure, Process, frozen, note, pause, wait_for
+from folders import contents, times_of
+from processes import Failure, Process, frozen, note, pause
 from programs import Inbox
 from steps import kill_the_nodes, reconfigure, stop
 from travel_world import GATE
+from volume_steps import mount_a_volume_late, start_on_empty_volumes
 from world import PORTS
 
 # A watcher trusts what the cluster confirmed a second before, and cannot know better.
@@ -73,7 +74,7 @@ def copy_nodes(cluster, random, numbers, pictures=()):
     directories = [directory for number in numbers for directory in cluster.directories(number)]
     if random.random() < 0.5:
         with frozen([cluster.nodes[number] for number in numbers]):
-            return Backup(directories, pictures)
+            return Backup(directories, pictures, is_live=True)
     cluster.stop(numbers)
     backup = Backup(directories, pictures)
     cluster.start()
@@ -92,6 +93,8 @@ def restore_the_cluster(world, random):
     """Takes any backup, also one from a past that an earlier restore has abandoned."""
     cluster = world.cluster()
     backup = random.choice(world.backups["cluster"])
+    tool = random.choice(IN_PLACE) if random.random() < 0.6 else None
+    inbox = cluster.page("first")["inbox"]
     world.check_running()
     with consumers_delayed(world, random):
         world.scan(random.randint(0, 2))
@@ -102,12 +105,19 @@ def restore_the_cluster(world, random):
             pause(0.7)
         cluster.stop(list(cluster.hosts), random.choice([signal.SIGTERM, signal.SIGKILL]))
         pause(LAST_REMOVAL_SECONDS)
-        backup.restore()
+        backup.restore(tool)
         world.pictures.undone.update(world.pictures.missing(world.unsent() | world.delivered()))
         world.pictures.undone -= backup.pictures
+        if tool and "--delete" not in tool and cluster.try_start():
+            note("a node refuses the mixture of older and newer files")
+            cluster.kill()
+            backup.restore()
         cluster.start()
         # These take the places and ids that the programs remember from the other past.
         world.scan(random.randint(4, 16))
+        # A node cannot tell its files from a copy of its last second.
+        if cluster.page("first")["inbox"] == inbox and not (tool and backup.is_live):
+            world.blame("UNNOTICED: the inbox keeps its id, so clients without proofs acknowledge unseen pictures")
     world.deliver(2)
 
 
@@ -144,10 +154,6 @@ def restore_the_target(world, random):
         files = [path.read_bytes() for path in world.receiver.target.storage.rglob("*") if path.is_file()]
         world.pictures.given_up.update(world.pictures.among(files) - backup.pictures)
         backup.restore()
-
-
-def times_of(drives):
-    return {path: path.stat().st_mtime_ns for drive in drives for path in drive.rglob("*") if path.is_file()}
 
 
 def start_with_an_outdated_directory(world, random):
@@ -237,10 +243,7 @@ def start_clones(world, random):
 
 def rejoin(cluster, number, snapshot=None):
     """Replaces a node's directories by a snapshot, or by nothing."""
-    def can_stop():
-        return Process("can-stop", "helio", "cluster", "can-stop", number, *cluster.flags).wait() == 0 or pause(0.5)
-
-    wait_for(f"node {number} to be dispensable", can_stop)
+    cluster.await_dispensable(number)
     cluster.stop([number])
     if snapshot:
         snapshot.restore()
@@ -274,11 +277,12 @@ def replace_machines_in_turn(world, random):
 
 
 def draw(world, random, count):
-    weights = {restore_the_cluster: 6, start_without_a_chunk_file: 1.5}
+    weights = {restore_the_cluster: 6, start_without_a_chunk_file: 1.5, mount_a_volume_late: 1}
     if SHAPE.drives > 1:
         weights[start_with_an_outdated_directory] = 3
     if SHAPE.nodes > 1:
         weights.update({start_clones: 3, rejoin_from_a_snapshot: 2, replace_machines_in_turn: 1})
+        weights[start_on_empty_volumes] = 12 if SHAPE.nodes > 3 else 3
     else:
         weights[start_clones] = 0.5
     if world.watcher:
