@@ -6,7 +6,7 @@ import itertools
 import shutil
 import signal
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from random import Random
 
@@ -94,7 +94,7 @@ def mount_a_volume_late(world: TravelWorld, random: Random) -> None:
     number = random.choice(list(cluster.hosts))
     cluster.stop([number], random.choice([signal.SIGTERM, signal.SIGKILL]))
     volumes = Volumes(cluster, number)
-    with listed_in_fstab(volumes.places[0]):
+    with listed_in_fstab(volumes.places[0]) if random.random() < 0.5 else nullcontext():
         refusal = auto_join(cluster, [number]).get(number, "it runs")
     if "not mounted" not in refusal:
         raise Failure(f"UNNOTICED: node {number} does not say that its volume is not mounted: {refusal}")
@@ -128,7 +128,7 @@ def start_on_empty_volumes(world: TravelWorld, random: Random) -> None:
     if 2 * len(numbers) < SHAPE.nodes:
         rejoin_and_take_back(world, random, former, owed)
     else:
-        auto_join(cluster, numbers, is_answered=False)
+        auto_join(cluster, numbers, "--new", is_answered=False)
         cluster.stop([number for number in numbers if number in cluster.nodes])
         for volumes in former.values():
             volumes.put_back()
@@ -138,10 +138,9 @@ def start_on_empty_volumes(world: TravelWorld, random: Random) -> None:
 
 def rejoin_and_take_back(world: TravelWorld, random: Random, former: dict[int, Volumes], owed: set[bytes]) -> None:
     cluster = world.cluster()
-    # A former data directory names its further drives by paths that the new ones have taken.
-    insists = random.random() < 0.5 and SHAPE.drives == 1
+    insists = random.random() < 0.5
     tries_former = random.random() < 0.5
-    refusals = auto_join(cluster, list(former))
+    refusals = auto_join(cluster, list(former), "--new")
     for number, refusal in refusals.items():
         if "last copies" not in refusal:
             raise Failure(f"UNEXPLAINED: node {number} neither rejoins nor names its last copies: {refusal}")
@@ -152,16 +151,17 @@ def rejoin_and_take_back(world: TravelWorld, random: Random, former: dict[int, V
     cluster.start("--auto-join")
     if not (refusals and insists) and (lost := owed - world.waiting() - world.delivered()):
         raise Failure(f"LOST: the nodes {list(former)} have rejoined, and had all copies of {len(lost)} pictures")
-    times = {}
-    for number, volumes in former.items():
+    for number, volumes in former.items() if tries_former else ():
         cluster.stop([number])
-        if tries_former:
-            volumes.exchange()
-            if not auto_join(cluster, [number]):
-                raise Failure(f"UNNOTICED: node {number} starts on its former volume after a rejoin")
-            volumes.exchange()
-        times.update(times_of([volumes.shelf]))
-        cluster.start("--take-back", volumes.shelf / volumes.places[0].name)
-    wait_for("the pictures to be taken back", lambda: owed <= world.waiting() | world.delivered())
+        volumes.exchange()
+        if not auto_join(cluster, [number]):
+            raise Failure(f"UNNOTICED: node {number} starts on its former volume after a rejoin")
+        volumes.exchange()
+        cluster.start("--auto-join")
+    times = times_of([volumes.shelf for volumes in former.values()])
+    directories = [directory for volumes in former.values() for directory in volumes.shelf.iterdir()]
+    if directories and Process("take-back", "helio", "cluster", "take-back", *directories, *cluster.flags).wait():
+        raise Failure("REFUSED: the pictures are not taken back")
+    wait_for("the pictures to be back", lambda: owed <= world.waiting() | world.delivered())
     if times_of([volumes.shelf for volumes in former.values()]) != times:
-        raise Failure("CHANGED: --take-back has written to a former volume")
+        raise Failure("CHANGED: take-back has written to a former volume")
