@@ -10,6 +10,8 @@ pub const EVENTS_MAX: usize = 10_000;
 pub const EVENTS_PAGE: usize = 256;
 /// Bytes of `AuditEvent::detail`. A longer one is cut.
 pub const DETAIL_BYTES_MAX: usize = 1024;
+/// The target of events in a node's log. Log stores match it, and no filter hides it.
+pub const LOG_TARGET: &str = "logic::group::scribe";
 /// The name of whoever has an administrator's certificate.
 pub const ADMIN_NAME: &str = "admin";
 /// The name of every client of a cluster without keys.

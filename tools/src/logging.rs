@@ -2,21 +2,31 @@
 //!
 //! A thread of its own writes it, so that a terminal, pipe or disk that accepts no more lines neither blocks nor ends a
 //! node. Lines that cannot be written are lost and counted. The next line that can be written says how many.
+//!
+//! Lines of the audit trail pass every filter, and have room in the queue that other lines cannot take.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tracing_subscriber::EnvFilter;
+use proto::audit;
+use tracing::{Level, Metadata};
+use tracing_subscriber::filter::{FilterExt, Targets};
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::exit::{Cause, Failure};
 use crate::moment;
 
 /// Lines that wait to be written.
-const LINES_MAX: usize = 4096;
+const LINES_MAX: u64 = 4096;
+/// Further ones of the audit trail. A node that catches up writes a whole trail at once.
+const AUDIT_LINES_MAX: u64 = 2 * audit::EVENTS_MAX as u64;
 /// Time until the next attempt to write after a failure, if no new line comes.
 const AGAIN: Duration = Duration::from_secs(1);
 /// How long the program waits at its end for lines to be written.
@@ -29,30 +39,30 @@ pub struct Logging {
 
 #[derive(Default)]
 struct Counts {
-    waiting: AtomicU64, // at most LINES_MAX and what is being written
+    waiting: AtomicU64, // at most LINES_MAX + AUDIT_LINES_MAX; this bounds the queue
     lost: AtomicU64,    // since the last report
 }
 
 impl Logging {
-    /// Logs what `filter` lets pass.
+    /// Logs what `filter` lets pass, and the audit trail.
     pub fn start(filter: &str) -> Result<Logging, Failure> {
         let parsed = EnvFilter::try_new(filter).map_err(|error| {
             Failure::new(Cause::Usage, format!("--log {filter}: {error}; example: info,link=debug"))
         })?;
-        let (queue, lines) = sync_channel(LINES_MAX);
+        let (queue, lines) = channel();
         let counts = Arc::new(Counts::default());
         let writer = counts.clone();
         thread::Builder::new()
             .name("log".to_owned())
             .spawn(move || write(&lines, &writer, &mut io::stderr()))
             .map_err(|error| Failure::new(Cause::Machine, format!("cannot start a thread for the log: {error}")))?;
-        let line = Line { queue, counts: counts.clone() };
-        tracing_subscriber::fmt()
-            .with_env_filter(parsed)
-            .with_writer(move || line.clone())
+        let line = Line { queue, counts: counts.clone(), waiting_max: LINES_MAX };
+        let layer = tracing_subscriber::fmt::layer()
+            .with_writer(line)
             .with_ansi(io::stderr().is_terminal())
             .log_internal_errors(false) // It would panic where standard error cannot be written.
-            .init();
+            .with_filter(parsed.or(Targets::new().with_target(audit::LOG_TARGET, Level::INFO)));
+        tracing_subscriber::registry().with(layer).init();
         Ok(Logging { counts })
     }
 }
@@ -69,14 +79,28 @@ impl Drop for Logging {
 /// Takes one event in each call of `write`.
 #[derive(Clone)]
 struct Line {
-    queue: SyncSender<Vec<u8>>,
+    queue: Sender<Vec<u8>>,
     counts: Arc<Counts>,
+    waiting_max: u64,
+}
+
+impl MakeWriter<'_> for Line {
+    type Writer = Line;
+
+    fn make_writer(&self) -> Line {
+        self.clone()
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Line {
+        let reserve = if event.target() == audit::LOG_TARGET { AUDIT_LINES_MAX } else { 0 };
+        Line { waiting_max: self.waiting_max + reserve, ..self.clone() }
+    }
 }
 
 impl Write for Line {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.counts.waiting.fetch_add(1, Ordering::AcqRel);
-        if self.queue.try_send(line.to_vec()).is_err() {
+        let waiting = self.counts.waiting.fetch_add(1, Ordering::AcqRel);
+        if waiting >= self.waiting_max || self.queue.send(line.to_vec()).is_err() {
             self.counts.waiting.fetch_sub(1, Ordering::AcqRel);
             self.counts.lost.fetch_add(1, Ordering::AcqRel);
         }
@@ -127,7 +151,9 @@ fn tell_lost(lost: u64, is_torn: bool) -> Vec<u8> {
 mod tests {
     use std::io::{self, Write};
     use std::sync::atomic::Ordering;
-    use std::sync::mpsc::sync_channel;
+    use std::sync::mpsc::channel;
+
+    use proto::audit::{EVENTS_MAX, LOG_TARGET};
 
     use super::{Line, write};
 
@@ -157,9 +183,22 @@ mod tests {
     }
 
     #[test]
+    fn whole_audit_trail_fits_into_a_queue_that_other_lines_have_filled() {
+        let (queue, lines) = channel();
+        let line = Line { queue, counts: Default::default(), waiting_max: 2 };
+        tracing::subscriber::with_default(tracing_subscriber::fmt().with_writer(line).finish(), || {
+            for _ in 0..EVENTS_MAX {
+                tracing::info!("other");
+                tracing::info!(target: LOG_TARGET, "audit");
+            }
+        });
+        assert_eq!(lines.try_iter().count(), 1 + EVENTS_MAX);
+    }
+
+    #[test]
     fn lost_lines_are_counted_and_told_on_a_line_of_their_own() {
-        let (queue, lines) = sync_channel(6);
-        let mut line = Line { queue, counts: Default::default() };
+        let (queue, lines) = channel();
+        let mut line = Line { queue, counts: Default::default(), waiting_max: 6 };
         for number in 1..=8 {
             line.write_all(format!("line {number}\n").as_bytes()).unwrap(); // Two find no room in the queue.
         }

@@ -1,13 +1,14 @@
-//! A node keeps serving when its log output cannot be written, and later says how much of it is lost.
+//! A node keeps serving when its log output cannot be written, and later says how much of it is lost. No filter
+//! hides the audit trail.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{BufRead, BufReader, PipeReader};
 use std::net::TcpStream;
 use std::path::Path;
 
-use cluster::{Cluster, Process};
+use cluster::{Cluster, Problem, Process};
 
-use crate::setup::{PATIENCE, helio, shaped};
+use crate::setup::{PATIENCE, helio, shaped, wait_enabled};
 
 /// A cluster of one, not started yet, with this log level.
 fn alone(log: &str) -> Cluster {
@@ -60,6 +61,22 @@ fn a_stalled_reader_does_not_block_the_node_and_is_told_how_much_it_missed() {
     serves(&mut cluster, node.unwrap());
     let lost = reader.join().unwrap().expect("a line says how many are lost");
     assert!(lost > 100, "{lost}");
+}
+
+#[test]
+fn no_filter_hides_audit_lines() {
+    for filter in ["off", "warn,logic::group::scribe[{event}]=off"] {
+        let mut cluster = alone(filter);
+        cluster.start_all().unwrap();
+        wait_enabled(&mut cluster, 1);
+        helio(&cluster.address(1).client, &["register", "gallery"]).ok();
+        let audited = |cluster: &mut Cluster| {
+            let log = fs::read_to_string(cluster.log_path(1)).unwrap();
+            if log.contains("subject=\"gallery\"") { Ok(log) } else { Err(Problem(log)) }
+        };
+        let log = cluster.wait_for("the event has its line", PATIENCE, audited).unwrap();
+        assert_eq!(log.matches("INFO").count(), log.matches("INFO logic::group::scribe: audit").count(), "{log}");
+    }
 }
 
 /// Reads to the end. Returns how many lines are lost, as the log itself says.

@@ -3,6 +3,7 @@
 //! An event may get further steps, so its line waits until the trail is quiet. One that goes on for long has several
 //! lines, and so may one that a restart applies again. They have the same `event`, and the last has the whole count.
 
+use proto::audit::{EVENTS_MAX, LOG_TARGET};
 use proto::ids::LogIndex;
 
 use crate::group::state::Trail;
@@ -11,11 +12,14 @@ use crate::group::state::Trail;
 const QUIET_US: u64 = 1_000_000;
 /// No line waits longer.
 const WAIT_US_MAX: u64 = 10_000_000;
+/// Nor do more events, so that each has its line before the trail forgets it.
+const UNWRITTEN_MAX: u64 = EVENTS_MAX as u64 / 10;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Scribe {
     written: LogIndex,         // the newest step that has a line
+    written_events: u64,       // how many had begun by then
     newest: (LogIndex, u64),   // the newest one of all, and when it was seen
     unwritten_us: Option<u64>, // since when one waits
 }
@@ -37,11 +41,14 @@ impl Scribe {
         if last != self.newest.0 {
             self.newest = (last, now_us);
         }
-        if now_us < (self.newest.1 + QUIET_US).min(*self.unwritten_us.get_or_insert(now_us) + WAIT_US_MAX) {
+        let events = trail.forgotten().0.saturating_add(trail.len());
+        let due_us = (self.newest.1 + QUIET_US).min(*self.unwritten_us.get_or_insert(now_us) + WAIT_US_MAX);
+        if now_us < due_us && events.saturating_sub(self.written_events) < UNWRITTEN_MAX {
             return;
         }
         for event in trail.events().filter(|event| event.last_record > self.written) {
             tracing::info!(
+                target: LOG_TARGET,
                 event = event.record.0,
                 time_ms = event.time_ms,
                 by = event.by.name,
@@ -54,5 +61,6 @@ impl Scribe {
             );
         }
         (self.written, self.unwritten_us) = (last, None);
+        self.written_events = events;
     }
 }
