@@ -24,6 +24,7 @@ mod post;
 mod put;
 mod rclone;
 mod secret;
+mod secret_file;
 mod shelf;
 mod signature;
 mod sums;
@@ -45,6 +46,7 @@ use self::call::{Call, S3};
 use self::fault::Fault;
 pub use self::fault::in_its_words;
 pub use self::secret::{S3Secret, S3SecretError};
+use self::secret_file::SecretFile;
 use self::uploads::Uploads;
 use crate::shared::domains::Domains;
 use crate::shared::door::Door;
@@ -63,7 +65,7 @@ pub fn routes(
     let uploads = Uploads::new(door.node, upload_idle, parts_max);
     let s3 = Arc::new(S3 {
         door,
-        secret,
+        secret: secret.map(SecretFile::new),
         domains,
         folders: Default::default(),
         histories: history::Histories::default(),
@@ -71,6 +73,12 @@ pub fn routes(
         uploads,
     });
     let router = Router::new().fallback(serve).with_state(s3.clone());
+    let followed = s3.clone();
+    let follow = async move {
+        if let Some(secret) = &followed.secret {
+            secret.follow().await;
+        }
+    };
     let sweep = async move {
         loop {
             tokio::time::sleep(SWEEP).await;
@@ -79,7 +87,9 @@ pub fn routes(
             let _ = tokio::task::spawn_blocking(move || (s3.uploads.table.sweep(), s3.shelves.sweep())).await;
         }
     };
-    (router, sweep)
+    (router, async move {
+        futures_lite::future::zip(follow, sweep).await;
+    })
 }
 
 async fn serve(State(s3): State<Arc<S3>>, request: Request) -> Response {

@@ -14,6 +14,7 @@ use proto::slips::Slip;
 use super::fault::Fault;
 use super::history::Histories;
 use super::secret::S3Secret;
+use super::secret_file::SecretFile;
 use super::shelf::{Shelf, Shelves};
 use super::signature::{Chain, Claim, ESCAPED};
 use super::uploads::Uploads;
@@ -34,7 +35,7 @@ const COMMON: [&str; 4] = ["x-id", "AWSAccessKeyId", "Signature", "Expires"];
 pub struct S3 {
     pub door: Arc<Door>,
     /// If the cluster has keys.
-    pub secret: Option<S3Secret>,
+    pub secret: Option<SecretFile>,
     pub domains: Domains,
     /// The latest folder markers: a hash of client, bucket and key, and the time.
     pub folders: Mutex<VecDeque<(u128, u64)>>,
@@ -57,6 +58,7 @@ pub struct Call {
     /// If the cluster has keys.
     pub chain: Option<Chain>,
     query: BTreeMap<String, String>,
+    secret: Option<Arc<S3Secret>>, // that has opened its credentials
 }
 
 impl S3 {
@@ -88,7 +90,8 @@ impl Call {
             return Err(invalid("is too long"));
         }
         let Query(query) = Query::try_from_uri(&head.uri).map_err(|_| invalid("has a malformed query"))?;
-        let (token, sender, chain) = match (&s3.secret, Claim::of(&head, &query)?) {
+        let secret = s3.secret.as_ref().map(SecretFile::in_use);
+        let (token, sender, chain) = match (&secret, Claim::of(&head, &query)?) {
             (Some(secret), Some(claim)) => {
                 let holder = secret.open(&claim.access_key_id).ok_or_else(unknown_access_key)?;
                 (Some(holder.token), holder.sender, Some(claim.verify(&head, &holder.secret_key)?))
@@ -101,13 +104,14 @@ impl Call {
         };
         let (bucket, key) = s3.bucket_and_key(&head)?;
         let caller = s3.door.callers.of(token.clone())?;
-        Ok(Call { s3, head, caller, owner: (token, sender), bucket, key, chain, query })
+        Ok(Call { s3, head, caller, owner: (token, sender), bucket, key, chain, query, secret })
     }
 
     /// The upload that a form stands for. `head` has the form's fields as headers. Checks the signature of its policy.
     pub fn of_form(s3: Arc<S3>, head: Parts, key: String, fields: &BTreeMap<String, String>) -> Result<Call, Fault> {
         let field = |name| fields.get(name).map(String::as_str);
-        let owner = match (&s3.secret, Claim::of_form(fields)?) {
+        let secret = s3.secret.as_ref().map(SecretFile::in_use);
+        let owner = match (&secret, Claim::of_form(fields)?) {
             (Some(secret), Some(claim)) => {
                 let holder = secret.open(&claim.access_key_id).ok_or_else(unknown_access_key)?;
                 claim.verify_policy(field("policy").ok_or_else(unsigned)?, &holder.secret_key)?;
@@ -121,7 +125,15 @@ impl Call {
         };
         let (bucket, _) = s3.bucket_and_key(&head)?;
         let caller = s3.door.callers.of(owner.0.clone())?;
-        Ok(Call { s3, head, caller, owner, bucket, key, chain: None, query: BTreeMap::new() })
+        Ok(Call { s3, head, caller, owner, bucket, key, chain: None, query: BTreeMap::new(), secret })
+    }
+
+    /// Fails if the secret was replaced since the request began. A client decides how long its body takes.
+    pub fn check_secret(&self) -> Result<(), Fault> {
+        match (&self.secret, &self.s3.secret) {
+            (Some(own), Some(file)) if !Arc::ptr_eq(own, &file.in_use()) => Err(unknown_access_key()),
+            _ => Ok(()),
+        }
     }
 
     /// The URL of its object, in the style of the request.

@@ -55,6 +55,7 @@ pub async fn spool(call: &Call, body: Body, bytes_max: u64, wanted: Option<&str>
     while let Some(piece) = payload.next().await? {
         spool.push(piece, bytes_max).await?;
     }
+    call.check_secret()?;
     let sums = payload.finish()?;
     spool.end_image();
     let empty = || Spooled {
@@ -71,7 +72,7 @@ pub async fn expect_none(call: &Call, body: Body) -> Result<(), Fault> {
     }
     match Payload::open(call, body, u64::MAX, Checksums::OfObject)?.next().await? {
         Some(_) => Err(misdirected()),
-        None => Ok(()),
+        None => call.check_secret(),
     }
 }
 
@@ -101,6 +102,7 @@ pub async fn optional_document<T: DeserializeOwned>(
         permits.merge(permit.map_err(|_| Fault::unavailable("too many long requests are arriving here; try again"))?);
         bytes.extend_from_slice(&piece);
     }
+    call.check_secret()?;
     payload.finish()?;
     if bytes.is_empty() {
         return Ok(None);

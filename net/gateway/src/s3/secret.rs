@@ -6,8 +6,8 @@
 //! ```
 //! An access key id is public: every presigned address has it.
 
-use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -22,7 +22,13 @@ const LINE: &str = "S3-Secret:";
 const FILE_BYTES_MAX: u64 = 4096;
 
 /// What the S3 doors of a cluster share with its administrator.
-pub struct S3Secret(LessSafeKey);
+///
+/// A door reads its file again every second. Another secret in it ends all credentials of the former one.
+pub struct S3Secret {
+    key: LessSafeKey,
+    bytes: Vec<u8>,
+    path: PathBuf,
+}
 
 /// Why there is no `S3Secret`.
 #[derive(Debug, thiserror::Error)]
@@ -55,24 +61,35 @@ impl S3Secret {
         let text = text_file::read_at_most(path, FILE_BYTES_MAX)?;
         warn_if_public(path);
         let bytes = text.lines().find_map(|line| URL_SAFE_NO_PAD.decode(line.strip_prefix(LINE)?.trim()).ok());
-        let key = bytes.and_then(|bytes| UnboundKey::new(&CHACHA20_POLY1305, &bytes).ok());
-        key.map(|key| S3Secret(LessSafeKey::new(key))).ok_or(S3SecretError::Malformed)
+        let bytes = bytes.ok_or(S3SecretError::Malformed)?;
+        let key = UnboundKey::new(&CHACHA20_POLY1305, &bytes).map_err(|_| S3SecretError::Malformed)?;
+        Ok(S3Secret { key: LessSafeKey::new(key), bytes, path: std::path::absolute(path)? })
     }
 
     /// An access key id and a secret key, with which a client acts as this token, and sends under that name.
     pub fn credentials(&self, sender: &str, token: &[u8; TOKEN_BYTES]) -> Result<(String, String), S3SecretError> {
         let (nonce, mut sealed) = (random::<NONCE_LEN>()?, token.to_vec());
         let sealing =
-            self.0.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(sender), &mut sealed);
+            self.key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(sender), &mut sealed);
         sealing.expect("a token is short");
         Ok((format!("{sender}.{}", URL_SAFE_NO_PAD.encode([&nonce[..], &sealed].concat())), secret_key_of(token)))
+    }
+
+    /// The secret that its file has now, if that is another one. May block.
+    pub(super) fn successor(&self) -> Result<Option<S3Secret>, String> {
+        // A pipe can be read only once.
+        if fs::metadata(&self.path).is_ok_and(|found| !found.is_file()) {
+            return Ok(None);
+        }
+        let found = S3Secret::load(&self.path).map_err(|error| format!("{}: {error}", self.path.display()))?;
+        Ok((found.bytes != self.bytes).then_some(found))
     }
 
     pub(super) fn open(&self, access_key_id: &str) -> Option<Holder> {
         let (sender, rest) = access_key_id.rsplit_once('.')?;
         let mut bytes = URL_SAFE_NO_PAD.decode(rest).ok()?;
         let (nonce, sealed) = bytes.split_first_chunk_mut()?;
-        let token = self.0.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(sender), sealed).ok()?;
+        let token = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(sender), sealed).ok()?;
         Some(Holder { sender: sender.to_owned(), token: hex(token), secret_key: secret_key_of(token) })
     }
 }

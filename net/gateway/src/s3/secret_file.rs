@@ -1,0 +1,45 @@
+//! The secret that a door uses. It follows its file, as the keys of nodes do.
+
+use std::sync::{Arc, PoisonError, RwLock};
+
+use tokio::time::sleep;
+
+use super::secret::S3Secret;
+use crate::shared::limits::CERTIFICATE_LOOK;
+use crate::shared::offload::offload;
+
+pub struct SecretFile {
+    in_use: RwLock<Arc<S3Secret>>,
+}
+
+impl SecretFile {
+    pub fn new(secret: S3Secret) -> SecretFile {
+        SecretFile { in_use: RwLock::new(Arc::new(secret)) }
+    }
+
+    /// It is the same allocation until the file has another secret.
+    pub fn in_use(&self) -> Arc<S3Secret> {
+        self.in_use.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Never returns. The file may be half written or briefly absent, so every look tries again.
+    pub async fn follow(&self) {
+        let mut reported = None;
+        loop {
+            sleep(CERTIFICATE_LOOK).await;
+            let secret = self.in_use();
+            let Ok(found) = offload(move || secret.successor()).await else { continue };
+            let fault = found.as_ref().err().cloned();
+            if let Some(error) = &fault
+                && fault != reported
+            {
+                tracing::warn!(%error, "the S3 secret cannot be read; the former one and its credentials stay in use");
+            }
+            reported = fault;
+            if let Ok(Some(secret)) = found {
+                *self.in_use.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(secret);
+                tracing::info!("S3 uses the new secret, and refuses the former credentials");
+            }
+        }
+    }
+}
