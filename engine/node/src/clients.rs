@@ -40,7 +40,7 @@ use self::uploads::{SharedBuffer, Upload};
 use crate::core::buffers::{Dues, Filled};
 use crate::core::voucher::Voucher;
 use crate::core::{Core, MeshItem};
-use crate::keys::{caller, key_id};
+use crate::keys::{caller, key_id, until_distrusted};
 use crate::limits::{CLIENT_REST, SLOW_PULSE_BYTES};
 
 /// On core 0: hands a new connection to the core it belongs to.
@@ -121,6 +121,7 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted, hello: ClientReque
     };
     let caller = voucher.map_or_else(|| caller(&accepted, core.keys.is_some(), token), |voucher| voucher.caller);
     let vouching_key = voucher.and(accepted.certificate()).map(|shown| key_id(shown));
+    let distrusted = until_distrusted(core.keys.as_ref(), &accepted);
     let share = match core.shares.take(caller) {
         Ok(share) => share,
         Err(why) => return refuse(core, accepted, Refusal::Busy, &why).await,
@@ -139,8 +140,10 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted, hello: ClientReque
     let passable = voucher.is_none().then(|| (connection.raw(), caller, version));
     let reading = or(read(&core, registered, &outbox, reader, &upload, passable), grant(&core, &outbox, &meter));
     let disowned = async {
-        let Some(voucher) = voucher else { return future::pending().await };
-        voucher.until_void(&core, vouching_key).await;
+        match voucher {
+            Some(voucher) => or(voucher.until_void(&core, vouching_key), distrusted).await,
+            None => distrusted.await,
+        }
         ReadError::Closed
     };
     let end = connection.serve(&outbox, or(reading, disowned)).await;

@@ -1,12 +1,13 @@
 //! The keys of this node: read at the start, and again whenever the file changes.
 
 use std::fs;
+use std::future;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use client::health::AUTHORITY_DAYS;
 use client::{Credentials, KeyError, read_key_file};
-use link::{Accepted, KeyPair, Keys};
+use link::{Accepted, KeyPair, Keys, within};
 use ring::digest::{SHA256, digest};
 
 use logic::seam::io::Caller;
@@ -66,7 +67,7 @@ impl KeyFile {
         }
     }
 
-    /// Uses the file again if it has changed. Connections that are open stay open.
+    /// Uses the file again if it has changed. Open connections stay open, except as `until_distrusted` says.
     pub(crate) fn look(&mut self) {
         if self.looked.elapsed() < KEY_LOOK {
             return;
@@ -91,11 +92,30 @@ impl KeyFile {
         let text = read_key_file(&self.path).map_err(|error| error.to_string())?;
         if text != self.text {
             let (pair, until_ms) = parse(self.node, &text)?;
+            let trusted = authorities_in(&text);
+            let drops_authority = authorities_in(&self.text).iter().any(|former| !trusted.contains(former));
             (self.text, self.until_ms, self.warned) = (text, until_ms, None);
             self.keys.replace(pair);
             tracing::info!(path = %self.path.display(), "new connections use the new key");
+            if drops_authority {
+                self.keys.on_distrusted();
+                tracing::info!("an authority is no longer trusted: nodes and administrators must connect again");
+            }
         }
         Ok(())
+    }
+}
+
+/// Ends when the key file drops an authority, if the connection has shown a certificate. The other end then connects
+/// again, which only a valid certificate survives.
+pub(crate) fn until_distrusted(keys: Option<&Keys>, accepted: &Accepted) -> impl Future<Output = ()> + use<> {
+    let watched = accepted.certificate().and(keys).map(|keys| (keys.clone(), keys.distrusted()));
+    async move {
+        let Some((keys, before)) = watched else { return future::pending().await };
+        while keys.distrusted() == before {
+            // Unlike a plain timer, this costs nothing when the connection's frames wake the task.
+            within(KEY_LOOK, future::pending::<()>()).await;
+        }
     }
 }
 
@@ -119,6 +139,11 @@ pub(crate) fn caller(accepted: &Accepted, has_keys: bool, token: &[u8]) -> Calle
 pub fn valid_until_ms(certificate: &[u8]) -> Option<u64> {
     let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
     u64::try_from(parsed.validity().not_after.timestamp()).ok()?.checked_mul(1000)
+}
+
+fn authorities_in(text: &str) -> Vec<KeyId> {
+    let Ok(credentials) = Credentials::parse(text) else { return Vec::new() };
+    credentials.authorities().iter().map(|authority| key_id(authority)).collect()
 }
 
 fn parse(node: NodeId, text: &str) -> Result<(KeyPair, Option<u64>), String> {

@@ -26,7 +26,7 @@ use proto::versions::Version;
 use crate::clients;
 use crate::core::pools;
 use crate::core::{Core, MeshItem};
-use crate::keys::key_id;
+use crate::keys::{key_id, until_distrusted};
 use crate::limits::REFUSALS_TOLD_MAX;
 
 /// On core 0: passes a new connection to the core that it asks for.
@@ -56,6 +56,7 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
     let certificate = accepted.certificate().cloned();
     let key = certificate.as_ref().map(|certificate| key_id(certificate));
     let is_revoked = || key.is_some_and(|key| core.is_revoked(&key));
+    let distrusted = until_distrusted(core.keys.as_ref(), &accepted);
     let judged = |hello: &PeerHello| {
         let name = name_of_node(hello.source.node);
         if core.keys.is_some() && !certificate.is_some_and(|certificate| has_name(&certificate, &name)) {
@@ -107,7 +108,7 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
     };
     let outdated =
         core.belonging_changed.until(|| (core.belonging.get().cluster != ours || is_revoked()).then_some(()));
-    or(carried, outdated).await;
+    or(carried, or(outdated, distrusted)).await;
 }
 
 /// Where a node is that names `address` and connects from `peer`. A wildcard or loopback means its own machine.

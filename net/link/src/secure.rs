@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use glommio::io::PollableFd;
@@ -14,6 +15,7 @@ use rustls::{ClientConfig, ServerConfig};
 #[derive(Clone, Debug)]
 pub struct Keys {
     pair: Arc<RwLock<KeyPair>>,
+    distrusted: Arc<AtomicU64>,
 }
 
 /// The two sides of `Keys`.
@@ -28,12 +30,22 @@ pub struct KeyPair {
 impl Keys {
     /// Begins with this pair.
     pub fn new(pair: KeyPair) -> Keys {
-        Keys { pair: Arc::new(RwLock::new(pair)) }
+        Keys { pair: Arc::new(RwLock::new(pair)), distrusted: Arc::default() }
     }
 
     /// From now on, new connections use this pair.
     pub fn replace(&self, pair: KeyPair) {
         *self.pair.write().unwrap_or_else(PoisonError::into_inner) = pair;
+    }
+
+    /// The pair no longer trusts an authority that an earlier one did.
+    pub fn on_distrusted(&self) {
+        self.distrusted.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// How often that has happened.
+    pub fn distrusted(&self) -> u64 {
+        self.distrusted.load(Ordering::Acquire)
     }
 
     /// The pair of now.

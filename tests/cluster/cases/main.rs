@@ -38,6 +38,7 @@ mod repeats;
 mod restores;
 mod retries;
 mod salvage;
+mod secrets;
 mod servers;
 #[allow(dead_code, reason = "two programs share it")]
 mod setup;
