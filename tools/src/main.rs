@@ -214,7 +214,8 @@ const ENGINE_COMMANDS: [&str; 12] = [
 ];
 
 fn main() -> ExitCode {
-    if let Some(code) = init::supervise() {
+    let is_node = || Arguments::command().try_get_matches().is_ok_and(|found| found.subcommand_name() == Some("node"));
+    if let Some(code) = init::supervise(is_node) {
         return code;
     }
     #[cfg(target_env = "gnu")]

@@ -51,7 +51,7 @@ const TESTS: [Test; 15] = [
     ("sender_notices_a_writer_that_uses_another_mount", watching::FILESYSTEM_BYTES, watching::other_path),
 ];
 
-const ROOT_TESTS: [Test; 8] = [
+const ROOT_TESTS: [Test; 9] = [
     ("drive_or_share_is_known_again_under_another_device_number", mounts::FILESYSTEM_BYTES, mounts::devices),
     ("file_stays_unacknowledged_if_its_last_sync_fails_or_outlasts_its_path", mounts::FILESYSTEM_BYTES, mounts::syncs),
     ("mapped_file_on_overlayfs_is_neither_sent_nor_removed", watching::FILESYSTEM_BYTES, watching::mapped),
@@ -60,6 +60,7 @@ const ROOT_TESTS: [Test; 8] = [
     ("file_of_another_user_is_read_again_before_it_is_removed", watching::FILESYSTEM_BYTES, watching::foreign_file),
     ("sidecar_of_another_user_delays_the_removal", watching::FILESYSTEM_BYTES, watching::foreign_sidecar),
     ("process_one_collects_orphans_and_passes_on_signals_and_codes", process_one::FILESYSTEM_BYTES, process_one::run),
+    ("process_one_kills_a_frozen_node_that_is_told_to_end", process_one::FILESYSTEM_BYTES, process_one::frozen_node),
 ];
 
 /// The options of `unshare`, and a script that succeeds if the tests can run.

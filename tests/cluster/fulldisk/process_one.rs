@@ -3,10 +3,11 @@
 use std::fs;
 use std::path::Path;
 
-use cluster::Process;
+use cluster::nodes::Place;
+use cluster::{Cluster, Process, Setup};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::setup::PATIENCE;
+use crate::setup::{PATIENCE, shaped};
 use crate::target_site::Site;
 use crate::until;
 
@@ -39,4 +40,15 @@ pub fn run(folder: &Path) {
 
     kill_process(Pid::from_raw(first as i32).unwrap(), Signal::TERM).unwrap();
     assert_eq!(worker.wait(PATIENCE).unwrap().unwrap().code(), Some(0));
+}
+
+pub fn frozen_node(_: &Path) {
+    let prefix = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"].map(str::to_owned).to_vec();
+    let places = vec![Place { prefix, ..Place::default() }];
+    let mut cluster = Cluster::start(Setup { nodes: 1, places, ..shaped() }).unwrap();
+    let first = children(cluster.process(1).id())[0];
+    for (process, signal) in [(children(first)[0], Signal::STOP), (first, Signal::TERM)] {
+        kill_process(Pid::from_raw(process as i32).unwrap(), signal).unwrap();
+    }
+    assert_eq!(cluster.process(1).wait(PATIENCE).unwrap().unwrap().code(), Some(137));
 }

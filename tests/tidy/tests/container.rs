@@ -35,6 +35,17 @@ fn user_of_the_image_is_numeric_and_owns_the_volume() {
     assert!(lines.contains(&format!("COPY --chown={user} home/ /var/lib/")), "{user} does not own the volume");
 }
 
+/// Otherwise the kubelet waits as long as for a node that the cluster cannot spare.
+#[test]
+fn chart_lets_a_frozen_pod_go() {
+    let lines = lines("../chart/templates/nodes.yaml");
+    let mut probe =
+        lines.iter().skip_while(|line| *line != "livenessProbe:").skip(1).take_while(|line| !line.ends_with(':'));
+    let grace = probe.find_map(|line| line.strip_prefix("terminationGracePeriodSeconds: ")?.parse::<u32>().ok());
+    assert!(grace.is_some_and(|seconds| seconds <= 60), "{grace:?}");
+    assert!(lines.iter().any(|line| line == "unhealthyPodEvictionPolicy: AlwaysAllow"));
+}
+
 fn setting(service: &str, key: &str) -> Option<String> {
     let lines = lines(&format!("../package/heliograph-{service}@.service"));
     lines.iter().rev().find_map(|line| Some(line.strip_prefix(key)?.strip_prefix('=')?.to_owned()))

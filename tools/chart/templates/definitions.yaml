@@ -20,9 +20,9 @@ spec:
   backoffLimit: 6
   podFailurePolicy:
     rules:
-      # Only exit code 4, a cluster that does not answer yet, is worth another try.
+      # Worth another try: 4, a cluster that does not answer yet, and 9, full memory, which this upgrade may be raising.
       - action: FailJob
-        onExitCodes: {operator: NotIn, values: [4]}
+        onExitCodes: {operator: NotIn, values: [4, 9]}
   template:
     metadata:
       labels:

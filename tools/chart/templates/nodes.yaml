@@ -103,6 +103,8 @@ spec:
             httpGet: {path: /livez, port: https}
             timeoutSeconds: 5
             failureThreshold: 12
+            # Replaces the pod's period, also for `preStop`: a frozen node serves nobody, so waiting gains nothing.
+            terminationGracePeriodSeconds: 30
           readinessProbe:
             httpGet: {path: /readyz, port: https}
             periodSeconds: 2
@@ -147,5 +149,7 @@ metadata:
   labels: {{- include "heliograph.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
+  # Draining a broken machine must not wait until the pods that it has broken are ready.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {{- include "heliograph.nodeSelector" . | nindent 6 }}
