@@ -1063,7 +1063,8 @@ pub struct NodeStatus {
     pub version: Version,
     /// The version whose records the cluster uses.
     pub enabled: Version,
-    /// Whether the cluster may be about to enable this node's version: no member is known to prevent it.
+    /// Whether the cluster may be about to enable this node's version: no member is known to prevent it. Also while its
+    /// limits for inboxes wait for the capacity of a new member.
     pub is_enabling: bool,
     /// The version of each member, as it last reported it. Empty from a node of the first release.
     #[wire(with = sparse)]

@@ -8,6 +8,7 @@ use client::{
 use proto::error::Refusal;
 use proto::ids::InboxId;
 use proto::name::check_name;
+use proto::versions::Version;
 use serde_json::{Value, json};
 
 use crate::details;
@@ -72,8 +73,11 @@ pub fn of_inbox(client: &mut Client, name: &str) -> Result<Option<InboxHistory>,
     }
 }
 
-/// What is retained, as one node knows it; `None` if it does not say.
-pub fn at_node(options: &Options, address: &str, patience: Duration) -> Option<Histories> {
+/// What is retained, as one node knows it; `None` if it does not say. It does not wait for a cluster that forms.
+pub fn at_node(options: &Options, address: &str, enabled: Version, patience: Duration) -> Option<Histories> {
+    if enabled < Version::HISTORY {
+        return Some(Histories::default());
+    }
     let options = Options {
         nodes: vec![address.to_owned()],
         routing: Routing::Fixed,

@@ -44,7 +44,7 @@ pub fn of_node(options: &Options, inboxes_max: usize) -> Result<String, ClientEr
     let mut client = (inboxes_max > 0).then(|| Client::new(fixed).ok()).flatten();
     let inboxes = client.as_mut().and_then(|client| Inboxes::ask(client, inboxes_max, PATIENCE));
     let routes = client.and_then(|mut client| client.routes().ok()).map(|all| Routes::new(&all, inboxes_max, now_ms()));
-    let histories = history::at_node(options, address, PATIENCE);
+    let histories = history::at_node(options, address, status.enabled, PATIENCE);
     Ok(Reading {
         status,
         condition,

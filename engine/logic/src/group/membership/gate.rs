@@ -10,7 +10,9 @@
 
 use proto::error::Refusal;
 use proto::ids::NodeId;
+use proto::members::ClusterChange;
 use proto::peer::{LeaderRequest, PeerMessage};
+use proto::pools::{InboxAction, InboxChange};
 use proto::ring::Member;
 use proto::versions::{Report, Span, Version};
 
@@ -18,7 +20,7 @@ use crate::group::consensus::group_address;
 use crate::group::state::State;
 use crate::seam::context::Context;
 use crate::seam::io::Now;
-use crate::seam::limits::{REQUEST_HOPS, VERSION_REPORT_MS};
+use crate::seam::limits::{INBOX_BYTES_MAX, INBOX_IMAGES_MAX, REQUEST_HOPS, VERSION_REPORT_MS};
 use crate::seam::mutant::Mutant;
 
 /// Nodes that a refusal names.
@@ -96,6 +98,9 @@ impl Gate {
 
     /// Why a request cannot be passed on or judged now.
     pub fn refusal_of(&self, state: &State, request: &LeaderRequest, now: Now) -> Option<(Refusal, String)> {
+        if self.is_early(state, request, now) {
+            return Some((Refusal::Busy, "the cluster is still choosing its default limits; try again".to_owned()));
+        }
         let (refusal, text) = self.refusal(state, request.needs(), now)?;
         // Clients ask for this only once the version is enabled, so this leader is behind.
         if matches!(
@@ -115,9 +120,29 @@ impl Gate {
         (intent.origin.is_none() || refusal == Refusal::Busy).then_some((Refusal::Busy, text))
     }
 
-    /// Whether this node's version is not enabled, and no member is known to prevent that.
+    /// Whether this node's version is not enabled, and no member is known to prevent that; or the limits that come
+    /// with it are still to rise.
     pub fn is_enabling(&self, state: &State, now: Now) -> bool {
         self.refusal(state, self.own.runs, now).is_some_and(|(refusal, _)| refusal == Refusal::Busy)
+            || state.cluster().awaits_capacities()
+    }
+
+    /// Whether the limits that a new cluster is about to choose would undo this request, or may allow it.
+    fn is_early(&self, state: &State, request: &LeaderRequest, now: Now) -> bool {
+        match request {
+            // `RecordBody::Enable` takes these values for defaults, which then rise.
+            LeaderRequest::ChangeCluster(ClusterChange::Set(set)) => {
+                let looks_unset =
+                    set.inbox_images_max == Some(INBOX_IMAGES_MAX) || set.inbox_bytes_max == Some(INBOX_BYTES_MAX);
+                looks_unset && state.enabled() < Version::PAGES && self.is_enabling(state, now)
+            }
+            LeaderRequest::ChangeInbox(InboxChange { body: InboxAction::Configure { rules, .. }, .. }, _) => {
+                let most = state.cluster().settings();
+                let is_above = rules.max_images > most.inbox_images_max || rules.max_bytes > most.inbox_bytes_max;
+                is_above && state.cluster().awaits_capacities()
+            }
+            _ => false,
+        }
     }
 
     /// Why a request that needs this version is refused; `None` if the version is enabled.

@@ -36,6 +36,16 @@ impl Enabling {
 }
 
 impl AsyncClient {
+    /// As `ask_enabled`, for questions that a node also answers after its cluster has lost its leader.
+    pub(in crate::shell) async fn ask_enabled_if_led(&mut self) -> Result<Version, ClientError> {
+        let status = self.status().await?;
+        let is_forming = status.ring.members().is_empty();
+        if status.is_enabling && (is_forming || status.leader.0 > 0) {
+            return self.ask_enabled().await;
+        }
+        Ok(status.enabled)
+    }
+
     /// See `Enabling::ask`.
     pub(in crate::shell) async fn ask_enabled(&mut self) -> Result<Version, ClientError> {
         let began = Instant::now();

@@ -24,10 +24,11 @@ use crate::shell::administration::reading::Pieces;
 
 #[blocking(Client)]
 impl AsyncClient {
-    /// What is retained, as one of the nodes knows it. A cluster that is not upgraded retains nothing.
+    /// What is retained, as one of the nodes knows it. A cluster that is not upgraded retains nothing. A new
+    /// cluster chooses its default a moment after it has formed, and this waits for that.
     pub async fn histories(&mut self) -> Result<Histories, ClientError> {
         let mut inboxes = Vec::new();
-        if self.enabled < Version::HISTORY && self.status().await?.enabled < Version::HISTORY {
+        if self.enabled < Version::HISTORY && self.ask_enabled_if_led().await? < Version::HISTORY {
             return Ok(Histories::default());
         }
         let mut first = InboxId(0);

@@ -141,6 +141,14 @@ impl Cluster {
         &self.capacities
     }
 
+    /// Whether the limits for inboxes may be about to rise: all members that have not told their capacity are up.
+    pub fn awaits_capacities(&self) -> bool {
+        self.config.is_new
+            && self.versions.enabled() >= Version::PAGES
+            && self.capacities.len() < self.members.count()
+            && self.members.all().all(|member| member.up || self.capacities.contains_key(&member.node))
+    }
+
     /// Whether a new image needs a copy on a node that is nearly full.
     pub fn is_short_of_room(&self) -> bool {
         let takers = self.members.all().filter(|member| member.up && member.weight > 0);
