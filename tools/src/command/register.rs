@@ -108,6 +108,13 @@ fn register(client: &mut Client, arguments: &RegisterArguments, name: &str) -> R
     let Registered { inbox, mut words, postponed } = match (arguments.has_rules(), arguments.seal) {
         (true, _) => configure(client, arguments, name, public, start)?,
         (false, true) => Registered { inbox: client.register_sealed(name, public)?, ..Registered::default() },
+        // A full log refuses registering, but must take the retention that makes room.
+        (false, false)
+            if retention.is_some()
+                && let Some(known) = history::of_inbox(client, name)? =>
+        {
+            Registered { inbox: known.inbox, ..Registered::default() }
+        }
         (false, false) => Registered { inbox: client.register(name)?, ..Registered::default() },
     };
     let mut fields = json!({ "name": name, "inbox": inbox.0 });

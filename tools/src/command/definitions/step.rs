@@ -83,13 +83,18 @@ pub fn change_between(before: Rules, after: Rules) -> Rules {
 }
 
 fn change_inbox(client: &mut Client, name: &str, before: Option<&Inbox>, after: &Inbox) -> Result<(), Failure> {
+    let is_new = before.is_none();
     let before = before.cloned().unwrap_or_default();
     let change = change_between(before.rules, after.rules);
     let seal = if after.seal == before.seal { "" } else { &after.seal };
-    let inbox = if after.is_pool || change != Rules::default() {
-        client.configure(name, after.is_pool, change, seal)?
-    } else {
+    let is_new_pool = is_new && after.is_pool;
+    // A full log refuses registering, but takes the limits and retentions that make room.
+    let inbox = if is_new_pool || change != Rules::default() {
+        client.configure(name, is_new_pool, change, seal)?
+    } else if is_new || !seal.is_empty() {
         client.register_sealed(name, seal)?
+    } else {
+        client.inbox(name)?.inbox
     };
     if after.retention != before.retention {
         client.retain(&InboxStatus { name: name.to_owned(), inbox, ..InboxStatus::default() }, after.retention)?;
