@@ -4,6 +4,10 @@ use wire_derive::Wire;
 
 use crate::ids::NodeId;
 
+/// What the budget counts for an item that is not packed: an inbox, an image that a worker has had, a slip, a list of
+/// holders or receivers.
+pub const ITEM_COST: u64 = 400;
+
 /// What a node says about itself. It is recorded only when it has changed much.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::Capacity)]

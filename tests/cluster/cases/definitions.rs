@@ -6,6 +6,7 @@ use std::process::Stdio;
 
 use client::{Client, Routing};
 use cluster::{Cluster, Problem, Process, Setup};
+use proto::members::{ClusterChange, Settings};
 
 use crate::setup::{HELIO, PATIENCE, Ran, run, shaped, start, wait_enabled};
 
@@ -31,6 +32,22 @@ impl Site {
     /// The far side of a link, whose nodes are not the subject.
     fn small() -> Site {
         Site::of(Setup { nodes: 1, ..shaped() })
+    }
+
+    /// Its nodes have just met. It chooses its defaults soon after its first election.
+    fn forming() -> Site {
+        let mut setup = Setup { nodes: 3, has_history: true, log: "info".into(), ..shaped() };
+        setup.settings.push("memory_bytes = \"1G\"".to_owned());
+        let mut cluster = Cluster::prepare(setup).unwrap();
+        cluster.start_all().unwrap();
+        for number in cluster.numbers() {
+            let has_formed = |cluster: &mut Cluster| match cluster.log_tail(number, 1000) {
+                log if log.contains("formed a new cluster") => Ok(()),
+                log => Err(Problem(log)),
+            };
+            cluster.wait_for("the cluster has formed", PATIENCE, has_formed).unwrap();
+        }
+        Site { cluster }
     }
 
     fn command(&self, words: &str) -> std::process::Command {
@@ -129,6 +146,10 @@ impl Site {
         curl.args(["--upload-file", &self.path("cat.png"), &format!("http://{s3}/scans/b.png")]);
         run(curl).ok();
     }
+}
+
+fn many(count: usize, table: fn(usize) -> String) -> String {
+    (0..count).map(table).collect()
 }
 
 /// Everything that a file can define.
@@ -283,6 +304,11 @@ fn mistakes_are_refused_with_their_line_before_anything_changes() {
     site.all(&["register plain", "register vault --seal"]);
     let before = site.export();
     let key = format!("[[key]]\nname = \"a\"\nid = \"{}\"", "ab".repeat(32));
+    let revokes_first = format!("{key}\nrevoked = true\n[settings]\nimage_bytes_max = \"2G\"");
+    let link = |number: u128, id: u128| {
+        let address = &site.cluster.address(1).client;
+        format!("[link.l{number}]\naddresses = \"{address}\"\ncluster = \"{id:032x}\"\nimage_bytes_max = 9\n")
+    };
     for (text, code, expected) in [
         ("[inbox.a]\nmax_image = 5", 2, "line 3: unknown field `max_image`: use attempt_time"),
         ("[inboxes.a]", 2, "line 2: unknown field `inboxes`"),
@@ -308,6 +334,12 @@ fn mistakes_are_refused_with_their_line_before_anything_changes() {
         ("[route.r]\ndefault = [\"nobody\"]", 3, "line 2: route r: its target 'nobody' is not defined"),
         ("[route.r]\ndefault = [\"vault\"]", 3, "sealed"),
         ("[settings]\ncopies = 7", 3, "needs as many nodes"),
+        (&revokes_first, 3, "image_bytes_max"),
+        (&many(257, |n| format!("[route.r{n}]\ndefault = [\"plain\"]\n")), 3, "257 routes"),
+        (&many(4097, |n| format!("[inbox.p{n}]\npool = true\n")), 3, "4097 pools"),
+        (&Vec::from_iter((1..=65).map(|n| link(n, n))).concat(), 3, "65 links"),
+        (&[link(1, 7), link(2, 7)].concat(), 3, "already leads to that cluster"),
+        (&link(1, site.cluster.status(1).unwrap().cluster.0), 3, "this cluster itself"),
     ] {
         site.apply(&format!("[inbox.first]\n{text}\n"), "").fails(code, expected);
     }
@@ -387,4 +419,76 @@ fn older_file_does_not_undo_a_revocation() {
     assert!(site.apply(&format!("{older}revoked = true"), "").ok().stdout.ends_with("nothing changes\n"));
     assert!(site.apply(&older, "").ok().stderr.contains("stays revoked"));
     site.helio("list --key camera.pem").fails(3, "revoked");
+}
+
+#[test]
+fn definitions_hold_that_are_applied_while_the_cluster_forms() {
+    let site = Site::forming();
+    // Both seem to be there before the cluster has chosen its defaults.
+    site.apply("[settings]\nretain_for = \"off\"\ninbox_images_max = 100000", "").ok();
+    site.helio("cluster upgraded").ok();
+    let settings = site.helio("cluster set --json").ok().stdout;
+    assert!(settings.contains("\"retain_for_ms\":0"), "{settings}");
+    assert!(site.export().contains("inbox_images_max = 100000\n"));
+}
+
+#[test]
+fn definitions_hold_or_fail_if_a_founder_dies_while_the_cluster_forms() {
+    let mut site = Site::forming();
+    site.cluster.kill(3).unwrap();
+    let applied = site.apply("[settings]\nretain_for = \"off\"", "");
+    site.cluster.start_node(3).unwrap();
+    wait_enabled(&mut site.cluster, 3);
+    let holds = site.export().contains("retain_for = \"off\"");
+    assert_eq!(applied.code, if holds { 0 } else { 4 }, "{applied:?}");
+}
+
+#[test]
+fn library_reads_and_sets_what_holds_while_the_cluster_forms() {
+    let site = Site::forming();
+    let client = || Client::new(site.cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let limit = Settings { inbox_images_max: Some(100_000), ..Settings::default() };
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_ne!(client().histories().unwrap().default_ms, 0));
+        client().change_cluster(ClusterChange::Set(limit)).unwrap();
+    });
+    assert!(site.export().contains("inbox_images_max = 100000\n"));
+}
+
+#[test]
+fn limit_within_the_coming_default_is_granted_while_the_cluster_forms() {
+    let site = Site::forming();
+    std::thread::scope(|scope| {
+        scope.spawn(|| site.helio("register large --max-images 200000").ok());
+        site.apply("[inbox.larger]\nmax_images = 300000", "").ok();
+    });
+}
+
+#[test]
+fn copies_of_a_file_do_not_follow_its_voters() {
+    let site = Site::of(Setup { nodes: 5, cores: 1, ..shaped() });
+    site.helio("cluster set --voters 5").ok();
+    let text = "[settings]\ncopies = 3\nvoters = 3";
+    site.apply(text, "").ok();
+    assert_eq!(site.apply(text, "").ok().stdout, "nothing changes\n");
+}
+
+#[test]
+fn full_memory_refuses_new_inboxes_beforehand_and_none_of_its_remedies() {
+    let mut setup = Setup { nodes: 1, ..shaped() };
+    setup.settings.push("memory_bytes = \"64K\"".to_owned());
+    let site = Site::of(setup);
+    site.all(&["register gallery --retain-for 7d", "keys client camera", "send cat.png --to gallery --label a=b"]);
+    site.helio("send cat.png --to gallery").ok();
+    let before = site.export();
+    let inboxes = |count| many(count, |n| format!("[inbox.i{n}]\n"));
+    let refused = site.apply(&inboxes(200), "").fails(9, "Nothing was changed").stderr;
+    assert_eq!(site.export(), before);
+    let room = refused.split_once("room for ").unwrap().1.split(' ').next().unwrap().parse().unwrap();
+    site.apply(&inboxes(room), "").ok();
+    site.helio("register further").fails(9, "memory");
+
+    site.apply("[inbox.gallery]\nmax_images = 5\n[inbox.i0]\nretain_for = \"off\"", "").ok();
+    site.all(&["keys revoke camera", "cluster set --retain-for off", "register gallery --retain-for off"]);
+    site.all(&["erase gallery --label a=b --yes", "drop gallery 2 --yes", "unregister i0", "register further"]);
 }

@@ -6,11 +6,13 @@
 //! | `text` | writes that as TOML |
 //! | `fields`, `wanted` | read a file |
 //! | `plan`, `links` | compare the two, and refuse what cannot work |
+//! | `limits` | refuses a plan that the cluster has no room for |
 //! | `consent` | finds what cannot be undone |
 //! | `step` | makes one change |
 
 mod consent;
 mod fields;
+mod limits;
 mod links;
 mod plan;
 mod present;
@@ -105,7 +107,7 @@ pub fn run(command: &DefinitionsCommand) -> Result<(), Failure> {
 fn export(arguments: &ExportArguments) -> Result<(), Failure> {
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
     let former = arguments.out.as_deref().map(former_export).transpose()?.unwrap_or_default();
-    let present = Present::read(&mut client)?;
+    let present = Present::read(&mut client, arguments.nodes.timeout)?;
     let text = text::of(&present);
     match &arguments.out {
         Some(path) => {
@@ -158,9 +160,10 @@ fn apply(arguments: &ApplyArguments) -> Result<(), Failure> {
     }
     let options = connect::options(&arguments.nodes)?;
     let (watch, mut client) = connect::watched(&arguments.nodes)?;
-    let present = Present::read(&mut client)?;
+    let present = Present::read(&mut client, arguments.nodes.timeout)?;
     let far_sides = FarSides::ask(&wanted, &present)?;
     let plan = Plan::new(&wanted, &present, &far_sides, arguments.prune)?;
+    limits::check(&plan, &present, &options)?;
     consent::check_own_key(&plan, &options)?;
     show(&plan, arguments.json);
     let risks = consent::risks(&mut client, &plan, &present)?.join("; ");

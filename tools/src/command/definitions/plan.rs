@@ -64,6 +64,12 @@ impl Action {
 impl<'a> Plan<'a> {
     /// Fails for what the cluster would refuse halfway.
     pub fn new(wanted: &'a Wanted, present: &'a Present, far: &FarSides, prunes: bool) -> Result<Plan<'a>, Failure> {
+        let Settings { inbox_images_max, inbox_bytes_max, .. } = wanted.settings;
+        if present.awaits_founder && wanted.retain_ms.or(inbox_images_max).or(inbox_bytes_max).is_some() {
+            let text =
+                "the cluster has not chosen its defaults, which may replace these settings: start all nodes first";
+            return Err(Failure::new(Cause::Unreachable, text));
+        }
         let mut plan = Plan { changes: Vec::new(), kept: Vec::new(), wanted, present, prunes };
         let last = settings::changed(&present.settings, &wanted.settings);
         let first = plan.loosened(&last)?;
@@ -124,7 +130,12 @@ impl<'a> Plan<'a> {
     fn set(&mut self, before: &Settings, after: &Settings) {
         let details = differences(&text::of_settings(before, None), &text::of_settings(after, None));
         if !details.is_empty() {
-            let step = Step::Settings(settings::difference(before, after));
+            let mut change = settings::difference(before, after);
+            // Until `copies` is set, it follows `voters`.
+            if change.voters.is_some() {
+                change.copies = self.wanted.settings.copies;
+            }
+            let step = Step::Settings(change);
             self.push(Action::Change, "settings".to_owned(), details, step);
         }
     }

@@ -1,27 +1,41 @@
 //! The definitions that a cluster has.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::thread;
+use std::time::{Duration, Instant};
 
 use client::{Client, Retention, RouteStatus, Rules};
+use proto::client::NodeStatus;
 use proto::grants::{Grant, KeyId};
+use proto::ids::ClusterId;
 use proto::links::{ALL_REMOTE, Link, link_of};
-use proto::members::Settings;
+use proto::members::{Leaving, Settings};
 use proto::name::check_name;
+use proto::versions::Version;
 
 use crate::command::cluster::settings;
 use crate::command::list;
-use crate::exit::Failure;
+use crate::exit::{Cause, Failure};
 use crate::history;
+
+/// Between two looks at a cluster that forms.
+const FORMING_PAUSE: Duration = Duration::from_millis(100);
 
 /// It has every change that was confirmed before it was read. Postponed limits count as begun.
 pub struct Present {
+    pub cluster: ClusterId,
+    pub enabled: Version,
+    /// It may be new, and choose its defaults when a founder is back that failed in its first second.
+    pub awaits_founder: bool,
     pub settings: Settings,
     pub retain_ms: u64,
     pub nodes: usize,
+    pub staying_nodes: usize,             // without those that leave
     pub inboxes: BTreeMap<String, Inbox>, // also receivers behind links, but no outboxes
     pub links: BTreeMap<String, Link>,    // also removed ones
     pub routes: BTreeMap<String, RouteStatus>,
     pub keys: BTreeMap<KeyId, Key>, // without sign-ins and revoked tokens
+    pub sign_ins: usize,
     pub has_postponed_limits: bool,
     /// Receivers behind links that are registered, and were not found.
     pub unlisted: u64,
@@ -43,9 +57,10 @@ pub struct Key {
 
 impl Present {
     /// Fails without a leader, or without an administrator's key.
-    pub fn read(client: &mut Client) -> Result<Present, Failure> {
+    pub fn read(client: &mut Client, timeout_seconds: u64) -> Result<Present, Failure> {
         // Only administrators may ask this. The other lists would silently leave out what a key may not see.
         client.links()?;
+        wait_for_defaults(client, timeout_seconds)?;
         let mut page = list::first_page(client, "")?;
         list::need_contact(&page)?;
         let postponed = client.postponed_limits()?;
@@ -68,15 +83,23 @@ impl Present {
         let status = client.status()?;
         let Rules { max_images, max_bytes, .. } = coming(None).unwrap_or_default();
         let limits = Settings { inbox_images_max: max_images, inbox_bytes_max: max_bytes, ..Settings::default() };
-        let keys = client.keys()?.into_iter().filter(|key| key.parent.is_none());
+        let (keys, sign_ins): (Vec<_>, Vec<_>) = client.keys()?.into_iter().partition(|key| key.parent.is_none());
         let mut present = Present {
+            cluster: status.cluster,
+            enabled: status.enabled,
+            awaits_founder: awaits_founder(&status),
             settings: settings::changed(&status.settings, &limits),
             retain_ms: histories.default_ms,
             nodes: status.ring.members().len(),
+            staying_nodes: status.ring.members().iter().filter(|member| member.leaving == Leaving::No).count(),
             inboxes,
             links: client.links()?.into_iter().map(|link| (link.name.clone(), link)).collect(),
             routes: client.routes()?.into_iter().map(|status| (status.route.name.clone(), status)).collect(),
-            keys: keys.map(|key| (key.grant.key, Key { grant: key.grant, is_restricted: key.is_restricted })).collect(),
+            keys: keys
+                .into_iter()
+                .map(|key| (key.grant.key, Key { grant: key.grant, is_restricted: key.is_restricted }))
+                .collect(),
+            sign_ins: sign_ins.len(),
             has_postponed_limits: !postponed.is_empty(),
             unlisted: 0,
         };
@@ -111,6 +134,26 @@ impl Present {
         }
         Ok(())
     }
+}
+
+/// A new cluster chooses its retention and its limits a moment after it has formed. A plan that was made earlier would
+/// skip the settings that only seem to be there.
+fn wait_for_defaults(client: &mut Client, timeout_seconds: u64) -> Result<(), Failure> {
+    let began = Instant::now();
+    while client.status()?.is_enabling {
+        if began.elapsed().as_secs() >= timeout_seconds.max(1) {
+            let text = "the cluster is still forming or upgrading, or has no leader: see `helio status`, and try again";
+            return Err(Failure::new(Cause::Unreachable, text));
+        }
+        thread::sleep(FORMING_PAUSE);
+    }
+    Ok(())
+}
+
+/// Whether no version is enabled, although no running node is too old for that.
+fn awaits_founder(status: &NodeStatus) -> bool {
+    let is_recent = |node| status.versions.iter().any(|&(other, runs)| other == node && runs >= Version::HISTORY);
+    status.enabled == Version::FIRST && status.ring.members().iter().all(|member| !member.up || is_recent(member.node))
 }
 
 /// All ways to retain nothing become one.

@@ -3,7 +3,7 @@
 //!
 //! Only what adds to the state is refused beyond it. Only the default history is deleted for its sake.
 
-use proto::capacity::{Capacity, Memory};
+use proto::capacity::{Capacity, ITEM_COST, Memory};
 use proto::limits::CHUNK_BYTES_MAX;
 
 /// An image, and its first chunk on a holder.
@@ -13,8 +13,6 @@ const RETAINED_COST: u64 = 20;
 const CHUNK_COST: u64 = 44;
 const SESSION_COST: u64 = 64;
 const DECISION_COST: u64 = 32;
-/// What is not packed: an inbox, an image that a worker has had, a slip, a list of holders or receivers.
-const ITEM_COST: u64 = 400;
 
 /// How many of each thing the state has.
 pub(crate) struct Usage {
