@@ -44,7 +44,8 @@ pub enum Cause {
     Refuses = 14,
     /// `trace`: no directory knows the image. `where`, `erase`: the cluster does not.
     Untraced = 15,
-    /// `inbox`: an image came without bytes, because no node has them any more. `migrate`, `salvage`, `take-back`: no directory has them.
+    /// `inbox`: an image came without bytes, because no node has them any more. `migrate`, `salvage`, `take-back`: no
+    /// directory has them.
     /// `find`, `replay`: some images were gone when it was their turn.
     Damaged = 16,
     /// `send --wait received`: the images are accepted, and not everybody has received them yet.

@@ -36,8 +36,8 @@ pub fn note(dir: &DataDirView, has_rejoin: bool) {
     write(dir, &path(dir), &encode(dir, has_rejoin));
 }
 
-/// A number for this copy, if the files may have been copied since `note_original`; otherwise 0. Call it before the node
-/// writes to them.
+/// A number for this copy, if the files may have been copied since `note_original`; otherwise 0. Call it before the
+/// node writes to them.
 #[must_use]
 pub fn detect_copy(dir: &DataDirView) -> u64 {
     let path = path_of_original(dir);

@@ -64,7 +64,8 @@ pub fn read_vote(dir: &DataDirView) -> io::Result<Option<[VoteSector; 2]>> {
     Ok(Some([first?, second?]))
 }
 
-/// How often the vote has changed, by its first copy. It may be written meanwhile, so this avoids the page cache. Blocking.
+/// How often the vote has changed, by its first copy. It may be written meanwhile, so this avoids the page cache.
+/// Blocking.
 pub(crate) fn peek_vote_counter(dir: &DataDirView) -> Option<u64> {
     let file = File::options().read(true).custom_flags(libc::O_DIRECT | libc::O_NONBLOCK).open(dir.vote_path()).ok()?;
     let mut block = VoteBlock([0; BLOCK_BYTES]);

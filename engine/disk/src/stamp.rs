@@ -1,10 +1,11 @@
 //! Notices a backup that was written over a data directory. See `docs/design/restores.md#telling-a-copy`.
 //!
 //! ```text
-//! inventory/stamp    IDENTITY CREATED VOTES: which file this is, its Unix time in seconds, the counter of the vote file
+//! inventory/stamp    IDENTITY CREATED VOTES: which file this is, its Unix time in seconds, the counter of the vote
+//! file
 //! ```
-//! The node keeps replacing the stamp by a new file that names itself. So the text in a backup names a file that is gone,
-//! whether a restore overwrites the stamp or replaces it. All of this blocks.
+//! The node keeps replacing the stamp by a new file that names itself. So the text in a backup names a file that is
+//! gone, whether a restore overwrites the stamp or replaces it. All of this blocks.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};

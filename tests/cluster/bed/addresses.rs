@@ -74,7 +74,8 @@ pub fn new_addresses(bed: &Bed) -> Result<String, Problem> {
     Ok(format!("{} pictures for a receiver at each node, across two moves", album.count()))
 }
 
-/// A clone runs on a host that may bind any address, as beside keepalived. It listens on all addresses, or on the original's.
+/// A clone runs on a host that may bind any address, as beside keepalived. It listens on all addresses, or on the
+/// original's.
 pub fn nonlocal_clone(bed: &Bed) -> Result<String, Problem> {
     let site = Site::first()?;
     let mut nodes = Nodes::prepare(bed, &site, "east", vec![site.host()?])?;

@@ -1,4 +1,5 @@
-//! Rejoining, removing and stopping a node give up no last copy, and a former volume brings back what an operator gave up.
+//! Rejoining, removing and stopping a node give up no last copy, and a former volume brings back what an operator gave
+//! up.
 
 use std::fs;
 use std::os::unix::fs::FileExt;

@@ -208,7 +208,8 @@ fn summary(sum: &Done, seeds: u64, failures: u64, took: Duration) {
     println!("faults: {}", faults.join(", "));
     println!(
         "{seeds} seeds in {:.0} s: {:.2} simulated hours, {} images, {} deliveries checked, {} answers that no more images wait, {} answers that an image was received, {} images checked while called healthy, {} leases, {} images in batches, {} results, {} queries checked, {} images retained, {} forwarded, {} passed on, {} routed, {} records overtaken by a route, {} erased, {} sealed files on tracks, {} records committed, {} checks, \
-         {} snapshots, {} installed from another node, {} logs healed, {} nodes rejoined, {} refused, {} removed, voters changed {} times, {} nodes found slow, {} starts of an older program, {} copies given up, {} images damaged, {} nodes lost; {failures} violations; hash {:016x}",
+         {} snapshots, {} installed from another node, {} logs healed, {} nodes rejoined, {} refused, {} \
+         removed, voters changed {} times, {} nodes found slow, {} starts of an older program, {} copies given up, {} images damaged, {} nodes lost; {failures} violations; hash {:016x}",
         took.as_secs_f64(),
         sum.simulated_us as f64 / 3.6e9,
         sum.images,

@@ -101,7 +101,8 @@ impl Run {
         }
     }
 
-    /// Draws an image. Each of its holders is to lose its volume, has a drive that fails, or is spared. A majority stays.
+    /// Draws an image. Each of its holders is to lose its volume, has a drive that fails, or is spared. A majority
+    /// stays.
     fn draw_victims(&mut self) -> Vec<NodeId> {
         let mut all: Vec<BTreeSet<NodeId>> = self.sound_copies().into_values().collect();
         let holders = all.swap_remove(self.weather.within(0, all.len() as u64) as usize);

@@ -18,7 +18,6 @@
 //! | `scrub`, `sample` | finds damaged bytes; tries each drive when the leader asks |
 //! | `repair`, `repair_queue`, `throttle` | fetches them from other holders, as fast as the senders allow |
 //! | `faults`, `spares` | what read errors and failed drives mean for images; older slots that may be the last copy |
-//! | `taking_back` | bytes that an operator brings from a former data directory |
 //! | `moves`, `moving` | moves chunks to make room |
 //! | `neighbours`, `yielding` | the free space of the other cores; a full holder leaves an image to another node |
 
@@ -34,7 +33,6 @@ mod repair_queue;
 mod sample;
 mod scrub;
 mod spares;
-mod taking_back;
 mod throttle;
 mod wholes;
 mod yielding;

@@ -67,7 +67,8 @@ pub enum Beginning {
     Forms,
     /// It was a member and lost its data directory: the leader admits it again, unless that directory has last copies.
     Rejoins,
-    /// The same, but the node ends once it is admitted, and writes nothing of that. A start with the same nonce continues.
+    /// The same, but the node ends once it is admitted, and writes nothing of that. A start with the same nonce
+    /// continues.
     AsksToRejoin,
     /// It rejoins although that may give up last copies.
     RejoinsAnyway,

@@ -46,8 +46,8 @@ pub fn routes<S: Clone + Send + Sync + 'static>(report: Report, node: Option<Nod
 
 /// Whether a node may be stopped, or lose its disks
 ///
-/// As `helio cluster can-stop`: the others have a majority, a copy of each of its images, and room for new ones if there
-/// is any now. Otherwise 503.
+/// As `helio cluster can-stop`: the others have a majority, a copy of each of its images, and room for new ones if
+/// there is any now. Otherwise 503.
 #[utoipa::path(
     get, path = "/v1/can-stop", tag = "state", params(Which),
     responses((status = 200, description = "It may.", body = String)),

@@ -1,6 +1,7 @@
 //! `helio cluster take-back`: gives the cluster the bytes that it misses, from a former data directory.
 //!
-//! The cluster says what it misses, before and afterwards. So nothing else is sent, and only its word counts as success.
+//! The cluster says what it misses, before and afterwards. So nothing else is sent, and only its word counts as
+//! success.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,7 +146,8 @@ impl Cluster {
                 progress = Instant::now();
             } else if progress.elapsed() >= self.timeout {
                 let text = format!(
-                    "the cluster has not stored {} of {}: see `helio status` for full or failed drives, and run this again",
+                    "the cluster has not stored {} of {}: see `helio status` for full or failed drives, and run \
+                     this again",
                     open,
                     counted(sent.len() as u64, "image")
                 );

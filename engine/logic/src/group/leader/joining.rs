@@ -112,8 +112,8 @@ fn obstacle(state: &State, node: NodeId, joins: bool, has_just_run: bool) -> Opt
     Some(match state.ring().member(node) {
         None if !joins => format!("the cluster has no node {node}: start it with --join, and not with --rejoin"),
         Some(_) if joins => format!(
-            "the cluster already has a node {}: start the new one with another --id. If node {0} lost its data directory for \
-             good, start it with --rejoin",
+            "the cluster already has a node {}: start the new one with another --id. If node {0} lost its data \
+             directory for good, start it with --rejoin",
             node.0
         ),
         None if state.ring().members().len() >= NODES_MAX => {
@@ -150,8 +150,8 @@ const TEXT_OF_CHECKING: &str = "the other nodes are checking their copies of its
 
 fn text_of_refusal(last: &LastCopies) -> String {
     format!(
-        "this node's former data directory has the last copies of {} images, and nothing was changed.{} If you can, start \
-         the node with that directory, without --rejoin. Otherwise stop the receivers, add --lose, and run \
+        "this node's former data directory has the last copies of {} images, and nothing was changed.{} If you \
+         can, start the node with that directory, without --rejoin. Otherwise stop the receivers, add --lose, and run \
          `helio cluster take-back` on what is left of it",
         last.images,
         text_of_doubted(last)

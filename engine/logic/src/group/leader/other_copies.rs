@@ -1,7 +1,8 @@
 //! Whose copies the leader may rely on, before it lets those of another node go.
 //!
 //! The log says who should have an image; only that node can say whether it reads it. So the leader asks each node that
-//! a decision depends on, for as long as it does. Until `Version::LAST_COPIES` is enabled, it relies on those that are up.
+//! a decision depends on, for as long as it does. Until `Version::LAST_COPIES` is enabled, it relies on those that are
+//! up.
 
 use std::collections::BTreeMap;
 

@@ -8,10 +8,11 @@
 //! ```
 //! The record is what makes an image damaged when the last holder is gone; nothing here decides that.
 
+use proto::copies::MISSING_PAGE;
 use proto::discards::Discard;
 use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Holder as Named, ImageId, LogIndex, ObjectId, RequestId};
-use proto::limits::LOST_MAX;
+use proto::limits::{CHUNK_BYTES_MAX, LOST_MAX};
 use proto::members::Leaving;
 use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::record::Copies;
@@ -20,6 +21,7 @@ use super::Holder;
 use super::object::Chunk;
 use super::repair_queue::Repair;
 use crate::image::store::chunks::{ChunkId, ReadPurpose, Unread};
+use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::seam::context::Context;
 use crate::seam::io::{Body, CoreNote, Pace};
@@ -339,5 +341,45 @@ impl Holder {
         let holder = Named { address: cx.me, incarnation: cx.view.incarnation };
         self.repairs.is_told = true;
         cx.requests.ask(cx.me, cx.now, Purpose::Lost, LeaderRequest::Lost(Copies { holder, records }), cx.out);
+    }
+}
+
+/// Bytes that an operator brings from a former data directory. They end the repair of a stranded image. A damaged one
+/// is reported as `Stored` once it is whole, and a `Found` record claims it. Only the log makes them count, so those of
+/// an image that was received or erased are dropped.
+impl Holder {
+    /// The next page of the objects that neither a drive nor another holder supplies.
+    pub fn stranded_after(&self, after: ImageId) -> Vec<ObjectId> {
+        let following =
+            self.repairs.lacking.range(ObjectId { image: after, ..ObjectId::default() }..).map(|(object, _)| *object);
+        // One that was supplied stays listed until all its chunks are sound.
+        let is_stranded =
+            |object: &ObjectId| self.repairs.stranded.contains(object) || self.objects[object].supplied_until_us > 0;
+        following.filter(|object| object.image > after && is_stranded(object)).take(MISSING_PAGE).collect()
+    }
+
+    /// Writes a chunk, unless it is here. After an error the caller still holds the body.
+    pub fn take_back(
+        &mut self,
+        cx: &mut Context<'_>,
+        object: ObjectId,
+        offset: u64,
+        body: Body,
+    ) -> Result<(), (Refusal, String)> {
+        if u64::from(body.length) != chunk_length(object.fingerprint.length, offset) {
+            return Err((Refusal::BadRequest, "the image has no chunk of this offset and length".to_owned()));
+        }
+        self.unpack(object.image, cx.now);
+        self.begin(cx, object, false)?;
+        let known = self.objects.get_mut(&object).expect("begun above");
+        known.touched_us = cx.now.mono_us;
+        known.supplied_until_us = cx.now.mono_us + self.upload_idle_us;
+        let id = ChunkId { object, number: (offset / CHUNK_BYTES_MAX as u64) as u32 };
+        if self.needs_fetching(id) {
+            self.write(id, body);
+        } else {
+            cx.release(body.buf);
+        }
+        Ok(())
     }
 }

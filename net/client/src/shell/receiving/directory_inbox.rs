@@ -169,8 +169,8 @@ impl DirectoryInbox {
         self.inbox.under_way()
     }
 
-    /// As `Inbox::last_skipped`. After `open`, these are the places that the inbox has passed since the directory's last
-    /// image, as when the directory was restored from a backup.
+    /// As `Inbox::last_skipped`. After `open`, these are the places that the inbox has passed since the directory's
+    /// last image, as when the directory was restored from a backup.
     pub fn last_skipped(&self) -> Option<RangeInclusive<InboxSeq>> {
         self.inbox.last_skipped()
     }

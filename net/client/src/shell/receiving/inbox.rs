@@ -230,8 +230,8 @@ impl AsyncInbox {
         self.session.acked_upto()
     }
 
-    /// The latest places that this receiver has skipped, since they were dropped or went to another one. Each such gap is
-    /// also logged as a warning.
+    /// The latest places that this receiver has skipped, since they were dropped or went to another one. Each such gap
+    /// is also logged as a warning.
     pub fn last_skipped(&self) -> Option<RangeInclusive<InboxSeq>> {
         self.skipped.clone()
     }

@@ -6,7 +6,7 @@
 //! ```text
 //! line 0             heliograph inbox 3 CLUSTER INBOX RECEIVER       written once, before the first image
 //! line 1 + N % 1024  N IMAGE CRC-64 BYTES CRC-64 FILE                the image at place N of the inbox, as it came, and as it is in the file
-//!                    N skipped                                       or: the inbox went on after place N, and the user knows
+//!                    N skipped                                       or: the user was told of a gap up to N
 //! long line N % 1024 N IMAGE FILE/                                   if FILE above is "/"; these have 2,048 bytes and come last
 //! ```
 //! FILE is a path in the directory. It stands in a long line if it is longer than a file name, or ends like the padding.
@@ -122,8 +122,8 @@ impl Record {
         self.file.write_all_at(&line(&text, LINE_BYTES), line_offset(*seq))
     }
 
-    /// The last place up to `upto` that was received or skipped; 0 if the record is empty. `upto` itself if later places hide
-    /// the answer, as they do after the cluster has gone back.
+    /// The last place up to `upto` that was received or skipped; 0 if the record is empty. `upto` itself if later
+    /// places hide the answer, as they do after the cluster has gone back.
     pub fn last_place(&self, upto: InboxSeq) -> io::Result<InboxSeq> {
         if self.place_in_line_of(upto)? >= Some(upto) {
             return Ok(upto);
