@@ -875,6 +875,8 @@ pub enum ClientReply {
         request: RequestId,
         /// Ascending. More may follow if there are `MISSING_PAGE`.
         objects: Vec<ObjectId>,
+        /// Images that have lost all holders, but are not called damaged yet: a new copy may have been made in time.
+        unconfirmed: u64,
     },
 }
 

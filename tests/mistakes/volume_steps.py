@@ -160,8 +160,19 @@ def rejoin_and_take_back(world: TravelWorld, random: Random, former: dict[int, V
         cluster.start("--auto-join")
     times = times_of([volumes.shelf for volumes in former.values()])
     directories = [directory for volumes in former.values() for directory in volumes.shelf.iterdir()]
-    if directories and Process("take-back", "helio", "cluster", "take-back", *directories, *cluster.flags).wait():
-        raise Failure("REFUSED: the pictures are not taken back")
+    if directories:
+        take_back(cluster, directories)
+    if refusals and insists:
+        pause(UNANSWERED_SECONDS)
+        if "took back 0 images" not in take_back(cluster, directories):
+            raise Failure("UNNOTICED: take-back succeeded before it had all pictures back")
     wait_for("the pictures to be back", lambda: owed <= world.waiting() | world.delivered())
     if times_of([volumes.shelf for volumes in former.values()]) != times:
         raise Failure("CHANGED: take-back has written to a former volume")
+
+
+def take_back(cluster: Cluster, directories: list[Path]) -> str:
+    command = Process("take-back", "helio", "cluster", "take-back", *directories, *cluster.flags)
+    if command.wait():
+        raise Failure(f"REFUSED: the pictures are not taken back: {command.log.read_text()}")
+    return command.log.read_text()

@@ -400,7 +400,8 @@ impl Stages {
                 cx.reply(conn, ClientReply::ProbeDone { request, index: LogIndex(0) });
             }
             ClientRequest::Missing { request, after, is_stranded: true } => {
-                cx.reply(conn, ClientReply::Missing { request, objects: self.holder.stranded_after(after) });
+                let objects = self.holder.stranded_after(after);
+                cx.reply(conn, ClientReply::Missing { request, objects, unconfirmed: 0 });
             }
             ClientRequest::TakeBack { request, image, fingerprint, offset, .. } => {
                 let body = body.expect("the shell gives a chunk its body");

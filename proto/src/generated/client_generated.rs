@@ -13439,6 +13439,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Missing<'a> {
 impl<'a> Missing<'a> {
   pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
   pub const VT_OBJECTS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_UNCONFIRMED: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -13450,6 +13451,7 @@ impl<'a> Missing<'a> {
     args: &'args MissingArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Missing<'bldr>> {
     let mut builder = MissingBuilder::new(_fbb);
+    builder.add_unconfirmed(args.unconfirmed);
     builder.add_request(args.request);
     if let Some(x) = args.objects { builder.add_objects(x); }
     builder.finish()
@@ -13470,6 +13472,13 @@ impl<'a> Missing<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, super::ids::Object>>>(Missing::VT_OBJECTS, None).unwrap()}
   }
+  #[inline]
+  pub fn unconfirmed(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Missing::VT_UNCONFIRMED, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Missing<'_> {
@@ -13480,6 +13489,7 @@ impl ::flatbuffers::Verifiable for Missing<'_> {
     v.visit_table(pos)?
      .visit_field::<u64>("request", Self::VT_REQUEST, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, super::ids::Object>>>("objects", Self::VT_OBJECTS, true)?
+     .visit_field::<u64>("unconfirmed", Self::VT_UNCONFIRMED, false)?
      .finish();
     Ok(())
   }
@@ -13487,6 +13497,7 @@ impl ::flatbuffers::Verifiable for Missing<'_> {
 pub struct MissingArgs<'a> {
     pub request: u64,
     pub objects: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, super::ids::Object>>>,
+    pub unconfirmed: u64,
 }
 impl<'a> Default for MissingArgs<'a> {
   #[inline]
@@ -13494,6 +13505,7 @@ impl<'a> Default for MissingArgs<'a> {
     MissingArgs {
       request: 0,
       objects: None, // required field
+      unconfirmed: 0,
     }
   }
 }
@@ -13510,6 +13522,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> MissingBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_objects(&mut self, objects: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , super::ids::Object>>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Missing::VT_OBJECTS, objects);
+  }
+  #[inline]
+  pub fn add_unconfirmed(&mut self, unconfirmed: u64) {
+    self.fbb_.push_slot::<u64>(Missing::VT_UNCONFIRMED, unconfirmed, 0);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> MissingBuilder<'a, 'b, A> {
@@ -13532,6 +13548,7 @@ impl ::core::fmt::Debug for Missing<'_> {
     let mut ds = f.debug_struct("Missing");
       ds.field("request", &self.request());
       ds.field("objects", &self.objects());
+      ds.field("unconfirmed", &self.unconfirmed());
       ds.finish()
   }
 }

@@ -24,7 +24,7 @@ pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
     let holder_sets = Some(vec![HolderSet::new(vec![NodeId(1), NodeId(3)], 9)]);
     let condition = Condition { reads_all: Some(false), holder_sets, ..Condition::default() };
     vec![
-        ClientReply::Missing { request, objects: vec![OBJECT] },
+        ClientReply::Missing { request, objects: vec![OBJECT], unconfirmed: 3 },
         ClientReply::Status { request, status: Box::default(), condition: Some(Box::new(condition)) },
     ]
 }

@@ -38,6 +38,7 @@ pub(super) fn run(nodes: &Nodes, paths: &[PathBuf]) -> Result<(), Failure> {
             "these directories belong to another cluster: check --nodes, or send their images with `helio salvage`";
         return Err(Failure::new(Cause::Refused, text));
     }
+    let unconfirmed = cluster.wait_for_none(|| Ok(cluster.open_any()?.unconfirmed()?))?;
     let before = cluster.missing()?;
     let mut sent = BTreeSet::new();
     if !before.is_empty() {
@@ -49,6 +50,13 @@ pub(super) fn run(nodes: &Nodes, paths: &[PathBuf]) -> Result<(), Failure> {
     let cluster = Cluster::reach(nodes)?;
     let left = cluster.wait_for(&sent)?;
     say!("took back {}", counted(sent.len() as u64, "image"));
+    if unconfirmed > 0 {
+        let text = format!(
+            "the cluster cannot tell yet whether it misses {}: start all nodes, and run this again",
+            counted(unconfirmed, "further image")
+        );
+        return Err(Failure::new(Cause::Damaged, text));
+    }
     if left > 0 {
         let text = format!(
             "the cluster still misses {}: name the other former directories and drives, too",
@@ -93,6 +101,10 @@ impl Cluster {
         Ok(TakingBack::open(address, at.core, self.key.as_ref(), status.cluster, self.timeout)?)
     }
 
+    fn open_any(&self) -> Result<TakingBack<'_>, Failure> {
+        self.open(Address { node: self.takers[0].node, core: CoreId(0) })
+    }
+
     fn missing(&self) -> Result<Missing, Failure> {
         let mut missing = Missing::new();
         for status in &self.takers {
@@ -101,7 +113,7 @@ impl Cluster {
                 missing.extend(self.open(at)?.stranded()?.into_iter().map(|object| (object, Some(at))));
             }
         }
-        let damaged = self.open(Address { node: self.takers[0].node, core: CoreId(0) })?.damaged()?;
+        let damaged = self.open_any()?.damaged()?;
         missing.extend(damaged.into_iter().map(|object| (object, None)));
         Ok(missing)
     }
@@ -131,27 +143,32 @@ impl Cluster {
         Ok(sent)
     }
 
-    /// Waits until none of these is missing, for as long as they become fewer. Returns how many others are.
+    /// Waits until none of these is missing. Returns how many others are.
     fn wait_for(&self, sent: &BTreeSet<ObjectId>) -> Result<usize, Failure> {
-        let mut fewest = usize::MAX;
+        let open = self.wait_for_none(|| Ok(self.missing()?.keys().filter(|it| sent.contains(it)).count() as u64))?;
+        if open > 0 {
+            let text = format!(
+                "the cluster has not stored {open} of {}: see `helio status` for full or failed drives, and run this \
+                 again",
+                counted(sent.len() as u64, "image")
+            );
+            return Err(Failure::new(Cause::Damaged, text));
+        }
+        Ok(self.missing()?.len())
+    }
+
+    /// Waits until `count` is 0, for as long as it falls. Returns its last value.
+    fn wait_for_none(&self, count: impl Fn() -> Result<u64, Failure>) -> Result<u64, Failure> {
+        let mut fewest = u64::MAX;
         let mut progress = Instant::now();
         loop {
-            let missing = self.missing()?;
-            let open = missing.keys().filter(|object| sent.contains(object)).count();
-            if open == 0 {
-                return Ok(missing.len());
-            }
-            if open < fewest {
-                fewest = open;
+            let left = count()?;
+            if left < fewest {
+                fewest = left;
                 progress = Instant::now();
-            } else if progress.elapsed() >= self.timeout {
-                let text = format!(
-                    "the cluster has not stored {} of {}: see `helio status` for full or failed drives, and run \
-                     this again",
-                    open,
-                    counted(sent.len() as u64, "image")
-                );
-                return Err(Failure::new(Cause::Damaged, text));
+            }
+            if left == 0 || progress.elapsed() >= self.timeout {
+                return Ok(left);
             }
             thread::sleep(PAUSE);
         }

@@ -282,7 +282,8 @@ impl Queries {
                 asker.tell(cx, ClientReply::Timelines { request, timelines, applied: state.applied() });
             }
             ClientRequest::Missing { request, after, .. } => {
-                asker.tell(cx, ClientReply::Missing { request, objects: state.images().lost_after(after) });
+                let objects = state.images().lost_after(after);
+                asker.tell(cx, ClientReply::Missing { request, objects, unconfirmed: state.unconfirmed_losses() });
             }
             ClientRequest::Audit { request, after } => {
                 asker.tell(cx, ClientReply::Audit { request, page: state.trail().page_after(after) });

@@ -50,6 +50,15 @@ impl<'a> TakingBack<'a> {
         self.list(false)
     }
 
+    /// How many further images will probably be `damaged` soon. After a rejoin, the cluster needs a moment to tell.
+    pub fn unconfirmed(&mut self) -> Result<u64, ClientError> {
+        let request = ClientRequest::Missing { request: REQUEST, after: Default::default(), is_stranded: false };
+        self.ask(&request, &[], |reply| match reply {
+            ClientReply::Missing { unconfirmed, .. } => Some(unconfirmed),
+            _ => None,
+        })
+    }
+
     /// The images that this core cannot read, and that no other holder supplies. Only this core takes them.
     pub fn stranded(&mut self) -> Result<Vec<ObjectId>, ClientError> {
         self.list(true)

@@ -70,6 +70,11 @@ impl State {
         self.count_images(|holders| placement.has_few(holders))
     }
 
+    /// Images whose holders are all over, and that no record has called damaged yet.
+    pub fn unconfirmed_losses(&self) -> u64 {
+        self.count_images(|holders| !holders.whole.is_empty() && self.members().storing(holders).is_empty())
+    }
+
     /// Undelivered images with a copy on a node that is down. Until that node is gone, they do not have too few.
     pub fn copies_down(&self) -> u64 {
         let is_down = |holder: &Holder| self.members().of(holder).is_some_and(|member| !member.up);
