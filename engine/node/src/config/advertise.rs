@@ -7,7 +7,7 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use crate::config::{MemberConfig, NodeConfig, resolve, wildcard};
+use crate::config::{CLIENT_ADDRESS_DEFAULT, MemberConfig, NodeConfig, PEER_ADDRESS_DEFAULT, resolve, wildcard};
 use crate::limits::NEIGHBOURS_RESOLVED_MAX;
 
 /// One of the two ports of a node.
@@ -84,6 +84,13 @@ impl Port<'_> {
             return Some(format!(
                 "{key} = {listens} stands for all addresses of this machine, so others are told to reach it at {reached_at}. If they \
                  cannot, set advertise_{key}"
+            ));
+        }
+        let is_default = [CLIENT_ADDRESS_DEFAULT, PEER_ADDRESS_DEFAULT].contains(listens);
+        if is_default && reached_at.replace("localhost", "127.0.0.1") != *listens {
+            return Some(format!(
+                "others are told to reach this node at {reached_at}, but it listens at {listens}: set {key}, unless a \
+                 proxy joins the two"
             ));
         }
         let is_elsewhere = || neighbours(config).any(|neighbour| !neighbour.ip().is_loopback());
@@ -197,6 +204,7 @@ mod tests {
         check("localhost:1", "", "127.0.0.1:9", "");
         check("127.0.0.1:1", "", "192.0.2.2:9", "at 127.0.0.1:1, which other machines cannot");
         check("127.0.0.1:1", "192.0.2.1:1", "192.0.2.2:9", "");
+        check("127.0.0.1:7500", "127.0.0.1:1", "127.0.0.1:9", "but it listens at 127.0.0.1:7500: set peer");
         // To the resolver, "127.1" is a name for 127.0.0.1.
         check("127.1:1", "", "192.0.2.2:9", "on this machine 127.1 resolves to 127.0.0.1");
         check("0.0.0.0:1", "127.1:1", "192.0.2.2:9", "");
