@@ -159,6 +159,7 @@ TABLE: dict[str, list[Row]] = {
         ("erase_matching(labels=None)", "needs a filter"),
         *((f"{call}(image, dry_run=True)", "dry_run") for call in ("erase", "delete", "acknowledge")),
         *((f"{call}(upto=image, dry_run=True)", "dry_run") for call in ("delete_waiting", "delete_retained")),
+        *((f"{call}(upto=3)", "takes an image") for call in ("delete_waiting", "delete_retained")),
         *((f"{call}('detect', dry_run=True)", "dry_run") for call in ("retain", "reset_retention", "register_pool")),
         *(
             (f"{call}('detect', max_bytes={wrong})", "bytes")

@@ -188,18 +188,24 @@ async def erase(door: Door, image: Receipt | Trace | BaseImage) -> int:
     return await _count(door, "DELETE", f"/v1/images/{quote(image.image, safe='')}?record={image.record}&checksum={image.checksum}")
 
 
+def _inbox_of(image: BaseImage) -> str:
+    if not hasattr(image, "receiver"):
+        raise TypeError("deleting takes an image from `waiting` or `find`, and not its place or name")
+    return inbox_path(image.receiver)
+
+
 async def delete(door: Door, image: BaseImage) -> None:
-    path = f"{inbox_path(image.receiver)}/history/{image.place}?inbox={image.inbox}"
+    path = f"{_inbox_of(image)}/history/{image.place}?inbox={image.inbox}"
     await _count(door, "DELETE", path + proof_of(image))
 
 
 async def delete_waiting(door: Door, upto: BaseImage) -> int:
-    path = f"{inbox_path(upto.receiver)}/drop?inbox={upto.inbox}&upto={upto.place}"
+    path = f"{_inbox_of(upto)}/drop?inbox={upto.inbox}&upto={upto.place}"
     return await _count(door, "POST", path + proof_of(upto))
 
 
 async def delete_retained(door: Door, upto: BaseImage) -> int:
-    path = f"{inbox_path(upto.receiver)}/history?inbox={upto.inbox}&upto={upto.place}"
+    path = f"{_inbox_of(upto)}/history?inbox={upto.inbox}&upto={upto.place}"
     return await _count(door, "DELETE", path + proof_of(upto))
 
 
