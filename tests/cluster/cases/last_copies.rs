@@ -174,6 +174,26 @@ fn stranded_images_are_taken_back_from_what_a_rejoin_has_set_aside() {
 }
 
 #[test]
+fn node_that_is_removed_with_its_last_copies_says_to_take_them_back() {
+    let (mut cluster, ledger, holders) = with_images(Setup { nodes: 3, drives: 1, ..shaped() }, &["copies = 1"]);
+    let victim = holders[0];
+    cluster.kill(victim).unwrap();
+    let is_down = |cluster: &mut Cluster| match cluster.status(victim % 3 + 1)?.ring.members()[victim as usize - 1].up {
+        true => Err(Problem("it is up".to_owned())),
+        false => Ok(()),
+    };
+    cluster.wait_for("it counts as down", PATIENCE, is_down).unwrap();
+    run(&cluster, &format!("cluster remove {victim}")).fails(3, "up with --lose. They are \"image-20000\"");
+    let removed = run(&cluster, &format!("cluster remove {victim} --lose")).ok();
+    assert!(removed.stderr.contains("is given up, although"), "{removed:?}");
+    cluster.start_node(victim).unwrap();
+    assert_eq!(exit_code(&mut cluster, victim), Some(0));
+    wait_said(&mut cluster, victim, "take-back` on it before you delete it");
+    run(&cluster, &format!("cluster take-back {}", cluster.data_path(victim).display())).ok();
+    receive_and_check(&cluster, &ledger, "gallery");
+}
+
+#[test]
 fn full_memory_keeps_no_node_from_its_restart() {
     let mut cluster = start(Setup { nodes: 3, ..shaped() }, &["memory_bytes = 65536"]);
     register(&cluster, &["gallery"]);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use client::health::Obstacle;
 use client::{Client, Options, Routing, Rules};
 use proto::client::NodeStatus;
 use proto::ids::NodeId;
@@ -178,7 +179,12 @@ fn status_of(nodes: &Nodes) -> Result<NodeStatus, Failure> {
 fn remove(nodes: &Nodes, node: NodeId, lose: bool) -> Result<(), Failure> {
     let (_watch, mut client) = connect::watched(nodes)?;
     let leaving = if lose { Leaving::Anyway } else { Leaving::Safely };
+    let at_risk = if lose { last_copies_on(nodes, node) } else { None };
     client.change_cluster(ClusterChange::Leave(node, leaving))?;
+    if let Some(obstacle) = at_risk {
+        note!("warning: node {node} is given up, although {obstacle}");
+        note!("Keep its volumes: `helio cluster take-back` brings such images back.");
+    }
     let mut told = String::new();
     loop {
         let status = client.status()?;
@@ -199,6 +205,12 @@ fn remove(nodes: &Nodes, node: NodeId, lose: bool) -> Result<(), Failure> {
         }
         thread::sleep(DRAIN_LOOK);
     }
+}
+
+/// What is lost with a node that is down. One that runs hands its images over.
+fn last_copies_on(nodes: &Nodes, node: NodeId) -> Option<Obstacle> {
+    let survey = maintenance::survey(nodes).ok()?;
+    if survey.ring.member(node)?.up { None } else { Obstacle::to_losing(&survey.findings(), node) }
 }
 
 fn drain(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {

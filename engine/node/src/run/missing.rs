@@ -51,7 +51,10 @@ async fn tell_missing(core: &Core, members: &[InitialMember], reached: &Reached,
         sleep(wait).await;
         let is_formed = core.belonging.get().cluster != ClusterId::UNKNOWN;
         let text = if is_admitted && !is_formed {
-            Some("waiting for the leader to admit this node: check that a majority of the voters run".to_owned())
+            Some(
+                "waiting for the leader to admit this node: if none answers, check that a majority of the voters run"
+                    .to_owned(),
+            )
         } else {
             words(members, core.me.node, &reached.borrow(), is_formed)
         };

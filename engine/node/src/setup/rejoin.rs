@@ -78,6 +78,12 @@ pub(crate) fn open(
     if stop.is_stopped() {
         return Ok(None);
     }
+    if config.lose {
+        tracing::warn!(
+            "--lose gives up images that only this node had. `helio status` counts them as damaged: keep the former \
+             directory for `helio cluster take-back`"
+        );
+    }
     dir.attach(config.wanted_drives()).map_err(NodeError::of_drive)?;
     why.map_or(Ok(()), |why| set_aside(&dir, &why))?;
     Ok(Some(dir))

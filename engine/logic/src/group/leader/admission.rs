@@ -467,12 +467,13 @@ impl LeaderDesk<'_> {
         if last.images == 0 {
             return Ok(());
         }
+        // The names come last, since a long text is cut.
         let text = format!(
-            "node {node} is down and has the only copy of {} images: {}. Start it, and repeat this command; or give \
-             these images up with --lose.{}",
+            "node {node} is down and has the only copy of {} images. Start it, and repeat this command; or give \
+             these images up with --lose.{} They are {}",
             last.images,
-            self.state.names_of_last_copies(node, &last).join(", "),
-            text_of_doubted(&last)
+            text_of_doubted(&last),
+            self.state.names_of_last_copies(node, &last).join(", ")
         );
         Err((Refusal::BadRequest, text))
     }

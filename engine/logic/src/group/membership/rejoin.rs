@@ -118,8 +118,9 @@ pub(crate) fn lives_in(records: &[(LogIndex, Vec<u8>)]) -> BTreeMap<NodeId, Inca
 }
 
 /// For a node that was removed from its cluster.
-pub(crate) const TEXT_OF_REMOVED: &str = "this node was removed from its cluster, and its data directory is not needed any more. To add \
-     the machine again, start it with a new directory and --join";
+pub(crate) const TEXT_OF_REMOVED: &str = "this node was removed from its cluster. If that was done with --lose, its \
+     data directory may have the last copies of images: run `helio cluster take-back` on it before you delete it. To \
+     add the machine again, start it with a new directory and --join";
 
 /// Explains that a directory was replaced and must not be used.
 pub(crate) fn text_of_replaced(node: NodeId, known: Incarnation, own: Incarnation) -> String {

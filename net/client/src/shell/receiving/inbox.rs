@@ -493,7 +493,7 @@ impl AsyncInbox {
                 place.finished = Some(*writing.head);
             }
             (InboxEvent::Damaged { head }, Some(place)) => {
-                tracing::warn!(image = %head.image, seq = %head.seq, "no node has the bytes of this image any more");
+                tracing::warn!(image = %head.image, seq = %head.seq, "this image was erased, or no node has its bytes");
                 place.sink.damaged(&head).map_err(|error| (head.seq, error))?;
                 place.finished = Some(*head);
             }
