@@ -47,7 +47,7 @@ fn an_empty_directory_becomes_a_new_node_only_with_new() {
     let data = folder.path().join("volume");
     fs::create_dir(&data).unwrap();
     run(node("1", &data, &[]).0)
-        .fails(5, "is empty: if its volume is not mounted, mount it; for a new node, add --new");
+        .fails(5, "is empty: if its volume is not mounted, mount it; for a new node or disk, add --new");
     assert_eq!(fs::read_dir(&data).unwrap().count(), 0);
     // A new filesystem is empty, too.
     fs::create_dir(data.join("lost+found")).unwrap();

@@ -30,7 +30,7 @@ fn new_cluster_enables_its_version_and_shows_it() {
     let nodes = cluster.client_addresses().join(",");
     assert_eq!(helio(&nodes, &["cluster", "upgraded"]).ok().stdout.trim(), "version 11 is enabled");
     (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
-    assert_eq!([1, 2, 3].map(|number| floor_of(&cluster, number)), [(3, 10); 3]);
+    assert_eq!([1, 2, 3].map(|number| floor_of(&cluster, number)), [(3, 11); 3]);
     assert!(helio(&nodes, &["status"]).ok().stdout.contains("version 11 on all nodes"));
 
     cluster.stop(3).unwrap();
@@ -53,7 +53,7 @@ fn request_that_needs_a_later_version_names_the_nodes_to_upgrade() {
     let later = Version(Version::OWN.0 + 1);
     let error = client(&cluster).change_cluster(ClusterChange::Require(later)).unwrap_err();
     assert!(matches!(error, ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }), "{error:?}");
-    assert!(error.to_string().contains("this needs version 11 on every node: upgrade n1 n2 n3"), "{error}");
+    assert!(error.to_string().contains("this needs version 12 on every node: upgrade n1 n2 n3"), "{error}");
 
     // No client can speak for a node.
     let report = Report { node: NodeId(1), incarnation: Incarnation(1), span: Span { floor: later, runs: later } };
@@ -67,7 +67,7 @@ fn node_that_joins_later_gets_the_floor() {
     (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
     cluster.join_node(4).unwrap();
     wait_enabled(&mut cluster, 4);
-    assert_eq!(floor_of(&cluster, 4), (3, 10));
+    assert_eq!(floor_of(&cluster, 4), (3, 11));
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn node_without_room_for_its_floor_keeps_running_and_raises_it_later() {
 
     fs::remove_file(path.with_extension("new")).unwrap();
     let has_floor = |cluster: &mut Cluster| match floor_of(cluster, 3) {
-        (3, 10) => Ok(()),
+        (3, 11) => Ok(()),
         other => Err(Problem(format!("{other:?}"))),
     };
     cluster.wait_for("the floor is raised", PATIENCE, has_floor).unwrap();
