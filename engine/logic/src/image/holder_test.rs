@@ -18,7 +18,7 @@ use crate::seam::io::{
     Body, BufId, ChunkFileStart, Claim, ClaimChange, CoreNote, CoreRoom, DiskError, DriveId, Effect, Extent, FileId,
     Input, Now, Room, Scanned, View,
 };
-use crate::seam::limits::{LACKING_MAX, SWEEP_IMAGES_MAX, TICK_US};
+use crate::seam::limits::{LACKING_MAX, PROBE_READS, SWEEP_IMAGES_MAX, TICK_US};
 use crate::seam::start::{ShardConfig, ShardStart};
 use crate::shard::Shard;
 
@@ -298,4 +298,21 @@ fn full_core_names_one_with_room_and_half_of_the_node_is_kept_from_links() {
     core.step(Input::Space { drive: DriveId(0), room: Room { free_bytes: 1 << 29 } });
     assert_eq!(store(&mut core, true), Some((Refusal::NoSpace, None)), "this core is empty, but the node is not");
     assert_eq!(store(&mut core, false), None);
+}
+
+/// Found by the simulator, seed 17139122: the sample had only chunks that were written after the drive lost the others.
+#[test]
+fn sample_has_the_oldest_chunk_of_each_file_wherever_it_lies() {
+    let chunk = |file, at: u64| Slot {
+        birth: if at == 77 { 1 } else { 1 + at },
+        ..slot(100 * file + at, file, 100 * at as u32)
+    };
+    let slots = Vec::from_iter((1..=3).flat_map(|file| (1..100).map(move |at| chunk(file, at))));
+    let mut core = Core::new(&slots);
+    core.claim(&slots);
+    core.effects.clear();
+    core.note(CoreNote::SampleAsk);
+    let extent = |effect: &Effect| if let Effect::ChunkRead { extent, .. } = effect { Some(*extent) } else { None };
+    let read = Vec::from_iter(core.effects.iter().filter_map(extent));
+    assert!(read.len() <= PROBE_READS && (1..=3).all(|file| read.contains(&chunk(file, 77).extent)), "{read:?}");
 }

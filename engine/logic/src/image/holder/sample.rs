@@ -16,7 +16,7 @@ pub(crate) struct Sample {
 impl Sample {
     pub fn begin(&mut self, cx: &mut Context<'_>, chunks: &mut Chunks, cores: u16) {
         let count = (SAMPLE_READS / usize::from(cores)).clamp(1, PROBE_READS);
-        let slots = if Mutant::RelyWithoutReading.is_planted() { Vec::new() } else { chunks.space.take_sample(count) };
+        let slots = if Mutant::RelyWithoutReading.is_planted() { Vec::new() } else { chunks.space.sample(count) };
         *self = Sample { reads: slots.len(), has_read: slots.is_empty() };
         slots.into_iter().for_each(|slot| chunks.read(cx, slot, ReadPurpose::Sample));
     }

@@ -23,9 +23,8 @@ impl Drive {
 #[derive(Debug, Default)]
 pub(super) struct Faults {
     pub is_retired: bool,
-    pub is_given_up: bool,          // a chunk was, and no read has succeeded since
-    pub unreadable: usize,          // chunks
-    pub sample_from: (FileId, u32), // a block
+    pub is_given_up: bool, // a chunk was, and no read has succeeded since
+    pub unreadable: usize, // chunks
     pub probe: Option<Probe>,
     pub rescan: Option<Rescan>,
 }

@@ -140,19 +140,23 @@ impl Drives {
         }
     }
 
-    /// Up to `count` chunks of each drive. They follow those of the last call, which may have been repaired since.
-    pub fn take_sample(&mut self, count: usize) -> Vec<Slot> {
-        let mut slots = Vec::new();
-        for Drive { space, faults, .. } in &mut self.drives {
-            let (file, block) = faults.sample_from;
-            let earlier =
-                space.slots_from(FileId(0), 0).take_while(|slot| (slot.extent.file, slot.extent.block) < (file, block));
-            for slot in space.slots_from(file, block).chain(earlier).take(count) {
-                faults.sample_from = (slot.extent.file, slot.extent.block + 1);
-                slots.push(slot);
+    /// Up to `count` chunks of each drive: from files all over it, and of all ages, beginning with the oldest. A drive
+    /// that has lost its contents may still return what was written since.
+    pub fn sample(&self, count: usize) -> Vec<Slot> {
+        let mut sample = Vec::new();
+        for Drive { space, .. } in &self.drives {
+            let looked_at = space.files.keys().step_by(space.files.len().div_ceil(count).max(1));
+            // The next file with chunks stands in for an empty one.
+            let mut files =
+                Vec::from_iter(looked_at.filter_map(|&id| Some(space.slots_from(id, 0).next()?.extent.file)));
+            files.dedup();
+            for &file in &files {
+                let mut slots = Vec::from_iter(space.slots_from(file, 0).take_while(|slot| slot.extent.file == file));
+                slots.sort_unstable_by_key(|slot| slot.birth);
+                sample.extend(slots.iter().step_by(slots.len().div_ceil(count / files.len())));
             }
         }
-        slots
+        sample
     }
 
     /// The chunks to probe now. Report each to `on_probed`.
