@@ -174,6 +174,7 @@ mod tests {
         let member = |node, peer: &str| MemberConfig { node, client: "192.0.2.9:1".to_owned(), peer: peer.to_owned() };
         config.members = vec![member(2, other)];
         config.members.extend((!listed.is_empty()).then(|| member(1, listed)));
+        config.client = "192.0.2.1:1".to_owned();
         config.advertise_client = "192.0.2.1:1".to_owned();
         config
     }
