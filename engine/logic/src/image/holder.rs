@@ -624,7 +624,7 @@ impl Holder {
         self.unpromise(object);
         self.undecided.remove(&object);
         self.spares.free_all(&mut self.chunks, object);
-        self.repairs.end(object);
+        self.abandon_repair(cx, object);
         let known = self.objects.remove(&object).expect("the caller found it");
         for (number, chunk) in known.chunks.iter().enumerate() {
             if let Some(slot) = chunk.slot() {

@@ -117,7 +117,7 @@ impl Holder {
             unreadable,
             stranded: unreadable.min(self.repairs.stranded.len() as u64),
             coming: self.repairs.coming.len() as u64 + self.packed.deferred_coming(),
-            expects_faults: self.scrub.expects_faults(),
+            expects_faults: self.scrub.expects_faults(self.repairs.is_crowded()),
         }
     }
 
@@ -145,7 +145,7 @@ impl Holder {
         if !self.has_every_chunk(object) {
             return self.drop_object(cx, object);
         }
-        self.repairs.end(object);
+        self.abandon_repair(cx, object);
         self.undecided.insert(object);
         let known = self.objects.get_mut(&object).expect("found above");
         known.claim = LogIndex(0);

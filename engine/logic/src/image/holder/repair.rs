@@ -304,19 +304,30 @@ impl Holder {
     }
 
     fn tell_copied(&mut self, cx: &mut Context<'_>) {
-        let is_told = self.repairs.is_copied_told || self.repairs.is_told;
+        let is_told = self.repairs.copied_request.is_some() || self.repairs.is_told;
         if self.repairs.copied.is_empty() || is_told || !cx.requests.has_room() {
             return;
         }
         let records = self.repairs.copied.iter().take(LOST_MAX).map(|object| self.objects[object].claim).collect();
         let holder = Named { address: cx.me, incarnation: cx.view.incarnation };
-        self.repairs.is_copied_told = true;
-        cx.requests.ask(cx.me, cx.now, Purpose::Copied, LeaderRequest::Copied(Copies { holder, records }), cx.out);
+        let copied = LeaderRequest::Copied(Copies { holder, records });
+        self.repairs.copied_request = Some(cx.requests.ask(cx.me, cx.now, Purpose::Copied, copied, cx.out));
+    }
+
+    /// The claim of an object ends. A report of its copy must not be repeated: the leader may order a new copy here,
+    /// and would count that at once. The other copies are reported anew.
+    pub(super) fn abandon_repair(&mut self, cx: &mut Context<'_>, object: ObjectId) {
+        if self.repairs.copied.contains(&object)
+            && let Some(request) = self.repairs.copied_request.take()
+        {
+            cx.requests.forget(request);
+        }
+        self.repairs.end(object);
     }
 
     /// The leader noted what is whole, or could not.
     pub fn on_copied_answer(&mut self, asked: &LeaderRequest, answer: &Answer) {
-        self.repairs.is_copied_told = false;
+        self.repairs.copied_request = None;
         if let (LeaderRequest::Copied(Copies { records, .. }), Answer::Other(LeaderAnswer::Noted)) = (asked, answer) {
             let objects = &mut self.objects;
             self.repairs.copied.retain(|object| {

@@ -26,9 +26,9 @@ pub(super) struct Repairs {
     pub at: ObjectId,          // where the search for the next one continues
     pub by_request: BTreeMap<RequestId, ObjectId>,
     pub last_request: u64,
-    pub is_told: bool,              // the leader was told of lost copies, and has not answered
-    pub copied: BTreeSet<ObjectId>, // whole since the leader was told last
-    pub is_copied_told: bool,       // the leader was told of new copies, and has not answered
+    pub is_told: bool,                     // the leader was told of lost copies, and has not answered
+    pub copied: BTreeSet<ObjectId>,        // whole since the leader was told last
+    pub copied_request: Option<RequestId>, // the leader was told of new copies, and has not answered
 }
 
 /// The fetching of one chunk.

@@ -100,9 +100,10 @@ impl Scrub {
         self.has_faults = true;
     }
 
-    /// A pass pauses among many faults, so a late one may have more before it.
-    pub(super) fn expects_faults(&self) -> bool {
-        self.has_faults && self.late_us > 0
+    /// A pass pauses among many repairs and new copies. A late one may have faults before it, if it is paused or has
+    /// met some.
+    pub(super) fn expects_faults(&self, is_paused: bool) -> bool {
+        (self.has_faults || is_paused) && self.late_us > 0
     }
 
     /// Begins a pass when it is due, and adapts its rate to what is stored.
