@@ -146,11 +146,16 @@ impl Task {
                 !checks.history.is_available(*place) || checks.state().inboxes().name_of(place.0).is_none()
             }
             (Task::Ask(_) | Task::Plan(..) | Task::Replay(_), Refusal::NoSpace) => true,
-            // It may have waited behind others.
-            (Task::Ask(Question::ChangeHistory(change)), Refusal::BadRequest) => {
-                matches!(change.body, HistoryAction::Erase { .. })
-                    && !change.name.is_empty()
-                    && !checks.state().inboxes().is_pool(change.inbox)
+            (Task::Ask(Question::ChangeHistory(change)), Refusal::BadRequest)
+                if let HistoryAction::Erase { record, .. } = change.body =>
+            {
+                let may_wait_behind_others = !checks.state().inboxes().is_pool(change.inbox);
+                // Its row no longer names the original, so nothing proves that the request means it.
+                let model = &checks.history;
+                let image = model.images.get(&record);
+                let is_erased_forward =
+                    image.is_some_and(|it| it.owner != record && model.erased.contains_key(&it.owner));
+                !change.name.is_empty() && (may_wait_behind_others || is_erased_forward)
             }
             _ => false,
         };
