@@ -204,7 +204,9 @@ impl Holder {
         self.pack();
         self.move_chunks(cx);
         self.chunks.turn(cx);
-        if self.claims_complete && !self.repairs.is_crowded() {
+        if self.repairs.is_crowded() {
+            self.scrub.note_pause();
+        } else if self.claims_complete {
             self.scrub.turn(cx, (&self.objects, &self.packed), &mut self.chunks);
         }
         if Mutant::ConfirmBeforeSync.is_planted() {

@@ -117,7 +117,7 @@ impl Holder {
             unreadable,
             stranded: unreadable.min(self.repairs.stranded.len() as u64),
             coming: self.repairs.coming.len() as u64 + self.packed.deferred_coming(),
-            expects_faults: self.scrub.expects_faults(self.repairs.is_crowded()),
+            expects_faults: self.scrub.expects_faults(),
         }
     }
 

@@ -40,7 +40,7 @@ pub(crate) struct Scrub {
     reads: Vec<(ImageId, u32)>, // under way, the oldest first
     reading: u64,               // bytes
     late_us: u64,               // how long a pass takes, if that is longer than `pass_us`; else 0
-    has_faults: bool,           // some were found since the last pass ended
+    is_disturbed: bool,         // by faults or a pause, since the last pass ended
 }
 
 #[derive(Debug)]
@@ -71,7 +71,7 @@ impl Scrub {
             reads: Vec::new(),
             reading: 0,
             late_us: 0,
-            has_faults: false,
+            is_disturbed: false,
         }
     }
 
@@ -97,13 +97,17 @@ impl Scrub {
 
     /// A chunk has read wrong, or not at all.
     pub(super) fn note_fault(&mut self) {
-        self.has_faults = true;
+        self.is_disturbed = true;
     }
 
-    /// A pass pauses among many repairs and new copies. A late one may have faults before it, if it is paused or has
-    /// met some.
-    pub(super) fn expects_faults(&self, is_paused: bool) -> bool {
-        (self.has_faults || is_paused) && self.late_us > 0
+    /// It waits for many repairs or new copies.
+    pub(super) fn note_pause(&mut self) {
+        self.is_disturbed = true;
+    }
+
+    /// Whether a pass is late after faults or a pause, so that more faults may lie before it.
+    pub(super) fn expects_faults(&self) -> bool {
+        self.is_disturbed && self.late_us > 0
     }
 
     /// Begins a pass when it is due, and adapts its rate to what is stored.
@@ -171,7 +175,7 @@ impl Scrub {
 
     fn end(&mut self, now_us: u64) {
         let pass = self.pass.take().expect("the caller is in a pass");
-        self.has_faults = false;
+        self.is_disturbed = false;
         self.judge(now_us - pass.begun_us);
     }
 
