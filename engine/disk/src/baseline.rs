@@ -107,7 +107,7 @@ pub fn flush_floor(dir: &Path, bytes: usize, count: usize) -> io::Result<Samples
 pub struct FloorFile {
     file: File,
     block: AlignedBytes,
-    writes: u64,
+    offset: u64, // of the next write
     _scratch: Scratch,
 }
 
@@ -118,14 +118,20 @@ impl FloorFile {
         let file = written_file(&scratch.path.join("floor"))?;
         let mut block = AlignedBytes::new(bytes);
         block.bytes_mut().fill(0xa5);
-        Ok(FloorFile { file, block, writes: 0, _scratch: scratch })
+        Ok(FloorFile { file, block, offset: 0, _scratch: scratch })
     }
 
     /// Writes the next place durably.
     pub fn write(&mut self) -> io::Result<()> {
-        let bytes = self.block.bytes().len() as u64;
-        self.writes += 1;
-        write_durable(&self.file, self.block.bytes(), self.writes % (FLOOR_BYTES / bytes) * bytes)
+        self.write_only(self.block.bytes().len())
+    }
+
+    /// The same with fewer bytes than the file was made for, rounded up to whole blocks.
+    pub fn write_only(&mut self, bytes: usize) -> io::Result<()> {
+        let blocks = &self.block.bytes()[..bytes.next_multiple_of(BLOCK_BYTES)];
+        let offset = if self.offset + blocks.len() as u64 > FLOOR_BYTES { 0 } else { self.offset };
+        self.offset = offset + blocks.len() as u64;
+        write_durable(&self.file, blocks, offset)
     }
 }
 
