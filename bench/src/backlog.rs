@@ -16,9 +16,10 @@ use cluster::Cluster;
 use hdrhistogram::Histogram;
 use proto::client::{NodeStatus, Target};
 
-use crate::filling::{Filling, Progress};
+use crate::filling::Filling;
 use crate::load::Snapshot;
-use crate::numbers::{at_us, histogram, median, record, round, table};
+use crate::numbers::{at_us, histogram, measured_us, median, record, round, shown, table};
+use crate::progress::Progress;
 use crate::{node, shape};
 
 /// Time limit for a request to the cluster.
@@ -96,7 +97,7 @@ pub fn run(arguments: &BacklogArguments) -> Result<(), String> {
         let full_bytes = disk_bytes(cluster.folder());
         drain(&cluster, images, &names)?;
         await_space(&cluster, empty_bytes, full_bytes);
-        println!("segments of the log that are left: {}", describe(&mut cluster)?);
+        say!("segments of the log that are left: {}", describe(&mut cluster)?);
     }
     cluster.check_alive().map_err(text)?;
     cluster.stop_all().map_err(text)?;
@@ -124,11 +125,8 @@ fn grow(cluster: &mut Cluster, arguments: &BacklogArguments, names: &[String]) -
     let before = memory();
     let (rate, _) = fill(cluster, arguments, names, rest)?;
     let most = memory().iter().zip(before).map(|(after, before)| after.saturating_sub(before)).max().unwrap_or(0);
-    println!("{} images of {} bytes accepted: {rate:.0}/s", arguments.images, arguments.size);
-    println!(
-        "after the first {first}, the memory of a node grew by at most {} bytes for each",
-        (most << 10) / rest.max(1)
-    );
+    say!("{} images of {} bytes accepted: {rate:.0}/s", arguments.images, arguments.size);
+    say!("after the first {first}, the memory of a node grew by at most {} bytes for each", (most << 10) / rest.max(1));
     Ok(())
 }
 
@@ -146,7 +144,7 @@ fn beside_empty(cluster: &Cluster, arguments: &BacklogArguments, names: &[String
         vec![what.to_owned(), format!("{:.0}", median(&mut rates)), format!("{:.0}", median(&mut waits))]
     };
     let rows: Vec<_> = ["to a new cluster", "beside the backlog"].into_iter().zip(turns).map(row).collect();
-    println!("{}", table(&[&format!("sending, medians of {ROUNDS}"), "images/s", "p99 ms"], &rows));
+    say!("{}", table(&[&format!("sending, medians of {ROUNDS}"), "images/s", "p99 ms"], &rows));
     Ok(ROUNDS * images)
 }
 
@@ -156,7 +154,7 @@ fn await_space(cluster: &Cluster, empty_bytes: u64, full_bytes: u64) {
     if taken >= 4 << 30 {
         thread::sleep(Duration::from_secs(60));
         let back = full_bytes.saturating_sub(disk_bytes(cluster.folder()));
-        println!("a minute later, {} % of the {} MB that they took are back", back * 100 / taken, taken >> 20);
+        say!("a minute later, {} % of the {} MB that they took are back", back * 100 / taken, taken >> 20);
     }
 }
 
@@ -219,7 +217,7 @@ fn drain(cluster: &Cluster, all: u64, names: &[String]) -> Result<(), String> {
     }
     drop(progress);
     let (received, seconds) = (count.load(Ordering::Relaxed), started.elapsed().as_secs_f64());
-    println!("{received} of {all} received and acknowledged in {seconds:.0} s: {:.0}/s", received as f64 / seconds);
+    say!("{received} of {all} received and acknowledged in {seconds:.0} s: {:.0}/s", received as f64 / seconds);
     if received != all { Err(format!("{received} of {all} images were received")) } else { Ok(()) }
 }
 
@@ -242,7 +240,7 @@ fn describe(cluster: &mut Cluster) -> Result<u64, String> {
             (status.snapshot_bytes >> 20).to_string(),
         ]);
     }
-    println!("{}", table(&head, &rows));
+    say!("{}", table(&head, &rows));
     Ok(segments)
 }
 
@@ -300,24 +298,23 @@ fn commits(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), St
     }
     let row = |name: &str, found: &Histogram<u64>| {
         let mut row = vec![name.to_owned(), found.len().to_string()];
-        row.extend([50.0, 99.0, 99.9].map(|percentile| format!("{:.0}", at_us(found, percentile))));
-        row.push(format!("{:.0}", found.max() as f64 / 1e3));
+        row.extend([50.0, 99.0, 99.9, 100.0].map(|percentile| shown(measured_us(found, percentile), 0)));
         row
     };
-    println!(
+    say!(
         "commits at {IN_FLIGHT} in flight, {:.0}/s; own CPU {}%, others {}; latencies in microseconds",
         report.committed as f64 / report.elapsed.as_secs_f64(),
         round(machine.ours * 100.0),
         machine.others_percent()
     );
     let head = ["", "commits", "p50", "p99", "p99.9", "max"];
-    println!("{}", table(&head, &[row("no snapshot", &quiet), row("during snapshots", &busy)]));
+    say!("{}", table(&head, &[row("no snapshot", &quiet), row("during snapshots", &busy)]));
     if quiet.is_empty() || busy.is_empty() {
-        println!("nothing to compare: no commit with a snapshot, or none without; try more --seconds");
+        say!("nothing to compare: no commit with a snapshot, or none without; try more --seconds");
         return Ok(());
     }
     let (with, without) = (at_us(&busy, 99.0), at_us(&quiet, 99.0));
-    println!("p99 during a snapshot is {:.2} times that without one", with / without);
+    say!("p99 during a snapshot is {:.2} times that without one", with / without);
     Ok(())
 }
 
@@ -365,7 +362,7 @@ fn away(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), Strin
     over.store(true, Ordering::Relaxed);
     let committed = under_load.join().map_err(|_| "the load panicked".to_owned())??;
     let machine = before.until(Snapshot::now(&processes(cluster)));
-    println!(
+    say!(
         "node {victim} missed {} records and caught up in {level:.1} s, at {:.0} commits/s \
          (own CPU {}%, others {})",
         arguments.images.min(MISSED_MAX),

@@ -68,7 +68,7 @@ pub fn run(arguments: &CeilingArguments) -> Result<(), String> {
     let blocks = if arguments.fresh { Blocks::Fresh } else { Blocks::Written };
     let rate =
         rate(&arguments.dir, blocks, arguments.size, arguments.in_flight, time).map_err(failed("the ceiling"))?;
-    println!("{rate:.1} images/s");
+    say!("{rate:.1} images/s");
     Ok(())
 }
 

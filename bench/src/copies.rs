@@ -26,7 +26,7 @@ use serde_json::json;
 use crate::failure::failed;
 use crate::numbers::{at_us, median, round, table};
 use crate::stream::{self, Audit, Plan};
-use crate::{images, shape};
+use crate::{images, progress, shape};
 
 const PATIENCE: Duration = Duration::from_secs(600);
 /// The receiver of the images that wait.
@@ -95,7 +95,8 @@ struct Loss {
 pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
     let (mut rates, mut audit) = ([(); 3].map(|()| Vec::new()), Audit::default());
     let mut turns: Vec<[Vec<Sending>; 2]> = arguments.in_flight.iter().map(|_| Default::default()).collect();
-    for _ in 0..arguments.rounds {
+    for number in 1..=arguments.rounds {
+        progress::stage(format!("round {number} of {}", arguments.rounds));
         let (write, copy) =
             durable_bandwidths(&arguments.dir, arguments.stored as u64, 16).map_err(failed("disk baseline"))?;
         let mut loss = Loss::new(arguments)?;
@@ -261,7 +262,7 @@ impl Report {
             return shape::print_json(shape::plain(1), report);
         }
         shape::print(shape::plain(1));
-        println!("a sender of {} bytes, alone and beside the copying; latencies in microseconds", arguments.size);
+        say!("a sender of {} bytes, alone and beside the copying; latencies in microseconds", arguments.size);
         let row = |(in_flight, alone, beside): &(usize, Sending, Sending)| {
             let numbers = [
                 *in_flight as f64,
@@ -274,19 +275,17 @@ impl Report {
             numbers.map(|number| format!("{number:.0}")).to_vec()
         };
         let head = ["in flight", "images/s alone", "beside", "p99 alone", "beside", "copied MB/s"];
-        println!("{}", table(&head, &self.steps.iter().map(row).collect::<Vec<_>>()));
-        println!(
-            "baseline: the disk writes {write:.0} MB/s durably; reading each byte first, it copies {limit:.0} MB/s"
-        );
-        println!(
+        say!("{}", table(&head, &self.steps.iter().map(row).collect::<Vec<_>>()));
+        say!("baseline: the disk writes {write:.0} MB/s durably; reading each byte first, it copies {limit:.0} MB/s");
+        say!(
             "without load {idle:.0} MB/s, {:.0}% of that ({:.0}% of writing alone)",
             idle / limit * 100.0,
             idle / write * 100.0
         );
         for (in_flight, alone, beside) in &self.steps {
             let factor = factor(alone, beside);
-            println!("{in_flight} in flight: p99 beside the copying is {factor:.2} times that alone");
+            say!("{in_flight} in flight: p99 beside the copying is {factor:.2} times that alone");
         }
-        println!("audit of every image: {audit}");
+        say!("audit of every image: {audit}");
     }
 }

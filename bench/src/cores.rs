@@ -15,9 +15,9 @@ use proto::client::Target;
 use serde_json::json;
 
 use crate::failure::failed;
-use crate::numbers::{at_us, histogram, percentiles_json, record, table};
+use crate::numbers::{at_us, histogram, measured_us, percentiles_json, record, shown, table};
 use crate::stream::{self, Audit, Plan};
-use crate::{node, shape};
+use crate::{node, progress, shape};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Bytes of a record, as in `bench commit`.
@@ -73,8 +73,9 @@ pub fn run(arguments: &CoresArguments) -> Result<(), String> {
         images: histogram(),
         audit: Audit::default(),
     });
-    for _ in 0..arguments.turns.max(1) {
+    for turn in 1..=arguments.turns.max(1) {
         for series in &mut all {
+            progress::stage(format!("{}, turn {turn} of {}", series.name, arguments.turns.max(1)));
             let mut setup = node::setup(&arguments.dir, 1)?;
             setup.nodes = 1;
             setup.settings.extend(series.settings.iter().cloned());
@@ -133,17 +134,17 @@ fn print(arguments: &CoresArguments, all: &[Series; 3]) {
         return shape::print_json(shape, json!({ "size": arguments.size, "series": series, "bars": bars }));
     }
     shape::print(shape);
-    println!("one node, one request in flight, images of {} bytes; latencies in microseconds", arguments.size);
+    say!("one node, one request in flight, images of {} bytes; latencies in microseconds", arguments.size);
     let rows = all.each_ref().map(|series| {
         let mut row = vec![series.name.to_owned()];
         for latencies in [&series.commits, &series.images] {
-            row.extend([50.0, 99.0].map(|percentile| format!("{:.0}", at_us(latencies, percentile))));
+            row.extend([50.0, 99.0].map(|percentile| shown(measured_us(latencies, percentile), 0)));
         }
         row.push(if series.audit.is_good() { "good".into() } else { series.audit.to_string() });
         row
     });
-    println!("{}", table(&["node", "commit p50", "p99", "image p50", "p99", "audit"], &rows));
+    say!("{}", table(&["node", "commit p50", "p99", "image p50", "p99", "audit"], &rows));
     for (what, found) in bars {
-        println!("polling lowers p50 of one {what} by {:.0}%", (1.0 - found) * 100.0);
+        say!("polling lowers p50 of one {what} by {:.0}%", (1.0 - found) * 100.0);
     }
 }

@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::failure::failed;
 use crate::numbers::{median, table};
 use crate::stream::{self, Plan};
-use crate::{node, shape};
+use crate::{node, progress, shape};
 
 /// The share of one sender's rate that the crowd should reach.
 const BAR: f64 = 0.7;
@@ -74,7 +74,8 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
     };
     let crowd = Plan { senders: receivers.len(), receivers, in_flight: 1, ..one.clone() };
     let mut rates = [Vec::new(), Vec::new()];
-    for _ in 0..arguments.rounds {
+    for number in 1..=arguments.rounds {
+        progress::stage(format!("round {number} of {}", arguments.rounds));
         rates[0].push(rate(&options, &crowd)?);
         rates[1].push(rate(&options, &one)?);
     }
@@ -91,9 +92,9 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
         vec![format!("one sender with {IN_FLIGHT} in flight"), format!("{single:.0}")],
     ];
     shape::print(started.shape);
-    println!("{}", table(&["", "images/s"], &rows));
-    println!("the crowd reaches {:.0} % of one sender's rate", many / single * 100.0);
-    println!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
+    say!("{}", table(&["", "images/s"], &rows));
+    say!("the crowd reaches {:.0} % of one sender's rate", many / single * 100.0);
+    say!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
     Ok(())
 }
 

@@ -14,6 +14,7 @@ use crate::failure::failed;
 use crate::load::{Load, Snapshot};
 use crate::loopback;
 use crate::numbers::{self, at_us, percentiles_json, round, table};
+use crate::progress;
 
 /// Bytes moved to measure bandwidth.
 const BANDWIDTH_BYTES: u64 = 512 << 20;
@@ -57,7 +58,7 @@ struct Limits {
 pub fn run(arguments: &DiskArguments) -> Result<(), String> {
     let limits = measure(&arguments.dir, Duration::from_secs_f64(arguments.seconds.clamp(0.05, 600.0)))?;
     if arguments.json {
-        println!("{:#}", limits.json());
+        say!("{:#}", limits.json());
     } else {
         limits.print();
     }
@@ -70,9 +71,11 @@ fn measure(dir: &Path, time: Duration) -> Result<Limits, String> {
     let mut flushes = Vec::new();
     for method in [FlushMethod::Direct, FlushMethod::Mmap] {
         for batch in BATCHES {
+            progress::stage(format!("log flushes by {}, in batches of {batch}", method_name(method)));
             flushes.push(baseline::log_flushes(dir, method, batch, RECORD_BYTES, time).map_err(failed("log flushes"))?);
         }
     }
+    progress::stage("single flushes, bandwidth, loopback and checksums");
     Ok(Limits {
         fdatasync: baseline::fdatasync_latency(dir, FLOOR_COUNT).map_err(failed("fdatasync"))?,
         floor: baseline::flush_floor(dir, 4096, FLOOR_COUNT).map_err(failed("flush floor"))?,
@@ -163,17 +166,17 @@ impl Limits {
         let trips: Vec<String> =
             [50.0, 90.0, 99.0, 99.9, 100.0].map(|percent| format!("{:.1}", at_us(&self.round_trips, percent))).to_vec();
         rows.push([vec!["loopback round trip, 1 byte".into()], trips, vec!["-".into()]].concat());
-        println!("{}", table(&head, &rows));
+        say!("{}", table(&head, &rows));
         let Bandwidth { write, read } = self.bandwidth;
-        println!(
+        say!(
             "O_DIRECT, 1 MiB, {BANDWIDTH_IN_FLIGHT} in flight: write {} MB/s, read {} MB/s",
             megabytes(write),
             megabytes(read)
         );
-        println!("loopback, one stream: {} MB/s", megabytes(self.loopback_rate));
+        say!("loopback, one stream: {} MB/s", megabytes(self.loopback_rate));
         for (name, crc32, crc64) in &self.checksums {
-            println!("checksums {name}: CRC-32 {:.1} GB/s, CRC-64 {:.1} GB/s", crc32 / 1e9, crc64 / 1e9);
+            say!("checksums {name}: CRC-32 {:.1} GB/s, CRC-64 {:.1} GB/s", crc32 / 1e9, crc64 / 1e9);
         }
-        println!("other processes used {} of the CPUs, load {}", self.load.others_percent(), self.load.loadavg);
+        say!("other processes used {} of the CPUs, load {}", self.load.others_percent(), self.load.loadavg);
     }
 }

@@ -15,7 +15,7 @@ use cluster::{Cluster, Shape};
 use serde_json::json;
 
 use crate::stream::{self, Audit, Plan};
-use crate::{node, shape};
+use crate::{node, progress, shape};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long images flow before a kill.
@@ -93,7 +93,8 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
     let mut series = Vec::new();
     for (victim, name, bar) in [(Victim::Leader, "leader", 100), (Victim::Home, "home", 300)] {
         let mut gaps = Vec::new();
-        for _ in 0..arguments.kills.max(1) {
+        for number in 1..=arguments.kills.max(1) {
+            progress::stage(format!("the {name}, failure {number} of {}", arguments.kills.max(1)));
             let (gap, found) = kill(cluster, arguments, victim)?;
             gaps.push(gap);
             audit.add(found);
@@ -160,10 +161,10 @@ fn print(arguments: &FailoverArguments, shape: Shape, series: &[Series], audit: 
         return shape::print_json(shape, json!({ "series": series.collect::<Vec<_>>(), "audit": audit }));
     }
     shape::print(shape);
-    println!("longest time without an accepted image, at {} in flight, in milliseconds", arguments.in_flight);
+    say!("longest time without an accepted image, at {} in flight, in milliseconds", arguments.in_flight);
     for series in series {
         let (found, most) = (median(series), series.gaps[series.gaps.len() - 1]);
-        println!(
+        say!(
             "{} {}: median {}, maximum {} of {} failures",
             if arguments.silent { "silent" } else { "killed" },
             series.name,
@@ -172,5 +173,5 @@ fn print(arguments: &FailoverArguments, shape: Shape, series: &[Series], audit: 
             series.gaps.len()
         );
     }
-    println!("audit of every image: {audit}");
+    say!("audit of every image: {audit}");
 }

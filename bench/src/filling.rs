@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use client::{Image, MemorySource, Options, PendingImage, Sender};
 use hdrhistogram::Histogram;
@@ -12,6 +12,7 @@ use proto::description::{Description, Details, DetailsError};
 
 use crate::failure::failed;
 use crate::numbers::{at_us, histogram, record};
+use crate::progress::Progress;
 
 /// What is sent, and how.
 #[derive(Clone, Copy)]
@@ -22,42 +23,6 @@ pub struct Filling {
     pub has_details: bool,
     /// Images that one sender has in flight.
     pub window: usize,
-}
-
-/// Prints the progress towards `all` on the terminal until it is dropped.
-pub struct Progress {
-    is_over: Arc<AtomicBool>,
-    thread: Option<thread::JoinHandle<()>>,
-}
-
-impl Progress {
-    pub fn of(what: &'static str, all: u64, count: &Arc<AtomicU64>) -> Progress {
-        let (is_over, count) = (Arc::new(AtomicBool::new(false)), count.clone());
-        let told = is_over.clone();
-        let thread = thread::spawn(move || {
-            let started = Instant::now();
-            loop {
-                thread::park_timeout(Duration::from_secs(5));
-                if told.load(Ordering::Relaxed) {
-                    break;
-                }
-                let done = count.load(Ordering::Relaxed);
-                let rate = done as f64 / started.elapsed().as_secs_f64();
-                eprintln!("{what}: {done} of {all}, {rate:.0}/s");
-            }
-        });
-        Progress { is_over, thread: Some(thread) }
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            thread.thread().unpark();
-            let _ = thread.join();
-        }
-    }
 }
 
 impl Filling {

@@ -15,7 +15,7 @@ use serde_json::json;
 use crate::failure::failed;
 use crate::numbers::{median, table};
 use crate::stream::{self, Plan};
-use crate::{node, shape};
+use crate::{node, progress, shape};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const RECEIVER: &str = "bench";
@@ -87,6 +87,7 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
 
     let mut rates: [[Vec<f64>; 2]; ROUTES.len()] = Default::default();
     for round in 0..arguments.rounds {
+        progress::stage(format!("round {} of {}", round + 1, arguments.rounds));
         ground.send(RECEIVER, &small, &[])?;
         let (received, copied) = (ground.receive(RECEIVER, &small)?, ground.copy(&small)?);
         let sent = ground.send(RECEIVER, &large, &[])?;
@@ -117,8 +118,8 @@ fn print(arguments: &FoldersArguments, shape: Shape, rates: [[f64; 2]; ROUTES.le
         return shape::print_json(shape, json!({ "routes": objects }));
     }
     shape::print(shape);
-    println!("{}", table(&["", "files/s", "beside", "files/s", "share"], &rows));
-    println!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
+    say!("{}", table(&["", "files/s", "beside", "files/s", "share"], &rows));
+    say!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
 }
 
 impl Ground {

@@ -12,7 +12,7 @@ use proto::ids::InboxSeq;
 use crate::failure::failed;
 use crate::filling::Filling;
 use crate::numbers::{median, table};
-use crate::{node, shape};
+use crate::{node, progress, shape};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The inbox with the history.
@@ -64,15 +64,18 @@ pub fn run(arguments: &HistoryArguments) -> Result<(), String> {
     let rate = site.pass(images)?;
     let memory_kib = |number| crate::load::figure(site.cluster.process(number).id(), "status", "RssAnon:");
     let memory = (1..=3).map(memory_kib).max().unwrap_or(0) >> 10;
-    println!("{images} images were sent, received and retained at {rate:.0}/s; a node takes up to {memory} MB");
+    say!("{images} images were sent, received and retained at {rate:.0}/s; a node takes up to {memory} MB");
+    progress::stage("searching");
     site.ranges()?;
     site.scans()?;
+    progress::stage("replaying");
     site.replays()?;
+    progress::stage("sending with and without a history");
     let plain = Site::start(arguments)?;
     // Until both have their files, and the history is being trimmed.
     plain.pass(site.batch()).and_then(|_| site.pass(site.batch()))?;
     let [without, with] = medians(|_| Ok([plain.pass(site.batch())?, site.pass(site.batch())?]))?;
-    println!(
+    say!(
         "sending and receiving: {with:.0}/s with a full history, {without:.0}/s without: {:.0} %",
         100.0 * with / without
     );
@@ -133,7 +136,7 @@ impl Site {
             vec![what, format!("{:.1}", median(&mut seconds) * 1e3), format!("{:.1}", most * 1e3)]
         };
         let rows = [row(format!("its first {PAGE} images"), pages), row("a label in all of it".to_owned(), labels)];
-        println!("{}", table(&["a range of one second", "median ms", "max ms"], &rows));
+        say!("{}", table(&["a range of one second", "median ms", "max ms"], &rows));
         Ok(())
     }
 
@@ -153,8 +156,8 @@ impl Site {
             self.clear_target(2 * images)?;
             Ok([alone, beside.map_err(|_| "a sender panicked")??, rate?])
         })?;
-        println!("labels are scanned at {rate:.0}/s alone, and at {rate_beside:.0}/s beside senders");
-        println!("the senders' p99: {alone:.1} ms alone, {beside:.1} ms beside a scan: {:.2} times", beside / alone);
+        say!("labels are scanned at {rate:.0}/s alone, and at {rate_beside:.0}/s beside senders");
+        say!("the senders' p99: {alone:.1} ms alone, {beside:.1} ms beside a scan: {:.2} times", beside / alone);
         Ok(())
     }
 
@@ -191,7 +194,7 @@ impl Site {
             self.clear_target(2 * images)?;
             Ok([replayed, sent])
         })?;
-        println!("replay: {replayed:.0}/s; sending images of 4 KiB: {sent:.0}/s: {:.2} times", replayed / sent);
+        say!("replay: {replayed:.0}/s; sending images of 4 KiB: {sent:.0}/s: {:.2} times", replayed / sent);
         Ok(())
     }
 

@@ -5,8 +5,8 @@
 pub mod ground;
 mod line;
 mod receiving;
-mod sending;
-mod tally;
+pub mod sending;
+pub mod tally;
 pub mod waiting;
 
 use std::path::PathBuf;
@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 
 use self::ground::{Ground, Turn};
 use crate::numbers::{median, round, table};
+use crate::progress;
 use crate::shape;
 use crate::stream::Audit;
 
@@ -109,6 +110,7 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
     let clients = arguments.waiting.unwrap_or(arguments.in_flight.saturating_mul(160).clamp(1, 10_000) as u32);
     let mut waited = None;
     for &route in &arguments.routes {
+        progress::stage(format!("route {route:?}"));
         let is_possible = match route {
             Route::Python => sending::check_python(&arguments.python),
             Route::Waiting => waiting::check(clients),
@@ -140,18 +142,20 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
     } else {
         shape::print(shape::plain(1));
         if let Some(row) = rows.iter().find(|row| row.shape().has_keys) {
-            println!("shape for the cameras: {}", row.shape());
+            say!("shape for the cameras: {}", row.shape());
         }
         if !rows.is_empty() {
-            println!(
+            say!(
                 "images of {} bytes, {} in flight; medians of {} rounds",
-                arguments.size, arguments.in_flight, arguments.rounds
+                arguments.size,
+                arguments.in_flight,
+                arguments.rounds
             );
             let cells: Vec<Vec<String>> = rows.iter().map(Row::cells).collect();
-            println!("{}", table(&["", "found", "beside", "", "result", "lost", "duplicates", "out of order"], &cells));
+            say!("{}", table(&["", "found", "beside", "", "result", "lost", "duplicates", "out of order"], &cells));
         }
-        waited.iter().for_each(|waited| println!("{}", waited.text()));
-        omitted.iter().for_each(|why| println!("not run: {why}"));
+        waited.iter().for_each(|waited| say!("{}", waited.text()));
+        omitted.iter().for_each(|why| say!("not run: {why}"));
     }
     match rows.iter().find(|row| !row.audit.is_good()) {
         Some(row) => Err(format!("{}: {}", row.what, row.audit)),
@@ -164,6 +168,7 @@ fn measure(arguments: &HttpArguments, route: Route, ground: &Ground) -> Result<R
     let compare = |what: String, bar, yardstick, turns: &dyn Fn() -> Result<[Turn; 2], String>| {
         let (mut figures, mut audit) = ([Vec::new(), Vec::new()], Audit::default());
         for round in 0..=arguments.rounds.max(1) {
+            progress::stage(format!("{what}, round {round} of {}", arguments.rounds.max(1)));
             for (figures, (figure, faults)) in figures.iter_mut().zip(turns().map_err(|why| format!("{what}: {why}"))?)
             {
                 figures.extend((round > 0).then_some(figure));

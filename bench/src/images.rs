@@ -1,6 +1,5 @@
 //! `bench images`: how fast images are accepted and delivered, what each of them costs, and whether all arrived as they should.
 
-use std::fmt::Write;
 use std::fs;
 use std::os::linux::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -18,15 +17,16 @@ use seal::Keys;
 use serde_json::{Value, json};
 
 use crate::ceiling::Blocks;
+use crate::chart::Style;
 use crate::failure::failed;
 use crate::leader::{self, Leader, Role};
-use crate::load::{Load, Snapshot};
+use crate::load::{Load, Snapshot, TICK_US};
 use crate::names::{Kind, Names};
 use crate::node::Started;
-use crate::numbers::{PERCENTILES, at_us, percentiles_json, round, table};
+use crate::numbers::{PERCENTILES, at_us, measured_us, percentiles_json, round, shown, table};
 use crate::stream::{self, Outcome, Plan};
 use crate::threads::Threads;
-use crate::{ceiling, keys, loopback, node, pool, routes, shape, system_calls};
+use crate::{ceiling, keys, loopback, node, output, page, pool, progress, routes, shape, system_calls};
 
 /// Durable writes of each baseline.
 const FLOOR_COUNT: usize = 300;
@@ -44,8 +44,8 @@ const COPIES: f64 = 2.0;
 /// How far senders may get ahead of receivers in a running cluster, beyond twice the images in flight.
 const BACKLOG_IMAGES_MAX: usize = 1024;
 const BACKLOG_BYTES_MAX: usize = 64 << 20;
-/// Kernel ticks in a second.
-const TICKS: f64 = 100.0;
+/// What JSON calls the figures of `Step::costs`.
+const COST_KEYS: [&str; 5] = ["node_cpu_us", "client_cpu_us", "disk_writes", "disk_flushes", "packets"];
 
 /// `bench images`. Exit code 1 if an image was lost, changed, or came twice or out of order.
 #[derive(Args, Debug)]
@@ -210,6 +210,7 @@ fn measure(
     }
     let mut steps = Vec::new();
     for &in_flight in &arguments.in_flight {
+        progress::stage(format!("step {} of {}: {in_flight} in flight", steps.len() + 1, arguments.in_flight.len()));
         let plan = plan_of(in_flight);
         // Files, connections and caches are ready after this.
         stream::run(options, &Plan { duration: plan.duration / 4, ..plan.clone() })?;
@@ -247,11 +248,10 @@ fn measure(
             load,
         });
     }
+    progress::stage("the baseline");
     let costs = baseline(&arguments.dir, mean)?;
     let report = Report { arguments, shape, mean, costs, steps };
-    if let Some(path) = &arguments.html {
-        fs::write(path, report.html()).map_err(failed(&path.display().to_string()))?;
-    }
+    output::write_file(arguments.html.as_deref(), || report.html())?;
     if arguments.json {
         shape::print_json(shape, report.json());
     } else {
@@ -391,7 +391,7 @@ impl Step {
     /// CPU time of the nodes and of their clients, disk writes, disk flushes and packets, for each image.
     fn costs(&self) -> [f64; 5] {
         let Counts { cpu_ticks, client_ticks, writes, flushes, packets } = self.spent;
-        let us = |ticks: u64| ticks as f64 / TICKS * 1e6;
+        let us = |ticks: u64| ticks as f64 * TICK_US;
         [us(cpu_ticks), us(client_ticks), writes as f64, flushes as f64, packets as f64].map(|sum| sum / self.count())
     }
 }
@@ -419,15 +419,27 @@ impl Report<'_> {
         COPIES * step.megabytes() / self.costs.disk_mb_per_second.max(1e-9)
     }
 
+    /// Those of `Step::costs` that were measured. This machine's counters say nothing about a running cluster.
+    fn measured_costs(&self, step: &Step) -> [Option<f64>; 5] {
+        let Counts { cpu_ticks, client_ticks, writes, packets, .. } = step.spent;
+        let is_local = self.arguments.nodes.is_empty();
+        // A disk without a volatile cache counts writes, and really has no flushes.
+        let has_disk = is_local && writes > 0;
+        let is_measured = [cpu_ticks > 0, client_ticks > 0, has_disk, has_disk, is_local && packets > 0];
+        let costs = step.costs();
+        std::array::from_fn(|index| (is_measured[index] && !step.outcome.times.is_empty()).then_some(costs[index]))
+    }
+
     fn print(&self) {
         shape::print(self.shape);
-        println!("images of {} bytes on average; latencies in milliseconds", self.mean);
+        say!("images of {} bytes on average; latencies in milliseconds", self.mean);
         let head = ["in flight", "", "images/s", "MB/s", "p50", "p90", "p99", "p99.9", "max"];
         let row = |step: &Step, what: &str, found: &Histogram<u64>| {
             let mut row = vec![step.in_flight.to_string(), what.to_owned()];
-            row.extend([step.per_second(), step.megabytes()].map(|rate| format!("{rate:.0}")));
-            row.extend(PERCENTILES.map(|(_, percentile)| format!("{:.2}", at_us(found, percentile) / 1e3)));
-            row.push(format!("{:.2}", found.max() as f64 / 1e6));
+            row.extend([step.per_second(), step.megabytes()].map(|rate| shown(Some(rate), 0)));
+            let ms = |percentile| shown(measured_us(found, percentile).map(|us| us / 1e3), 2);
+            row.extend(PERCENTILES.map(|(_, percentile)| ms(percentile)));
+            row.push(ms(100.0));
             row
         };
         let rows: Vec<Vec<String>> = self
@@ -437,7 +449,7 @@ impl Report<'_> {
                 [row(step, "accepted", &step.outcome.accepted), row(step, "delivered", &step.outcome.delivered)]
             })
             .collect();
-        println!("{}", table(&head, &rows));
+        say!("{}", table(&head, &rows));
         let head = [
             "for each image",
             "node CPU us",
@@ -456,54 +468,59 @@ impl Report<'_> {
             .iter()
             .map(|step| {
                 let mut row = vec![format!("{} in flight", step.in_flight)];
-                let costs = step.costs();
-                row.extend(costs.map(|cost| format!("{cost:.1}")));
-                row.insert(2, format!("{:.1}", costs[0] * 1e3 / self.mean as f64));
-                row.push(step.system_calls.map_or_else(|| "-".to_owned(), |calls| format!("{calls:.1}")));
+                let costs = self.measured_costs(step);
+                row.extend(costs.map(|cost| shown(cost, 1)));
+                row.insert(2, shown(costs[0].map(|us| us * 1e3 / self.mean as f64), 1));
+                row.push(shown(step.system_calls, 1));
                 row.extend([format!("{:.0}%", step.load.ours * 100.0), step.load.others_percent()]);
                 row.push(if step.outcome.audit.is_good() { "good".into() } else { step.outcome.audit.to_string() });
                 row
             })
             .collect();
-        println!("{}", table(&head, &rows));
+        say!("{}", table(&head, &rows));
         for step in &self.steps {
             step.threads.print(&format!("threads, {} in flight", step.in_flight), step.count());
             step.leader.into_iter().for_each(leader::Cost::print);
         }
         let Costs { image_write, log_write, hop, disk_mb_per_second, .. } = self.costs;
-        println!(
+        say!(
             "baseline: durable write of an image {image_write:.0} us, of the log {log_write:.0} us, one hop over loopback {hop:.0} us"
         );
         for step in &self.steps {
             let percent = step.per_second() / step.ceiling * 100.0;
-            println!(
+            say!(
                 "{} in flight: {percent:.0} % of the ceiling, which only transfers and writes: {:.0} images/s",
-                step.in_flight, step.ceiling
+                step.in_flight,
+                step.ceiling
             );
             if let Some(fresh) = step.fresh_ceiling {
                 let percent = step.per_second() / fresh * 100.0;
-                println!("and {percent:.0} % of that on fresh blocks, as a history fills them: {fresh:.0} images/s");
+                say!("and {percent:.0} % of that on fresh blocks, as a history fills them: {fresh:.0} images/s");
             }
         }
         let share = |step: &Step| format!("{:.0} % with {} in flight", self.disk_share(step) * 100.0, step.in_flight);
         let shares: Vec<String> = self.steps.iter().map(share).collect();
-        println!("the disk writes {disk_mb_per_second:.0} MB/s durably; {COPIES} copies take {}", shares.join(", "));
+        say!("the disk writes {disk_mb_per_second:.0} MB/s durably; {COPIES} copies take {}", shares.join(", "));
         for step in self.steps.iter().filter(|step| step.in_flight <= 1) {
             let least = self.least_us();
             let found = at_us(&step.outcome.accepted, 50.0);
-            println!("1 in flight: p50 {found:.0} us; image write + log write + {HOPS} hops take {least:.0} us");
+            say!("1 in flight: p50 {found:.0} us; image write + log write + {HOPS} hops take {least:.0} us");
         }
     }
 
     fn json(&self) -> Value {
         let steps = self.steps.iter().map(|step| {
             let [cpu, client, writes, flushes, packets] = step.costs().map(round);
+            // Programs rely on these fields being numbers.
+            let costs = COST_KEYS.into_iter().zip(self.measured_costs(step));
+            let unmeasured = Vec::from_iter(costs.filter(|(_, cost)| cost.is_none()).map(|(key, _)| key));
             json!({
                 "in_flight": step.in_flight, "images_per_second": round(step.per_second()),
                 "mb_per_second": round(step.megabytes()), "accepted": percentiles_json(&step.outcome.accepted),
                 "delivered": percentiles_json(&step.outcome.delivered), "ratio_to_baseline": round(self.ratio(step)),
                 "each": { "node_cpu_us": cpu, "client_cpu_us": client, "disk_writes": writes, "disk_flushes": flushes, "packets": packets,
                     "node_system_calls": step.system_calls, "node_threads": step.threads.json(step.count()) },
+                "unmeasured": unmeasured,
                 "audit": { "good": step.outcome.audit.is_good(), "text": step.outcome.audit.to_string() },
                 "ceiling_per_second": round(step.ceiling), "ceiling_share": (step.per_second() / step.ceiling * 1e3).round() / 1e3,
                 "leader": step.leader.map(leader::Cost::json),
@@ -521,65 +538,29 @@ impl Report<'_> {
         })
     }
 
-    /// One page with the latency curves: percentiles to the right, milliseconds upwards, both logarithmic.
     fn html(&self) -> String {
-        const COLORS: [&str; 6] = ["#1f77b4", "#ff7f0e", "#2ca02c", "#d62728", "#9467bd", "#8c564b"];
-        let place = |percentile: f64, us: f64| {
-            let x = 60.0 + (2.0 - (100.0 - percentile).log10()) * 170.0;
-            (x, 420.0 - (us.max(10.0).log10() - 1.0) * 66.0)
-        };
-        let mut curves = String::new();
-        for (number, step) in self.steps.iter().enumerate() {
-            let color = COLORS[number % COLORS.len()];
-            let found = [("accepted", &step.outcome.accepted, ""), ("delivered", &step.outcome.delivered, "6 4")];
-            for (line, (what, latencies, dash)) in found.into_iter().enumerate() {
-                let points = (0..=80).map(|at| 100.0 - 10f64.powf(2.0 - f64::from(at) / 20.0));
-                let points = points.map(|percentile| {
-                    let (x, y) = place(percentile, at_us(latencies, percentile));
-                    format!("{x:.1},{y:.1}")
-                });
-                let points = points.collect::<Vec<_>>().join(" ");
-                let (text, y) = (format!("{} in flight, {what}", step.in_flight), 30 + (number * 2 + line) * 18);
-                let _ = write!(
-                    curves,
-                    "<polyline points=\"{points}\" fill=\"none\" stroke=\"{color}\" stroke-width=\"2\" stroke-dasharray=\"{dash}\"/>\
-                     <text x=\"70\" y=\"{y}\" fill=\"{color}\">{text}</text>"
-                );
-            }
-        }
-        let mut grid = String::new();
-        for (percentile, text) in [(0.0, "0"), (90.0, "90%"), (99.0, "99%"), (99.9, "99.9%"), (99.99, "99.99%")] {
-            let (x, _) = place(percentile, 10.0);
-            let _ =
-                write!(grid, "<path d=\"M{x:.0} 20V420\" stroke=\"#ddd\"/><text x=\"{x:.0}\" y=\"440\">{text}</text>");
-        }
-        for (us, text) in [(1e2, "0.1 ms"), (1e3, "1 ms"), (1e4, "10 ms"), (1e5, "100 ms"), (1e6, "1 s")] {
-            let (_, y) = place(0.0, us);
-            let _ =
-                write!(grid, "<path d=\"M60 {y:.0}H745\" stroke=\"#ddd\"/><text x=\"4\" y=\"{y:.0}\">{text}</text>");
-        }
-        let rows = self.steps.iter().map(|step| {
-            let [cpu, _, writes, flushes, packets] = step.costs();
-            format!(
-                "<tr><td>{}<td>{:.0}<td>{:.0}<td>{cpu:.0}<td>{writes:.1}<td>{flushes:.1}<td>{packets:.1}<td>{}",
-                step.in_flight,
-                step.per_second(),
-                step.megabytes(),
-                step.outcome.audit
-            )
+        let curves = self.steps.iter().enumerate().flat_map(|(color, step)| {
+            let style =
+                |what, is_dashed| Style { label: format!("{} in flight, {what}", step.in_flight), color, is_dashed };
+            [(style("accepted", false), &step.outcome.accepted), (style("delivered", true), &step.outcome.delivered)]
         });
-        format!(
-            "<!doctype html><meta charset=\"utf-8\"><title>Heliograph: images</title>\
-             <style>body{{font:14px sans-serif;margin:2em}}td,th{{padding:2px 12px;text-align:right}}text{{font-size:12px}}</style>\
-             <h1>Images of {} bytes on average</h1><p>Shape: {}</p><svg width=\"780\" height=\"450\">{grid}{curves}</svg>\
-             <table><tr><th>in flight<th>images/s<th>MB/s<th>node CPU us<th>disk writes<th>flushes<th>packets<th>audit{}</table>\
-             <p>Baseline: durable write of an image {:.0} us, of the log {:.0} us, one hop {:.0} us.</p>",
-            self.mean,
-            self.shape,
-            rows.collect::<String>(),
-            self.costs.image_write,
-            self.costs.log_write,
-            self.costs.hop
-        )
+        let head = ["in flight", "images/s", "MB/s", "node CPU us", "disk writes", "flushes", "packets", "audit"];
+        let rows = self.steps.iter().map(|step| {
+            let [cpu, _, writes, flushes, packets] = self.measured_costs(step);
+            let mut row = vec![step.in_flight.to_string()];
+            row.extend([Some(step.per_second()), Some(step.megabytes()), cpu].map(|figure| shown(figure, 0)));
+            row.extend([writes, flushes, packets].map(|figure| shown(figure, 1)));
+            row.push(step.outcome.audit.to_string());
+            row
+        });
+        let remarks = [
+            format!("Shape: {}", self.shape),
+            format!(
+                "Baseline: durable write of an image {:.0} us, of the log {:.0} us, one hop {:.0} us.",
+                self.costs.image_write, self.costs.log_write, self.costs.hop
+            ),
+        ];
+        let title = format!("Images of {} bytes on average", self.mean);
+        page::html(&title, &[page::percentile_chart(curves)], &head, &Vec::from_iter(rows), &remarks)
     }
 }

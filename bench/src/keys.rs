@@ -1,14 +1,17 @@
 //! Keys for a cluster that this program starts, and the user's for one that runs.
 
-use std::fs::{OpenOptions, Permissions};
+use std::fs::{self, OpenOptions, Permissions};
 use std::io::Write;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ::node::keys::key_id;
 use client::credentials::KeySource;
 use client::{Client, Options};
+use proto::grants::Grant;
 use proto::ids::NodeId;
+use proto::members::ClusterChange;
 use proto::tunnel::{ADMINISTRATOR, ANY_NODE, name_of_node};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256};
 use tempfile::TempDir;
@@ -49,6 +52,33 @@ pub fn make(nodes: u64) -> Result<TempDir, String> {
         write_secret(&folder.path().join(&file), &text(names).map_err(failed(&file))?).map_err(failed(&file))?;
     }
     Ok(folder)
+}
+
+/// Makes keys that may send to one name, as `camera-0` and so on. Returns their tokens.
+pub fn grant_cameras(options: &Options, count: usize, to: &str) -> Result<Vec<String>, String> {
+    let mut administrator = Client::new(options.clone()).map_err(|error| error.to_string())?;
+    let grant = |number: usize| {
+        let mut token = [0; client::credentials::TOKEN_BYTES];
+        getrandom::fill(&mut token).map_err(failed("random numbers"))?;
+        let name = format!("camera-{number}");
+        let (send_as, send_to) = (vec![name.clone()], vec![to.to_owned()]);
+        let grant = Grant { key: key_id(&token), name, send_as, send_to, ..Grant::default() };
+        administrator.change_cluster(ClusterChange::Grant(grant)).map_err(failed("make a key"))?;
+        Ok(token.iter().map(|byte| format!("{byte:02x}")).collect())
+    };
+    (0..count).map(grant).collect()
+}
+
+/// Adds a key file for each of these tokens to a folder of `make`.
+pub fn write_camera_files(folder: &Path, tokens: &[String]) -> Result<Vec<PathBuf>, String> {
+    let administrator = fs::read_to_string(folder.join("admin.pem")).map_err(failed("admin.pem"))?;
+    let authority = &administrator[administrator.rfind("-----BEGIN").ok_or("admin.pem has no certificate")?..];
+    let files = tokens.iter().enumerate().map(|(number, token)| {
+        let path = folder.join(format!("camera-{number}.pem"));
+        write_secret(&path, &format!("Token: {token}\n{authority}")).map_err(failed("a camera's key"))?;
+        Ok(path)
+    });
+    files.collect()
 }
 
 fn write_secret(path: &Path, text: &str) -> std::io::Result<()> {

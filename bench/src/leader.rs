@@ -52,7 +52,7 @@ pub struct Leader {
 pub struct Cost {
     node: NodeId,
     frames: Option<f64>,
-    cpu_us: Option<f64>,
+    pub cpu_us: Option<f64>,
 }
 
 impl Leader {
@@ -77,7 +77,7 @@ impl Cost {
         let cpu = self.cpu_us.map(|us| format!("{us:.1} us, which bounds a cluster at {:.0} images/s", 1e6 / us));
         let found: Vec<String> = frames.into_iter().chain(cpu).collect();
         if !found.is_empty() {
-            println!("node {} leads; its core 0 takes for each image {}", self.node.0, found.join(" and "));
+            say!("node {} leads; its core 0 takes for each image {}", self.node.0, found.join(" and "));
         }
     }
 

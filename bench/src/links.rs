@@ -20,7 +20,7 @@ use serde_json::json;
 use crate::failure::failed;
 use crate::numbers::table;
 use crate::stream::{self, Outcome, Plan, There};
-use crate::{delay, node, shape};
+use crate::{delay, node, progress, shape};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const RECEIVERS: usize = 4;
@@ -82,6 +82,7 @@ pub fn run(arguments: &LinksArguments) -> Result<(), String> {
     let counts = [arguments.senders.max(1), 1];
     let mut steps = Vec::new();
     for senders in counts {
+        progress::stage(format!("within a cluster, senders: {senders}"));
         warm_up(&options, &plan(senders))?;
         let outcome = stream::run(&options, &plan(senders))?;
         steps.push(Step { what: "local".to_owned(), senders, outcome, bar: None });
@@ -96,6 +97,7 @@ pub fn run(arguments: &LinksArguments) -> Result<(), String> {
         register(&there.options, &plan(1).receivers)?;
         link(&options, &there, &plan(1).receivers)?;
         for (senders, bar) in counts.into_iter().zip([Some(BARS[at]), None]) {
+            progress::stage(format!("over a link with a round trip of {round_trip} ms, senders: {senders}"));
             let plan = Plan { there: Some(there.clone()), ..plan(senders) };
             warm_up(&options, &plan)?;
             let outcome = stream::run(&options, &plan)?;
@@ -152,7 +154,7 @@ fn report(arguments: &LinksArguments, steps: &[Step]) {
         );
     }
     shape::print(shape::plain(1));
-    println!("images of {} bytes; a second ends when all are delivered", arguments.size);
+    say!("images of {} bytes; a second ends when all are delivered", arguments.size);
     let rows = steps.iter().map(|step| {
         let mb = rate(step) * arguments.size as f64 / 1e6;
         let audit = if step.outcome.audit.is_good() { "good".to_owned() } else { step.outcome.audit.to_string() };
@@ -160,7 +162,7 @@ fn report(arguments: &LinksArguments, steps: &[Step]) {
         vec![step.what.clone(), senders, format!("{:.0}", rate(step)), format!("{mb:.0}"), share, audit]
     });
     let head = ["", "senders", "images/s", "MB/s", "of local", "audit"];
-    println!("{}", table(&head, &rows.collect::<Vec<_>>()));
+    say!("{}", table(&head, &rows.collect::<Vec<_>>()));
 }
 
 /// Puts a delay in front of each node: the cluster tells its clients these addresses instead of its own.

@@ -6,6 +6,9 @@ use serde_json::{Value, json};
 
 use crate::numbers::round;
 
+/// Microseconds in a tick of the kernel.
+pub const TICK_US: f64 = 10_000.0;
+
 /// CPU time used so far, in ticks of the kernel.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Snapshot {
@@ -43,6 +46,11 @@ impl Snapshot {
             .filter_map(|text| process_ticks(&text))
             .sum();
         Snapshot { total, busy, ours }
+    }
+
+    /// Microseconds of CPU time that our processes used until `later`.
+    pub fn own_us_until(&self, later: Snapshot) -> f64 {
+        later.ours.saturating_sub(self.ours) as f64 * TICK_US
     }
 
     /// The load between `self` and `later`.

@@ -1,7 +1,14 @@
 //! `bench`: measures the physical limits of this machine, and how close the cluster comes to them.
 
+// They panic on a closed pipe; `output` does not.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
+#[macro_use]
+mod output;
+
 mod backlog;
 mod ceiling;
+mod chart;
 mod commit;
 mod copies;
 mod cores;
@@ -24,10 +31,13 @@ mod names;
 mod node;
 mod nodes;
 mod numbers;
+mod page;
 mod pipeline;
 mod placement;
 mod pool;
+mod progress;
 mod routes;
+mod scaling;
 mod shape;
 mod state;
 mod stream;
@@ -50,6 +60,9 @@ Examples:
   bench commit                                commit latency of three nodes, started for the test on this machine
   bench commit --nodes HOST:PORT,...          the same for a running cluster
   bench commit --via any --size 1024 --in-flight 64 --seconds 10
+  bench commit --as-deployed --rate 1000,5000 --seconds 30 --html curves.html --interval-log commit.hlog
+  bench scaling --svg scaling.svg             the upper bound of images a second, against cores and nodes
+  bench scaling --nodes 3 --cores 8 --to pool --from rust --beside old/helio
   bench images                                images a second, latencies, and the cost of each, at 1 and 64 in flight
   bench images --as-deployed --size 256K      the same with keys, the default history and the default cores
   bench images --pictures tools/images --html curves.html
@@ -91,6 +104,8 @@ enum Command {
     Commit(commit::CommitArguments),
     /// Measure how fast images are accepted and delivered, and check every one of them
     Images(images::ImagesArguments),
+    /// Measure the CPU time of each thread for an image, and so the upper bound of the rate by cores and nodes
+    Scaling(scaling::ScalingArguments),
     /// Kill the leader, and then homes of receivers, under load, and measure how long no image is accepted
     Failover(failover::FailoverArguments),
     /// Measure what pinning and polling do to the latency of one node
@@ -136,7 +151,11 @@ enum Command {
 
 fn main() -> ExitCode {
     ::disk::memory::keep_huge_pages();
-    let outcome = match arguments().command {
+    let command = arguments().command;
+    if !matches!(command, Command::Node(_) | Command::Gateway { .. } | Command::Manual { .. }) {
+        progress::start();
+    }
+    let outcome = match command {
         Command::Disk(arguments) => disk::run(&arguments),
         Command::Ceiling(arguments) => ceiling::run(&arguments),
         Command::Backlog(arguments) => backlog::run(&arguments),
@@ -146,6 +165,7 @@ fn main() -> ExitCode {
         Command::Nodes(arguments) => nodes::run(&arguments),
         Command::Commit(arguments) => commit::run(&arguments),
         Command::Images(arguments) => images::run(&arguments),
+        Command::Scaling(arguments) => scaling::run(&arguments),
         Command::Failover(arguments) => failover::run(&arguments),
         Command::Cores(arguments) => cores::run(&arguments),
         Command::Copies(arguments) => copies::run(&arguments),
@@ -159,10 +179,10 @@ fn main() -> ExitCode {
         Command::Gateway { nodes } => http::waiting::serve(nodes),
         Command::Manual { out } => manual(&out),
     };
-    match outcome {
+    match outcome.and_then(|()| output::check()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(text) => {
-            eprintln!("bench: {text}");
+            output::note(&text);
             ExitCode::FAILURE
         }
     }
@@ -172,8 +192,9 @@ fn main() -> ExitCode {
 fn arguments() -> Arguments {
     Arguments::try_parse().unwrap_or_else(|mut error| {
         let flag = ContextValue::String("--as-deployed".to_owned());
-        if error.kind() == clap::error::ErrorKind::UnknownArgument && error.get(ContextKind::InvalidArg) == Some(&flag) {
-            let tip = "this command has a fixed shape; `images`, `failover`, `crowd`, `folders` and `watch` take --as-deployed";
+        if error.kind() == clap::error::ErrorKind::UnknownArgument && error.get(ContextKind::InvalidArg) == Some(&flag)
+        {
+            let tip = "only `commit`, `images`, `failover`, `crowd`, `folders` and `watch` take --as-deployed";
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
         }
         error.exit()

@@ -3,10 +3,9 @@
 //! There the names share a random prefix, which proves that they are this run's. They retain nothing, since their
 //! images would evict the default history. They are removed at the end, also after a failure or a signal.
 
-use std::io::{self, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use std::{fs, thread};
+use std::{fs, io, thread};
 
 use client::{Client, ClientError, Options, Retention, RouteRule, Rules};
 use proto::error::Refusal;
@@ -17,6 +16,7 @@ use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 
 use crate::failure::failed;
+use crate::output::note;
 
 /// For each request. It outlasts an election, and bounds the wait after Ctrl-C if the cluster is away.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -199,9 +199,4 @@ fn status_of(name: &str, inbox: InboxId) -> InboxStatus {
 
 fn lock(made: &Mutex<Made>) -> MutexGuard<'_, Made> {
     made.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Unlike `eprintln`, it does not panic once the terminal is gone.
-fn note(text: &str) {
-    _ = writeln!(io::stderr(), "bench: {text}");
 }

@@ -15,8 +15,8 @@ use cluster::{Cluster, Ledger, Problem, Shape, problem};
 use proto::description::Description;
 
 use crate::load::{Snapshot, figure};
-use crate::numbers::{median, table};
-use crate::{node, shape};
+use crate::numbers::{median, shown, table};
+use crate::{node, progress, shape};
 
 const FOUNDERS: u64 = 3;
 const RECEIVERS: usize = 50;
@@ -54,6 +54,7 @@ fn measure(cluster: &mut Cluster, arguments: &NodesArguments) -> Result<(), Prob
     let mut client = Client::new(options.clone()).map_err(problem("connecting"))?;
     names.iter().try_for_each(|name| client.register(name).map(drop)).map_err(problem("registering"))?;
     let is_over = AtomicBool::new(false);
+    progress::stage(format!("nodes join and are killed, for at least {} s", arguments.seconds));
     let (kills, ledger) = thread::scope(|scope| {
         let sender = scope.spawn(|| send(options.clone(), &names, &is_over));
         let kills = disturb(cluster, arguments);
@@ -62,13 +63,14 @@ fn measure(cluster: &mut Cluster, arguments: &NodesArguments) -> Result<(), Prob
     });
     let kills = kills?;
     let ledger = ledger?;
+    progress::stage("measuring idle nodes, and comparing the images");
     print_costs(cluster)?;
     let mut findings = Findings::default();
     for name in &names {
         findings.add(ledger.judge(name, &receive_some(options.clone(), name, ledger.due(name), PATIENCE)?));
     }
     let Findings { received, lost, twice, out_of_order, wrong_bytes, .. } = findings;
-    println!(
+    say!(
         "{kills} kills, {received} images: lost {lost}, duplicates {twice}, out of order {out_of_order}, wrong bytes {wrong_bytes}"
     );
     findings.first.map_or_else(|| cluster.check_alive(), |first| Err(Problem(first)))
@@ -95,7 +97,7 @@ fn disturb(cluster: &mut Cluster, arguments: &NodesArguments) -> Result<u64, Pro
         cluster.join_node(number)?;
         cluster.wait_ready(PATIENCE)?;
     }
-    println!("{} nodes joined in {:.0} s", arguments.count - FOUNDERS, began.elapsed().as_secs_f64());
+    say!("{} nodes joined in {:.0} s", arguments.count - FOUNDERS, began.elapsed().as_secs_f64());
     let began = Instant::now();
     let mut kills: u64 = 0;
     loop {
@@ -127,8 +129,8 @@ fn print_costs(cluster: &mut Cluster) -> Result<(), Problem> {
         let memory = middle(&|process| figure(process, "status", "RssAnon:") >> 10);
         let files =
             middle(&|process| std::fs::read_dir(format!("/proc/{process}/fd")).map_or(0, |all| all.count() as u64));
-        rows.push(vec![what.to_owned(), format!("{memory:.0}"), format!("{files:.0}"), format!("{percent:.1}")]);
+        rows.push(vec![what.to_owned(), format!("{memory:.0}"), format!("{files:.0}"), shown(Some(percent), 1)]);
     }
-    println!("{}", table(&["", "memory MB", "open files", "idle, % of a CPU"], &rows));
+    say!("{}", table(&["", "memory MB", "open files", "idle, % of a CPU"], &rows));
     Ok(())
 }

@@ -28,6 +28,21 @@ pub fn at_us(histogram: &Histogram<u64>, percentile: f64) -> f64 {
     histogram.value_at_percentile(percentile) as f64 / 1e3
 }
 
+/// The same, or `None` if nothing was recorded.
+pub fn measured_us(histogram: &Histogram<u64>, percentile: f64) -> Option<f64> {
+    (!histogram.is_empty()).then(|| at_us(histogram, percentile))
+}
+
+/// A figure in a table: `-` if it was not measured, and zero only if it is zero.
+pub fn shown(value: Option<f64>, decimals: usize) -> String {
+    let unit = 0.1f64.powi(decimals as i32);
+    match value {
+        Some(value) if value > 0.0 && value <= unit / 2.0 => format!("<{unit:.decimals$}"),
+        Some(value) if value.is_finite() => format!("{value:.decimals$}"),
+        _ => "-".to_owned(),
+    }
+}
+
 /// The percentiles and the maximum, in microseconds.
 pub fn percentiles_json(histogram: &Histogram<u64>) -> Value {
     let mut value = serde_json::Map::new();
@@ -71,7 +86,13 @@ pub fn table(head: &[&str], rows: &[Vec<String>]) -> String {
 mod tests {
     use std::time::Duration;
 
-    use super::{at_us, histogram, record};
+    use super::{at_us, histogram, measured_us, record, shown};
+
+    #[test]
+    fn only_zero_is_shown_as_zero() {
+        let values = [measured_us(&histogram(), 50.0), Some(f64::NAN), Some(0.0), Some(0.04), Some(0.06)];
+        assert_eq!(values.map(|value| shown(value, 1)), ["-", "-", "0.0", "<0.1", "0.1"]);
+    }
 
     #[test]
     fn percentiles_match_the_recorded_durations() {

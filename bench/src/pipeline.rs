@@ -14,7 +14,7 @@ use serde_json::json;
 use self::turns::Turns;
 use crate::http::ground::Ground;
 use crate::numbers::{median, table};
-use crate::{delay, node, shape};
+use crate::{delay, node, progress, shape};
 
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 /// Each stage, and what it is compared with.
@@ -67,7 +67,8 @@ pub fn run(arguments: &PipelineArguments) -> Result<(), String> {
     let far = delay::front_of(near.clone(), ROUND_TRIP / 2)?;
     turns.engine()?; // Files, connections and caches are ready after this.
     let mut rounds = Vec::new();
-    for _ in 0..arguments.rounds {
+    for number in 1..=arguments.rounds {
+        progress::stage(format!("round {number} of {}", arguments.rounds));
         let engine = turns.engine()?;
         let python = turns.python_worker(&near)?;
         let xargs = turns.xargs()?;
@@ -94,8 +95,8 @@ pub fn run(arguments: &PipelineArguments) -> Result<(), String> {
         shape::print_json(shape::plain(1), json!({ "stages": objects }));
     } else {
         shape::print(shape::plain(1));
-        println!("{}", table(&["", "images/s", "beside", "images/s", "share"], &rows));
-        println!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
+        say!("{}", table(&["", "images/s", "beside", "images/s", "share"], &rows));
+        say!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use proto::record::{Record, RecordBody};
 use proto::ring::{Member, Ring};
 use proto::versions::Version;
 
-use crate::numbers::{at_us, histogram, record, round, table};
+use crate::numbers::{histogram, measured_us, record, shown, table};
 
 /// Names whose look-up is measured, few enough to stay in the cache of the CPU.
 const SAMPLE: u64 = 4096;
@@ -70,10 +70,10 @@ pub fn run(arguments: &PlacementArguments) -> Result<(), String> {
             return Err(format!("{wrong} clients of other nodes moved when node {LOST} was lost"));
         }
     }
-    println!("{} clients on {nodes} nodes:\n", arguments.clients);
-    println!("{}", table(&["", "most loaded / fair", "moved when one is lost", "of others", "look-up ns"], &rows));
-    println!("\nHow long a change holds a core:\n");
-    println!("{}", table(&["", "steps", "p50 us", "p99 us", "max us"], &changes(nodes, arguments.receivers)?));
+    say!("{} clients on {nodes} nodes:\n", arguments.clients);
+    say!("{}", table(&["", "most loaded / fair", "moved when one is lost", "of others", "look-up ns"], &rows));
+    say!("\nHow long a change holds a core:\n");
+    say!("{}", table(&["", "steps", "p50 us", "p99 us", "max us"], &changes(nodes, arguments.receivers)?));
     Ok(())
 }
 
@@ -154,7 +154,7 @@ fn changes(nodes: u64, receivers: u64) -> Result<Vec<Vec<String>>, String> {
 }
 
 fn row(what: &str, histogram: &Histogram<u64>) -> Vec<String> {
-    let at = |percentile| round(at_us(histogram, percentile)).to_string();
+    let at = |percentile| shown(measured_us(histogram, percentile), 1);
     vec![what.to_owned(), histogram.len().to_string(), at(50.0), at(99.0), at(100.0)]
 }
 

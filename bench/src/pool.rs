@@ -12,6 +12,7 @@ use serde_json::json;
 use crate::failure::failed;
 use crate::names::{Kind, Names};
 use crate::numbers::{median, table};
+use crate::progress;
 use crate::shape;
 
 const ROUNDS: usize = 3;
@@ -41,7 +42,8 @@ pub fn compare(
     names.register(&inboxes[1], Kind::Pool)?;
     let time = Duration::from_secs_f64(seconds);
     let mut found: [[Vec<f64>; 2]; 2] = Default::default();
-    for _ in 0..ROUNDS {
+    for round in 1..=ROUNDS {
+        progress::stage(format!("round {round} of {ROUNDS}"));
         for ((name, workers), [rates, times]) in inboxes.iter().zip([0, workers]).zip(&mut found) {
             let turn = Turn { options, contents, name, workers };
             rates.push(turn.run(IN_FLIGHT, time)?.len() as f64 / seconds);
@@ -57,11 +59,11 @@ pub fn compare(
     let row = |who: String, [rate, ms]: [f64; 2]| vec![who, format!("{rate:.0}"), format!("{ms:.2}")];
     let rows = [row("one ordered receiver".to_owned(), ordered), row(format!("{workers} workers"), pool)];
     shape::print(shape);
-    println!("{}", table(&["", "images/s", "p50 ms until an idle one has it"], &rows));
+    say!("{}", table(&["", "images/s", "p50 ms until an idle one has it"], &rows));
     let percent = pool[0] / ordered[0] * 100.0;
     let times = pool[1] / ordered[1];
-    println!("the workers reach {percent:.0} % of the rate, and wait {times:.2} times as long");
-    println!("medians of {ROUNDS} rounds; lost 0, duplicates 0, wrong bytes 0");
+    say!("the workers reach {percent:.0} % of the rate, and wait {times:.2} times as long");
+    say!("medians of {ROUNDS} rounds; lost 0, duplicates 0, wrong bytes 0");
     Ok(())
 }
 

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::failure::failed;
 use crate::names::Names;
 use crate::numbers::{median, round, table};
+use crate::progress;
 use crate::shape;
 use crate::stream::{self, Plan};
 
@@ -71,6 +72,7 @@ fn measure(options: &Options, plan: &Plan, ways: &[(&'static str, String)], rule
     rate_of(&ways[0].1, plan.duration)?; // warms up
     let mut rates = vec![Vec::new(); ways.len()];
     for at in (0..ROUNDS).flat_map(|first| first..first + ways.len()).map(|at| at % ways.len()) {
+        progress::stage(format!("{} in flight, round {} of {ROUNDS}", plan.in_flight, rates[at].len() + 1));
         rates[at].push(rate_of(&ways[at].1, plan.duration)?);
     }
     let steps = ways.iter().zip(&rates).map(|((way, _), own)| {
@@ -125,6 +127,6 @@ fn print(shape: Shape, steps: &[Step], rules: u16, is_json: bool) {
         vec![in_flight.to_string(), way.to_string(), format!("{rate:.0}"), format!("{percent:.0} %")]
     });
     shape::print(shape);
-    println!("{rules} rules, medians of {ROUNDS} rounds; the target is 90 % of the direct rate");
-    println!("{}", table(&["in flight", "", "images/s", "of direct"], &Vec::from_iter(rows)));
+    say!("{rules} rules, medians of {ROUNDS} rounds; the target is 90 % of the direct rate");
+    say!("{}", table(&["in flight", "", "images/s", "of direct"], &Vec::from_iter(rows)));
 }

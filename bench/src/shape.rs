@@ -25,7 +25,7 @@ pub fn of_cluster(options: &Options) -> Result<Shape, ClientError> {
 
 /// The line above a result.
 pub fn print(shape: Shape) {
-    println!("shape: {shape}");
+    say!("shape: {shape}");
 }
 
 /// For `--json`.
@@ -37,5 +37,5 @@ pub fn json(shape: Shape) -> Value {
 /// Prints a result, which is an object, with its shape.
 pub fn print_json(shape: Shape, mut result: Value) {
     result["shape"] = json(shape);
-    println!("{result:#}");
+    say!("{result:#}");
 }

@@ -21,7 +21,8 @@ use proto::versions::Version;
 
 use self::snapshots::Snapshots;
 use crate::failure::failed;
-use crate::numbers::{round, table};
+use crate::numbers::{shown, table};
+use crate::progress;
 
 const NODES: u64 = 3;
 const COPIES: u8 = 2;
@@ -101,10 +102,10 @@ pub fn run(arguments: &StateArguments) -> Result<(), String> {
         snapshots.make(&mut growing.state).map_err(failed("a snapshot"))
     };
     measured(&mut rows, "undelivered images", arguments.images, |count| send(0..count))?;
-    println!("{}", table(&["what", "count", "bytes each", "MB", "seconds"], &rows));
+    say!("{}", table(&["what", "count", "bytes each", "MB", "seconds"], &rows));
     let further = arguments.images.clamp(1, FURTHER);
     let (bytes, longest) = send(arguments.images..arguments.images + further)?;
-    println!(
+    say!(
         "a snapshot after {further} more images writes {:.1} MB; its longest step takes {} ms",
         bytes as f64 / 1e6,
         longest.as_millis()
@@ -112,7 +113,7 @@ pub fn run(arguments: &StateArguments) -> Result<(), String> {
     let counts = std::mem::take(&mut growing.state).counts();
     let began = Instant::now();
     let loaded = snapshots.load(ClusterId(1)).map_err(failed("loading"))?;
-    println!("loading it takes {:.1} s", began.elapsed().as_secs_f64());
+    say!("loading it takes {:.1} s", began.elapsed().as_secs_f64());
     if loaded.counts() == counts && counts.2 == arguments.images + further {
         Ok(())
     } else {
@@ -128,6 +129,7 @@ fn measured<T>(
     grow: impl FnOnce(u64) -> Result<T, String>,
 ) -> Result<T, String> {
     let resident = || crate::load::figure(std::process::id(), "status", "RssAnon:") << 10;
+    progress::stage(what);
     let before = resident();
     let began = Instant::now();
     let grown = grow(count)?;
@@ -175,13 +177,14 @@ fn accept(
 }
 
 fn row(what: &str, count: u64, bytes: u64, start: Instant) -> Vec<String> {
-    let each = bytes as f64 / count.max(1) as f64;
+    // A few rows fit into memory that is resident already.
+    let each = (bytes > 0).then(|| bytes as f64 / count as f64);
     vec![
         what.into(),
         count.to_string(),
-        round(each).to_string(),
+        shown(each, 1),
         (bytes >> 20).to_string(),
-        round(start.elapsed().as_secs_f64()).to_string(),
+        shown(Some(start.elapsed().as_secs_f64()), 1),
     ]
 }
 

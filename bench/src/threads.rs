@@ -3,10 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs;
+use std::ops::Add;
 
 use serde_json::{Value, json};
 
-use crate::numbers::{round, table};
+use crate::numbers::{round, shown, table};
 
 /// Threads with less than one in so many parts of all time share a row of the table.
 const LISTED_PARTS: f64 = 200.0;
@@ -62,6 +63,17 @@ impl Threads {
         self.costs(1.0).iter().find(|cost| cost.name == name).map(|cost| cost.us)
     }
 
+    /// The microseconds of all threads.
+    pub fn sum_us(&self) -> Option<f64> {
+        self.costs(1.0).iter().map(|cost| cost.us).reduce(f64::add)
+    }
+
+    /// The same for a node's threads with this name.
+    pub fn sum_us_of(&self, node: usize, name: &str) -> Option<f64> {
+        let costs = self.costs(1.0).into_iter().filter(|cost| cost.node == node && cost.name == name);
+        costs.map(|cost| cost.us).reduce(f64::add)
+    }
+
     /// Prints a table for so many images, unless there are no threads.
     pub fn print(&self, title: &str, images: f64) {
         let costs = self.costs(images);
@@ -74,10 +86,10 @@ impl Threads {
         let mut rows: Vec<_> = listed.iter().map(row).collect();
         if !others.is_empty() {
             let us: f64 = others.iter().map(|cost| cost.us).sum();
-            rows.push(vec![format!("{} others", others.len()), "-".to_owned(), format!("{us:.1}")]);
+            rows.push(vec![format!("{} others", others.len()), "-".to_owned(), shown(Some(us), 1)]);
         }
-        println!("{}", table(&[title, "id", "CPU us for each image"], &rows));
-        println!("the busiest thread bounds the rate at {:.0} images/s", 1e6 / busiest.us);
+        say!("{}", table(&[title, "id", "CPU us for each image"], &rows));
+        say!("the busiest thread bounds the rate at {:.0} images/s", 1e6 / busiest.us);
     }
 
     /// All threads, for so many images.
@@ -104,6 +116,16 @@ impl Threads {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Threads {
+        /// From the node, name and microseconds of each.
+        pub fn of_us(threads: &[(usize, &str, u64)]) -> Threads {
+            let threads = (0..)
+                .zip(threads)
+                .map(|(id, &(node, name, us))| ((node, id), Thread { name: name.to_owned(), nanoseconds: us * 1000 }));
+            Threads(threads.collect())
+        }
+    }
 
     #[test]
     fn threads_of_one_name_stay_apart_and_count_only_their_new_time() {

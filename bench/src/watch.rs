@@ -15,7 +15,7 @@ use proto::ids::InboxSeq;
 
 use crate::failure::failed;
 use crate::numbers::{median, table};
-use crate::{node, shape};
+use crate::{node, progress, shape};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const RECEIVER: &str = "bench";
@@ -73,6 +73,7 @@ pub fn run(arguments: &WatchArguments) -> Result<(), String> {
     let mut ground = Ground { helio, cluster, client };
     let mut rates: [Vec<f64>; 3] = Default::default();
     for round in 0..=arguments.rounds {
+        progress::stage(format!("a backlog, round {round} of {}", arguments.rounds));
         let source = ground.write(&format!("backlog-{round}"), 0..arguments.files, 256 << 10)?;
         for (rates, flags) in rates.iter_mut().zip([&[][..], &["--watch"], &["--watch", "--remove"]]) {
             let (since, mut sending) =
@@ -89,16 +90,17 @@ pub fn run(arguments: &WatchArguments) -> Result<(), String> {
     let [plain, watched, removed] = rates.map(|mut rates| median(&mut rates));
     let row =
         |name: &str, rate: f64| vec![name.to_owned(), format!("{rate:.0}"), format!("{:.0} %", rate / plain * 100.0)];
-    println!(
+    say!(
         "{}",
         table(
             &["backlog", "files/s", "share"],
             &[row("helio send", plain), row("--watch", watched), row("--watch --remove", removed)]
         )
     );
+    progress::stage("new files, and files that stay");
     let mut delays = ground.delays()?;
     let longest = delays.iter().copied().fold(0.0, f64::max);
-    println!(
+    say!(
         "{NEW_FILES} new files were accepted {:.0} ms after the settling time, at most {longest:.0} ms\n",
         median(&mut delays)
     );
@@ -109,8 +111,8 @@ pub fn run(arguments: &WatchArguments) -> Result<(), String> {
         .zip(staying)
         .map(|(had, count)| ground.stay(had..count, arguments.scans))
         .collect::<Result<Vec<_>, _>>()?;
-    println!("{}", table(&["files that stay", "memory, MiB", "bytes each", "scan, s", "µs each", "idle CPU"], &rows));
-    println!("lost 0, duplicates 0");
+    say!("{}", table(&["files that stay", "memory, MiB", "bytes each", "scan, s", "µs each", "idle CPU"], &rows));
+    say!("lost 0, duplicates 0");
     Ok(())
 }
 

@@ -65,11 +65,12 @@ impl InUse {
         command
     }
 
-    fn run(&self, words: &str, code: i32, text: &str) {
+    fn run(&self, words: &str, code: i32, text: &str) -> String {
         let output = self.command(words).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{words}: {said}");
         assert!(said.contains(text), "{words}: {said}");
+        String::from_utf8(output.stdout).unwrap()
     }
 
     /// Starts a long run, and returns it with its inbox once images have passed through that.
@@ -112,10 +113,14 @@ impl InUse {
 #[test]
 fn finished_runs_change_nothing() {
     let mut site = InUse::start();
-    for words in [&format!("{BRIEF} --receivers 2 --sealed"), "commit --in-flight 4 --seconds 0.1"] {
-        site.run(words, 0, "");
-        site.check_unchanged();
-    }
+    let tables = site.run(&format!("{BRIEF} --receivers 2 --sealed"), 0, "");
+    site.check_unchanged();
+    // Of the costs, only the client's can be measured from here.
+    let costs = tables.lines().find_map(|line| line.strip_prefix("4 in flight ")).unwrap();
+    let costs = Vec::from_iter(costs.split_whitespace());
+    assert_eq!([&costs[..2], &costs[3..7]].concat(), ["-"; 6], "{tables}");
+    site.run("commit --in-flight 4 --seconds 0.1", 0, "");
+    site.check_unchanged();
 }
 
 #[test]

@@ -12,7 +12,7 @@ use proto::limits::SECTOR_BYTES;
 use rustix::fs::{Advice, fadvise};
 
 use crate::failure::failed;
-use crate::numbers::table;
+use crate::numbers::{shown, table};
 
 const PATIENCE: Duration = Duration::from_secs(600);
 
@@ -39,10 +39,11 @@ pub fn measure(cluster: &mut Cluster) -> Result<(), String> {
             status.cores.iter().map(|core| core.images).sum::<u64>() >= stored
         })?;
         let read = crate::load::figure(cluster.process(number).id(), "io", "read_bytes:");
-        let share = if closed == 0 { "-".to_owned() } else { format!("{:.2}", read as f64 * 100.0 / closed as f64) };
+        // A file system without a device counts no reads.
+        let share = shown((read > 0).then(|| read as f64 * 100.0 / closed as f64), 2);
         rows.push(vec![number.to_string(), answers, serves, (closed >> 20).to_string(), share]);
     }
-    println!(
+    say!(
         "{}",
         table(
             &["after kill -9, node", "answers, s", "has all images, s", "closed files, MB", "read of them, %"],

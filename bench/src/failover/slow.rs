@@ -23,7 +23,7 @@ use serde_json::json;
 use crate::failure::failed;
 use crate::numbers::{at_us, histogram, percentiles_json, round, table};
 use crate::stream::{self, Audit, Plan};
-use crate::{node, shape};
+use crate::{node, progress, shape};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Images flow for this long before anything is timed or slowed.
@@ -117,6 +117,7 @@ fn take_own_mounts() -> Result<(), String> {
 
 /// Measures a new cluster: healthy, and then with its leader or a follower slowed.
 fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, String> {
+    progress::stage(format!("a slow {} ({way:?})", if leads { "leader" } else { "follower" }));
     let text = |problem: cluster::Problem| problem.to_string();
     let dir = std::path::absolute(&arguments.dir).map_err(failed("--dir"))?;
     let folder = tempfile::Builder::new()
@@ -235,7 +236,7 @@ fn print(arguments: &Arguments, series: &[Series], audit: Audit) {
         return shape::print_json(shape, json!({ "slow": series, "rate": arguments.rate, "bar": BAR, "audit": audit }));
     }
     shape::print(shape);
-    println!(
+    say!(
         "p99 in milliseconds at {} images/s of {} bytes: healthy, and from {} s after a node was slowed",
         arguments.rate,
         arguments.size,
@@ -250,6 +251,6 @@ fn print(arguments: &Arguments, series: &[Series], audit: Audit) {
         cells
     };
     let head = ["slowed", "accepted", "slowed", "times", "delivered", "slowed", "times", "in status"];
-    println!("{}", table(&head, &series.iter().map(row).collect::<Vec<_>>()));
-    println!("audit of every image: {audit}");
+    say!("{}", table(&head, &series.iter().map(row).collect::<Vec<_>>()));
+    say!("audit of every image: {audit}");
 }

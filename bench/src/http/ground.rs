@@ -5,13 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::node::keys::key_id;
 use client::{Client, Options, Routing};
 use cluster::Cluster;
 use cluster::ledger::bytes_of;
 use gateway::{Gateway, Running, serve};
-use proto::grants::Grant;
-use proto::members::ClusterChange;
 use rustix::thread::disable_transparent_huge_pages;
 use serde_json::json;
 use tempfile::TempDir;
@@ -88,16 +85,6 @@ impl Ground {
 
     /// Makes keys that may send as `camera-0` and so on. Returns their tokens.
     pub fn grant_cameras(&self, count: usize) -> Result<Vec<String>, String> {
-        let mut administrator = Client::new(self.options.clone()).map_err(|error| error.to_string())?;
-        let grant = |number: usize| {
-            let mut token = [0; client::credentials::TOKEN_BYTES];
-            getrandom::fill(&mut token).map_err(failed("random numbers"))?;
-            let name = format!("camera-{number}");
-            let (send_as, send_to) = (vec![name.clone()], vec![RECEIVER.to_owned()]);
-            let grant = Grant { key: key_id(&token), name, send_as, send_to, ..Grant::default() };
-            administrator.change_cluster(ClusterChange::Grant(grant)).map_err(failed("make a key"))?;
-            Ok(token.iter().map(|byte| format!("{byte:02x}")).collect())
-        };
-        (0..count).map(grant).collect()
+        keys::grant_cameras(&self.options, count, RECEIVER)
     }
 }

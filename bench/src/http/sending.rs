@@ -51,11 +51,7 @@ pub fn by_python(ground: &Ground, python: &Path) -> Result<Turn, String> {
     let mut command = Command::new(python);
     command.args(["-B", "-c", include_str!("send.py"), &format!("http://{}", ground.door.address()), RECEIVER]);
     command.args([PYTHON_THREADS.to_string(), ground.duration.as_secs_f64().to_string()]).arg(image.path());
-    received_meanwhile(ground, || {
-        let output = command.output().map_err(failed("start Python"))?;
-        let said = |_| format!("Python ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr));
-        serde_json::from_slice(&output.stdout).map(|(counts, seconds)| Sent { counts, seconds }).map_err(said)
-    })
+    received_meanwhile(ground, || Sent::by_python(&mut command))
 }
 
 /// Sends with our own client for a turn.

@@ -1,11 +1,12 @@
 //! The audit of a turn. An image's name is `SENDER.NUMBER`, and each sender numbers its images from 0.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use client::Inbox;
+use client::{Inbox, Options};
 
 use super::ground::{Ground, PATIENCE, RECEIVER, Turn};
 use crate::failure::failed;
@@ -19,8 +20,19 @@ pub struct Sent {
 }
 
 impl Sent {
+    /// Runs a Python program that prints the counts and the seconds.
+    pub fn by_python(command: &mut Command) -> Result<Sent, String> {
+        let output = command.output().map_err(failed("start Python"))?;
+        let said = |_| format!("Python ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr));
+        serde_json::from_slice(&output.stdout).map(|(counts, seconds)| Sent { counts, seconds }).map_err(said)
+    }
+
+    pub fn images(&self) -> u64 {
+        self.counts.iter().sum()
+    }
+
     pub fn rate(&self) -> f64 {
-        self.counts.iter().sum::<u64>() as f64 / self.seconds
+        self.images() as f64 / self.seconds
     }
 }
 
@@ -56,28 +68,38 @@ impl Tally {
 
 /// Lets our own client receive while `send` runs, as in `bench images`.
 pub fn received_meanwhile(ground: &Ground, send: impl FnOnce() -> Result<Sent, String>) -> Result<Turn, String> {
+    beside_receiver(&ground.options, &ground.image, send).map(|(sent, audit)| (sent.rate(), audit))
+}
+
+/// The same in any cluster that has the inbox `RECEIVER`.
+pub fn beside_receiver(
+    options: &Options,
+    image: &[u8],
+    send: impl FnOnce() -> Result<Sent, String>,
+) -> Result<(Sent, Audit), String> {
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
-        let receiver = scope.spawn(|| receive(ground, &is_over));
+        let receiver = scope.spawn(|| receive(options, image, &is_over));
         let sent = send();
         is_over.store(true, Ordering::Release);
         let tally = receiver.join().map_err(|_| "the receiver panicked".to_owned())?;
         let sent = sent?;
-        Ok((sent.rate(), tally?.judge(&sent.counts)))
+        let audit = tally?.judge(&sent.counts);
+        Ok((sent, audit))
     })
 }
 
 /// Lets it receive what was sent.
 pub fn received_afterwards(ground: &Ground, sent: &Sent) -> Result<Turn, String> {
-    Ok((sent.rate(), receive(ground, &AtomicBool::new(true))?.judge(&sent.counts)))
+    Ok((sent.rate(), receive(&ground.options, &ground.image, &AtomicBool::new(true))?.judge(&sent.counts)))
 }
 
-fn receive(ground: &Ground, is_over: &AtomicBool) -> Result<Tally, String> {
-    let mut inbox = Inbox::open(ground.options.clone(), RECEIVER).map_err(failed("open the inbox"))?;
+fn receive(options: &Options, image: &[u8], is_over: &AtomicBool) -> Result<Tally, String> {
+    let mut inbox = Inbox::open(options.clone(), RECEIVER).map_err(failed("open the inbox"))?;
     let mut tally = Tally::default();
     loop {
         if let Some(delivery) = inbox.receive(Duration::from_millis(50)).map_err(failed("receive"))? {
-            tally.note(&delivery.head.name, delivery.bytes == *ground.image);
+            tally.note(&delivery.head.name, delivery.bytes == image);
             inbox.acknowledge(delivery.head.seq).map_err(failed("acknowledge"))?;
         } else if is_over.load(Ordering::Acquire) && inbox.is_caught_up(PATIENCE).map_err(failed("receive"))? {
             let is_flushed = inbox.flush(PATIENCE).map_err(failed("acknowledge"))?;

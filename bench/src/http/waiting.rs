@@ -59,7 +59,7 @@ pub fn serve(nodes: Vec<String>) -> Result<(), String> {
         metrics: None,
     };
     let running = gateway::serve(listener, gateway).map_err(failed("serve"))?;
-    println!("{}", running.address());
+    say!("{}", running.address());
     std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).map(drop).map_err(failed("standard input"))
 }
 

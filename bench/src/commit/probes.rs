@@ -1,0 +1,60 @@
+//! Commits probes through one connection to a node. It does not reconnect: a measurement with a gap is worthless.
+
+use std::io;
+use std::time::Duration;
+
+use client::Options;
+use client::limits::CONNECT_US_MAX;
+use client::session::ConnectFailure;
+use client::shell::connection::Connection;
+use proto::client::{ClientReply, ClientRequest, Target};
+use proto::ids::RequestId;
+
+use super::generator::{Answer, Service};
+
+pub struct Probes {
+    connection: Connection,
+    record_bytes: usize,
+    id_last: u64,
+}
+
+impl Probes {
+    pub fn connect(address: &str, options: &Options, record_bytes: usize) -> Result<Probes, String> {
+        let timeout = Duration::from_micros(CONNECT_US_MAX);
+        match Connection::open(address, options.key.as_ref(), Target::Any, options.cluster, timeout) {
+            Ok((connection, _)) => Ok(Probes { connection, record_bytes, id_last: 0 }),
+            Err(ConnectFailure::Unreachable { text } | ConnectFailure::Refused { text, .. }) => {
+                Err(format!("{address}: {text}"))
+            }
+        }
+    }
+}
+
+impl Service for Probes {
+    fn queue(&mut self) -> io::Result<u64> {
+        self.id_last += 1;
+        let probe = ClientRequest::Probe { request: RequestId(self.id_last), payload: vec![0x5a; self.record_bytes] };
+        self.connection.send(&probe, &[])?;
+        Ok(self.id_last)
+    }
+
+    fn exchange(&mut self, mut timeout: Duration, answers: &mut Vec<Answer>) -> io::Result<()> {
+        self.connection.flush()?;
+        while let Some(reply) = self.connection.receive(&mut Vec::new(), Some(timeout))? {
+            match reply {
+                ClientReply::ProbeDone { request, .. } => answers.push(Answer { id: request.0, refusal: None }),
+                ClientReply::Failure { request: Some(request), refusal, text, .. } if refusal.is_transient() => {
+                    answers.push(Answer { id: request.0, refusal: Some(text) });
+                }
+                ClientReply::Failure { text, .. } => return Err(io::Error::other(text)),
+                // News of the ring, for example.
+                _ => {}
+            }
+            if !self.connection.has_buffered() {
+                break;
+            }
+            timeout = Duration::ZERO;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,48 @@
+//! Printing that never panics, and the files that results are written to.
+//!
+//! A run goes on after its output has failed, so that it still stops its nodes and removes its files and names.
+
+use std::fmt;
+use std::fs::{self, OpenOptions};
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+use std::sync::OnceLock;
+
+use crate::failure::failed;
+
+static FIRST_ERROR: OnceLock<io::Error> = OnceLock::new();
+
+/// Prints a line of a result.
+macro_rules! say {
+    ($($text:tt)+) => { $crate::output::say(format_args!($($text)+)) };
+}
+
+/// A closed pipe is no error. `check` reports any other.
+pub fn say(text: fmt::Arguments<'_>) {
+    if let Err(error) = writeln!(io::stdout(), "{text}")
+        && error.kind() != ErrorKind::BrokenPipe
+    {
+        _ = FIRST_ERROR.set(error);
+    }
+}
+
+/// Prints a line to standard error, if that is possible.
+pub fn note(text: &str) {
+    _ = writeln!(io::stderr(), "bench: {text}");
+}
+
+/// Fails if a result could not be printed.
+pub fn check() -> Result<(), String> {
+    FIRST_ERROR.get().map_or(Ok(()), |error| Err(format!("cannot print: {error}")))
+}
+
+/// Finds a bad path before the run instead of after it. An existing file keeps its content.
+pub fn prepare_file(path: Option<&Path>) -> Result<(), String> {
+    let Some(path) = path else { return Ok(()) };
+    OpenOptions::new().create(true).append(true).open(path).map(drop).map_err(failed(&path.display().to_string()))
+}
+
+/// Writes a file, if the user asked for it.
+pub fn write_file(path: Option<&Path>, text: impl FnOnce() -> String) -> Result<(), String> {
+    path.map_or(Ok(()), |path| fs::write(path, text()).map_err(failed(&path.display().to_string())))
+}

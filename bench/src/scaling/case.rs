@@ -1,0 +1,57 @@
+//! One combination that `bench scaling` measures.
+
+use std::fmt;
+
+use clap::ValueEnum;
+
+/// They sort as the plot groups them: by chart, line, and point.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Case {
+    pub to: Destination,
+    pub from: Language,
+    pub nodes: u64,
+    pub cores: u16,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Destination {
+    /// One inbox, whose receiver is away.
+    Inbox,
+    /// One inbox, whose receiver takes every image.
+    Receiver,
+    /// One pool, without workers.
+    Pool,
+    /// One route to an inbox and a pool, without a receiver or workers.
+    Route,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Language {
+    /// The native client.
+    Rust,
+    /// The Python module, through the nodes' HTTPS.
+    Python,
+}
+
+impl Case {
+    /// Such as `rust to pool`.
+    pub fn load(self) -> String {
+        format!("{} to {}", name_of(&self.from), name_of(&self.to))
+    }
+
+    /// The default of a machine that has so many cores by default.
+    pub fn http_threads(self) -> u16 {
+        self.cores.max(2)
+    }
+}
+
+impl fmt::Display for Case {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}, nodes={} cores={}", self.load(), self.nodes, self.cores)
+    }
+}
+
+/// As on the command line.
+pub fn name_of(value: &impl ValueEnum) -> String {
+    value.to_possible_value().expect("no variant is skipped").get_name().to_owned()
+}

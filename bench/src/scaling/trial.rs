@@ -1,0 +1,151 @@
+//! One run of `bench scaling`: a new cluster, a warm-up, the measured load, and a check that no image is missing.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use client::{Client, Options, RouteRule, Routing};
+use cluster::address::{free_ports, own_address};
+use cluster::{Cluster, Problem, Setup, problem};
+use proto::limits::BLOCK_BYTES;
+
+use super::cameras::{Cameras, Plan};
+use super::case::{Case, Destination, Language};
+use super::costs::Costs;
+use crate::failure::failed;
+use crate::http::ground::{PATIENCE, RECEIVER};
+use crate::http::tally::{Sent, beside_receiver};
+use crate::leader::Leader;
+use crate::load::Snapshot;
+use crate::names::{Kind, Names};
+use crate::threads::Threads;
+use crate::{keys, node, shape};
+
+const POOL: &str = "bench-pool";
+const ROUTE: &str = "bench-route";
+
+/// What all runs have in common.
+pub struct Trial {
+    pub cameras: Cameras,
+    pub copies: u8,
+    pub duration: Duration,
+    pub dir: PathBuf,
+}
+
+/// A cluster that is ready.
+struct Subject {
+    cluster: Cluster,
+    options: Options,
+    gateways: Vec<String>,
+}
+
+impl Trial {
+    pub fn run(&self, case: Case, program: &Path) -> Result<Costs, String> {
+        let folder = keys::make(case.nodes)?;
+        let mut subject = start(case, self.setup(case, program, folder.path())?).map_err(|problem| problem.0)?;
+        let (to, waiting_in): (_, &[&str]) = match case.to {
+            Destination::Inbox => (RECEIVER, &[RECEIVER]),
+            Destination::Receiver => (RECEIVER, &[]),
+            Destination::Pool => (POOL, &[POOL]),
+            Destination::Route => (ROUTE, &[RECEIVER, POOL]),
+        };
+        register(&subject.options)?;
+        let tokens = keys::grant_cameras(&subject.options, self.cameras.count, to)?;
+        let keys = keys::write_camera_files(folder.path(), &tokens)?;
+        let plan = Plan { keys: &keys, to, duration: self.duration, images_max: self.images_max(case)? };
+        let warm_up = Plan { duration: plan.duration / 4, images_max: plan.images_max / 4, ..plan };
+        let earlier = self.send(case, &subject, &warm_up)?.images();
+        let costs = self.measure(case, &subject, &plan)?;
+
+        subject.cluster.check_alive().map_err(|problem| problem.0)?;
+        let mut client = Client::new(subject.options.clone()).map_err(failed("client"))?;
+        let accepted = earlier + costs.images;
+        for name in waiting_in {
+            let waiting = client.inbox(name).map_err(failed(name))?.images;
+            if waiting != accepted {
+                return Err(format!("{accepted} images were accepted, but {waiting} wait in {name}"));
+            }
+        }
+        Ok(costs)
+    }
+
+    fn setup(&self, case: Case, program: &Path, keys: &Path) -> Result<Setup, String> {
+        let mut setup = node::setup(&self.dir, case.cores)?;
+        setup.program = std::path::absolute(program).map_err(failed("the program"))?;
+        setup.nodes = case.nodes;
+        setup.keys = Some(keys.to_owned());
+        setup.has_history = true;
+        setup.settings = vec![
+            format!("copies = {}", case.nodes.min(self.copies.into())),
+            // By default, a node has a core for every second CPU.
+            format!("machine_cpus = {}", 2 * case.cores),
+            format!("http_threads = {}", case.http_threads()),
+            "http = \"off\"".to_owned(),
+        ];
+        Ok(setup)
+    }
+
+    /// For each camera. With a quarter more for the warm-up, the images take half of the free space.
+    fn images_max(&self, case: Case) -> Result<u64, String> {
+        let free = ::disk::machine::free_bytes(&self.dir).map_err(failed("--dir"))?;
+        // Each target of a route may add a holder.
+        let copies = u64::from(self.copies) + u64::from(case.to == Destination::Route);
+        let stored = self.cameras.image.len().next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES;
+        Ok(free / 5 * 2 / copies / (stored * self.cameras.count) as u64)
+    }
+
+    fn measure(&self, case: Case, subject: &Subject, plan: &Plan<'_>) -> Result<Costs, String> {
+        let nodes = Vec::from_iter((1..=case.nodes).filter_map(|number| subject.cluster.process_id(number)));
+        let leader = Leader::now(&subject.options);
+        let threads = Threads::now(&nodes);
+        let before = Snapshot::now(&nodes);
+        let sent = self.send(case, subject, plan)?;
+        let after = Snapshot::now(&nodes);
+        let threads = Threads::now(&nodes).since(&threads);
+        let images = sent.images();
+        let leader = leader.and_then(|leader| Leader::now(&subject.options)?.since(leader, &threads, images as f64));
+        let processes_us = before.own_us_until(after);
+        Ok(Costs { case, images, seconds: sent.seconds, threads, processes_us, leader })
+    }
+
+    /// With a receiver, it returns when that has every image.
+    fn send(&self, case: Case, subject: &Subject, plan: &Plan<'_>) -> Result<Sent, String> {
+        let send = || match case.from {
+            Language::Rust => self.cameras.send_from_rust(&subject.options, plan),
+            Language::Python => self.cameras.send_from_python(&subject.gateways, plan),
+        };
+        if case.to != Destination::Receiver {
+            return send();
+        }
+        let (sent, audit) = beside_receiver(&subject.options, &self.cameras.image, send)?;
+        if audit.is_good() { Ok(sent) } else { Err(audit.to_string()) }
+    }
+}
+
+fn start(case: Case, setup: Setup) -> Result<Subject, Problem> {
+    let mut cluster = Cluster::prepare(setup)?;
+    let mut gateways = Vec::new();
+    if case.from == Language::Python {
+        let ip = own_address();
+        let ports = free_ports(ip, case.nodes as usize).map_err(problem("ports for HTTPS"))?;
+        for (number, port) in (1..).zip(ports) {
+            cluster.start_node_with(number, &["--http", &format!("{ip}:{port}")])?;
+            gateways.push(format!("https://{ip}:{port}"));
+        }
+    }
+    cluster.start_all()?;
+    let leader = cluster.wait_ready(PATIENCE)?;
+    let options = cluster.options(Routing::Home, PATIENCE);
+    cluster.wait_for("the newest version and the history are enabled", PATIENCE, |cluster| {
+        let status = cluster.status(leader.0)?;
+        let has_history = shape::of_cluster(&options).map_err(problem("the shape"))?.has_history;
+        if status.enabled >= status.version && has_history { Ok(()) } else { Err(Problem("they are not".to_owned())) }
+    })?;
+    Ok(Subject { cluster, options, gateways })
+}
+
+fn register(options: &Options) -> Result<(), String> {
+    let names = Names::fixed(options)?;
+    names.register(RECEIVER, Kind::Ordered)?;
+    names.register(POOL, Kind::Pool)?;
+    names.add_route(ROUTE, &[RouteRule::to([RECEIVER, POOL])]).map_err(failed(ROUTE))
+}

@@ -1,0 +1,98 @@
+//! What `bench` prints and writes, from runs that are as brief as possible. No speed is judged.
+
+#![allow(clippy::unwrap_used)]
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+
+const BENCH: &str = env!("CARGO_BIN_EXE_bench");
+const SCALING: &str = "scaling --nodes 1 --cameras 2 --in-flight 2 --size 4K --seconds 0.05 --json";
+
+fn bench(dir: &Path, words: &str) -> Command {
+    let mut command = cluster::command(BENCH);
+    command.args(words.split(' ')).current_dir(dir);
+    command
+}
+
+fn json_of(command: &mut Command) -> Value {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+fn check_failure(command: &mut Command, code: i32, text: &str) {
+    let output = command.output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(code), "{command:?}: {said}");
+    assert!(said.contains(text), "{command:?}: {said}");
+}
+
+#[test]
+fn cluster_and_baseline_account_for_every_request_that_was_due() {
+    let dir = tempfile::tempdir().unwrap();
+    let words = "commit --as-deployed --rate 200 --seconds 0.25 --html page --interval-log log --json";
+    let result = json_of(&mut bench(dir.path(), words));
+    assert_eq!(result["shape"]["keys"], true);
+    let [page, log] = ["page", "log"].map(|name| fs::read_to_string(dir.path().join(name)).unwrap());
+    for (side, run) in [("cluster", &result["steps"][0]), ("baseline", &result["steps"][0]["baseline"])] {
+        assert_eq!(run["latency"]["count"].as_u64().unwrap() + run["unsent"].as_u64().unwrap(), 50);
+        assert!(log.contains(&format!("\nTag={side}-1024-rate-200,")), "{log}");
+    }
+    assert_eq!(page.matches("<polyline").count(), 4);
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+}
+
+#[test]
+fn scaling_compares_two_builds() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = bench(dir.path(), &format!("{SCALING} --cores 4 --from rust --to route --svg plot"));
+    let point = &json_of(command.args(["--helio", BENCH, "--beside", BENCH]))["points"][0];
+    for build in ["this", "other"] {
+        let [data, leader, all] =
+            ["data_core_us", "leader_core_0_us", "all_threads_us"].map(|key| point[build][key].as_f64().unwrap());
+        assert!(data > 0.0 && leader > 0.0 && all > data.max(leader), "{point}");
+        assert!(point[build]["http_thread_us"].is_null());
+    }
+    assert!(point["percent_of_other"]["bound_per_second"].is_number());
+    assert_eq!(fs::read_to_string(dir.path().join("plot")).unwrap().matches("<circle").count(), 2);
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+}
+
+#[test]
+fn scaling_measures_an_inbox_with_its_receiver() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = bench(dir.path(), &format!("{SCALING} --cores 1 --from rust --to receiver"));
+    let point = &json_of(command.args(["--helio", BENCH]))["points"][0];
+    assert!(point["this"]["bound_per_second"].is_number() && point["other"].is_null(), "{point}");
+}
+
+#[test]
+fn bad_arguments_are_refused_before_a_node_starts() {
+    let dir = tempfile::tempdir().unwrap();
+    check_failure(&mut bench(dir.path(), "commit --rate 0"), 2, "--rate");
+    check_failure(&mut bench(dir.path(), "commit --as-deployed --cores 2"), 2, "--cores");
+    for (words, text) in [
+        ("scaling --size 0", "--size"),
+        ("scaling --beside missing", "--beside"),
+        ("scaling --python missing", "--from rust"),
+        ("scaling --from rust --svg missing/plot", "missing/plot"),
+    ] {
+        check_failure(bench(dir.path(), words).args(["--helio", BENCH]), 1, text);
+    }
+}
+
+#[test]
+fn closed_pipe_changes_no_exit_code_but_a_full_disk_does() {
+    let dir = tempfile::tempdir().unwrap();
+    let brief = "placement --nodes 8 --clients 100 --receivers 10";
+    let closed = || io::pipe().unwrap().1;
+    for (words, code) in [(brief, 0), ("images --rate 0", 1)] {
+        assert_eq!(bench(dir.path(), words).stdout(closed()).stderr(closed()).status().unwrap().code(), Some(code));
+    }
+    let full = File::options().write(true).open("/dev/full").unwrap();
+    check_failure(bench(dir.path(), brief).stdout(full), 1, "cannot print");
+}
