@@ -354,8 +354,8 @@ impl Stages {
             }
             return;
         }
-        let class = message.class();
-        let (kind, fault) = (class.kind, self.clients.fault(cx, conn, class));
+        let kind = message.class().kind;
+        let fault = self.clients.fault(cx, conn, &message);
         let must_wait = fault.as_ref().is_some_and(|(refusal, _)| refusal.is_transient());
         match message {
             _ if let Some((refusal, why)) = self.clients.why_elsewhere(cx, conn, &message, kind) => {
