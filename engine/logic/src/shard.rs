@@ -363,6 +363,7 @@ impl Stages {
             }
             ClientRequest::Begin(begin) if !must_wait => {
                 let payer = self.clients.payer(conn);
+                self.clients.on_image(cx, conn);
                 self.ingest.on_begin(cx, (conn, payer), begin, fault, &mut self.clients.shares);
             }
             _ if let Some((refusal, why)) = fault => {
@@ -551,6 +552,7 @@ impl Stages {
             PeerMessage::FetchFailed { request, refusal, .. } if is_of_repair(request) => {
                 holder.on_repair_failed(cx, request, refusal);
             }
+            PeerMessage::FetchFailed { request, refusal: Refusal::Busy, .. } => delivery.on_holder_busy(cx, request),
             PeerMessage::FetchFailed { request, .. } => delivery.on_fetch_failed(cx, request),
         }
     }

@@ -123,6 +123,7 @@ fn link_from_a_node_with_eight_cores_carries_each_image_once_across_restarts() {
     assert!(!fs::read_to_string(west.log_path(1)).unwrap().contains("panicked"));
 }
 
+/// Schedule S8.
 #[test]
 fn nodes_with_one_four_and_eight_cores_serve_a_pool_and_survive_the_loss_of_each() {
     let mut cluster = start(Setup { nodes: 3, first_cores: vec![1, 4, 8], ..shaped() }, &[]);

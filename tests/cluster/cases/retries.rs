@@ -4,14 +4,15 @@ use std::time::{Duration, Instant};
 
 use client::shell::connection::Connection;
 use client::{Client, Options, Routing};
-use cluster::Cluster;
+use cluster::{Cluster, Problem, Setup};
 use proto::checksum::{crc32, crc64};
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, Target};
 use proto::description::Description;
 use proto::error::Refusal;
-use proto::ids::{ClusterId, Fingerprint, ImageId, LogIndex, RequestId, Sequence, SessionId};
+use proto::ids::{ClusterId, CoreId, Fingerprint, ImageId, LogIndex, RequestId, Sequence, SessionId};
+use proto::limits::CHUNK_BYTES_MAX;
 
-use crate::setup::{PATIENCE, register, three_nodes};
+use crate::setup::{PATIENCE, register, shaped, start, three_nodes};
 
 /// The final answer of a node to a `Begin` and its bytes.
 #[derive(Debug, PartialEq, Eq)]
@@ -21,13 +22,17 @@ enum Verdict {
 }
 
 fn connect(cluster: &Cluster, number: u64) -> (Connection, ClusterId) {
+    connect_to(cluster, number, &Target::Any)
+}
+
+fn connect_to(cluster: &Cluster, number: u64, target: &Target) -> (Connection, ClusterId) {
     let address = &cluster.address(number).client;
     let start = Instant::now();
     loop {
         match Connection::open(
             address,
             cluster.administrator().as_ref(),
-            Target::Any,
+            target.clone(),
             ClusterId::UNKNOWN,
             Duration::from_secs(5),
         ) {
@@ -73,7 +78,7 @@ fn attempt(cluster: &Cluster, number: u64, image: ImageId, receivers: &[&str], b
     }
 }
 
-fn attempt_on(connection: &mut Connection, id: ClusterId, image: ImageId, receivers: &[&str], bytes: &[u8]) -> Verdict {
+fn announce(connection: &mut Connection, id: ClusterId, image: ImageId, receivers: &[&str], bytes: &[u8]) {
     let fingerprint = Fingerprint { length: bytes.len() as u64, checksum: crc64(bytes) };
     let begin = Begin {
         witness: 0,
@@ -95,6 +100,10 @@ fn attempt_on(connection: &mut Connection, id: ClusterId, image: ImageId, receiv
     };
     connection.send(&ClientRequest::Begin(begin), &[]).unwrap();
     connection.flush().unwrap();
+}
+
+fn attempt_on(connection: &mut Connection, id: ClusterId, image: ImageId, receivers: &[&str], bytes: &[u8]) -> Verdict {
+    announce(connection, id, image, receivers, bytes);
     loop {
         match next(connection) {
             ClientReply::BeginAnswer { resume_from, .. } if resume_from < bytes.len() as u64 => {
@@ -235,4 +244,64 @@ fn upload_to_a_name_that_is_unregistered_is_refused_at_once_and_stays_refused() 
     announce(&mut another);
     assert_eq!(refusal(&mut another), Refusal::UnknownReceiver);
     assert!(inbox(&cluster, "gallery", 0).is_empty());
+}
+
+/// Announces an image at one core, and sends its first chunk if that is asked for. Returns from where it was to send.
+fn begin_at(cluster: &Cluster, node: u64, core: u16, image: ImageId, bytes: &[u8]) -> (Connection, u64) {
+    let (mut connection, id) = connect_to(cluster, node, &Target::Core(CoreId(core)));
+    announce(&mut connection, id, image, &["gallery"], bytes);
+    loop {
+        if let ClientReply::BeginAnswer { resume_from, .. } = next(&mut connection) {
+            if resume_from == 0 {
+                let chunk = &bytes[..bytes.len().min(CHUNK_BYTES_MAX)];
+                connection
+                    .send(&ClientRequest::Chunk(ChunkHead { image, offset: 0, crc32: crc32(chunk) }), chunk)
+                    .unwrap();
+                connection.flush().unwrap();
+            }
+            return (connection, resume_from);
+        }
+    }
+}
+
+fn wait_stored(cluster: &mut Cluster, expected: usize) {
+    let has = |cluster: &mut Cluster| {
+        for node in cluster.numbers() {
+            let bytes: u64 = cluster.status(node)?.cores.iter().map(|core| core.image_bytes).sum();
+            if bytes != expected as u64 {
+                return Err(Problem(format!("node {node} has {bytes}")));
+            }
+        }
+        Ok(())
+    };
+    cluster.wait_for(&format!("each node has {expected} bytes"), PATIENCE, has).unwrap();
+}
+
+/// Schedules S1 and S2.
+#[test]
+fn upload_that_moves_between_cores_repeats_no_chunk_of_a_large_image_and_leaves_no_spare_copy_of_a_small_one() {
+    let mut cluster = start(Setup { nodes: 3, cores: 4, has_history: false, ..shaped() }, &["copies = 3"]);
+    register(&cluster, &["gallery"]);
+    let session = open_session(&mut connect(&cluster, 1).0);
+    let [first, second] = [1, 2].map(|sequence| ImageId { session, sequence: Sequence(sequence) });
+    let large = vec![1; CHUNK_BYTES_MAX + 10];
+    let small = vec![2; 1000];
+
+    let cut = begin_at(&cluster, 1, 1, first, &large);
+    wait_stored(&mut cluster, CHUNK_BYTES_MAX);
+    drop(cut);
+    for (node, core) in [(1, 2), (2, 3), (3, 1)] {
+        assert_eq!(begin_at(&cluster, node, core, first, &large).1, CHUNK_BYTES_MAX as u64);
+    }
+
+    // It is not its turn, so each attempt stores it.
+    let attempts = [1, 2].map(|core| begin_at(&cluster, 1, core, second, &small));
+    wait_stored(&mut cluster, CHUNK_BYTES_MAX + 2 * small.len());
+    drop(attempts);
+    for (image, bytes) in [(first, &large), (second, &small)] {
+        assert!(matches!(attempt(&cluster, 2, image, &["gallery"], bytes), Verdict::Accepted(_)));
+    }
+    let received = cluster::receive(cluster.options(Routing::Any, PATIENCE), "gallery", 2, PATIENCE).unwrap();
+    assert!(received.iter().map(|image| &image.bytes).eq([&large, &small]));
+    wait_stored(&mut cluster, 0);
 }

@@ -134,6 +134,10 @@ impl Links {
         let core = match &target {
             Target::Any => CoreId((world.random.draw() % u64::from(cores)) as u16),
             Target::Core(core) => CoreId(core.0 % cores),
+            // A node deals out the connections of a name that has many.
+            Target::Client(_) if cores > 1 && world.random.chance(40) => {
+                CoreId(world.random.within(0, cores.into()) as u16)
+            }
             Target::Client(name) => serving_core(name, cores),
         };
         let hello = ClientRequest::Hello {

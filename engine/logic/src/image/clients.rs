@@ -10,6 +10,7 @@ use proto::condition::Condition;
 use proto::discards::Discard;
 use proto::error::Refusal;
 use proto::grants::Grant;
+use proto::guide::Guide;
 use proto::ids::{ClusterId, CoreId, RequestId, RingEpoch, SessionId};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
 use proto::peer::{LeaderAnswer, LeaderRequest};
@@ -47,13 +48,18 @@ struct Guest {
     chose_slow: bool, // this node was avoided already when it came
     // What it knows of the ring.
     epoch: RingEpoch,
-    name: String, // for which it knows the nodes, or empty
+    name: String,    // for which it knows the nodes, or empty
+    is_sender: bool, // its hello does not tell
 }
 
 impl Guest {
     /// A derived key has no account of its own, since a client can make many.
     fn payer(&self, conn: ConnId) -> Payer {
         self.terms.parent.map_or(Payer::of(self.caller, conn), Payer::Key)
+    }
+
+    fn guide(&self, cx: &Context<'_>) -> Guide {
+        if self.is_sender { cx.view.guide_for_sender(&self.name, cx.me.node) } else { cx.view.guide(&self.name) }
     }
 
     fn author(&self, grants: &Grants) -> Author {
@@ -110,7 +116,15 @@ impl Clients {
         let guide = cx.view.guide(if let Target::Client(name) = target { name } else { "" });
         self.conns.insert(
             conn,
-            Guest { caller, grant, terms, chose_slow: is_slow_here(cx), epoch: guide.epoch, name: guide.name.clone() },
+            Guest {
+                caller,
+                grant,
+                terms,
+                chose_slow: is_slow_here(cx),
+                epoch: guide.epoch,
+                name: guide.name.clone(),
+                is_sender: false,
+            },
         );
         let welcome = ClientReply::Welcome {
             version: (*version_max).min(PROTOCOL_VERSION_MAX),
@@ -168,7 +182,7 @@ impl Clients {
         };
         if guest.epoch != cx.view.ring.epoch() {
             guest.epoch = cx.view.ring.epoch();
-            cx.reply(conn, ClientReply::Guide(cx.view.guide(&guest.name)));
+            cx.reply(conn, ClientReply::Guide(guest.guide(cx)));
         }
         true
     }
@@ -276,13 +290,26 @@ impl Clients {
         }
     }
 
-    /// A client asks for the nodes of another name.
+    /// A sender asks for the nodes of another name.
     pub fn find(&mut self, cx: &mut Context<'_>, conn: ConnId, name: String) {
-        let guide = cx.view.guide(&name);
+        let guide = cx.view.guide_for_sender(&name, cx.me.node);
         if let Some(guest) = self.conns.get_mut(&conn) {
             (guest.epoch, guest.name) = (guide.epoch, name);
+            guest.is_sender = true;
         }
         cx.reply(conn, ClientReply::Guide(guide));
+    }
+
+    /// A client sends an image. If its hello named a pool or a route, it is told not to move to the home that its
+    /// welcome named.
+    pub fn on_image(&mut self, cx: &mut Context<'_>, conn: ConnId) {
+        let Some(guest) = self.conns.get_mut(&conn) else { return };
+        if !guest.is_sender {
+            guest.is_sender = true;
+            if !cx.view.attracts_senders(&guest.name) {
+                cx.reply(conn, ClientReply::Guide(guest.guide(cx)));
+            }
+        }
     }
 
     /// Whether the handshake of this connection succeeded and it was not dismissed since.

@@ -9,7 +9,8 @@
 //! A client that only looks at an image that waits (`Peek`) gets its chunks in the same way, and the next one is read ahead.
 //! A receiver without any credit only claims its inbox: it ends the one before it, and gets no images.
 //! Bounds: body bytes by the receiver's credit, images not yet acknowledged by `DELIVERY_WINDOW`, chunks read ahead by
-//! `READ_AHEAD_CHUNKS` and `READ_AHEAD_BYTES`. A chunk that is not what the log says is never sent: the next holder is asked.
+//! `READ_AHEAD_CHUNKS`, `READ_AHEAD_BYTES` and `FETCHES_AHEAD_MAX`. A chunk that is not what the log says is never
+//! sent: the next holder is asked.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -31,12 +32,14 @@ use crate::seam::context::Context;
 use crate::seam::io::{Body, ConnId, CoreNote, Effect, InboxEntry, Piece};
 use crate::seam::limits::{
     ACK_PACE_IMAGES, ACK_PACE_US, DELIVERING_BYTES_MAX, DELIVERING_SHARE_MIN, DELIVERY_WINDOW, FETCH_AGAIN_US,
-    FETCH_TIMEOUT_US, FETCHES_MAX, NOTICE_RETRY_US, PEEKS_A_CLIENT, PEEKS_MAX, READ_AHEAD_BYTES, READ_AHEAD_CHUNKS,
-    RELAY_WINDOW, SESSIONS_LOOKED_AT,
+    FETCH_TIMEOUT_US, FETCHES_AHEAD_MAX, FETCHES_MAX, NOTICE_RETRY_US, PEEKS_A_CLIENT, PEEKS_MAX, READ_AHEAD_BYTES,
+    READ_AHEAD_CHUNKS, RELAY_WINDOW, SESSIONS_LOOKED_AT,
 };
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
 use crate::seam::stalls::Stalls;
+
+const SUPERSEDED: &str = "a newer session of this inbox took over";
 
 /// The receivers connected to this core.
 #[derive(Debug, Default)]
@@ -84,6 +87,7 @@ struct WantedChunks {
     chunks: BTreeMap<(ObjectId, u64), Wanted>,
     fetches: BTreeMap<RequestId, (ObjectId, u64)>, // those that other holders were asked for
     last_fetch: u64,
+    ahead_max: usize, // no image is fetched ahead while so many are under way; a busy holder halves it
 }
 
 /// A chunk that is being read here or fetched from another holder.
@@ -95,6 +99,7 @@ struct Wanted {
     holders: Vec<Address>, // the other ones, in the order in which they are asked
     tried: usize,          // of the holders
     asked_us: u64,
+    was_busy: bool, // a holder has it, but had too many other reads
 }
 
 /// A client that only looks at a chunk.
@@ -109,7 +114,7 @@ struct Peek {
 impl Delivery {
     /// Fetches are numbered from a place of chance, so that bytes sent to a former life of this process are nobody's.
     pub fn new(entropy: u64) -> Delivery {
-        let wanted = WantedChunks { last_fetch: entropy >> 1, ..WantedChunks::default() };
+        let wanted = WantedChunks { last_fetch: entropy >> 1, ahead_max: FETCHES_AHEAD_MAX, ..WantedChunks::default() };
         Delivery { wanted, ..Delivery::default() }
     }
 
@@ -124,7 +129,7 @@ impl Delivery {
             return send_home(cx, conn, &name);
         }
         if let Some(older) = self.by_name.insert(name.clone(), conn) {
-            cx.dismiss(older, Refusal::Superseded, "a newer session of this inbox took over");
+            cx.dismiss(older, Refusal::Superseded, SUPERSEDED);
         }
         cx.tell(CoreId(0), CoreNote::InboxSubscribe { name: name.clone(), conn });
         self.sessions.insert(conn, Session { name, credit, first_credit: credit, resume, ..Session::default() });
@@ -147,6 +152,7 @@ impl Delivery {
                 let text = match refusal {
                     Refusal::UnknownReceiver => format!("client '{name}' is not registered; register it first"),
                     Refusal::BadRequest => format!("'{name}' is a pool: its images are leased, as `helio work` does"),
+                    Refusal::Superseded => SUPERSEDED.to_owned(),
                     _ => format!("the inbox of '{name}' cannot be opened yet: this node hears no leader; try again"),
                 };
                 cx.dismiss(conn, refusal, &text);
@@ -345,6 +351,15 @@ impl Delivery {
         }
     }
 
+    /// A holder has too many reads: the next one is asked, and less is read ahead.
+    pub fn on_holder_busy(&mut self, cx: &mut Context<'_>, request: RequestId) {
+        if let Some(wanted) = self.wanted.fetches.get(&request).and_then(|chunk| self.wanted.chunks.get_mut(chunk)) {
+            wanted.was_busy = true;
+            self.wanted.ahead_max /= 2;
+        }
+        self.on_fetch_failed(cx, request);
+    }
+
     /// A node is down or cannot be reached: what it was asked for is fetched from the next holder.
     pub fn on_unreachable(&mut self, cx: &mut Context<'_>, node: NodeId) {
         for request in self.wanted.hopeless(|at, _| at.node == node) {
@@ -432,6 +447,7 @@ impl Delivery {
     /// Fetches without an answer go to the next holder; receivers that had to wait are served again.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, holder: &mut Holder) {
         let now_us = cx.now.mono_us;
+        self.wanted.ahead_max = FETCHES_AHEAD_MAX.min(self.wanted.ahead_max + 1);
         let is_late = |at, asked_us| cx.backlogs.waited_us((at, Lane::Fetch), asked_us, cx.now) >= FETCH_TIMEOUT_US;
         for request in self.wanted.hopeless(is_late) {
             self.on_fetch_failed(cx, request);
@@ -584,7 +600,8 @@ impl Delivery {
             let room = READ_AHEAD_BYTES.min(holder.chunks.cache_bytes_max() / (2 * self.sessions.len() as u64));
             for entry in session.following(room, session.permitted(share)) {
                 let object = object_of(entry);
-                if holder.slot(object, 0).is_some() && holder.chunks.cached(object, 0).is_none() {
+                let may_fetch = !entry.holders.is_empty() && self.wanted.fetches.len() < self.wanted.ahead_max;
+                if (may_fetch || holder.slot(object, 0).is_some()) && holder.chunks.cached(object, 0).is_none() {
                     self.wanted.want(cx, holder, entry, 0);
                 }
             }
@@ -630,6 +647,7 @@ impl Delivery {
                         session.next_entry();
                         session.pause_until_us = cx.now.mono_us;
                     }
+                    Some(_) if wanted.was_busy => session.pause_until_us = cx.now.mono_us,
                     Some(_) => session.pause_until_us = cx.now.mono_us + FETCH_AGAIN_US,
                     None => {}
                 }
@@ -647,15 +665,20 @@ impl Delivery {
     }
 }
 
-/// Whether this core may serve the inbox. Outboxes are served wherever they have a relay.
+/// Whether this node may serve the inbox. Outboxes are served wherever they have a relay.
 fn is_home_here(cx: &Context<'_>, name: &str) -> bool {
-    let is_home = || cx.view.ring.home(name).is_some_and(|home| home.core_for(name) == cx.me);
+    let is_home = || cx.view.ring.home(name).is_some_and(|home| home.node == cx.me.node);
     cx.view.contact && (is_outbox(name) || is_home())
 }
 
-/// The receiver belongs to another core.
+/// The receiver belongs to another node, or only others can tell where it belongs.
 fn send_home(cx: &mut Context<'_>, conn: ConnId, name: &str) {
     cx.reply(conn, ClientReply::Guide(cx.view.ring.guide(name)));
+    // A client takes `NotHome` for "no leader" only from the core of its name. From any other, it would come back for
+    // ever.
+    if cx.view.ring.home(name).is_some_and(|home| home.node == cx.me.node && home.core_for(name) != cx.me) {
+        return cx.dismiss(conn, Refusal::NoLeader, "the receiver's node has no contact with a leader");
+    }
     cx.dismiss(conn, Refusal::NotHome, "another node is the receiver's home now");
 }
 
@@ -666,8 +689,8 @@ fn begin_again(cx: &mut Context<'_>, conn: ConnId) {
     cx.dismiss(conn, Refusal::NotReady, text);
 }
 
-/// The other holders of an image that are up, in the order in which this core asks them: each core begins with another one,
-/// and slow or unreached nodes come last.
+/// The other holders of an image that are up, in the order in which this core asks them: those of its own node first,
+/// and slow or unreached nodes last. Among the rest, each node begins with another one.
 fn other_holders(cx: &Context<'_>, holders: &[Holds]) -> Vec<Address> {
     let is_up = |address: &Address| cx.view.ring.member(address.node).is_some_and(|member| member.up);
     let others = holders.iter().map(|&holder| cx.address_of(holder)).filter(|address| *address != cx.me);
@@ -675,7 +698,7 @@ fn other_holders(cx: &Context<'_>, holders: &[Holds]) -> Vec<Address> {
     let first = cx.me.node.0 as usize % others.len().max(1);
     others.rotate_left(first);
     let is_slow = |node| cx.view.ring.member(node).is_some_and(|member| member.slow);
-    others.sort_by_key(|address| (cx.view.unreached.contains(&address.node), is_slow(address.node)));
+    others.sort_by_key(|&Address { node, .. }| (cx.view.unreached.contains(&node), is_slow(node), node != cx.me.node));
     others
 }
 
@@ -711,7 +734,7 @@ impl WantedChunks {
         self.chunks.entry(chunk).or_insert_with(|| {
             let holders = other_holders(cx, &entry.holders);
             let (index, asked_us) = (entry.owner, cx.now.mono_us);
-            Wanted { conns: Vec::new(), peeks: Vec::new(), index, holders, tried: 0, asked_us }
+            Wanted { conns: Vec::new(), peeks: Vec::new(), index, holders, tried: 0, asked_us, was_busy: false }
         });
         if is_new {
             match holder.slot(object, offset) {

@@ -20,7 +20,9 @@ use crate::image::store::layout::{SLOT_BYTES, TABLE_BYTES};
 use crate::image::store::slot::Slot;
 use crate::seam::io::{Body, BufId, Caller, ConnId, CoreNote, Effect, InboxEntry, Input, Now, Piece, Room, View};
 use crate::seam::io::{Claim, Extent, FileId};
-use crate::seam::limits::{PEEKS_A_CLIENT, QUESTIONS_PER_SECOND, SESSIONS_LOOKED_AT};
+use crate::seam::limits::{
+    FETCH_TIMEOUT_US, FETCHES_AHEAD_MAX, PEEKS_A_CLIENT, QUESTIONS_PER_SECOND, SESSIONS_LOOKED_AT,
+};
 use crate::seam::start::{ChunkFileStart, ShardConfig, ShardStart};
 use crate::shard::Shard;
 
@@ -69,6 +71,20 @@ impl Home {
             _ => None,
         };
         self.effects.iter().filter_map(fetch).collect()
+    }
+
+    /// Whom it asks for chunks, and under which numbers.
+    fn asked(&self) -> Vec<(Address, RequestId)> {
+        let fetch = |effect: &Effect| match effect {
+            Effect::Send { to, message: PeerMessage::Fetch { request, .. }, .. } => Some((*to, *request)),
+            _ => None,
+        };
+        self.effects.iter().filter_map(fetch).collect()
+    }
+
+    fn refuse_fetch(&mut self, request: RequestId, refusal: Refusal) {
+        let message = PeerMessage::FetchFailed { request, image: ImageId::default(), refusal };
+        self.step(Input::Peer { from: OTHER, incarnation: Incarnation(1), link: 0, message, body: None });
     }
 
     fn is_busy(&self) -> bool {
@@ -154,7 +170,7 @@ fn check_read_ahead(cache_bytes: u64, credit: u64, expected: &[u32]) {
     home.note(CoreNote::InboxEntries { conn: CONN, entries });
     let block = |effect: &Effect| if let Effect::ChunkRead { extent, .. } = effect { Some(extent.block) } else { None };
     assert_eq!(home.effects.iter().filter_map(block).collect::<Vec<_>>(), expected);
-    assert_eq!(home.fetches(), []);
+    assert_eq!(home.fetches().contains(&(3, 0)), expected.contains(&4), "the third is fetched with them");
 }
 
 #[test]
@@ -163,6 +179,81 @@ fn small_images_are_read_together_as_far_as_cache_and_credit_go() {
     check_read_ahead(1 << 20, 55, &[1, 2, 4, 5]);
     check_read_ahead(9 * 4096, 1 << 20, &[1, 2, 4]);
     check_read_ahead(0, 1 << 20, &[1]);
+}
+
+#[test]
+fn busy_holder_is_asked_again_soon_and_for_less() {
+    let mut home = home();
+    home.note(CoreNote::InboxEntries { conn: CONN, entries: (1..=100).map(entry).collect() });
+    assert_eq!(home.asked().len(), FETCHES_AHEAD_MAX);
+    home.asked().into_iter().for_each(|(_, request)| home.refuse_fetch(request, Refusal::Busy));
+    home.step(Input::Tick);
+    assert_eq!(home.fetches(), [(1, 0)]);
+}
+
+/// Schedule S7.
+#[test]
+fn neighbouring_core_is_asked_first_and_another_node_if_its_copy_is_corrupt_or_its_drive_hangs() {
+    let remote = Address { node: NodeId(2), core: CoreId(0) };
+    for (order, hangs) in [([OTHER, remote], false), ([remote, OTHER], true)] {
+        let mut home = greeted();
+        home.note(view(vec![Member { cores: 2, ..Member::new(NodeId(1)) }, Member::new(NodeId(2))]));
+        let mut piece = Piece { next: None, ..piece(1) };
+        piece.entry.holders = order.map(|address| Holder { address, incarnation: Incarnation(1) }).into();
+        home.peek(CONN, piece);
+        let (first, request) = home.asked()[0];
+        assert_eq!(first, OTHER);
+        if hangs {
+            home.effects.clear();
+            home.shard.step(NOW.after(FETCH_TIMEOUT_US), Input::Tick, &mut home.effects);
+        } else {
+            home.refuse_fetch(request, Refusal::Damaged);
+        }
+        assert_eq!(home.asked()[0].0, remote);
+    }
+}
+
+/// Schedule S4.
+#[test]
+fn receiver_on_another_core_than_that_of_its_name_is_served_and_hears_when_the_leader_is_lost() {
+    let mut home = greeted();
+    home.name = (0..).map(|number| format!("r{number}")).find(|name| core_of(name, 2) == CoreId(0)).unwrap();
+    home.opens();
+    home.subscribed();
+    assert!(home.says(|reply| matches!(reply, ClientReply::InboxOpened { .. })));
+    let ring = Ring::new(RingEpoch(1), vec![Member { cores: 2, ..Member::new(NodeId(1)) }]);
+    home.note(CoreNote::View(Arc::new(View { ring, contact: false, ..View::default() })));
+    assert!(home.says(|reply| matches!(reply, ClientReply::Failure { refusal: Refusal::NoLeader, .. })));
+}
+
+/// Schedule S11.
+#[test]
+fn name_of_a_route_leads_its_receiver_to_the_home_and_no_sender() {
+    let mut home = greeted();
+    let name = home.name.clone();
+    let member = Member { cores: 2, client_address: "home:1".to_owned(), ..Member::new(NodeId(1)) };
+    let CoreNote::View(plain) = view(vec![member]) else { unreachable!() };
+    let routes = Arc::new([(name.clone(), Arc::default())].into());
+    home.note(CoreNote::View(Arc::new(View { routes, ..View::clone(&plain) })));
+    let leads_to = |home: &Home, address: &str| {
+        home.says(|reply| match reply {
+            ClientReply::Guide(guide) | ClientReply::Welcome { guide, .. } => guide.home().unwrap().address == address,
+            _ => false,
+        })
+    };
+    home.client(ClientRequest::Find { name: "inbox".to_owned() });
+    assert!(leads_to(&home, "home:1"));
+    home.client(ClientRequest::Find { name: name.clone() });
+    assert!(leads_to(&home, ""));
+
+    home.step(Input::ClientClosed { conn: CONN });
+    let mut hello = hello();
+    let ClientRequest::Hello { target, .. } = &mut hello else { unreachable!() };
+    *target = Target::Client(name);
+    home.step(Input::ClientOpened { conn: CONN, hello, caller: Caller::Anyone });
+    assert!(leads_to(&home, "home:1"), "it may be the receiver");
+    begin(&mut home, 1);
+    assert!(leads_to(&home, ""), "it is a sender that has lost its connection");
 }
 
 #[test]
@@ -278,10 +369,11 @@ fn receiver_of_a_deleted_image_opens_its_inbox_again() {
     assert!(is_sent_back(&home), "{:?}", home.effects);
 }
 
-/// A sender announces an image of 4 MiB for the receiver.
+/// A sender announces an image of 4 MiB for the receiver. Its id leads to this core.
 fn begin(home: &mut Home, sequence: u64) -> (ImageId, Fingerprint) {
-    let (image, fingerprint) =
-        (ImageId { session: SessionId(1), sequence: Sequence(sequence) }, Fingerprint { length: 4 << 20, checksum: 1 });
+    let mut ids = (1..).map(|session| ImageId { session: SessionId(session), sequence: Sequence(sequence) });
+    let image = ids.find(|image| core_of(&image.to_string(), 2) == CoreId(1)).unwrap();
+    let fingerprint = Fingerprint { length: 4 << 20, checksum: 1 };
     let begin = Begin {
         key: 1,
         cluster: ClusterId::UNKNOWN,

@@ -40,7 +40,7 @@ use crate::seam::limits::{
 use crate::seam::mutant::{Mutant, sized};
 use crate::seam::requests::{Answer, Purpose};
 use crate::seam::stalls::Stalls;
-use crate::seam::view::{Fill, fill_of, next_with_room};
+use crate::seam::view::{Fill, counterpart, data_cores, fill_of, next_with_room};
 
 /// The images that pass through this core.
 #[derive(Debug, Default)]
@@ -455,7 +455,8 @@ impl Ingest {
         let sent = self.uploads.values().filter(|passing| passing.received_end == passing.begin.fingerprint.length);
         self.crowding.on_tick(
             cx.now,
-            sent.flat_map(|passing| passing.targets.iter().map(|target| (target.address, passing.turn_us))),
+            cx.view.ring.member(cx.me.node).map_or(1, data_cores),
+            sent.flat_map(|passing| passing.targets.iter().map(|target| (target.address.node, passing.turn_us))),
         );
         for passing in self.uploads.values_mut() {
             passing.recruit(cx, &self.rivals);
@@ -474,7 +475,7 @@ impl Ingest {
         let queue = links::queue_of(receiver, sender);
         let home = cx.view.ring.home(&queue);
         home.is_some_and(|home| {
-            fill_of(&cx.view.capacities, home.node) > Fill::Low || self.crowding.is_behind(home.core_for(&queue))
+            fill_of(&cx.view.capacities, home.node) > Fill::Low || self.crowding.is_behind(home.node)
         })
     }
 
@@ -547,7 +548,7 @@ impl Passing {
                 && ring.is_apart(home, &nodes)
                 && fill_of(&cx.view.capacities, home.node) == Fill::Low
             {
-                self.targets.push(Target::new(home.core_for(&queue), cx.now));
+                self.targets.push(Target::new(self.core_on(cx, home), cx.now));
             }
         }
         while self.targets.len() < copies {
@@ -608,10 +609,20 @@ impl Passing {
         let is_good = |member: &Member| member.weight > 0 && is_new(member) && self.is_prompt(cx, rivals, member);
         let member = next_with_room((ring, &cx.view.capacities), &queue, holders, is_good)
             .filter(|member| ring.is_apart(member, holders))?;
-        Some(member.core_for(&queue))
+        Some(self.core_on(cx, member))
     }
 
-    /// The name by which the ring places the image for a receiver. A pool has no home, so its images use all nodes and cores.
+    /// The core of a member that stores it. This core's counterpart needs no hand-over, and one connection for each
+    /// node. But a sender may resume an image of several chunks anywhere, so that goes to the core of its id.
+    fn core_on(&self, cx: &Context<'_>, member: &Member) -> Address {
+        if self.begin.fingerprint.length > CHUNK_BYTES_MAX as u64 {
+            member.core_for(&self.begin.image.to_string())
+        } else {
+            counterpart(member, cx.me.core)
+        }
+    }
+
+    /// The name by which the ring places the image for a receiver. A pool has no home, so its images use all nodes.
     fn queue_of<'a>(&self, cx: &Context<'_>, receiver: &'a str) -> Cow<'a, str> {
         match self.is_spread || cx.view.pools.contains(receiver) {
             true => self.begin.image.to_string().into(),
@@ -626,7 +637,7 @@ impl Passing {
     fn next_holder_of(&self, cx: &Context<'_>, is_free: impl Fn(&Member) -> bool) -> Option<Address> {
         let queue = self.queue_of(cx, &self.receivers()[0]);
         let member = next_with_room((&cx.view.ring, &cx.view.capacities), &queue, &self.nodes(), is_free)?;
-        Some(member.core_for(&queue))
+        Some(self.core_on(cx, member))
     }
 
     fn is_free(&self, cx: &Context<'_>, member: &Member) -> bool {

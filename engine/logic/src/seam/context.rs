@@ -97,7 +97,7 @@ impl Context<'_> {
             || self.view.unreached.contains(&node) && !Mutant::StoreAcrossCut.is_planted()
     }
 
-    /// The shards that should store images for `client` now, in the order of the ring, the home first. Nodes that are
+    /// The shards that may relay the outbox `client` now, in the order of the ring, the home first. Nodes that are
     /// down are skipped. Nodes that could not be reached lately come last.
     pub fn placement(&self, client: &str) -> impl Iterator<Item = Address> {
         let is_suspect = |member: &&Member| self.is_suspect(member.node);

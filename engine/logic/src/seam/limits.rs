@@ -209,6 +209,9 @@ pub const SCRUB_GROUP_TICK_BYTES: u32 = 256 << 10;
 pub const SCRUB_LOG_BYTES: u32 = 64 << 10;
 /// Chunk reads that one core serves to other homes at once.
 pub const FETCHES_MAX: usize = 64;
+/// A core fetches images ahead for its receivers while it awaits fewer chunks than this.
+pub const FETCHES_AHEAD_MAX: usize = 48;
+const _: () = assert!(FETCHES_AHEAD_MAX + READ_AHEAD_CHUNKS <= FETCHES_MAX, "one receiver never makes a holder busy");
 /// Questions of one connection that wait until the state is up to date.
 pub const QUESTIONS_MAX: usize = 16;
 /// Clients of one core that wait for a piece of an image that they only look at.

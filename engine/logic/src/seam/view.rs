@@ -6,9 +6,9 @@ use std::sync::Arc;
 use proto::capacity::Capacity;
 use proto::grants::{Grant, KeyId};
 use proto::guide::{Contact, Guide};
-use proto::ids::{ClusterId, Incarnation, NodeId};
+use proto::ids::{Address, ClusterId, CoreId, Incarnation, NodeId};
 use proto::links::Link;
-use proto::ring::{Member, Ring};
+use proto::ring::{Member, Ring, first_serving_core};
 use proto::routes::Route;
 use proto::terms::Terms;
 use proto::versions::Version;
@@ -85,6 +85,24 @@ impl View {
         guide
     }
 
+    /// Whether images for this name are stored at its home. Those for a pool or a route are not.
+    pub(crate) fn attracts_senders(&self, name: &str) -> bool {
+        !self.pools.contains(name) && !self.routes.contains_key(name)
+    }
+
+    /// The guide for a sender that is connected to `node`. If moving gains nothing, it names `node` as the home,
+    /// without an address: senders of every release then stay on their core.
+    pub(crate) fn guide_for_sender(&self, name: &str, node: NodeId) -> Guide {
+        let mut guide = self.guide(name);
+        if !self.attracts_senders(name)
+            && let Some(&Member { cores, up, voter, .. }) = self.ring.member(node)
+        {
+            guide.contacts.retain(|contact| contact.node != node);
+            guide.contacts.insert(0, Contact { node, cores, up, voter, address: String::new() });
+        }
+        guide
+    }
+
     /// Whether enough nodes are up for all copies of an image, but this node does not reach enough of them.
     pub fn reaches_too_few(&self) -> bool {
         let up = || self.ring.members().iter().filter(|member| member.up);
@@ -134,6 +152,18 @@ pub(crate) fn fill_of(capacities: &Capacities, node: NodeId) -> Fill {
         Some(capacity) if capacity.is_filling => Fill::Filling,
         _ => Fill::Low,
     }
+}
+
+/// How many cores of a member serve clients and store images.
+pub(crate) fn data_cores(member: &Member) -> u16 {
+    member.cores - first_serving_core(member.cores).0
+}
+
+/// The data core of `member` that has the same number as `core`, modulo their count.
+pub(crate) fn counterpart(member: &Member, core: CoreId) -> Address {
+    let first = first_serving_core(member.cores).0;
+    let count = data_cores(member);
+    Address { node: member.node, core: CoreId(first + (core.0 + count - first) % count) }
 }
 
 /// As `Ring::next_holder`, but a node with more room comes first, unless that costs a zone or speed.

@@ -19,7 +19,7 @@ use crate::group::leader::admission::Admission;
 use crate::group::state::{State, Wanting};
 use crate::seam::io::Now;
 use crate::seam::limits::{COPY_AVOID_US, COPY_BYTES_PER_SECOND, COPY_LOOK_US, COPY_LOOKS_MAX};
-use crate::seam::view::next_with_room;
+use crate::seam::view::{counterpart, next_with_room};
 
 /// Images that a node is told to fetch ahead.
 const COMING_MAX: u64 = 2048;
@@ -72,7 +72,7 @@ impl Copying {
         let is_free = |member: &Member| member.up && member.weight > 0 && !self.avoided.contains_key(&member.node);
         let is_urgent = !wanting.is_empty() && state.few_copies() > 0;
         let mut outside: BTreeMap<&str, Vec<&Member>> = BTreeMap::new();
-        for Wanting { index, length, receiver, served, crowded, is_relief, yielding } in wanting {
+        for Wanting { index, length, receiver, core, served, crowded, is_relief, yielding } in wanting {
             if self.paid_us > now.mono_us + COPY_LOOK_US {
                 late = Some(*index);
                 break;
@@ -96,7 +96,7 @@ impl Copying {
                 late = Some(*index);
                 break;
             }
-            let address = member.core_for(receiver);
+            let address = counterpart(member, *core);
             orders.entry((Holder { address, incarnation: member.incarnation }, *yielding)).or_default().push(*index);
             let coming = coming.entry(member.node).or_default();
             *coming += 1;

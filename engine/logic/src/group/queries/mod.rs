@@ -5,7 +5,7 @@
 //! | `asker` | who asks, and how the answer gets there |
 //! | `barrier` | lets a query wait until the state has everything that was committed before it |
 //! | `images`, `describing` | answers that wait for descriptions from disk |
-//! | `subscriptions` | which core delivers which inbox |
+//! | `receivers`, `subscriptions` | which connection of a receiver is its newest; which core delivers which inbox |
 //! | `receipts`, `watches` | tells senders when an image was received; lists that wait until their inbox changes |
 //! | `listeners` | which nodes the leader tells of new images at once |
 //! | `status` | answers `helio status` |
@@ -16,6 +16,7 @@ mod describing;
 mod images;
 mod listeners;
 mod receipts;
+mod receivers;
 pub mod status;
 mod subscriptions;
 mod watches;
@@ -36,6 +37,7 @@ use self::barrier::{Barrier, Batch, Progress, Waiter};
 use self::describing::Describing;
 use self::listeners::Listeners;
 use self::receipts::{Question, Receipts};
+use self::receivers::Receivers;
 use self::subscriptions::Subscriptions;
 use self::watches::{Watch, Watches};
 use crate::group::state::{Fetched, Outcome, State};
@@ -51,6 +53,7 @@ pub(super) struct Queries {
     barrier: Barrier,
     describing: Describing,
     receipts: Receipts,
+    receivers: Receivers,
     subscriptions: Subscriptions,
     watches: Watches,
     pub listeners: Listeners,
@@ -85,11 +88,17 @@ impl Queries {
                     .map(<[Holder]>::to_vec);
                 cx.tell(core, CoreNote::Holders { image, index, holders });
             }
-            CoreNote::InboxSubscribe { name, conn } => self.barrier.waiter(core, conn).opens = Some(name),
+            CoreNote::InboxSubscribe { name, conn } => {
+                if let Some((core, conn)) = self.receivers.open(&name, core, conn) {
+                    cx.tell(core, CoreNote::InboxSubscribed { conn, result: Err(Refusal::Superseded) });
+                }
+                self.barrier.waiter(core, conn).opens = Some(name);
+            }
             CoreNote::InboxEndAsk { conn, request } => self.barrier.waiter(core, conn).end = Some(request),
             CoreNote::InboxPull { conn, after } => self.subscriptions.on_pull(state, conn, after, cx.out),
             CoreNote::InboxUnsubscribe { conn } => {
                 self.barrier.forget(conn);
+                self.receivers.close(conn);
                 self.subscriptions.on_unsubscribe(conn);
             }
             CoreNote::ClientAsk { conn, message, freshness, grant } => {

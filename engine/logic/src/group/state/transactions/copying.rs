@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use proto::condition::Condition;
 use proto::copies::{HOLDER_SETS_MAX, HolderSet, LastCopies, is_last_copy};
-use proto::ids::{Holder, InboxId, Incarnation, LogIndex, NodeId};
+use proto::ids::{CoreId, Holder, InboxId, Incarnation, LogIndex, NodeId};
 use proto::limits::LOST_MAX;
 use proto::members::{ClusterChange, Leaving, Seat, Settings};
 use proto::record::{Copies, RecordBody};
@@ -34,6 +34,8 @@ pub struct Wanting {
     pub length: u64,
     /// Its first receiver: where it is on the ring, a copy serves best.
     pub receiver: Arc<str>,
+    /// The core of one of its holders. Copies on its counterparts are spread as the originals are.
+    pub core: CoreId,
     /// Nodes that need none.
     pub served: Vec<NodeId>,
     /// If it has enough copies: the zone in which they all are.
@@ -186,6 +188,7 @@ impl State {
             index,
             length: ready.fingerprint.length,
             receiver,
+            core: ready.holders.whole.first().map_or(CoreId(0), |holder| holder.address.core),
             served: served.collect(),
             crowded: None,
             is_relief: false,
