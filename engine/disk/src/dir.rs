@@ -128,9 +128,9 @@ pub enum DirError {
     },
     /// It was made for another number of cores.
     #[error(
-        "{path}: was made for `cores = {found}`, not {cores}: start the node with `cores = {found}`. To \
-         change the number, start it with --rejoin and another, empty data directory; see \"Cores and CPUs\" in \
-         docs/configuration.md"
+        "{path}: was made for `cores = {found}`, not {cores}: start the node with `cores = {found}`. For \
+         fewer, start it with --rejoin and another, empty data directory. Only a member that does not rejoin \
+         can get more; see \"Cores and CPUs\" in docs/configuration.md"
     )]
     OtherCores {
         /// The directory.
@@ -234,6 +234,25 @@ impl DataDir {
         }
         self.view.marker.drives = drives;
         self.view.marker.write(&self.view.path)
+    }
+
+    /// Adds folders for further cores on all drives, then raises the number in the marker, durably. Until then they
+    /// mean nothing.
+    /// Blocking; call it after `attach`.
+    pub fn grow(&mut self, cores: u16) -> Result<(), DirError> {
+        assert!(cores > self.view.cores(), "from {} cores to {cores}", self.view.cores());
+        for (_, drive) in self.view.drives() {
+            (self.view.cores()..cores).try_for_each(|core| make_part(&core_dir_in(drive, CoreId(core))))?;
+            sync_dir(drive).map_err(system(drive, "sync it"))?;
+        }
+        self.view.marker.cores = cores;
+        self.view.marker.write(&self.view.path)
+    }
+
+    /// Replaces the identity file, durably. Blocking; call it before any core runs.
+    pub fn replace_identity(&self, bytes: &[u8]) -> Result<(), DirError> {
+        let path = self.view.identity_path();
+        replace_file(&path, &path.with_extension("new"), bytes).map_err(system(&path, "write it"))
     }
 
     /// Whether the directory exists and is empty, as on a new filesystem or where a volume is not mounted.

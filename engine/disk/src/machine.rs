@@ -42,10 +42,10 @@ pub fn check_cpus(cores: u16, cpus: usize, is_made: bool) -> Option<Finding> {
     }
     let allowed = format!("this process may use {cpus} (CPUs, or what taskset and the container leave of them)");
     if is_made {
-        let remedy = "allow the process more CPUs; the number of cores stays for the life of the data directory";
+        let remedy = "allow the process more CPUs; a data directory cannot go back to fewer cores";
         return Some(Finding::warning(format!("{cores} cores wait for each other, {allowed}"), remedy));
     }
-    let remedy = format!("a data directory keeps its number of cores, so make a new one with --cores {cpus}");
+    let remedy = format!("a data directory cannot go back to fewer cores, so make a new one with --cores {cpus}");
     Some(Finding::warning(format!("{cores} cores will wait for each other, {allowed}"), remedy))
 }
 

@@ -584,7 +584,7 @@ fn identity_of(config: &ShardConfig, start: &GroupStart<'_>) -> Result<Identity,
     if identity.floor > config.version {
         return Err(StartError::new(text_of_outdated(config.version, identity.floor)));
     }
-    if identity.node != config.address.node || identity.cores != config.cores {
+    if identity.node != config.address.node || identity.cores > config.cores {
         let text = format!(
             "the data directory belongs to node {} with {} cores, but the configuration says node {} with {}",
             identity.node.0, identity.cores, config.address.node.0, config.cores
@@ -602,7 +602,7 @@ fn identity_of(config: &ShardConfig, start: &GroupStart<'_>) -> Result<Identity,
             log the node could lose what it acknowledged";
         return Err(StartError::amnesia(format!("{text}; {FOR_GOOD}")));
     }
-    Ok(identity)
+    Ok(Identity { cores: config.cores, ..identity })
 }
 
 /// The status of this node, with its present addresses even if the log has older ones. Nodes that have lost sight of it ask for them.

@@ -108,7 +108,8 @@ pub struct NodeConfig {
     /// in the command for later starts.
     #[arg(long, value_name = "HOST:PORT")]
     pub join: String,
-    /// Cores to use; a data directory keeps its number [default: for a new one those of --cpus, else half of the CPUs, as memory and limits allow]
+    /// Cores to use; a data directory keeps its number unless this raises it, which cannot be undone [default: for a
+    /// new one those of --cpus, else half of the CPUs, as memory and limits allow]
     #[arg(long, value_name = "N")]
     pub cores: u16,
     /// Pin the event loops to these CPUs, one to each core, like 2-5,8. The node's other threads leave them.
@@ -481,7 +482,8 @@ impl NodeConfig {
         if named > 0 && named != usize::from(self.cores_or_default()) {
             let cores = self.cores_or_default();
             let rule = format!(
-                "must name one CPU for each core, and this node has {cores}; a data directory keeps its number"
+                "must name one CPU for each core, and this node has {cores}; a data directory keeps its number \
+                 unless `cores` raises it"
             );
             return Err(value("cpus", &self.cpus, &rule));
         }

@@ -45,6 +45,6 @@ pub use recovery::forecast::{Forecast, forecast};
 pub use recovery::repair;
 pub use run::{Listeners, run, run_beside, run_with};
 pub use setup::beginning::is_new;
-pub use setup::obstacles::{obstacles, of_machine as machine_obstacles};
+pub use setup::obstacles::{obstacles, of_machine as machine_obstacles, of_other_cores};
 pub use stop::StopHandle;
 pub use units;

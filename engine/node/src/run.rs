@@ -41,7 +41,7 @@ use crate::cpus;
 use crate::error::NodeError;
 use crate::keys::KeyFile;
 use crate::limits::{BIND_PATIENCE, BIND_PAUSE, END_PATIENCE, PEER_CONNECTIONS_MAX, STOP_SECONDS_MAX, WATCH_INTERVAL};
-use crate::setup::{auto_join, beginning, join, obstacles, rejoin};
+use crate::setup::{auto_join, beginning, growth, join, obstacles, rejoin};
 use crate::stop::StopHandle;
 
 /// The two listening sockets of a node, bound but not yet accepting.
@@ -165,7 +165,7 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
             Some(dir) => dir,
             None => return Ok(()),
         },
-        false => open(&config, cores)?,
+        false => growth::open(&config, cores)?,
     });
     tracing::info!(node = config.node, data = %config.data.display(), cores, "starting");
     tell_sizes(sizes);

@@ -3,6 +3,7 @@
 pub(crate) mod auto_join;
 pub(crate) mod beginning;
 pub(crate) mod clones;
+pub(crate) mod growth;
 pub(crate) mod join;
 pub(crate) mod obstacles;
 pub(crate) mod rejoin;

@@ -169,10 +169,10 @@ fn doctor_finds_in_a_configuration_what_would_keep_its_node_from_starting() {
     let taken = TcpListener::bind((own_address(), 0)).unwrap();
     let taken = taken.local_addr().unwrap().to_string();
     let elsewhere = |name: &str| format!("{:?}", cluster.folder().join(name));
-    let cores = cluster.cores(1);
+    let more = doctor(&cluster, &[("cores", &(cluster.cores(1) + 1).to_string())]).ok();
+    assert!(more.stdout.contains("the next start adds cores"), "{}", more.stdout);
     for (changes, expected) in [
         (&[("node", "2")][..], "belongs to node 1"),
-        (&[("cores", &(cores + 1).to_string())], &format!("was made for `cores = {cores}`")),
         (&[("data", &elsewhere("keys"))], "not a data directory"),
         (&[("data", &elsewhere("new")), ("node", "2")], "node 2 has no cluster"),
         (&[("key", &key("absent.pem"))], "absent.pem"),

@@ -204,8 +204,8 @@ fn doctor_names_sizes_that_cannot_hold() {
     let (config, data) = (cluster.config_path(1), cluster.data_path(1));
     let doctor = helio("", &["doctor", "--config", config.to_str().unwrap(), "--machine-memory-bytes", "4G"]).ok();
     assert!(doctor.stdout.contains(warning), "{}", doctor.stdout);
-    let doctor = helio("", &["doctor", "--data", data.to_str().unwrap(), "--cores", "3"]);
-    assert!(doctor.stdout.contains("was made for `cores = 2`, not 3"), "{}", doctor.stdout);
+    let doctor = helio("", &["doctor", "--data", data.to_str().unwrap(), "--cores", "1"]);
+    assert!(doctor.stdout.contains("was made for `cores = 2`, not 1"), "{}", doctor.stdout);
     doctor.fails(7, "a node cannot run here");
 }
 

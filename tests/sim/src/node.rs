@@ -238,6 +238,10 @@ impl World {
     /// Starts the process of a node. `false` if it refuses because its log or vote is damaged, or it was removed. Any other refusal panics.
     pub fn start(&mut self, id: NodeId) -> bool {
         let members = self.members_for(id);
+        let node = self.nodes.get_mut(&id).expect("a known node");
+        if self.plan.is_unequal && node.group.read_vote().is_some() && !node.lives.rejoins && self.random.chance(15) {
+            node.lives.added_cores += 1;
+        }
         let cores = self.cores_of(id);
         let node = self.nodes.get_mut(&id).expect("a known node");
         assert!(node.process.is_none());

@@ -15,6 +15,8 @@ use crate::world::World;
 pub(crate) struct Lives {
     /// The number of its current directory.
     pub(crate) directory: u64,
+    /// Cores that were added to that directory.
+    pub(crate) added_cores: u16,
     /// Its current or last life.
     pub incarnation: Incarnation,
     /// It lost its log directory or all its data, and has not rejoined yet.
@@ -179,6 +181,7 @@ impl Node {
         self.group.is_damaged = true;
         self.cores.iter_mut().for_each(|core| *core = CoreDisk::default());
         self.lives.directory += 1;
+        self.lives.added_cores = 0;
         (self.lives.is_new, self.lives.lacks_copies) = (true, true);
     }
 }

@@ -337,7 +337,7 @@ impl World {
         let Some(node) = self.nodes.get(&id).filter(|_| self.plan.is_unequal) else { return self.plan.cores };
         // Each new directory has fewer cores than the last one, or the most again.
         let fewer = (self.plan.seed + id.0 + node.lives.directory) % u64::from(self.plan.cores);
-        self.plan.cores - fewer as u16
+        self.plan.cores.min(self.plan.cores - fewer as u16 + node.lives.added_cores)
     }
 
     /// Lets the next event happen and returns what users heard.

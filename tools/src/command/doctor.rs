@@ -243,9 +243,7 @@ fn check_directory(data: &Path, cores: u16) -> Option<Finding> {
         return Some(Finding { severity: Severity::Warning, text });
     }
     match (DataDirView::open(data), data.parent()) {
-        (Ok(view), _) if view.cores() != cores => {
-            refusal(DirError::OtherCores { path: data.to_owned(), found: view.cores(), cores })
-        }
+        (Ok(view), _) if view.cores() != cores => Some(node::of_other_cores(&view, cores)),
         (Ok(_), _) => None,
         (Err(DirError::Missing { .. }), Some(parent)) if parent.is_dir() || parent == Path::new(PACKAGE_STATE) => None,
         (Err(DirError::Missing { .. }), Some(parent)) => refusal(DirError::ParentMissing { parent: parent.to_owned() }),

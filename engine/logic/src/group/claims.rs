@@ -35,6 +35,11 @@ impl Claims {
         claims
     }
 
+    /// How many cores this node has. If a record names more, the node ends.
+    pub fn cores(&self) -> u16 {
+        self.cores
+    }
+
     /// Whether the cores may lack claims. Then they must not hear that an image is decided.
     pub fn is_walking(&self) -> bool {
         self.walk.is_some() && !Mutant::DecidedDuringWalk.is_planted()
@@ -54,6 +59,7 @@ impl Claims {
             for (holder, claim) in claims.into_iter().filter(|(_, claim)| claim.index <= upto) {
                 by_core.entry(holder.address.core).or_default().push(claim);
             }
+            by_core.retain(|core, _| core.0 < self.cores);
             by_core.into_iter().for_each(|(core, claims)| cx.tell(core, CoreNote::Claims(claims)));
             self.walk = next.filter(|next| *next <= upto).map(|next| (next, upto));
             if self.walk.is_none() {
@@ -94,7 +100,7 @@ impl Claims {
 
     /// Tells the cores what was noted. That must come before any other word about the state.
     pub fn tell(&mut self, cx: &mut Context<'_>) {
-        for (core, changes) in std::mem::take(&mut self.untold) {
+        for (core, changes) in std::mem::take(&mut self.untold).into_iter().filter(|(core, _)| core.0 < self.cores) {
             changes.chunks(CLAIMS_MAX).for_each(|changes| cx.tell(core, CoreNote::Applied(changes.to_vec())));
         }
     }

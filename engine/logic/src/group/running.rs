@@ -605,6 +605,16 @@ impl Running {
         if self.state.members().is_removed(node) && known >= own {
             return Some(TEXT_OF_REMOVED.to_owned());
         }
+        if let Some(member) = self.state.ring().member(node)
+            && member.incarnation == own
+            && member.cores > self.claims.cores()
+        {
+            return Some(format!(
+                "this node has run with {} cores, so its data directory is an older copy: start it with its \
+                 present directory. If that is lost, start it with --rejoin",
+                member.cores
+            ));
+        }
         (known > own).then(|| text_of_replaced(node, known, own))
     }
 

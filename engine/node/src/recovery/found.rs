@@ -110,7 +110,8 @@ fn check_identity(dir: &DataDirView, path: &Path, bytes: &[u8]) -> Result<(), No
             path.display()
         ),
     })?;
-    if (identity.node, identity.cores) == (dir.node(), dir.cores()) {
+    // It has fewer cores if `growth` was interrupted.
+    if identity.node == dir.node() && identity.cores <= dir.cores() {
         return Ok(());
     }
     Err(NodeError::Recovery {

@@ -11,7 +11,7 @@ use crate::config::{NodeConfig, resolve};
 use crate::cpus;
 use crate::error::NodeError;
 use crate::keys::KeyFile;
-use crate::setup::{beginning, join};
+use crate::setup::{beginning, growth, join};
 
 /// Checks whose the data directory and the drives are, the key file and the addresses. Changes nothing, and asks no other node. Blocking.
 pub fn obstacles(config: &NodeConfig) -> Vec<Finding> {
@@ -74,17 +74,29 @@ fn of_drives(config: &NodeConfig) -> Vec<Finding> {
     findings
 }
 
+/// What a start with `cores` does to a directory that has another number.
+pub fn of_other_cores(view: &DataDirView, cores: u16) -> Finding {
+    let found = view.cores();
+    if !growth::can_grow(view, cores) {
+        return refusal(DirError::OtherCores { path: view.path().to_owned(), found, cores });
+    }
+    warning(format!(
+        "{}: was made for `cores = {found}`, not {cores}: the next start adds cores, and only a rejoin takes them away",
+        view.path().display()
+    ))
+}
+
 fn of_directory(config: &NodeConfig) -> Option<Finding> {
     if let Ok(view) = DataDirView::open(&config.data) {
         let (path, cores) = (config.data.clone(), config.cores_or_default());
         if view.node() != config.node_id() {
             return Some(refusal(DirError::OtherNode { path, found: view.node().0, node: config.node }));
         }
-        if view.cores() != cores {
-            return Some(refusal(DirError::OtherCores { path, found: view.cores(), cores }));
-        }
         if let Err(error) = view.check_parts() {
             return Some(refusal(error));
+        }
+        if view.cores() != cores {
+            return Some(of_other_cores(&view, cores));
         }
     }
     if !beginning::is_new(&config.data) {

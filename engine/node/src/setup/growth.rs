@@ -1,0 +1,49 @@
+//! Gives the data directory of a member more cores. There is no way back, because records name the cores that store an
+//! image.
+//!
+//! ```text
+//! folders on every drive --> marker --> identity --> the cores start, and the leader records their number
+//! ```
+//! The marker decides. After a power failure before it nothing has changed, and after it any start does the rest.
+
+use disk::{DataDir, DataDirView, DirError, small_files};
+
+use logic::group::membership::identity::{Identity, IdentityState};
+
+use crate::config::NodeConfig;
+use crate::error::NodeError;
+
+/// Opens the data directory and its drives for `cores`, and makes or grows them if need be.
+pub(crate) fn open(config: &NodeConfig, cores: u16) -> Result<DataDir, NodeError> {
+    let present = match DataDirView::open(&config.data) {
+        Ok(view) if can_grow(&view, cores) => view.cores(),
+        _ => cores,
+    };
+    let mut dir = DataDir::open(&config.data, config.node_id(), present, true).map_err(NodeError::of_dir)?;
+    dir.attach(config.wanted_drives()).map_err(NodeError::of_drive)?;
+    if present < cores {
+        dir.grow(cores).map_err(NodeError::of_dir)?;
+        tracing::warn!("the data directory has grown from {present} cores to {cores}, and cannot go back");
+    }
+    update_identity(&dir).map_err(NodeError::of_dir)?;
+    Ok(dir)
+}
+
+/// Whether a start with `cores` adds some to this directory.
+pub(crate) fn can_grow(view: &DataDirView, cores: u16) -> bool {
+    view.cores() < cores && member_in(view).is_some_and(|identity| identity.cores <= cores)
+}
+
+fn update_identity(dir: &DataDir) -> Result<(), DirError> {
+    let cores = dir.view().cores();
+    match member_in(dir.view()) {
+        Some(identity) if identity.cores < cores => dir.replace_identity(&Identity { cores, ..identity }.encode()),
+        _ => Ok(()),
+    }
+}
+
+/// `None` also if the identity is damaged or another node's. The start then says so.
+fn member_in(view: &DataDirView) -> Option<Identity> {
+    let identity = Identity::decode(&small_files::read_identity(view).ok()??).ok()?;
+    (identity.node == view.node() && matches!(identity.state, IdentityState::Member(_))).then_some(identity)
+}
