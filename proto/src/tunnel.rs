@@ -6,6 +6,7 @@
 //! ```
 //! The end of a connection is not authenticated (`close_notify`): whatever matters is confirmed by a message.
 
+use std::cell::RefCell;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
@@ -23,9 +24,20 @@ const INCOMING_BYTES: usize = 80 << 10;
 /// The most that a record adds to its bytes, and about the least that a record carries.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 const RECORD_BYTES: usize = 16 << 10;
+/// Where records begin in an empty send buffer. At 0, every fourth one would be copied to just past the page offset of
+/// its source, which is slow on some processors.
+const OUTGOING_OFFSET: usize = 2 << 10;
+/// Send buffers that a thread keeps for its connections.
+const SPARE_BUFFERS_MAX: usize = 8;
 /// The first byte of an encrypted connection. No frame begins with it.
 const HANDSHAKE_BYTE: u8 = 22;
 const _: () = assert!(HANDSHAKE_BYTE != MAGIC[0]);
+
+thread_local! {
+    /// A connection has a send buffer only while bytes wait in it. So thousands can share a few, which stay in the
+    /// processor's cache.
+    static SPARE_BUFFERS: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
+}
 
 /// A name in the certificate of every node.
 pub const ANY_NODE: &str = "node.heliograph";
@@ -155,6 +167,9 @@ impl Tunnel {
         if bytes.is_empty() {
             return Ok(());
         }
+        if self.to_send().is_empty() {
+            self.outgoing = Buffer::spare();
+        }
         self.turn(&mut [], bytes).map(|_| ())
     }
 
@@ -166,6 +181,9 @@ impl Tunnel {
     /// The first bytes of `to_send` are in the socket.
     pub fn sent(&mut self, count: usize) {
         self.outgoing.discard(count);
+        if self.to_send().is_empty() {
+            std::mem::take(&mut self.outgoing).recycle();
+        }
     }
 
     /// Handles all that was received, or as much as fits into `into`, and encrypts `bytes`. Returns the bytes in `into`.
@@ -275,6 +293,26 @@ struct Buffer {
 }
 
 impl Buffer {
+    /// An empty one for sending.
+    fn spare() -> Buffer {
+        let spare = SPARE_BUFFERS.try_with(|spares| spares.borrow_mut().pop()).ok().flatten();
+        Buffer {
+            bytes: spare.unwrap_or_else(|| vec![0; OUTGOING_OFFSET]),
+            start: OUTGOING_OFFSET,
+            end: OUTGOING_OFFSET,
+        }
+    }
+
+    fn recycle(self) {
+        // Fails only while the thread ends.
+        let _ = SPARE_BUFFERS.try_with(|spares| {
+            let mut spares = spares.borrow_mut();
+            if spares.len() < SPARE_BUFFERS_MAX && self.bytes.len() >= OUTGOING_OFFSET {
+                spares.push(self.bytes);
+            }
+        });
+    }
+
     fn filled(&mut self) -> &mut [u8] {
         &mut self.bytes[self.start..self.end]
     }

@@ -17,7 +17,9 @@ use glommio::net::TcpStream;
 use proto::tunnel::Tunnel;
 use socket2::{Socket, TcpKeepalive};
 
-use crate::limits::{ENCRYPTED_BYTES_MAX, KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, WRITE_TIMEOUT};
+use crate::limits::{
+    ENCRYPTED_BYTES_MAX, FAST_AFTER_BYTES, KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, PIECE_BYTES, WRITE_TIMEOUT,
+};
 
 /// The connection, shared by its reader and its writer.
 #[derive(Clone)]
@@ -30,15 +32,18 @@ pub(crate) struct Stream {
 /// An encrypted connection.
 struct Secure {
     tunnel: Box<Tunnel>,
-    taken: usize, // bytes of the writer that are encrypted and not yet sent whole
+    taken: usize,     // bytes of the writer that are encrypted and not yet sent whole
+    unblocked: usize, // bytes sent since the socket was last full
 }
 
 impl Stream {
     /// Moves a connected socket into this core's executor.
     pub(crate) fn adopt(descriptor: OwnedFd, tunnel: Option<Box<Tunnel>>) -> io::Result<Stream> {
         let socket = Socket::from(descriptor);
-        set_options(&socket)?;
-        let secure = tunnel.map(|tunnel| Rc::new(RefCell::new(Secure { tunnel, taken: 0 })));
+        if !socket.local_addr()?.is_unix() {
+            set_options(&socket)?;
+        }
+        let secure = tunnel.map(|tunnel| Rc::new(RefCell::new(Secure { tunnel, taken: 0, unblocked: 0 })));
         Ok(Stream { tcp: Rc::new(RefCell::new(TcpStream::from(socket))), secure, received: Cell::new(0) })
     }
 
@@ -79,16 +84,21 @@ impl Stream {
         let Some(secure) = &self.secure else {
             return Pin::new(&mut *self.tcp.borrow_mut()).poll_write_vectored(context, slices);
         };
-        let Secure { tunnel, taken } = &mut *secure.borrow_mut();
+        let Secure { tunnel, taken, unblocked } = &mut *secure.borrow_mut();
         if *taken == 0 {
+            let piece_bytes = if *unblocked >= FAST_AFTER_BYTES { PIECE_BYTES } else { ENCRYPTED_BYTES_MAX };
             for slice in slices {
-                let now = slice.len().min(ENCRYPTED_BYTES_MAX - *taken);
+                let now = slice.len().min(piece_bytes - *taken);
                 tunnel.write(&slice[..now])?;
                 *taken += now;
             }
         }
         while !tunnel.to_send().is_empty() {
-            let sent = ready!(Pin::new(&mut *self.tcp.borrow_mut()).poll_write(context, tunnel.to_send()))?;
+            let Poll::Ready(sent) = Pin::new(&mut *self.tcp.borrow_mut()).poll_write(context, tunnel.to_send())? else {
+                *unblocked = 0;
+                return Poll::Pending;
+            };
+            *unblocked = unblocked.saturating_add(sent);
             tunnel.sent(sent);
         }
         Poll::Ready(Ok(std::mem::take(taken)))

@@ -14,7 +14,7 @@ use rustls::pki_types::ServerName;
 use proto::tunnel::{ANY_NODE, Awaits, Tunnel};
 
 use crate::credentials::{Credentials, KeyError};
-use crate::limits::ENCRYPTED_BYTES_MAX;
+use crate::limits::{ENCRYPTED_BYTES_MAX, SENT_PIECE_BYTES};
 use crate::shell::transport::allowance::Allowance;
 use crate::shell::transport::runtime::Tcp;
 
@@ -180,7 +180,7 @@ impl Socket {
             Some(tunnel) if tunnel.to_send().is_empty() => {
                 let mut taken = 0;
                 for bytes in [head, tail] {
-                    let now = bytes.len().min(ENCRYPTED_BYTES_MAX - taken);
+                    let now = bytes.len().min(SENT_PIECE_BYTES - taken);
                     tunnel.write(&bytes[..now])?;
                     taken += now;
                 }
