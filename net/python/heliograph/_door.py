@@ -5,8 +5,10 @@ from __future__ import annotations
 import contextlib
 import copy
 import http.client
+import ipaddress
 import json
 import os
+import random
 import re
 import socket
 import ssl
@@ -55,7 +57,22 @@ class _Gateways:
         self.all = [_Gateway(address) for address in ([addresses] if isinstance(addresses, str) else addresses)]
         if not self.all:
             raise ValueError("name at least one address, such as http://127.0.0.1:7480")
-        self.present = self.all[0]
+        # Clients with the same list must not all load one node, also if their programs seed `random` alike.
+        local = [gateway for gateway in self.all if len(self.all) == 1 or _is_local(gateway.origin)]
+        self.present = random.SystemRandom().choice(local or self.all)
+
+
+def _is_local(origin: Origin) -> bool:
+    """Whether an address is of this machine. It looks up no name, and sends nothing."""
+    try:
+        address = ipaddress.ip_address(origin.host)
+        if address.is_loopback:
+            return True
+        with socket.socket(socket.AF_INET if address.version == 4 else socket.AF_INET6, socket.SOCK_DGRAM) as probe:
+            probe.connect((origin.host, origin.port))
+            return ipaddress.ip_address(probe.getsockname()[0]) == address
+    except (OSError, ValueError):
+        return origin.host == "localhost"
 
 
 @final

@@ -2,7 +2,7 @@
 
 import { ForeignError, HeliographError, SilenceError, UntrustedError, ours } from "./errors.js";
 import { type Key, KeyFile } from "./keys.js";
-import { type Outgoing, UNASKED_BYTES_MAX, fetchInSlices, isNode, request } from "./node.js";
+import { type Outgoing, UNASKED_BYTES_MAX, fetchInSlices, isNode, ownAddresses, request } from "./node.js";
 import { TIMER_MS_MAX, pause } from "./time.js";
 
 /** A node that is silent for this long is left for the next one. A node itself waits 30 seconds for its cluster. */
@@ -105,6 +105,19 @@ export class Answer {
   }
 }
 
+/** Puts a random address first, of this machine if there is any. Clients with the same list must not all load one node. */
+function spread(addresses: string[]): string[] {
+  if (addresses.length < 2) return addresses;
+  const own = ["localhost", "::1", ...ownAddresses()];
+  const local = addresses.filter((address) => {
+    const host = /^\w+:\/\/(\[[^\]]*|[^:/]*)/.exec(address)?.[1]?.replace("[", "") ?? "";
+    return own.includes(host) || /^127(\.\d+){3}$/.test(host);
+  });
+  const choices = local.length ? local : addresses;
+  const first = addresses.indexOf(choices[Math.floor(Math.random() * choices.length)]!);
+  return [...addresses.slice(first), ...addresses.slice(0, first)];
+}
+
 /** Asks one gateway until it fails, then the next. */
 export class Door {
   addresses: string[];
@@ -116,7 +129,7 @@ export class Door {
   #public = new Set<string>();
 
   constructor(addresses: string[], patience: number, token?: string, keyFile?: string) {
-    this.addresses = addresses.map((address) => address.replace(/\/+$/, ""));
+    this.addresses = spread(addresses).map((address) => address.replace(/\/+$/, ""));
     this.patience = patience;
     this.#token = token;
     this.#keyFile = keyFile === undefined ? undefined : new KeyFile(keyFile);

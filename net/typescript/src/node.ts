@@ -26,6 +26,16 @@ export interface Outgoing {
   signal: AbortSignal;
 }
 
+/** The IP addresses of this machine. None in a browser, in a sandbox, or before Node.js 20.16. */
+export function ownAddresses(): string[] {
+  try {
+    const os = (process as unknown as { getBuiltinModule(name: string): typeof Os }).getBuiltinModule("node:os");
+    return Object.values(os.networkInterfaces()).flatMap((all) => all?.map(({ address }) => address) ?? []);
+  } catch {
+    return [];
+  }
+}
+
 function load<T>(name: string): Promise<T> {
   return import(/* webpackIgnore: true */ /* @vite-ignore */ name);
 }

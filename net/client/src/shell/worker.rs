@@ -140,6 +140,7 @@ impl AsyncWorker {
 impl AsyncWorker {
     async fn on(runtime: Runtime, mut options: Options, name: &str) -> Result<AsyncWorker, ClientError> {
         options.idempotency_key = None;
+        options.spread();
         let mut client = AsyncClient::on(runtime, options.clone())?;
         let mut retrying = Retrying::default();
         client.set_deadline(options.deadline.or(Some(WORKER_DEADLINE)));

@@ -86,9 +86,10 @@ impl AsyncSender {
 
     pub(in crate::shell) async fn on(
         runtime: Runtime,
-        options: Options,
+        mut options: Options,
         sender: &str,
     ) -> Result<AsyncSender, ClientError> {
+        options.spread();
         let mut of_session = options.session()?;
         if let Some(key) = &options.idempotency_key {
             (of_session.session_key, of_session.is_repeated) = (session_key(sender, key), true);

@@ -1,5 +1,6 @@
 //! The options of a client: nodes, cluster, routing, deadline.
 
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use crate::session::{Routing, SessionOptions};
 /// Where and how to connect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Nodes to begin with, "host:port". The others are learned from the ring.
+    /// Nodes to begin with, "host:port". The others are learned from the ring. With `Routing::Home`, senders and
+    /// workers begin at a random one, on this machine if there is any.
     pub nodes: Vec<String>,
     /// The cluster expected, or `ClusterId::UNKNOWN` to take the first that answers.
     pub cluster: ClusterId,
@@ -76,6 +78,19 @@ impl Options {
         Ok(())
     }
 
+    /// Puts a random node first, so that clients with the same list do not all move their images through one node.
+    pub(crate) fn spread(&mut self) {
+        if self.routing != Routing::Home || self.nodes.len() < 2 {
+            return;
+        }
+        let all = 0..self.nodes.len();
+        let mut choices: Vec<usize> = all.clone().filter(|at| is_local(&self.nodes[*at])).collect();
+        if choices.is_empty() {
+            choices.extend(all);
+        }
+        self.nodes.rotate_left(choices[random_u64() as usize % choices.len()]);
+    }
+
     /// The same for a pure session.
     pub(crate) fn session(&self) -> Result<SessionOptions, ClientError> {
         self.check()?;
@@ -99,4 +114,40 @@ impl Options {
 
 pub(in crate::shell) fn random_u64() -> u64 {
     getrandom::u64().unwrap_or(0)
+}
+
+/// Whether an address is of this machine. It looks up no name, and sends nothing.
+fn is_local(address: &str) -> bool {
+    let Ok(address) = address.parse::<SocketAddr>() else { return address.starts_with("localhost:") };
+    let source = || {
+        let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+        let socket = UdpSocket::bind((any, 0))?;
+        socket.connect(address)?;
+        socket.local_addr()
+    };
+    address.ip().is_loopback() || source().is_ok_and(|source| source.ip() == address.ip())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn check_first(nodes: &[&str], routing: Routing, expected: &[&str]) {
+        let first = |_| {
+            let mut options = Options { routing, ..Options::new(nodes.to_vec()) };
+            options.spread();
+            options.nodes.remove(0)
+        };
+        assert_eq!(Vec::from_iter((0..200).map(first).collect::<BTreeSet<_>>()), expected);
+    }
+
+    #[test]
+    fn clients_begin_at_any_local_node_else_at_any_unless_their_routing_promises_the_order() {
+        check_first(&["a:1", "b:1", "c:1"], Routing::Home, &["a:1", "b:1", "c:1"]);
+        check_first(&["a:1", "127.0.0.2:1", "localhost:1"], Routing::Home, &["127.0.0.2:1", "localhost:1"]);
+        check_first(&["a:1", "localhost:1"], Routing::Any, &["a:1"]);
+        check_first(&["a:1", "localhost:1"], Routing::Fixed, &["a:1"]);
+    }
 }
