@@ -1,7 +1,7 @@
 //! Client connections: passes each to the core that serves it, and there its messages in both directions.
 //!
 //! ```text
-//! core 0:   listener --first frame--> which core? --mesh--> that core
+//! core 0:   listener --first frame--> `dealer` --mesh--> that core
 //! the core: ClientOpened --> reader: frames -> Input::Client, bodies into chunk buffers      outbox <- Effect::ClientSend
 //!           ClientClosed when either direction has ended
 //! ```
@@ -21,27 +21,41 @@ use std::rc::Rc;
 
 use futures_lite::future::or;
 use glommio::timer::sleep;
-use link::{Accepted, CreditMeter, Frame, FrameReader, Outbox, OutboxLimits, RawStream, ReadError, ReceivedBody};
+use link::{
+    Accepted, CreditMeter, Frame, FrameReader, Listener, Outbox, OutboxLimits, Pairs, RawStream, ReadError,
+    ReceivedBody,
+};
 
+use client::shell::OwnNode;
 use logic::seam::io::{Caller, ConnId, Input};
 use proto::client::{ClientReply, ClientRequest, Target};
 use proto::codec::{DecodeError, decode_client_request, decode_kept};
 use proto::discards::Discard;
 use proto::error::Refusal;
 use proto::frame::{FrameLimits, Kind};
-use proto::ids::CoreId;
 use proto::limits::UPLOAD_CREDIT_BYTES;
-use proto::ring::{first_serving_core, serving_core};
 use proto::versions::Version;
 
 use self::guests::Guests;
 use self::passing::Passage;
 use self::uploads::{SharedBuffer, Upload};
 use crate::core::buffers::{Dues, Filled};
+use crate::core::dealer::Assignment;
 use crate::core::voucher::Voucher;
-use crate::core::{Core, MeshItem};
+use crate::core::{Core, MeshItem, NewClient};
 use crate::keys::{caller, key_id, until_distrusted};
 use crate::limits::{CLIENT_REST, SLOW_PULSE_BYTES};
+
+/// On core 0: takes the connections that the gateway in this process makes to `addresses`, as socket pairs.
+pub(crate) async fn accept_gateway(core: Rc<Core>, listener: Rc<Listener>, addresses: Vec<String>) {
+    match Pairs::new() {
+        Ok((pairs, dialer)) => {
+            let _announced = OwnNode::announce(addresses, move || dialer.dial());
+            listener.run_pairs(pairs, move |accepted| place(core.clone(), None, accepted)).await;
+        }
+        Err(error) => tracing::warn!(%error, "cannot make a socket pair, so the gateway reaches this node by TLS"),
+    }
+}
 
 /// On core 0: hands a new connection to the core it belongs to.
 pub(crate) async fn place(core: Rc<Core>, guests: Option<Guests>, accepted: Accepted) {
@@ -74,24 +88,14 @@ pub(crate) async fn place_passed(core: Rc<Core>, accepted: Accepted, hello: Clie
 }
 
 async fn hand(core: Rc<Core>, accepted: Accepted, hello: ClientRequest, voucher: Option<Voucher>) {
-    let to = core_for(&core, &hello);
+    let target = if let ClientRequest::Hello { target, .. } = &hello { target } else { &Target::Any };
+    let assignment = core.dealer.assign(target);
+    let to = assignment.core;
+    let client = NewClient { accepted, hello, voucher, assignment };
     if to == core.me.core {
-        serve(core, accepted, hello, voucher).await;
+        serve(core, client).await;
     } else {
-        core.hand(to, MeshItem::Client(Box::new(accepted), hello, voucher));
-    }
-}
-
-fn core_for(core: &Core, hello: &ClientRequest) -> CoreId {
-    match hello {
-        ClientRequest::Hello { target: Target::Client(name), .. } => serving_core(name, core.cores),
-        ClientRequest::Hello { target: Target::Core(wanted), .. } if wanted.0 < core.cores => *wanted,
-        // Also if the wanted core does not exist: `Welcome` tells the client which core it reached.
-        _ => {
-            let next = core.next_core.get().max(first_serving_core(core.cores).0);
-            core.next_core.set((next + 1) % core.cores);
-            CoreId(next)
-        }
+        core.hand(to, MeshItem::Client(Box::new(client)));
     }
 }
 
@@ -112,7 +116,8 @@ fn failure(refusal: Refusal, text: &str) -> ClientReply {
 }
 
 /// Serves a connection on its core until it ends.
-pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted, hello: ClientRequest, voucher: Option<Voucher>) {
+pub(crate) async fn serve(core: Rc<Core>, client: NewClient) {
+    let NewClient { accepted, hello, voucher, assignment } = client;
     let (conn, peer) = (ConnId(accepted.number), accepted.peer);
     let token = if let ClientRequest::Hello { credentials, .. } = &hello { &credentials[..] } else { &[] };
     let version = match hello {
@@ -136,7 +141,7 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted, hello: ClientReque
     let reader = reader.with_pulse(pulse(&core, conn, &meter));
     let upload = Upload::new(&core, (conn, caller), &hello, share, &outbox);
     core.inputs.push(Input::ClientOpened { conn, hello, caller });
-    let registered = Registered::new(&core, conn, &outbox, version);
+    let registered = Registered::new(&core, conn, &outbox, version, assignment);
     let passable = voucher.is_none().then(|| (connection.raw(), caller, version));
     let reading = or(read(&core, registered, &outbox, reader, &upload, passable), grant(&core, &outbox, &meter));
     let disowned = async {
@@ -165,12 +170,13 @@ fn pulse(core: &Core, conn: ConnId, meter: &CreditMeter) -> impl Fn(u64) + 'stat
 struct Registered {
     core: Rc<Core>,
     conn: ConnId,
+    assignment: Assignment,
 }
 
 impl Registered {
-    fn new(core: &Rc<Core>, conn: ConnId, outbox: &Outbox, version: Version) -> Registered {
+    fn new(core: &Rc<Core>, conn: ConnId, outbox: &Outbox, version: Version, assignment: Assignment) -> Registered {
         core.replies.add(conn, outbox, version);
-        Registered { core: core.clone(), conn }
+        Registered { core: core.clone(), conn, assignment }
     }
 }
 
@@ -187,7 +193,7 @@ impl Drop for Registered {
 /// `passable` is the connection, who made it and its protocol, unless another node has passed it on already.
 async fn read(
     core: &Rc<Core>,
-    registered: Registered,
+    mut registered: Registered,
     outbox: &Outbox,
     mut reader: FrameReader,
     upload: &Upload<'_>,
@@ -227,6 +233,8 @@ async fn read(
                         && begin.resumes
                     {
                         upload.offer(begin.image).await;
+                    } else if let Input::Client { message: ClientRequest::Find { name }, .. } = &input {
+                        registered.assignment.on_find(name);
                     }
                     core.inputs.push_when_room(input).await;
                     if core.replies.take_rest(conn) {

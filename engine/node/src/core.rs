@@ -5,6 +5,7 @@
 
 pub(crate) mod buffers;
 pub(crate) mod clock;
+pub(crate) mod dealer;
 pub(crate) mod discards;
 pub(crate) mod drives;
 pub(crate) mod ending;
@@ -42,6 +43,7 @@ use proto::peer::PeerMessage;
 
 use self::buffers::Buffers;
 use self::clock::Clock;
+use self::dealer::{Assignment, Dealer};
 use self::discards::Discarded;
 use self::drives::Drive;
 use self::ending::Ending;
@@ -59,6 +61,15 @@ use self::voucher::Voucher;
 use self::waiting::Waiting;
 use crate::error::NodeError;
 
+/// A client's connection on the way to its core.
+pub(crate) struct NewClient {
+    pub(crate) accepted: Accepted,
+    pub(crate) hello: ClientRequest,
+    /// Of the node that has passed it on.
+    pub(crate) voucher: Option<Voucher>,
+    pub(crate) assignment: Assignment,
+}
+
 /// What one core of a node sends to another.
 pub(crate) enum MeshItem {
     /// A note from logic.
@@ -67,8 +78,8 @@ pub(crate) enum MeshItem {
     Peer(PeerMessage),
     /// A message on another lane.
     Parcel(Box<Parcel>),
-    /// A client that asked to be served by that core, with the voucher of the node that has passed it on.
-    Client(Box<Accepted>, ClientRequest, Option<Voucher>),
+    /// A client that that core is to serve.
+    Client(Box<NewClient>),
     /// A peer's connection to that core.
     Connection(Box<Accepted>),
     /// From core 0: the cluster, and this node's incarnation.
@@ -139,7 +150,7 @@ pub(crate) struct Core {
     pub(crate) parcels: Parcels,
     pub(crate) replies: Replies,
     pub(crate) relays: Relays,
-    pub(crate) next_core: Cell<u16>, // on core 0: serves the next client that does not ask for a certain core
+    pub(crate) dealer: Dealer,
     pub(crate) peers: Peers,
     pub(crate) waiting: Rc<Waiting>, // for room in the queues of `peers`
     pub(crate) members: RefCell<Members>,

@@ -241,10 +241,9 @@ fn tell_sizes(sizes: Sizes) {
     );
 }
 
-fn open(config: &NodeConfig, cores: u16) -> Result<DataDir, NodeError> {
-    let mut dir = DataDir::open(&config.data, config.node_id(), cores, true).map_err(NodeError::of_dir)?;
-    dir.attach(config.wanted_drives()).map_err(NodeError::of_drive)?;
-    Ok(dir)
+fn own_addresses(config: &NodeConfig) -> Vec<String> {
+    let own = config.members_or_self().into_iter().filter(|member| member.node == config.node);
+    own.map(|member| member.client).chain([config.client.clone()]).collect()
 }
 
 fn check_machine(config: &NodeConfig, cores: u16, is_new: bool) -> Result<(), NodeError> {
@@ -299,6 +298,7 @@ fn start_cores(
         client: listeners.client,
         peer: listeners.peer,
         guests: listeners.guests,
+        own_addresses: own_addresses(config),
         clients_max: usize::try_from(connections.clients).unwrap_or(usize::MAX),
         peers_max: usize::try_from(connections.peers).unwrap_or(usize::MAX),
     });

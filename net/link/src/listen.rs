@@ -31,6 +31,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use crate::connection::Connection;
 use crate::limits::{ACCEPT_BACKLOG, ACCEPT_PAUSE, HANDSHAKE_TIMEOUT, HASTY_TIMEOUT, WARN_INTERVAL};
 use crate::local::{Tasks, breathe, within};
+use crate::pairs::Pairs;
 use crate::reader::ReadError;
 use crate::secure::{self, Keys};
 use crate::slots::{Slot, Slots};
@@ -161,9 +162,32 @@ impl Listener {
         F: Fn(Accepted) -> Fut + 'static,
         Fut: Future<Output = ()> + 'static,
     {
+        self.run_from(None, handle).await;
+    }
+
+    /// As `run`, for connections from this process. They count as connections to the port.
+    pub async fn run_pairs<F, Fut>(&self, pairs: Pairs, handle: F)
+    where
+        F: Fn(Accepted) -> Fut + 'static,
+        Fut: Future<Output = ()> + 'static,
+    {
+        self.run_from(Some(pairs), handle).await;
+    }
+
+    async fn run_from<F, Fut>(&self, pairs: Option<Pairs>, handle: F)
+    where
+        F: Fn(Accepted) -> Fut + 'static,
+        Fut: Future<Output = ()> + 'static,
+    {
         let handle = Rc::new(handle);
+        let is_pair = pairs.is_some();
         loop {
-            let (stream, peer) = match self.accept().await {
+            let accepted = match &pairs {
+                // Reading and writing are the same for both kinds of sockets.
+                Some(pairs) => pairs.accept().await.map(|stream| (OwnedFd::from(stream).into(), self.address)),
+                None => self.accept().await,
+            };
+            let (stream, peer) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     self.warn(|missed| {
@@ -187,7 +211,7 @@ impl Listener {
                 let begun = Accepted::begin(stream, peer, slot, keys, patience).await;
                 drop(greeting);
                 match begun {
-                    Ok(accepted) => handle(accepted).await,
+                    Ok(accepted) => handle(Accepted { is_pair, ..accepted }).await,
                     Err(error) => tracing::debug!(%peer, %error, "closed a connection: its first frame is not valid"),
                 }
             });
@@ -258,6 +282,7 @@ pub struct Accepted {
     stream: TcpStream,
     tunnel: Option<Box<Tunnel>>,
     slot: Slot,
+    is_pair: bool,
 }
 
 impl Accepted {
@@ -278,7 +303,7 @@ impl Accepted {
         };
         let (header, meta) = within(patience, greeted).await.ok_or(ReadError::TimedOut(patience))??;
         let (stream, tunnel) = socket.into_parts();
-        Ok(Accepted { number, peer, header, meta, stream, tunnel, slot })
+        Ok(Accepted { number, peer, header, meta, stream, tunnel, slot, is_pair: false })
     }
 
     /// Moves the connection into this core's executor.
@@ -296,9 +321,9 @@ impl Accepted {
         self.slot.slots.taken.load(Ordering::Relaxed) > self.slot.slots.max / 2
     }
 
-    /// Whether the connection is encrypted.
+    /// Whether the connection is encrypted, or never leaves this process.
     pub fn is_secure(&self) -> bool {
-        self.tunnel.is_some()
+        self.tunnel.is_some() || self.is_pair
     }
 
     /// The certificate that the other end has shown, signed by an authority that this node trusts.

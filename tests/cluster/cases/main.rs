@@ -46,6 +46,7 @@ mod sidecars;
 mod sizes;
 mod slow;
 mod snapshots;
+mod spread;
 mod stalls;
 mod storage;
 mod target_site;

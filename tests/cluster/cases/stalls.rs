@@ -41,8 +41,8 @@ fn images_that_are_only_looked_at_do_not_stop_fetches() {
 
 #[test]
 fn uploads_that_stall_in_a_chunk_do_not_stop_a_sender() {
-    // The stalled uploads are plain frames on sockets.
-    let cluster = start(Setup { makes_keys: false, ..shaped() }, &[]);
+    // The stalled uploads are plain frames on sockets. Several cores would share them.
+    let cluster = start(Setup { makes_keys: false, cores: 1, ..shaped() }, &[]);
     register(&cluster, &["gallery"]);
     let options = cluster.options_of(1, DEADLINE);
     let (version_min, version_max, credentials) = (PROTOCOL_VERSION_MIN, PROTOCOL_VERSION_MAX, Vec::new());

@@ -60,9 +60,7 @@ async fn take(core: &Rc<Core>, from: CoreId, item: MeshItem) {
                 core.discarded.count(Discard::QueueFull);
             }
         }
-        MeshItem::Client(accepted, hello, voucher) => {
-            core.connections.spawn("client", clients::serve(core.clone(), *accepted, hello, voucher));
-        }
+        MeshItem::Client(client) => core.connections.spawn("client", clients::serve(core.clone(), *client)),
         MeshItem::Connection(accepted) => core.connections.spawn("link", peers::serve(core.clone(), *accepted)),
         MeshItem::Revoked(keys) => core.set_revoked(keys),
         MeshItem::Seek(address) => core.attend("seek", join::seek(core.clone(), address)),

@@ -32,6 +32,7 @@ use crate::clients;
 use crate::clients::guests::Guests;
 use crate::core::buffers::Buffers;
 use crate::core::clock::Clock;
+use crate::core::dealer::Dealer;
 use crate::core::discards::Discarded;
 use crate::core::drives::Drive;
 use crate::core::ending::Ending;
@@ -93,6 +94,8 @@ pub(crate) struct CoreListeners {
     pub(crate) peer: Bound,
     /// Who shares the port for clients.
     pub(crate) guests: Option<Guests>,
+    /// By which its gateway knows this node: where it listens, and what it tells clients.
+    pub(crate) own_addresses: Vec<String>,
     /// Maximum connections at a time.
     pub(crate) clients_max: usize,
     /// Maximum connections at a time.
@@ -167,7 +170,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         parcels: Parcels::default(),
         replies: Replies::default(),
         relays: Relays::default(),
-        next_core: Cell::default(),
+        dealer: Dealer::new(config.cores),
         peers,
         waiting,
         members: RefCell::default(),
@@ -367,6 +370,9 @@ fn listen(core: &Rc<Core>, listeners: CoreListeners) -> Result<Listening, NodeEr
     let client = Rc::new(listeners.client.adopt(listeners.clients_max, core.keys.clone()).map_err(refused("clients"))?);
     let peer = Rc::new(listeners.peer.adopt(listeners.peers_max, core.keys.clone()).map_err(refused("peers"))?);
     tracing::info!(node = core.me.node.0, clients = %client.address(), peers = %peer.address(), "listening");
+    if listeners.guests.is_some() && core.keys.is_some() {
+        core.attend("gateway listener", clients::accept_gateway(core.clone(), client.clone(), listeners.own_addresses));
+    }
     let (accepting, own) = (client.clone(), core.clone());
     let guests = listeners.guests;
     core.attend("client listener", async move {

@@ -17,4 +17,6 @@ pub use self::administration::{client, links, probe};
 pub use self::receiving::record::receiver::receiver_of;
 pub use self::receiving::{claim, directory_inbox, inbox, naming, store};
 pub use self::sending::{sender, source};
+#[doc(hidden)]
+pub use self::transport::own_node::OwnNode;
 pub use self::transport::{connection, options};

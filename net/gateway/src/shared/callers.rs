@@ -11,7 +11,7 @@ use std::time::Instant;
 use crate::shared::cluster_name::ClusterName;
 use axum::http::{HeaderMap, StatusCode, header};
 use client::credentials::TOKEN_BYTES;
-use client::{AsyncClient, AsyncSender, KeyError, KeySource, Options, Routing, read_key_file};
+use client::{AsyncClient, AsyncSender, KeyError, KeySource, Options, read_key_file};
 use headers::authorization::Bearer;
 use headers::{Authorization, HeaderMapExt};
 use proto::client::NodeStatus;
@@ -59,7 +59,6 @@ pub struct Caller {
     further: Mutex<Kept<Known>>, // the same, while the first one of a name is busy
     opening: Semaphore,          // one of those is opened at a time
     lent: Mutex<Kept<Known>>,    // a request takes one for itself
-    loans: Arc<()>,              // each of those has a clone, in use or not
     queries: Mutex<Queries>,
     waits: Mutex<Queries>, // for requests that wait at a node
     watches: Watches,
@@ -81,7 +80,6 @@ pub struct Known {
     name: String,
     key: Option<KeySource>,
     used: Instant,
-    _loan: Option<Arc<()>>,
 }
 
 impl Callers {
@@ -173,7 +171,6 @@ impl Caller {
             further: senders(),
             opening: Semaphore::new(1),
             lent: senders(),
-            loans: Arc::default(),
             queries: Mutex::new(Queries::new(&common.spare_clients, QUERY_CONNECTIONS_MAX, 1)),
             waits: Mutex::new(Queries::new(&common.spare_clients, WAIT_CONNECTIONS_MAX, WAITS_A_CONNECTION)),
             watches: Watches::default(),
@@ -283,7 +280,7 @@ impl Caller {
         if let Some(sender) = shared(&mut lock(&self.senders)) {
             return Ok(sender);
         }
-        let known = self.connect(name, key, None).await?;
+        let known = self.connect(name, key).await?;
         let mut senders = lock(&self.senders);
         // Another request may have opened one meanwhile.
         if let Some(sender) = shared(&mut senders) {
@@ -316,7 +313,7 @@ impl Caller {
         }
         let Ok(_opening) = self.opening.try_acquire() else { return Ok(best) };
         // The image does not need the new session.
-        let Ok(known) = self.connect(name, key, Some(count)).await else { return Ok(best) };
+        let Ok(known) = self.connect(name, key).await else { return Ok(best) };
         let sender = known.sender.clone();
         lock(&self.further).keep(known);
         Ok(sender)
@@ -337,11 +334,7 @@ impl Caller {
         if let Some(idle) = idle {
             return Ok(idle);
         }
-        let loan = self.loans.clone();
-        let count = Arc::strong_count(&loan) - 1;
-        let is_spread = self.common.sizes.scale() > 1 && count > IMAGES_A_CORE;
-        let known = self.connect(name, key, is_spread.then_some(count)).await?;
-        Ok(Known { _loan: Some(loan), ..known })
+        self.connect(name, key).await
     }
 
     /// The oldest one ends if there is no room.
@@ -349,18 +342,10 @@ impl Caller {
         lock(&self.lent).keep(Known { used: Instant::now(), ..known });
     }
 
-    /// A connection moves to the core of its receiver. With `spread` it stays where it begins: that number chooses one of the given
-    /// nodes, which gives such connections to its cores in turn.
-    async fn connect(&self, name: &str, key: Option<KeySource>, spread: Option<usize>) -> Result<Known, Problem> {
-        let mut options = self.options(&key);
-        if let Some(number) = spread.filter(|_| options.routing == Routing::Home) {
-            options.routing = Routing::Any;
-            let first = number % options.nodes.len().max(1);
-            options.nodes.rotate_left(first);
-        }
-        let sender = Arc::new(AsyncSender::connect(options, name).await?);
+    async fn connect(&self, name: &str, key: Option<KeySource>) -> Result<Known, Problem> {
+        let sender = Arc::new(AsyncSender::connect(self.options(&key), name).await?);
         self.on_admitted();
-        Ok(Known { sender, name: name.to_owned(), key, used: Instant::now(), _loan: None })
+        Ok(Known { sender, name: name.to_owned(), key, used: Instant::now() })
     }
 }
 

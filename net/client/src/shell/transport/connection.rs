@@ -24,6 +24,7 @@ use crate::limits::{
     WRITE_WAIT_US_MAX,
 };
 use crate::session::{ConnectFailure, Welcome};
+use crate::shell::transport::own_node::OwnNode;
 use crate::shell::transport::runtime::Runtime;
 use crate::shell::transport::socket::Socket;
 
@@ -93,13 +94,19 @@ impl Connection {
         let loaded =
             runtime.offload(matches!(key, Some(KeySource::File(_))), move || source.as_ref().map(KeySource::load));
         let credentials = loaded.await.transpose().map_err(unusable)?;
-        let stream = runtime.dial(address, timeout).await.map_err(unreachable)?;
-        on_step();
-        let mut socket = Socket::new(stream).map_err(unreachable)?;
-        if let Some(credentials) = &credentials {
-            socket.encrypt(credentials, timeout).await.map_err(unreachable)?;
+        let has_token = credentials.as_ref().is_some_and(|credentials| credentials.certificate().is_none());
+        let socket = if has_token && let Some(stream) = OwnNode::dial(address) {
+            Socket::as_it_is(runtime.adopt(stream.into()).map_err(unreachable)?)
+        } else {
+            let stream = runtime.dial(address, timeout).await.map_err(unreachable)?;
             on_step();
-        }
+            let mut socket = Socket::new(stream).map_err(unreachable)?;
+            if let Some(credentials) = &credentials {
+                socket.encrypt(credentials, timeout).await.map_err(unreachable)?;
+                on_step();
+            }
+            socket
+        };
         let mut connection = Connection::over(socket);
         let hello = ClientRequest::Hello {
             version_min: PROTOCOL_VERSION_MIN,

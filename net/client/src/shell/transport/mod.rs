@@ -5,6 +5,7 @@
 //! | `options` | the nodes, key and deadline of a client |
 //! | `runtime` | whether a wait blocks the thread, or runs on tokio |
 //! | `socket`, `allowance` | a socket with TLS, and its rate limit |
+//! | `own_node` | sockets to a node in this process |
 //! | `connection` | frames on one socket |
 //! | `wire` | carries out what a pure session asks of its connection |
 //! | `requests`, `multiplexer` | requests of one client, or of many that share a connection |
@@ -14,6 +15,7 @@ pub mod connection;
 #[cfg(feature = "tokio")]
 pub(crate) mod multiplexer;
 pub mod options;
+pub(crate) mod own_node;
 pub(crate) mod requests;
 pub(crate) mod runtime;
 pub(crate) mod socket;

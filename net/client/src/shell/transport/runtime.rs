@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::{TcpStream, ToSocketAddrs};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -89,6 +89,15 @@ impl Runtime {
                 Err(_) => std::future::pending().await,
             },
             _ => work(),
+        }
+    }
+
+    /// Takes a connected, non-blocking stream socket of any kind.
+    pub fn adopt(self, socket: OwnedFd) -> io::Result<Tcp> {
+        match self {
+            Runtime::Threads => Ok(Tcp::Std(socket.into())),
+            #[cfg(feature = "tokio")]
+            Runtime::Tokio => tokio::net::TcpStream::from_std(socket.into()).map(Tcp::Tokio),
         }
     }
 

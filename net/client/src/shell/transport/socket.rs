@@ -32,7 +32,12 @@ impl Socket {
     pub(crate) fn new(tcp: Tcp) -> io::Result<Socket> {
         ioctl_fionbio(&tcp, true)?;
         set_tcp_nodelay(&tcp, true)?;
-        Ok(Socket { tcp, tunnel: None, received: 0, sent: 0, allowance: None })
+        Ok(Socket::as_it_is(tcp))
+    }
+
+    /// For a socket that is non-blocking, and needs no options.
+    pub(crate) fn as_it_is(tcp: Tcp) -> Socket {
+        Socket { tcp, tunnel: None, received: 0, sent: 0, allowance: None }
     }
 
     /// Whether a thread drives it, and not a task.

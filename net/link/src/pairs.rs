@@ -1,0 +1,60 @@
+//! Connections from other threads of this process, as socket pairs. They have no address, so no other process can make
+//! or read one.
+
+use std::io;
+use std::os::unix::net::{UnixDatagram, UnixStream};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+
+use glommio::io::PollableFd;
+use socket2::SockRef;
+
+use crate::limits::{ACCEPT_BACKLOG, PAIR_BUFFER_BYTES};
+
+/// Makes connections, from any thread.
+pub struct PairDialer {
+    queue: SyncSender<UnixStream>,
+    bell: UnixDatagram,
+}
+
+/// Their other ends, for `Listener::run_pairs`.
+pub struct Pairs {
+    queue: Receiver<UnixStream>,
+    bell: PollableFd<UnixDatagram>,
+}
+
+impl PairDialer {
+    /// A non-blocking socket. Fails if nobody accepts, or too many wait for that.
+    pub fn dial(&self) -> io::Result<UnixStream> {
+        let (near, far) = UnixStream::pair()?;
+        for end in [&near, &far] {
+            SockRef::from(end).set_send_buffer_size(PAIR_BUFFER_BYTES)?;
+        }
+        near.set_nonblocking(true)?;
+        self.queue.try_send(far).map_err(|_| io::ErrorKind::ConnectionRefused)?;
+        // If its buffer is full, the listener wakes anyway.
+        let _ = self.bell.send(&[0]);
+        Ok(near)
+    }
+}
+
+impl Pairs {
+    /// Call it on the core that accepts.
+    pub fn new() -> io::Result<(Pairs, PairDialer)> {
+        let (ringing, hearing) = UnixDatagram::pair()?;
+        ringing.set_nonblocking(true)?;
+        hearing.set_nonblocking(true)?;
+        let (sender, queue) = sync_channel(ACCEPT_BACKLOG as usize);
+        Ok((Pairs { queue, bell: PollableFd::new(hearing)? }, PairDialer { queue: sender, bell: ringing }))
+    }
+
+    pub(crate) async fn accept(&self) -> io::Result<UnixStream> {
+        loop {
+            if let Ok(stream) = self.queue.try_recv() {
+                return Ok(stream);
+            }
+            if self.bell.get_ref().recv(&mut [0]).is_err() {
+                self.bell.readable().await?;
+            }
+        }
+    }
+}
