@@ -129,9 +129,8 @@ fn check_what_the_leader_cannot(config: &NodeConfig, held: &[Past], stop: &StopH
                 if doubted_at.get_or_insert_with(Instant::now).elapsed() >= Duration::from_micros(REJOIN_REFUSED_US) {
                     return Err(refusal(format!(
                         "this node's former data directory may have the last copies of images, and nothing was \
-                         changed: \
-                         {obstacle}. Start the node with that directory, or try again when the others are healthy. \
-                         Otherwise save its images with `helio salvage`, then add --lose"
+                         changed: {obstacle}. Start the node with that directory, or try again when the others are \
+                         healthy. Otherwise save its images with `helio salvage`, then add --lose"
                     )));
                 }
             }

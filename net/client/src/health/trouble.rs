@@ -470,18 +470,16 @@ impl Trouble {
             Self::CannotStore { .. } => "start the nodes that are down, or make room on those that are full",
             Self::Damaged { .. } => {
                 "if you have a former data directory or drive, stop the receivers and run `helio cluster \
-                 take-back DIR`. \
-                 Otherwise `helio peek` shows them in each inbox: have them sent again, and receive or drop the \
-                 damaged ones. Retained ones are marked in `helio find`, and `helio erase` removes them"
+                 take-back DIR`. Otherwise `helio peek` shows them in each inbox: have them sent again, and receive \
+                 or drop the damaged ones. Retained ones are marked in `helio find`, and `helio erase` removes them"
             }
             Self::Contradicted { .. } => {
                 "once it has ended, run `helio salvage` on its data directory, then start it with --rejoin"
             }
             Self::Stranded { node, .. } => &format!(
                 "bring its drive back, or run `helio cluster take-back DIR` on a copy of it or on a former data \
-                 directory; \
-                 `helio salvage` saves such images as files. If all is lost for good, `helio cluster give-up \
-                 {}` gives them up",
+                 directory; `helio salvage` saves such images as files. If all is lost for good, `helio cluster \
+                 give-up {}` gives them up",
                 node.0
             ),
             Self::FailedDrive { drive, images: images @ 1.., .. } if drive.is_retired && !drive.id.is_empty() => {

@@ -45,9 +45,8 @@ Examples:
     /// Say by the exit code whether a node can be stopped now
     #[command(after_help = "\
 Exit code 0 if the other nodes are sure to have a majority, a readable copy of each of its images, and room for \
-new ones if there is \
-any now. Otherwise it says why not, and ends with 3, or with 4 if no majority answers. It changes and reserves \
-nothing, so stop one node at a time.
+new ones if there is any now. Otherwise it says why not, and ends with 3, or with 4 if no majority answers. It \
+changes and reserves nothing, so stop one node at a time.
 
 Examples:
   helio cluster can-stop 3
@@ -132,9 +131,8 @@ Example:
     #[cfg(feature = "engine")]
     #[command(after_help = "\
 Use this when a volume turns up after its node has rejoined or was removed. The cluster takes the images that \
-still wait or are retained \
-and whose bytes it misses, in their old places. Erased images stay erased. The directories are only read, and \
-the command may be repeated. It ends with code 16 if images are still missing.
+still wait or are retained and whose bytes it misses, in their old places. Erased images stay erased. The directories \
+are only read, and the command may be repeated. It ends with code 16 if images are still missing.
 
 Example:
   helio cluster take-back /mnt/old/heliograph")]
