@@ -68,7 +68,7 @@ fn taken_port_is_reported_before_anything_starts() {
 #[test]
 fn directory_in_use_of_another_node_of_other_cores_or_not_ours_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let own = config(&dir);
+    let own = NodeConfig { cores: shape().cores.max(2), ..config(&dir) };
     let stop = StopHandle::new();
     let running = {
         let (own, stop) = (own.clone(), stop.clone());
@@ -82,7 +82,7 @@ fn directory_in_use_of_another_node_of_other_cores_or_not_ours_is_refused() {
     running.join().unwrap().unwrap();
     check(NodeConfig { node: 2, ..own.clone() }, ErrorKind::Data, "belongs to node 1");
     let remedy = format!("start the node with `cores = {}`", own.cores);
-    check(NodeConfig { cores: own.cores + 1, ..own.clone() }, ErrorKind::Data, &remedy);
+    check(NodeConfig { cores: own.cores - 1, ..own.clone() }, ErrorKind::Data, &remedy);
     run_once(&own);
 
     let foreign = dir.path().join("foreign");
