@@ -170,17 +170,17 @@ fn has_log(found: &Findings<'_>, node: NodeId) -> bool {
             .is_none_or(|condition| !condition.is_log_unreadable && condition.missing_files.is_empty())
 }
 
-/// Whether a node can read its copies. Without a node to stop, this is for a promise, which also needs a scrub in time.
+/// Whether a node can read its copies. No sample is read for this, so it needs a scrub in time.
 fn has_images(found: &Findings<'_>, node: NodeId, stopped: Option<NodeId>) -> bool {
-    if stopped.is_some()
-        && let Some(reads_all) = found.condition(node).and_then(|condition| condition.reads_all)
-    {
-        return reads_all;
-    }
     // A scrub pauses among many faults, so more may follow. A late node itself may stop: the remedy needs a restart.
     let is_late = |node| found.status(node).is_some_and(|status| status.scrub_seconds > 0);
     if is_late(node) && !stopped.is_some_and(is_late) {
         return false;
+    }
+    if stopped.is_some()
+        && let Some(reads_all) = found.condition(node).and_then(|condition| condition.reads_all)
+    {
+        return reads_all;
     }
     // The images of a retired drive count as repairs. Of one whose reads fail, only those that were tried do.
     found.repairs(node) == 0
