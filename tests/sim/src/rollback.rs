@@ -51,8 +51,15 @@ impl Run {
         self.world.rates.loss = 200;
         let before = kept(self).expect("it has met nobody yet");
         assert!(before.1 > 0, "the witness has no image");
-        let deadline_us = self.world.now_us + 10 * SECOND_US;
+        let began_us = self.world.now_us;
+        let mut deadline_us = began_us + 10 * SECOND_US;
         while self.world.is_up(WITNESS) {
+            // A shorter history may end before the witness's snapshot, and then has to grow before they can compare.
+            if self.world.now_us >= deadline_us && self.world.checks.state().applied() < before.0 {
+                self.submit(before.0.0);
+                deadline_us += 10 * SECOND_US;
+                assert!(self.world.now_us < began_us + 15 * SECOND_US, "the second history does not grow");
+            }
             assert!(kept(self).is_none_or(|now| now == before), "it had {before:?}, and has {:?}", kept(self));
             assert!(self.world.now_us < deadline_us, "the witness still runs\n{}", self.world.describe());
             self.step();
