@@ -10,6 +10,7 @@ use cluster::{Cluster, Problem, Process};
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
 use proto::pools::{Back, InboxAction};
+use proto::ring::first_serving_core;
 use serde_json::{Value, json};
 
 use crate::setup::{HELIO, PATIENCE, Ran, cluster, helio, names, run, shape, wait_settled};
@@ -206,10 +207,12 @@ fn inbox_refuses_drops_or_expires_by_its_rules_and_the_sender_hears_of_it() {
 fn images_of_a_pool_are_on_all_cores_of_all_nodes_and_idle_workers_cost_no_records() {
     let mut ground = Ground::new();
     ground.helio("register detect idle --pool").ok();
-    ground.send("detect", &vec!["x"; 30 * usize::from(shape().cores) + 30]);
+    // A sender's connection chooses the core. With so many, some node deals two to each of its cores.
+    (0..2 * shape().nodes * u64::from(shape().cores)).for_each(|_| ground.send("detect", &["x"; 12]));
+    let first = usize::from(first_serving_core(shape().cores).0);
     for number in ground.cluster.numbers() {
         let is_spread = |cluster: &mut Cluster| match cluster.status(number)?.cores {
-            cores if cores.iter().all(|core| core.images > 0) => Ok(()),
+            cores if cores[first..].iter().all(|core| core.images > 0) => Ok(()),
             cores => Err(Problem(format!("{cores:?}"))),
         };
         ground.cluster.wait_for("each core has images", PATIENCE, is_spread).unwrap();
