@@ -93,7 +93,7 @@ impl LeaderRequest {
             | LeaderRequest::Probe { .. }
             | LeaderRequest::Return { .. }
             | LeaderRequest::Lost(_)
-            | LeaderRequest::Copied(_)
+            | LeaderRequest::Copied(..)
             | LeaderRequest::Yielding(_)
             | LeaderRequest::SignIn(_) => false,
         }
@@ -126,7 +126,7 @@ impl LeaderRequest {
             | LeaderRequest::Lost(_)
             | LeaderRequest::Drop(..)
             | LeaderRequest::ChangeLink(_)
-            | LeaderRequest::Copied(_) => Version::FIRST,
+            | LeaderRequest::Copied(..) => Version::FIRST,
         }
     }
 }

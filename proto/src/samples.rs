@@ -912,7 +912,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
             heals: true,
         },
         LeaderRequest::Lost(copies()),
-        LeaderRequest::Copied(copies()),
+        LeaderRequest::Copied(copies(), LogIndex(0)),
         LeaderRequest::ChangeCluster(ClusterChange::Gone(NodeId(3))),
         LeaderRequest::ChangeCluster(ClusterChange::Require(Version(8))),
         LeaderRequest::ChangeCluster(ClusterChange::Grant(grant())),

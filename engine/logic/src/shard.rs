@@ -623,6 +623,7 @@ impl Stages {
                         ClaimChange::Begun(claim) => self.holder.on_claim(cx, claim),
                         ClaimChange::Freed(image, index) => self.holder.on_free(cx, image, index),
                         ClaimChange::Lost(image, index) => self.holder.on_lost(cx, image, index),
+                        ClaimChange::Upto(index) => self.holder.claims_upto = index,
                     }
                 }
             }

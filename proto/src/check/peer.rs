@@ -209,7 +209,7 @@ impl LeaderRequest {
                 address_text("client_address", client_address)?;
                 address_text("peer_address", peer_address)
             }
-            LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies) | LeaderRequest::Yielding(copies) => {
+            LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies, _) | LeaderRequest::Yielding(copies) => {
                 copies.check()
             }
             LeaderRequest::ChangeCluster(change) => cluster_change(change),

@@ -2565,6 +2565,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Copied<'a> {
 impl<'a> Copied<'a> {
   pub const VT_HOLDER: ::flatbuffers::VOffsetT = 4;
   pub const VT_RECORDS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_AS_OF: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -2576,6 +2577,7 @@ impl<'a> Copied<'a> {
     args: &'args CopiedArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Copied<'bldr>> {
     let mut builder = CopiedBuilder::new(_fbb);
+    builder.add_as_of(args.as_of);
     if let Some(x) = args.records { builder.add_records(x); }
     if let Some(x) = args.holder { builder.add_holder(x); }
     builder.finish()
@@ -2596,6 +2598,13 @@ impl<'a> Copied<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Copied::VT_RECORDS, None).unwrap()}
   }
+  #[inline]
+  pub fn as_of(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Copied::VT_AS_OF, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Copied<'_> {
@@ -2606,6 +2615,7 @@ impl ::flatbuffers::Verifiable for Copied<'_> {
     v.visit_table(pos)?
      .visit_field::<super::ids::Holder>("holder", Self::VT_HOLDER, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("records", Self::VT_RECORDS, true)?
+     .visit_field::<u64>("as_of", Self::VT_AS_OF, false)?
      .finish();
     Ok(())
   }
@@ -2613,6 +2623,7 @@ impl ::flatbuffers::Verifiable for Copied<'_> {
 pub struct CopiedArgs<'a> {
     pub holder: Option<&'a super::ids::Holder>,
     pub records: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub as_of: u64,
 }
 impl<'a> Default for CopiedArgs<'a> {
   #[inline]
@@ -2620,6 +2631,7 @@ impl<'a> Default for CopiedArgs<'a> {
     CopiedArgs {
       holder: None, // required field
       records: None, // required field
+      as_of: 0,
     }
   }
 }
@@ -2636,6 +2648,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CopiedBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_records(&mut self, records: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Copied::VT_RECORDS, records);
+  }
+  #[inline]
+  pub fn add_as_of(&mut self, as_of: u64) {
+    self.fbb_.push_slot::<u64>(Copied::VT_AS_OF, as_of, 0);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> CopiedBuilder<'a, 'b, A> {
@@ -2659,6 +2675,7 @@ impl ::core::fmt::Debug for Copied<'_> {
     let mut ds = f.debug_struct("Copied");
       ds.field("holder", &self.holder());
       ds.field("records", &self.records());
+      ds.field("as_of", &self.as_of());
       ds.finish()
   }
 }

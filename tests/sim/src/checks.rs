@@ -120,7 +120,7 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         | LeaderRequest::ChangeCluster(_) => |answer| matches!(answer, LeaderAnswer::Applied { .. }),
         LeaderRequest::Return { .. }
         | LeaderRequest::Lost(_)
-        | LeaderRequest::Copied(_)
+        | LeaderRequest::Copied(..)
         | LeaderRequest::Yielding(_) => |answer| matches!(answer, LeaderAnswer::Noted),
         LeaderRequest::Forward(_) => {
             |answer| matches!(answer, LeaderAnswer::SessionOpened { .. } | LeaderAnswer::Forwarded(_))

@@ -11,7 +11,7 @@ use proto::record::RecordBody;
 use crate::group::state::{Images, Outcome, State};
 use crate::seam::context::Context;
 use crate::seam::io::{Claim, ClaimChange, CoreNote, Effect};
-use crate::seam::limits::CLAIMS_MAX;
+use crate::seam::limits::{CLAIMS_MAX, REPORT_US};
 use crate::seam::mutant::{Mutant, sized};
 
 /// See the top of this file.
@@ -23,6 +23,7 @@ pub(super) struct Claims {
     replaced: VecDeque<(Images, LogIndex)>, // of states whose claims may have ended, and where to continue in them
     untold: BTreeMap<CoreId, Vec<ClaimChange>>,
     awaited: u16, // cores that have not taken the last batch
+    tell_all_us: u64,
 }
 
 impl Claims {
@@ -30,7 +31,7 @@ impl Claims {
     pub fn new((node, incarnation): (NodeId, Incarnation), cores: u16, state: &State, out: &mut Vec<Effect>) -> Claims {
         let walk = Some((LogIndex(0), state.applied()));
         let (replaced, untold) = Default::default();
-        let mut claims = Claims { node, incarnation, cores, walk, replaced, untold, awaited: 0 };
+        let mut claims = Claims { node, incarnation, cores, walk, replaced, untold, awaited: 0, tell_all_us: 0 };
         claims.ask(out);
         claims
     }
@@ -73,8 +74,8 @@ impl Claims {
                 let is_lost = state.images().lost_record_of(claim.image).is_some();
                 self.note(&[holder], end_of_claim(claim.image, claim.index, is_lost));
             }
-            self.tell(cx);
             self.replaced.extend(next.map(|next| (replaced, next)));
+            self.tell(cx, state);
         }
         self.ask(cx.out);
     }
@@ -99,9 +100,22 @@ impl Claims {
     }
 
     /// Tells the cores what was noted. That must come before any other word about the state.
-    pub fn tell(&mut self, cx: &mut Context<'_>) {
-        for (core, changes) in std::mem::take(&mut self.untold).into_iter().filter(|(core, _)| core.0 < self.cores) {
+    pub fn tell(&mut self, cx: &mut Context<'_>, state: &State) {
+        for (core, mut changes) in std::mem::take(&mut self.untold).into_iter().filter(|(core, _)| core.0 < self.cores)
+        {
+            changes.extend(self.replaced.is_empty().then_some(ClaimChange::Upto(state.applied())));
             changes.chunks(CLAIMS_MAX).for_each(|changes| cx.tell(core, CoreNote::Applied(changes.to_vec())));
+        }
+    }
+
+    /// Also cores that no record concerns hear how far the log is. A new leader needs that in their reports of copies.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
+        if cx.now.mono_us >= self.tell_all_us {
+            self.tell_all_us = cx.now.mono_us + REPORT_US;
+            for core in 0..self.cores {
+                self.untold.entry(CoreId(core)).or_default();
+            }
+            self.tell(cx, state);
         }
     }
 

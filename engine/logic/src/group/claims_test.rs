@@ -31,7 +31,7 @@ fn walk_never_claims_what_was_freed_since_it_began() {
         let record = RecordBody::Acked { upto: vec![(feed.inbox, InboxSeq(upto))] };
         let outcome = feed.apply(record.clone());
         claims.on_record(&feed.state, feed.state.applied(), (&record, &outcome));
-        claims.tell(&mut cx);
+        claims.tell(&mut cx, &feed.state);
     }
     let mut kept = BTreeSet::new();
     for effect in cx.out.drain(..) {
@@ -40,7 +40,7 @@ fn walk_never_claims_what_was_freed_since_it_began() {
                 kept.extend(told.iter().map(|claim| claim.image.sequence.0))
             }
             Effect::Tell { note: CoreNote::Applied(changes), .. } => {
-                for change in changes {
+                for change in changes.into_iter().filter(|change| !matches!(change, super::ClaimChange::Upto(_))) {
                     let super::ClaimChange::Freed(image, _) = change else { panic!("{change:?}") };
                     kept.remove(&image.sequence.0);
                 }

@@ -286,6 +286,7 @@ impl Running {
         self.manager.on_tick(cx.now);
         self.manager.heal(cx.out);
         self.snapshots.on_tick(cx, &mut self.state, &mut self.manager);
+        self.claims.on_tick(cx, &self.state);
         self.queries.on_tick(cx, &self.state);
         self.duties.on_tick(cx, (&self.state, &mut self.manager), &self.gate, heard);
         self.queries.idle_workers = self.manager.is_serving().then(|| self.duties.admission.idle_workers());
@@ -452,7 +453,7 @@ impl Running {
     fn tell_applied(&mut self, cx: &mut Context<'_>, audience: &mut Audience) {
         // Before the deliveries, whose bytes would keep the short answers waiting.
         self.duties.admission.acceptances.tell(cx.out);
-        self.claims.tell(cx);
+        self.claims.tell(cx, &self.state);
         let fresh = self.queries.tell_fresh(cx, &self.state);
         fresh.iter().flat_map(|&inbox| self.queries.listeners.of(inbox)).for_each(|node| audience.add(node));
         let receivers = fresh.into_iter().filter_map(|inbox| self.state.inboxes().name_of(inbox));

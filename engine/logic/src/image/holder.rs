@@ -84,6 +84,7 @@ pub(crate) struct Holder {
     image_bytes: u64,              // payload of all chunks
     pub upload_idle_us: u64,
     claims_complete: bool,
+    pub claims_upto: LogIndex,
     look_us: u64,         // when undecided objects are looked through next
     asked_upto: ObjectId, // the last one of `undecided` that core 0 was asked about in this round
     repairs: Repairs,
@@ -117,6 +118,7 @@ impl Holder {
             image_bytes: 0,
             upload_idle_us: config.upload_idle_us,
             claims_complete: false,
+            claims_upto: LogIndex(1),
             look_us: 0,
             asked_upto: ObjectId::default(),
             repairs: Repairs::new(config.entropy[3], config.copy_bytes_per_second),

@@ -886,6 +886,8 @@ pub enum ClaimChange {
     Freed(ImageId, LogIndex),
     /// The same, because its bytes were called lost. If they are there after all, they stay while they may help.
     Lost(ImageId, LogIndex),
+    /// The core has now heard what all records up to this one mean for it.
+    Upto(LogIndex),
 }
 
 /// A core's part of its node's drives.

@@ -26,6 +26,7 @@ use proto::versions::Version;
 
 use crate::group::consensus::{Desk, LogRoom, ProposeError, Request, group_address};
 use crate::group::leader::answers::{Acceptances, Asker, answer, refuse, refuse_all};
+use crate::group::leader::fence::Fence;
 use crate::group::leader::full_there::FullThere;
 use crate::group::leader::other_copies::{OtherCopies, text_of_doubted};
 use crate::group::leader::runs::{Proposed, hardest_of};
@@ -56,6 +57,7 @@ pub(crate) struct Admission {
     pub(super) workers: Workers,
     pub(super) tidying: Tidying,
     pub(super) yielders: Yielders,
+    pub(super) fence: Fence,
     pub log_ms: u64,                      // log time, as of the last turn or tick
     ring_asked: BTreeMap<NodeId, u64>,    // until when no further ring change is proposed for a node
     look_us: u64,                         // when undecided images are looked through next
@@ -134,7 +136,7 @@ impl LeaderDesk<'_> {
             LeaderRequest::Ack { .. }
                 | LeaderRequest::Return { .. }
                 | LeaderRequest::Lost(_)
-                | LeaderRequest::Copied(_)
+                | LeaderRequest::Copied(..)
                 | LeaderRequest::Drop(..)
                 | LeaderRequest::ChangeHistory(_)
         );
@@ -281,7 +283,7 @@ impl LeaderDesk<'_> {
                     self.admission.propose(None, change);
                 }
             }
-            LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies) | LeaderRequest::Yielding(copies)
+            LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies, _) | LeaderRequest::Yielding(copies)
                 if copies.holder.address != asker.0 =>
             {
                 refuse(self.out, asker, Refusal::BadRequest, "speaks for another core");
@@ -291,8 +293,11 @@ impl LeaderDesk<'_> {
                 lost.records.retain(|&index| self.state.images().is_holder(index, &lost.holder));
                 self.admission.propose_lost(self.state, lost);
             }
-            LeaderRequest::Copied(mut copied) => {
+            LeaderRequest::Copied(mut copied, as_of) => {
                 copied.records.retain(|&index| self.state.images().is_coming(index, &copied.holder));
+                if !copied.records.is_empty() && !self.admission.fence.admits(asker.0, as_of) {
+                    return refuse(self.out, asker, Refusal::Busy, "the core may have freed these bytes since");
+                }
                 let mut records = self.admission.yielders.conclude(copied);
                 let Some(last) = records.pop() else { return answer(self.out, asker, LeaderAnswer::Noted) };
                 records.into_iter().for_each(|record| self.admission.propose(None, record));

@@ -12,6 +12,7 @@
 //! | `forwarding`, `trimming` | judges forwards; when history is trimmed, and gives way to new images |
 //! | `full_there` | clients of other clusters for whom no new images are accepted |
 //! | `copying`, `yielders` | which nodes are gone, and who gets new copies; holders that want to be replaced |
+//! | `fence` | which reports of new copies are outdated |
 //! | `joining`, `other_copies` | admits new and rejoining nodes; whose copies can be relied on |
 //! | `slowness` | which nodes are slow, and when they have recovered |
 //! | `voting` | who should vote, and the next step towards that |
@@ -19,6 +20,7 @@
 pub mod admission;
 pub mod answers;
 mod copying;
+mod fence;
 mod forwarding;
 mod full_there;
 mod inboxes;
@@ -90,6 +92,7 @@ impl Duties {
         if is_serving && self.leading.is_none() {
             let (since_us, since_ms) = (now.mono_us, self.log_time_ms(state, now));
             self.leading = Some(Leading { since_us, since_ms, former_from: Some(LogIndex(0)), ..Leading::default() });
+            self.admission.fence.begin(state.applied());
         } else if !is_serving && self.leading.take().is_some() && !Mutant::AnswerByIndex.is_planted() {
             self.admission = Admission::default();
         }
@@ -141,6 +144,7 @@ impl Duties {
             self.parting.push((node, cx.now.mono_us + PARTING_US));
         }
         let Some(leading) = &mut self.leading else { return };
+        self.admission.fence.on_applied(state.applied(), outcome);
         self.admission.on_inboxes_changed(cx.out, state, (record, outcome), cx.now);
         if let RecordBody::Lost(lost) = record
             && state.members().is_living(&lost.holder)

@@ -310,12 +310,12 @@ impl Holder {
         }
         let records = self.repairs.copied.iter().take(LOST_MAX).map(|object| self.objects[object].claim).collect();
         let holder = Named { address: cx.me, incarnation: cx.view.incarnation };
-        let copied = LeaderRequest::Copied(Copies { holder, records });
+        let copied = LeaderRequest::Copied(Copies { holder, records }, self.claims_upto);
         self.repairs.copied_request = Some(cx.requests.ask(cx.me, cx.now, Purpose::Copied, copied, cx.out));
     }
 
-    /// The claim of an object ends. A report of its copy must not be repeated: the leader may order a new copy here,
-    /// and would count that at once. The other copies are reported anew.
+    /// The claim of an object ends. The answer to a report of its copy must not be taken for that of a later copy. The
+    /// other copies are reported anew.
     pub(super) fn abandon_repair(&mut self, cx: &mut Context<'_>, object: ObjectId) {
         if self.repairs.copied.contains(&object)
             && let Some(request) = self.repairs.copied_request.take()
@@ -328,7 +328,8 @@ impl Holder {
     /// The leader noted what is whole, or could not.
     pub fn on_copied_answer(&mut self, asked: &LeaderRequest, answer: &Answer) {
         self.repairs.copied_request = None;
-        if let (LeaderRequest::Copied(Copies { records, .. }), Answer::Other(LeaderAnswer::Noted)) = (asked, answer) {
+        if let (LeaderRequest::Copied(Copies { records, .. }, _), Answer::Other(LeaderAnswer::Noted)) = (asked, answer)
+        {
             let objects = &mut self.objects;
             self.repairs.copied.retain(|object| {
                 let known = objects.get_mut(object).expect("it leaves both at once");
