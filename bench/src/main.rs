@@ -43,6 +43,7 @@ mod state;
 mod stream;
 mod system_calls;
 mod threads;
+mod uploads;
 mod watch;
 
 use std::fs;
@@ -116,6 +117,8 @@ enum Command {
     Links(links::LinksArguments),
     /// Measure how fast images are accepted through HTTP, beside our own client
     Http(http::HttpArguments),
+    /// Measure single HTTP uploads to one node
+    Uploads(uploads::UploadsArguments),
     /// Measure how fast `helio send` and `helio inbox` move folders
     Folders(folders::FoldersArguments),
     /// Measure workers in Python and Rust, `helio work`, and a Python sender
@@ -171,6 +174,7 @@ fn main() -> ExitCode {
         Command::Copies(arguments) => copies::run(&arguments),
         Command::Links(arguments) => links::run(&arguments),
         Command::Http(arguments) => http::run(&arguments),
+        Command::Uploads(arguments) => uploads::run(&arguments),
         Command::Folders(arguments) => folders::run(&arguments),
         Command::Pipeline(arguments) => pipeline::run(&arguments),
         Command::Watch(arguments) => watch::run(&arguments),

@@ -101,3 +101,16 @@ pub fn helio(named: Option<&Path>) -> Result<PathBuf, String> {
     }
     Ok(helio)
 }
+
+/// The programs of `--helio` and `--beside`.
+pub fn builds(named: Option<&Path>, beside: Option<&Path>) -> Result<Vec<PathBuf>, String> {
+    if let Some(other) = beside.filter(|other| !other.is_file()) {
+        return Err(format!("--beside: {} is not a file; name a build of `helio`", other.display()));
+    }
+    Ok([helio(named)?].into_iter().chain(beside.map(Path::to_owned)).collect())
+}
+
+/// Whether a cluster accepts such images by default.
+pub fn check_size(bytes: usize) -> Result<(), String> {
+    if (1..=64 << 20).contains(&bytes) { Ok(()) } else { Err("--size must be between 1 and 64M".to_owned()) }
+}

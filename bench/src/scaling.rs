@@ -82,21 +82,10 @@ pub struct ScalingArguments {
     svg: Option<PathBuf>,
 }
 
-/// What a cluster accepts by default.
-const IMAGE_BYTES_MAX: usize = 64 << 20;
-
 /// Measures and prints. After a failure, it still prints the combinations that were complete.
 pub fn run(arguments: &ScalingArguments) -> Result<(), String> {
-    if !(1..=IMAGE_BYTES_MAX).contains(&arguments.size) {
-        return Err("--size must be between 1 and 64M".to_owned());
-    }
-    let mut programs = vec![node::helio(arguments.helio.as_deref())?];
-    if let Some(other) = &arguments.beside {
-        if !other.is_file() {
-            return Err(format!("--beside: {} is not a file; name a build of `helio`", other.display()));
-        }
-        programs.push(other.clone());
-    }
+    node::check_size(arguments.size)?;
+    let programs = node::builds(arguments.helio.as_deref(), arguments.beside.as_deref())?;
     if arguments.from.contains(&Language::Python) {
         check_python(&arguments.python).map_err(|text| format!("{text}; --from rust needs no Python"))?;
     }

@@ -1,9 +1,9 @@
 //! One connection to a gateway, with one request after the other.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 
-use super::ground::{Ground, PATIENCE};
+use super::ground::PATIENCE;
 use crate::failure::failed;
 
 /// See the top of this file.
@@ -14,8 +14,7 @@ pub struct Line {
 }
 
 impl Line {
-    pub fn open(ground: &Ground, token: Option<&str>) -> Result<Line, String> {
-        let address = ground.door.address();
+    pub fn open(address: SocketAddr, token: Option<&str>) -> Result<Line, String> {
         let stream = TcpStream::connect(address).map_err(failed("connect"))?;
         stream.set_nodelay(true).and_then(|()| stream.set_read_timeout(Some(PATIENCE))).map_err(failed("connect"))?;
         let bearer = token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();

@@ -23,7 +23,7 @@ const RATE: f64 = 100.0;
 
 /// Images a second of a receiver that works as the modules do: it lists, reads each image, and acknowledges.
 pub fn backlog(ground: &Ground) -> Result<Turn, String> {
-    let (sent, mut line) = (fill(ground)?, Line::open(ground, None)?);
+    let (sent, mut line) = (fill(ground)?, Line::open(ground.door.address(), None)?);
     let (start, mut tally) = (Instant::now(), Tally::default());
     loop {
         let list = line.ask(&format!("GET /v1/inboxes/{RECEIVER}"), b"")?;
@@ -43,7 +43,7 @@ pub fn backlog(ground: &Ground) -> Result<Turn, String> {
 /// The 99th percentile of the time from when an image is due until our own client has received it, and until its event has arrived.
 /// Both get the same images, so a pause of the disk or the machine counts for both.
 pub fn delivery_and_event_ms(ground: &Ground) -> Result<[Turn; 2], String> {
-    let events = Line::open(ground, None)?.listen(&format!("GET /v1/inboxes/{RECEIVER}/events"))?;
+    let events = Line::open(ground.door.address(), None)?.listen(&format!("GET /v1/inboxes/{RECEIVER}/events"))?;
     let inbox = Inbox::open(ground.options.clone(), RECEIVER).map_err(failed("open the inbox"))?;
     let sender = Sender::connect(ground.options.clone(), "bench").map_err(failed("connect"))?;
     let (count, start) = ((ground.duration.as_secs_f64() * RATE) as u64, Instant::now());

@@ -1,11 +1,12 @@
 //! Turns in which images are sent as fast as they are accepted.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use client::{MemorySource, Sender};
 
@@ -71,14 +72,23 @@ pub fn fill(ground: &Ground) -> Result<Sent, String> {
     Ok(Sent { counts: vec![count], seconds: start.elapsed().as_secs_f64() })
 }
 
-/// Each sender has a name, perhaps a token, and a thread.
 fn post(ground: &Ground, senders: Vec<(String, Option<&str>)>) -> Result<Sent, String> {
-    let lines: Vec<Line> = senders.iter().map(|(_, token)| Line::open(ground, *token)).collect::<Result<_, _>>()?;
+    post_to(ground.door.address(), senders, &ground.image, ground.duration)
+}
+
+/// Each sender has a name, perhaps a token, and a thread.
+pub fn post_to(
+    address: SocketAddr,
+    senders: Vec<(String, Option<&str>)>,
+    image: &[u8],
+    duration: Duration,
+) -> Result<Sent, String> {
+    let lines: Vec<Line> = senders.iter().map(|(_, token)| Line::open(address, *token)).collect::<Result<_, _>>()?;
     let start = Instant::now();
     let send = |number: usize, mut line: Line| {
         let (from, mut count) = (&senders[number].0, 0);
-        while start.elapsed() < ground.duration {
-            line.ask(&format!("POST /v1/images?from={from}&to={RECEIVER}&name={number}.{count}"), &ground.image)?;
+        while start.elapsed() < duration {
+            line.ask(&format!("POST /v1/images?from={from}&to={RECEIVER}&name={number}.{count}"), image)?;
             count += 1;
         }
         Ok(count)
