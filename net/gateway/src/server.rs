@@ -31,7 +31,8 @@ use self::crowd::Crowd;
 use self::line::{Line, Socket};
 use self::request::Arrival;
 pub use self::request::Doors;
-use crate::shared::limits::{ACCEPT_AGAIN, BUFFER_BYTES, LINGER, LINGER_MALFORMED};
+use crate::shared::budgets::LARGE_BUFFERS;
+use crate::shared::limits::{ACCEPT_AGAIN, BUFFER_BYTES, LARGE_BUFFER_BYTES, LINGER, LINGER_MALFORMED};
 use crate::shared::waiting::Waiting;
 
 /// Who may speak HTTP without TLS.
@@ -132,12 +133,13 @@ impl Server {
         arrival: Arrival,
     ) -> hyper::Result<()> {
         let service = service_fn(|request| request::answer(self.doors.clone(), line.clone(), arrival, request));
+        let large_buffer = LARGE_BUFFERS.permits.try_acquire();
         http1::Builder::new()
             // Some clients close their half after the request. With this, hyper also reads only when it needs more from the client.
             .half_close(true)
             // It would count the time in which bytes move, too.
             .header_read_timeout(None)
-            .max_buf_size(BUFFER_BYTES)
+            .max_buf_size(if large_buffer.is_ok() { LARGE_BUFFER_BYTES } else { BUFFER_BYTES })
             .max_header_size(BUFFER_BYTES)
             .serve_connection(TokioIo::new(stream), service)
             .await

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::shared::limits::{
-    BODY_BYTES_MAX, BODY_MEMORY_BYTES, BUFFERS_MAX, DOCUMENTS_BYTES, FETCHES_MAX, INDEX_BYTES, MEMORY_BYTES_MAX,
-    UPLOADS_MAX, WRITES_MAX,
+    BODY_BYTES_MAX, BODY_MEMORY_BYTES, BUFFERS_MAX, DOCUMENTS_BYTES, FETCHES_MAX, INDEX_BYTES, LARGE_BUFFERS_MAX,
+    MEMORY_BYTES_MAX, UPLOADS_MAX, WRITES_MAX,
 };
 use crate::shared::sizes::Sizes;
 
@@ -24,6 +24,8 @@ pub static BUFFERS: Budget = Budget::new(BUFFERS_MAX);
 pub static FETCHES: Budget = Budget::new(FETCHES_MAX);
 /// A permit for each byte of the S3 documents that are being read.
 pub static DOCUMENTS: Budget = Budget::new(DOCUMENTS_BYTES);
+/// A permit for each connection with a large buffer.
+pub static LARGE_BUFFERS: Budget = Budget::new(LARGE_BUFFERS_MAX);
 static S3_INDEX_BYTES: AtomicUsize = AtomicUsize::new(INDEX_BYTES);
 
 /// Permits whose number never falls.
@@ -35,6 +37,12 @@ pub struct Budget {
 impl Budget {
     const fn new(size: usize) -> Budget {
         Budget { permits: Semaphore::const_new(size), size: AtomicUsize::new(size) }
+    }
+
+    /// So many permits, if half of all stay free.
+    pub fn try_acquire_spare(&self, count: u32) -> Option<SemaphorePermit<'_>> {
+        let spare = self.permits.available_permits().saturating_sub(self.size.load(Ordering::Relaxed) / 2);
+        if count as usize <= spare { self.permits.try_acquire_many(count).ok() } else { None }
     }
 
     fn grow_to(&self, size: usize) {
@@ -51,12 +59,13 @@ pub fn grow_to(sizes: &Sizes) {
     WRITES.grow_to(WRITES_MAX * sizes.connection_scale());
     UPLOADS.grow_to(sizes.uploads());
     BUFFERS.grow_to(BUFFERS_MAX * sizes.scale());
+    LARGE_BUFFERS.grow_to(LARGE_BUFFERS_MAX * sizes.scale());
     FETCHES.grow_to(FETCHES_MAX * sizes.scale());
     DOCUMENTS.grow_to(DOCUMENTS_BYTES * sizes.scale());
     S3_INDEX_BYTES.fetch_max(sizes.s3_index_bytes(), Ordering::Relaxed);
 }
 
-/// Bytes of one body that are kept in memory. A larger one waits in a file.
+/// Bytes of one body that are kept in memory also when that is not plentiful.
 pub fn body_bytes_max() -> usize {
     let bodies = BODY_MEMORY_BYTES / MEMORY_BYTES_MAX;
     (MEMORY.size.load(Ordering::Relaxed) / bodies).min(BODY_BYTES_MAX)
@@ -70,6 +79,13 @@ pub fn s3_index_bytes() -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn spare_permits_leave_half() {
+        let budget = Budget::new(10);
+        let taken = [6, 3, 3, 2, 1].map(|count| budget.try_acquire_spare(count));
+        assert_eq!(taken.map(|permit| permit.is_some()), [false, true, false, true, false]);
+    }
 
     #[test]
     fn largest_size_counts_and_permits_in_use_stay_counted() {

@@ -20,6 +20,10 @@ pub const SURPLUS_MAX: usize = 32;
 pub const PASSED_MAX: usize = 64;
 /// Bytes that a connection buffers in each direction. The head of a request must fit; nginx allows as much.
 pub const BUFFER_BYTES: usize = 32 << 10;
+/// The same for a few connections. Their bodies need an eighth of the reads and wake-ups.
+pub const LARGE_BUFFER_BYTES: usize = 256 << 10;
+/// How many.
+pub const LARGE_BUFFERS_MAX: usize = 32;
 /// Bytes of an answer that wait in the kernel, beside those on their way.
 pub const UNSENT_BYTES: u32 = 32 << 10;
 /// How long a client may keep the gateway waiting while no byte moves. Proxies reuse an idle connection for up to 60 s.
@@ -62,7 +66,7 @@ pub const FETCHES_MAX: usize = 32;
 pub const BODY_MEMORY_BYTES: usize = 32 << 20;
 /// Bytes of an image that every gateway keeps in memory. A larger one may wait in a file.
 pub const MEMORY_BYTES_MAX: usize = 1 << 20;
-/// One that is larger than this waits in a file in every gateway.
+/// The same in the largest gateway.
 pub const BODY_BYTES_MAX: usize = 16 << 20;
 /// Writes to such files that run at the same time. They share one disk, and each takes a thread, which keeps memory of its own.
 pub const WRITES_MAX: usize = 4;

@@ -1,8 +1,9 @@
 //! The body of a request on its way to the cluster. A sender must know the checksum of the whole image before it begins, so the bytes wait
 //! here: in memory while they are few and memory is left, otherwise in a file without a name.
 //!
-//! Both are charged for bytes that have arrived, not for those that were announced, and nobody waits for either. So a client that stalls
-//! keeps nobody else from sending. The bounds hold for the whole process.
+//! While half of the memory stays free, a body gets all that it announces at once. Otherwise only bytes that have arrived
+//! are charged, and nobody waits for room. So a client that stalls keeps nobody else from sending. The bounds hold for the
+//! whole process.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -81,6 +82,9 @@ impl Spool {
         }
         self.image.length += length;
         self.image.checksum = crc64_combine(self.image.checksum, crc64(&piece), length);
+        if self.disk.is_none() && self.memory.bytes.capacity() == 0 {
+            self.memory.reserve(self.expected);
+        }
         let body_bytes_max = budgets::body_bytes_max();
         let capacity_max = match self.expected {
             expected if self.disk.is_some() || expected > body_bytes_max as u64 => WRITE_BYTES,
@@ -145,13 +149,21 @@ impl InMemory {
         }
     }
 
+    /// Saves the copies of a growing buffer, or the file, if memory is plentiful.
+    fn reserve(&mut self, bytes: u64) {
+        if let Some(permit) = u32::try_from(bytes).ok().and_then(|bytes| MEMORY.try_acquire_spare(bytes)) {
+            self.bytes.reserve_exact(permit.num_permits());
+            self.permits.push(permit);
+        }
+    }
+
     /// Returns false if there is no room for the piece.
     pub fn add(&mut self, piece: &[u8], capacity_max: usize) -> bool {
         let needed = self.bytes.len() + piece.len();
-        if needed > capacity_max {
-            return false;
-        }
         if needed > self.bytes.capacity() {
+            if needed > capacity_max {
+                return false;
+            }
             let capacity = (needed * GROWTH).min(capacity_max);
             let Ok(permit) = MEMORY.permits.try_acquire_many((capacity - self.bytes.capacity()) as u32) else {
                 return false;
