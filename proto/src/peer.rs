@@ -592,8 +592,8 @@ pub enum LeaderRequest {
     Drop(#[wire(flat(name, inbox, upto, unregister))] InboxDrop, #[wire(name = witness)] u64),
     /// Changes a link to another cluster.
     ChangeLink(#[wire(name = change)] LinkChange),
-    /// The asking core has all bytes of these records, and has freed what the log up to that index frees. The index is 0
-    /// before version 11.
+    /// The asking core has all bytes of these records, and has freed what the log up to that index frees. The index is
+    /// 0 before version 11.
     Copied(#[wire(flat(holder, records))] Copies, #[wire(name = as_of)] LogIndex),
     /// Changes the cluster.
     ChangeCluster(#[wire(name = change)] ClusterChange),

@@ -53,7 +53,7 @@ pub(crate) async fn accept_gateway(core: Rc<Core>, listener: Rc<Listener>, addre
             let _announced = OwnNode::announce(addresses, move || dialer.dial());
             listener.run_pairs(pairs, move |accepted| place(core.clone(), None, accepted)).await;
         }
-        Err(error) => tracing::warn!(%error, "cannot make a socket pair, so the gateway reaches this node by TLS"),
+        Err(error) => tracing::warn!(%error, "cannot make a socket pair, so the gateway reaches this node by TCP"),
     }
 }
 

@@ -370,7 +370,7 @@ fn listen(core: &Rc<Core>, listeners: CoreListeners) -> Result<Listening, NodeEr
     let client = Rc::new(listeners.client.adopt(listeners.clients_max, core.keys.clone()).map_err(refused("clients"))?);
     let peer = Rc::new(listeners.peer.adopt(listeners.peers_max, core.keys.clone()).map_err(refused("peers"))?);
     tracing::info!(node = core.me.node.0, clients = %client.address(), peers = %peer.address(), "listening");
-    if listeners.guests.is_some() && core.keys.is_some() {
+    if listeners.guests.is_some() {
         core.attend("gateway listener", clients::accept_gateway(core.clone(), client.clone(), listeners.own_addresses));
     }
     let (accepting, own) = (client.clone(), core.clone());

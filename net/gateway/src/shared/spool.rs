@@ -1,9 +1,9 @@
 //! The body of a request on its way to the cluster. A sender must know the checksum of the whole image before it begins, so the bytes wait
 //! here: in memory while they are few and memory is left, otherwise in a file without a name.
 //!
-//! While half of the memory stays free, a body gets all that it announces at once. Otherwise only bytes that have arrived
-//! are charged, and nobody waits for room. So a client that stalls keeps nobody else from sending. The bounds hold for the
-//! whole process.
+//! While half of the memory stays free, a body gets all that it announces at once. Otherwise only bytes that have
+//! arrived are charged, and nobody waits for room. So a client that stalls keeps nobody else from sending. The bounds
+//! hold for the whole process.
 
 use std::fs::File;
 use std::io::{self, Write};

@@ -94,8 +94,8 @@ impl Connection {
         let loaded =
             runtime.offload(matches!(key, Some(KeySource::File(_))), move || source.as_ref().map(KeySource::load));
         let credentials = loaded.await.transpose().map_err(unusable)?;
-        let has_token = credentials.as_ref().is_some_and(|credentials| credentials.certificate().is_none());
-        let socket = if has_token && let Some(stream) = OwnNode::dial(address) {
+        let needs_tls = credentials.as_ref().is_some_and(|credentials| credentials.certificate().is_some());
+        let socket = if !needs_tls && let Some(stream) = OwnNode::dial(address) {
             Socket::as_it_is(runtime.adopt(stream.into()).map_err(unreachable)?)
         } else {
             let stream = runtime.dial(address, timeout).await.map_err(unreachable)?;

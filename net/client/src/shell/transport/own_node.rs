@@ -1,7 +1,6 @@
 //! The way to a node that runs in this process. Its gateway then need not encrypt what the node would decrypt at once.
 //!
-//! Only a client with a token takes it, and shows that token as on any connection. A certificate can only be proven by
-//! TLS.
+//! A client shows its token as on any connection. One with a certificate does not take this way: only TLS proves that.
 
 use std::io;
 use std::os::unix::net::UnixStream;
