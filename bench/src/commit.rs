@@ -124,10 +124,14 @@ pub fn run(arguments: &CommitArguments) -> Result<(), String> {
     if arguments.size > PROBE_BYTES_MAX {
         return Err(format!("--size {}: at most {PROBE_BYTES_MAX}", arguments.size));
     }
-    let before = single_operations(&arguments.dir)?;
+    if arguments.html.is_some() && arguments.html == arguments.interval_log {
+        return Err("--html and --interval-log name the same file: give each its own".to_owned());
+    }
     output::prepare_file(arguments.html.as_deref())?;
     output::prepare_file(arguments.interval_log.as_deref())?;
-    progress::stage("preparing the cluster");
+    let before = single_operations(&arguments.dir)?;
+    let waiting = "waiting for the cluster; `helio status` says why";
+    progress::stage(if arguments.nodes.is_empty() { "preparing the cluster" } else { waiting });
     let mut subject = subject(arguments)?;
     let steps = steps(arguments, &subject)?;
     if let Some(Started { cluster, .. }) = &mut subject.started {

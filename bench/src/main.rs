@@ -74,6 +74,7 @@ Examples:
   bench copies                                how fast the images of a lost node are copied, alone and beside a sender
   bench links                                 images a second over a link, with a round trip of 0 and of 40 ms
   bench http                                  images a second through HTTP, beside our own client
+  bench uploads                               single HTTP uploads a second, to one node
   bench folders                               files a second of `helio send` and `helio inbox`, beside their limits
   bench pipeline                              images a second of workers and of a Python sender, beside their limits
   bench watch                                 a watched folder: its rate, its delay, and what files that stay cost

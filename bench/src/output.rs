@@ -39,7 +39,12 @@ pub fn check() -> Result<(), String> {
 /// Finds a bad path before the run instead of after it. An existing file keeps its content.
 pub fn prepare_file(path: Option<&Path>) -> Result<(), String> {
     let Some(path) = path else { return Ok(()) };
-    OpenOptions::new().create(true).append(true).open(path).map(drop).map_err(failed(&path.display().to_string()))
+    let tried = match OpenOptions::new().create_new(true).write(true).open(path) {
+        // A run that is interrupted leaves no empty file.
+        Ok(_) => fs::remove_file(path),
+        Err(_) => OpenOptions::new().create(true).append(true).open(path).map(drop),
+    };
+    tried.map_err(failed(&path.display().to_string()))
 }
 
 /// Writes a file, if the user asked for it.

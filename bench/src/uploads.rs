@@ -85,7 +85,7 @@ pub fn run(arguments: &UploadsArguments) -> Result<(), String> {
         shape::print_json(shape, json!({ "connections": arguments.connections, "results": results }));
     } else {
         shape::print(shape);
-        say!("{} connections; medians of {} rounds", arguments.connections, arguments.rounds);
+        say!("connections={} rounds={}", arguments.connections, arguments.rounds);
         say!("{}", table(&["bytes", "build", "uploads/s", "CPU us of the node for each"], &rows));
     }
     Ok(())

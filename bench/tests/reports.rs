@@ -75,8 +75,12 @@ fn bad_arguments_are_refused_before_a_node_starts() {
     let dir = tempfile::tempdir().unwrap();
     check_failure(&mut bench(dir.path(), "commit --rate 0"), 2, "--rate");
     check_failure(&mut bench(dir.path(), "commit --as-deployed --cores 2"), 2, "--cores");
+    check_failure(&mut bench(dir.path(), "commit --html a --interval-log a"), 1, "same file");
+    check_failure(&mut bench(dir.path(), "commit --html a --interval-log missing/b"), 1, "missing/b");
+    assert!(!dir.path().join("a").exists());
     for (words, text) in [
         ("scaling --size 0", "--size"),
+        ("uploads --size 1K,0", "--size"),
         ("scaling --beside missing", "--beside"),
         ("scaling --python missing", "--from rust"),
         ("scaling --from rust --svg missing/plot", "missing/plot"),

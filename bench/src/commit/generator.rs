@@ -74,13 +74,13 @@ impl Plan {
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(rate) = self.rate {
-            write!(f, "{rate}/s, ")?;
+            write!(f, "{rate}/s, up to ")?;
         }
         write!(f, "{} in flight", self.in_flight)
     }
 }
 
-/// Returns when every request that was sent is committed.
+/// Returns when the time is over, and every request that was sent is committed.
 pub fn run(service: &mut dyn Service, plan: Plan) -> io::Result<Outcome> {
     let mut run = Run {
         plan,
@@ -152,7 +152,8 @@ impl Run {
             self.open.insert(service.queue()?, due);
             record(&mut self.send_delays, now - due);
         }
-        Ok((!self.open.is_empty()).then_some(deadline))
+        // At a low rate, the last answer comes long before the end.
+        Ok(if self.open.is_empty() { Some(self.plan.duration).filter(|end| now < *end) } else { Some(deadline) })
     }
 
     fn on_answer(&mut self, answer: Answer, now: Duration) {

@@ -129,8 +129,8 @@ pub enum DirError {
     /// It was made for another number of cores.
     #[error(
         "{path}: was made for `cores = {found}`, not {cores}: start the node with `cores = {found}`. For \
-         fewer, start it with --rejoin and another, empty data directory. Only a member that does not rejoin \
-         can get more; see \"Cores and CPUs\" in docs/configuration.md"
+         fewer, start it with --rejoin and another, empty data directory. For more, restart it once it has \
+         joined; see \"Cores and CPUs\" in docs/configuration.md"
     )]
     OtherCores {
         /// The directory.
