@@ -45,9 +45,11 @@ use crate::shared::callers::Callers;
 use crate::shared::domains::Domains;
 use crate::shared::door::Door;
 pub use crate::shared::door::{Metrics, Report};
-use crate::shared::limits::{PASSED_MAX, SILENCE};
+use crate::shared::limits::{PASSED_MAX, RESTOCK_PAUSE, SILENCE};
+use crate::shared::offload::offload;
 use crate::shared::problem::Problem;
 pub use crate::shared::relay::MARK as RELAY_MARK;
+use crate::shared::room::Room;
 pub use crate::shared::sizes::Sizes;
 use crate::shared::waiting::Waiting;
 use crate::shared::{budgets, openapi};
@@ -89,6 +91,7 @@ pub struct Settings {
     /// Makes thumbnails. Without it there are none.
     pub decoder: Option<Decoder>,
     sizes: Sizes,
+    node_disks: Option<(Vec<PathBuf>, u64)>,
 }
 
 /// A second port, which speaks S3. It has the same certificates and bounds.
@@ -136,7 +139,15 @@ impl Settings {
             s3_domains: Vec::new(),
             decoder: None,
             sizes,
+            node_disks: None,
         }
+    }
+
+    /// `Gateway::spool` is the data directory of a node with these further drives and this reserve. The gateway then
+    /// keeps room for bodies that images cannot take.
+    #[must_use]
+    pub fn beside_node(self, drives: Vec<PathBuf>, reserve_bytes: u64) -> Settings {
+        Settings { node_disks: Some((drives, reserve_bytes)), ..self }
     }
 }
 
@@ -170,8 +181,18 @@ fn check_threads(count: usize) -> std::io::Result<()> {
 }
 
 fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) -> Result<Running, StartError> {
-    let Settings { certificates, plain, connections_max, waiting_max, silence, s3, s3_domains, decoder, sizes } =
-        settings;
+    let Settings {
+        certificates,
+        plain,
+        connections_max,
+        waiting_max,
+        silence,
+        s3,
+        s3_domains,
+        decoder,
+        sizes,
+        node_disks,
+    } = settings;
     budgets::grow_to(&sizes);
     let (s3_listener, s3) = s3.map(|door| (door.listener, (door.secret, door.upload_idle))).unzip();
     let listeners = [listener, s3_listener];
@@ -185,7 +206,13 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
     let guard = Arc::new(Guard::new(&names, certificates.clone(), has_keys));
     let readiness = Readiness::new(options.clone(), report.clone(), node.is_some());
     let can_stop = can_stop::routes(report.clone(), node);
+    let has_stock = node_disks.is_some();
+    let spool = Arc::new(match node_disks {
+        Some((drives, reserve_bytes)) => Room::beside_node(spool, drives, reserve_bytes),
+        None => Room::alone(spool),
+    });
     let door = Arc::new(Door { callers, spool, options, node, waiting: waiting.clone(), report, metrics });
+    let restocking = keep_stock(door.clone());
     let domains = Domains::new(&s3_domains, &names);
     let s3_guard = Arc::new(Guard::new(&names, certificates.clone(), has_keys).with_domains(domains.clone()));
     let (s3, sweep) =
@@ -224,6 +251,7 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
             tokio::select! {
                 () = server.run(listeners, passed) => {}
                 () = certificates.follow(), if is_reloading => {}
+                () = restocking, if has_stock => {}
                 _ = stopped => {}
             }
         });
@@ -231,6 +259,16 @@ fn start(listener: Option<TcpListener>, gateway: Gateway, settings: Settings) ->
         runtime.shutdown_background();
     })?;
     Ok(Running { address, entrance, stop: Some(stop), thread: Some(thread) })
+}
+
+/// Never returns.
+async fn keep_stock(door: Arc<Door>) {
+    loop {
+        // First, since the node may still have to make its directory.
+        tokio::time::sleep(RESTOCK_PAUSE).await;
+        let door = door.clone();
+        _ = offload(move || door.spool.restock(door.callers.known_image_bytes_max().unwrap_or(0))).await;
+    }
 }
 
 impl Running {

@@ -17,6 +17,7 @@ pub mod problem;
 pub mod proof;
 pub mod reader;
 pub mod relay;
+pub mod room;
 pub mod sizes;
 pub mod spool;
 pub mod unread;

@@ -176,13 +176,13 @@ async fn create(tus: Arc<Tus>, notes: &Notes, request: Request) -> Result<Respon
         return Err(Problem::bad("a new upload begins at 0: leave Upload-Offset out"));
     }
     let body = if has_bytes(&head.headers) { body } else { nothing(body).await? };
-    let (folder, length) = (tus.door.spool.clone(), wish.length);
-    let made = offload(move || Ok((spool::file(&folder, length)?, rustix::fs::statvfs(&folder)?)));
-    let (file, disk) = made.await?.map_err(spool::no_room)?;
+    let (room, length) = (tus.door.spool.clone(), wish.length);
+    let made = offload(move || room.file(length).map(|file| (file.room_bytes(), file)));
+    let (room_bytes, file) = made.await?.map_err(spool::no_room)?;
     let client = token.clone().filter(|_| caller.has_key()).map_or(wish.from.clone(), |token| token.to_lowercase());
     let upload = Arc::new(Upload::new(token, wish, file));
     let turn = upload.take_over().await?;
-    tus.uploads.add(&name, client, upload.clone(), disk.f_bavail.saturating_mul(disk.f_frsize))?;
+    tus.uploads.add(&name, client, upload.clone(), room_bytes)?;
     let visit = Visit { tus, caller, name, upload, notes: notes.clone() };
     let (turn, outcome) = visit.add(turn, body, sum).await?;
     // After a failure of the cluster the image may still arrive. The client finds out with this upload's last byte.

@@ -82,8 +82,9 @@ impl Site {
         let sizes = ["http_threads", "http_memory_bytes"].map(|name| logged(&log, "sizes of the gateway", name));
         assert_eq!(sizes, [threads, memory_bytes], "{flags:?}");
         check_threads(process.id(), threads);
-        let body_bytes = (memory_bytes / 32).min(16 * MIB) as usize;
-        assert_eq!([body_bytes, body_bytes + 1].map(|bytes| send(address, bytes).status), [201, 503], "{flags:?}");
+        let body_bytes = (memory_bytes / 2).min(49 * MIB) as usize;
+        let beyond = if body_bytes as u64 == memory_bytes / 2 { 503 } else { 201 };
+        assert_eq!([body_bytes, body_bytes + 1].map(|bytes| send(address, bytes).status), [201, beyond], "{flags:?}");
         (process, address)
     }
 }
@@ -106,15 +107,16 @@ fn threads(process: u32) -> impl Iterator<Item = String> {
     tasks.filter_map(|task| Some(fs::read_to_string(task.ok()?.path().join("comm")).ok()?.trim().to_owned()))
 }
 
-/// For a gateway that has had no work. One further thread accepts connections.
+/// For a gateway that has had no work. One further thread accepts connections, and one may keep room for bodies.
 fn check_threads(process: u32, expected: u64) {
     let start = Instant::now();
     // A thread names itself once it runs.
     let count = || threads(process).filter(|name| name == "http").count() as u64;
-    while count() != expected + 1 && start.elapsed() < PATIENCE {
+    let is_right = || (expected + 1..=expected + 2).contains(&count());
+    while !is_right() && start.elapsed() < PATIENCE {
         thread::sleep(Duration::from_millis(10));
     }
-    assert_eq!(count(), expected + 1);
+    assert!(is_right(), "{} threads for {expected}", count());
 }
 
 fn send(gateway: SocketAddr, bytes: usize) -> cluster::http::Answer {

@@ -144,7 +144,7 @@ pub fn beside(config: &NodeConfig) -> Result<Option<Running>, Failure> {
     let inboxes = if config.metrics_inboxes == 0 && own.key.is_none() { 100 } else { config.metrics_inboxes };
     gateway.metrics = Some(Arc::new(move || metrics::of_node(&own, inboxes.into())));
     chosen.log();
-    start(listener, gateway, settings).map(Some)
+    start(listener, gateway, settings.beside_node(config.drives.clone(), config.reserve_bytes)).map(Some)
 }
 
 /// Fails as `beside` would, and starts nothing. Returns what it would warn of.

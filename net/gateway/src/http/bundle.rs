@@ -5,7 +5,7 @@
 //! ```
 //! Each image has its checksum, so it can go to the cluster while the next one arrives.
 
-use std::path::PathBuf;
+use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, StatusCode, Uri};
@@ -19,6 +19,7 @@ use crate::shared::body::content::Content;
 use crate::shared::door::Door;
 use crate::shared::limits::{BUNDLE_BYTES_MAX, BUNDLE_LIST_BYTES_MAX, MEMORY_BYTES_MAX};
 use crate::shared::problem::{Notes, Problem};
+use crate::shared::room::Room;
 use crate::shared::spool::{InMemory, Spool, Spooled};
 
 /// The bytes after the list.
@@ -27,7 +28,7 @@ pub struct Bundle {
     pub has_spilled: bool,
     content: Content,
     rest: Bytes,
-    folder: PathBuf,
+    room: Arc<Room>,
     list: InMemory, // kept, so that the items count against the memory for bodies
 }
 
@@ -74,7 +75,7 @@ impl Bundle {
             has_spilled: false,
             content,
             rest: Bytes::new(),
-            folder: door.spool.clone(),
+            room: door.spool.clone(),
             list: InMemory::default(),
         };
         while !bundle.list.as_ref().ends_with(b"\n") {
@@ -102,7 +103,7 @@ impl Bundle {
 
     /// The next image.
     pub async fn next(&mut self, bytes: u64, checksum: &str) -> Result<Spooled, Problem> {
-        let mut spool = Spool::new(&self.folder, bytes);
+        let mut spool = Spool::new(&self.room, bytes);
         let mut left = bytes as usize;
         while left > 0 {
             self.fill().await?;

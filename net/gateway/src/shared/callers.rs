@@ -83,6 +83,11 @@ pub struct Known {
 }
 
 impl Callers {
+    /// The largest image, if the cluster has told it.
+    pub fn known_image_bytes_max(&self) -> Option<u64> {
+        lock(&self.common.limit).map(|(_, bytes)| bytes)
+    }
+
     /// For a gateway that serves `connections_max` clients. The connections of each key need descriptors, too.
     pub fn new(options: Options, connections_max: usize, sizes: Sizes) -> Callers {
         let options = Options { deadline: Some(PATIENCE), ..options };
@@ -263,7 +268,7 @@ impl Caller {
         }
         let settings = self.status().await?.settings;
         // A node that has applied nothing yet does not know it.
-        let bytes_max = settings.image_bytes_max.filter(|bytes| *bytes > 0).unwrap_or(IMAGE_BYTES_MAX);
+        let Some(bytes_max) = settings.image_bytes_max.filter(|bytes| *bytes > 0) else { return Ok(IMAGE_BYTES_MAX) };
         *lock(&self.common.limit) = Some((Instant::now(), bytes_max));
         Ok(bytes_max)
     }

@@ -1,6 +1,5 @@
 //! What all requests share.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -9,6 +8,7 @@ use proto::ids::NodeId;
 use serde_json::Value;
 
 use crate::shared::callers::Callers;
+use crate::shared::room::Room;
 use crate::shared::waiting::Waiting;
 
 /// Says how the cluster is, as JSON; it may block.
@@ -20,7 +20,7 @@ pub type Metrics = Arc<dyn Fn() -> Result<String, ClientError> + Send + Sync>;
 /// The state of one gateway.
 pub struct Door {
     pub callers: Callers,
-    pub spool: PathBuf,
+    pub spool: Arc<Room>,
     pub options: Options,
     pub node: Option<NodeId>,
     pub waiting: Arc<Waiting>,

@@ -78,7 +78,9 @@ pub const INDEX_BYTES: usize = 512 << 20;
 pub const INDEX_BYTES_MAX: usize = 16 * INDEX_BYTES;
 /// Bytes that are written to such a file at once.
 pub const WRITE_BYTES: usize = 256 << 10;
-/// Bytes of the disk that waiting images never take.
+/// How often the room for such files is allocated anew.
+pub const RESTOCK_PAUSE: Duration = Duration::from_secs(1);
+/// Bytes of the disk that they never take in a gateway without a node.
 pub const DISK_RESERVE_BYTES: u64 = 256 << 20;
 /// Resumable uploads that are not finished.
 pub const RESUMABLE_MAX: usize = 1024;

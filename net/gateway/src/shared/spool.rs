@@ -5,16 +5,13 @@
 //! arrived are charged, and nobody waits for room. So a client that stalls keeps nobody else from sending. The bounds
 //! hold for the whole process.
 
-use std::fs::File;
-use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
-use client::{FileSource, ImageSource};
+use client::ImageSource;
 use proto::checksum::{CRC64_EMPTY, crc64, crc64_combine};
 use proto::ids::Fingerprint;
 use tokio::sync::SemaphorePermit;
@@ -23,6 +20,7 @@ use crate::shared::budgets::{self, MEMORY, WRITES};
 use crate::shared::limits::{DISK_RESERVE_BYTES, WRITE_BYTES};
 use crate::shared::offload::offload;
 use crate::shared::problem::Problem;
+use crate::shared::room::{BodyFile, Room};
 
 /// A buffer grows to so many times the bytes that it has.
 const GROWTH: usize = 4;
@@ -43,8 +41,9 @@ pub struct Spooled {
 
 impl Spooled {
     /// An image that is whole in a file.
-    pub fn of_file(file: File, fingerprint: Fingerprint) -> Result<Spooled, Problem> {
-        Ok(Spooled { fingerprint, source: Arc::new(FileSource::of(file).map_err(no_room)?) })
+    pub fn of_file(file: Arc<BodyFile>, fingerprint: Fingerprint) -> Spooled {
+        let store = Arc::new(Store::Disk(OnDisk { file, length: 0 }));
+        Spooled { fingerprint, source: Arc::new(Slice { store, start: 0, length: fingerprint.length }) }
     }
 
     /// Whether its first bytes are these.
@@ -59,7 +58,7 @@ impl Spooled {
 
 /// Takes the images of one request, one after the other.
 pub struct Spool {
-    folder: PathBuf,
+    room: Arc<Room>,
     expected: u64,            // bytes that are probably coming; 0 if that is not known
     disk: Option<OnDisk>,     // the first bytes
     memory: InMemory,         // those after them
@@ -69,9 +68,9 @@ pub struct Spool {
 
 impl Spool {
     /// `expected` bytes are probably coming.
-    pub fn new(folder: &Path, expected: u64) -> Spool {
-        let (folder, memory) = (folder.to_owned(), InMemory::default());
-        Spool { folder, expected, disk: None, memory, images: Vec::new(), image: NOTHING }
+    pub fn new(room: &Arc<Room>, expected: u64) -> Spool {
+        let (room, memory) = (room.clone(), InMemory::default());
+        Spool { room, expected, disk: None, memory, images: Vec::new(), image: NOTHING }
     }
 
     /// Adds bytes to the present image, which may have `bytes_max`.
@@ -120,13 +119,13 @@ impl Spool {
     async fn write(&mut self, piece: Bytes) -> Result<(), Problem> {
         let _turn = WRITES.permits.acquire().await;
         let (memory, disk) = (std::mem::take(&mut self.memory), self.disk.take());
-        let (folder, expected) = (self.folder.clone(), self.expected);
+        let (room, expected) = (self.room.clone(), self.expected);
         let written = offload(move || {
             let mut disk = match disk {
                 Some(disk) => disk,
-                None => OnDisk { file: file(&folder, expected)?, length: 0 },
+                None => OnDisk { file: Arc::new(room.file(expected)?), length: 0 },
             };
-            disk.append([memory.as_ref(), &piece]).map(|()| disk)
+            [memory.as_ref(), &piece].into_iter().try_for_each(|bytes| disk.append(bytes)).map(|()| disk)
         });
         self.disk = Some(written.await?.map_err(no_room)?);
         Ok(())
@@ -184,18 +183,17 @@ impl AsRef<[u8]> for InMemory {
 
 /// A file that counts towards `DISK_BYTES`.
 struct OnDisk {
-    file: File,
-    length: u64,
+    file: Arc<BodyFile>,
+    length: u64, // of what was appended
 }
 
 impl OnDisk {
     /// The other spools may never take more than is left free: the node beside this gateway needs as much again to store them.
-    fn append(&mut self, pieces: [&[u8]; 2]) -> io::Result<()> {
-        let length: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
-        let others = DISK_BYTES.fetch_add(length, Ordering::Relaxed) - self.length;
-        self.length += length;
-        check_room(&self.file, length + others.saturating_sub(DISK_RESERVE_BYTES))?;
-        pieces.into_iter().try_for_each(|piece| self.file.write_all(piece))
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let offset = self.length;
+        let others = DISK_BYTES.fetch_add(bytes.len() as u64, Ordering::Relaxed) - offset;
+        self.length += bytes.len() as u64;
+        self.file.write_at(bytes, offset, others.saturating_sub(DISK_RESERVE_BYTES))
     }
 }
 
@@ -231,7 +229,7 @@ impl ImageSource for Slice {
                 buffer.copy_from_slice(&memory.bytes[(self.start + offset) as usize..][..buffer.len()]);
                 Ok(())
             }
-            Store::Disk(disk) => disk.file.read_exact_at(buffer, self.start + offset),
+            Store::Disk(disk) => disk.file.read_at(buffer, self.start + offset),
         }
     }
 
@@ -241,21 +239,6 @@ impl ImageSource for Slice {
             Store::Disk(_) => None,
         }
     }
-}
-
-/// A file without a name, if the disk has room for so many bytes. May block.
-pub fn file(folder: &Path, bytes: u64) -> io::Result<File> {
-    let file = tempfile::tempfile_in(folder)?;
-    check_room(&file, bytes).map(|()| file)
-}
-
-/// Whether the disk of that file keeps its reserve with so many more bytes. May block.
-pub fn check_room(file: &File, bytes: u64) -> io::Result<()> {
-    let disk = rustix::fs::fstatvfs(file)?;
-    if disk.f_bavail.saturating_mul(disk.f_frsize) < bytes.saturating_add(DISK_RESERVE_BYTES) {
-        return Err(io::ErrorKind::StorageFull.into());
-    }
-    Ok(())
 }
 
 /// There is no room for the image now.

@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use proto::ids::NodeId;
 
 use super::upload::Upload;
-use crate::shared::limits::{DISK_RESERVE_BYTES, RESUMABLE_IDLE, RESUMABLE_MAX};
+use crate::shared::limits::{RESUMABLE_IDLE, RESUMABLE_MAX};
 use crate::shared::problem::Problem;
 use crate::shared::uploads::{Expiring, Table};
 
@@ -75,13 +75,13 @@ impl Resumables {
         self.table.remove(name);
     }
 
-    /// Adds an upload of `client`. The disk has `free_bytes` now.
+    /// Adds an upload of `client`. The disk has `free_bytes` for bodies now.
     pub(super) fn add(&self, name: &str, client: String, upload: Arc<Upload>, free_bytes: u64) -> Result<(), Problem> {
         let new = Entry { client, upload };
         let mut open = self.lock();
         // The other half is for the node, which stores each image again, and for plain requests.
         let spooled: u64 = unfinished(&open).map(|entry| entry.upload.arrived()).sum();
-        let bytes_max = (free_bytes + spooled).saturating_sub(DISK_RESERVE_BYTES) / 2;
+        let bytes_max = (free_bytes + spooled) / 2;
         let bytes = |entry: &Entry| if entry.upload.is_accepted() { 0 } else { entry.upload.wish.length };
         while open.values().chain([&new]).map(bytes).sum::<u64>() > bytes_max {
             if !evict(&mut open, &new, bytes) {
@@ -143,10 +143,14 @@ mod tests {
     use crate::tus::wish::Wish;
 
     /// Leaves 1,000 bytes for uploads.
-    const FREE_BYTES: u64 = DISK_RESERVE_BYTES + 2000;
+    const FREE_BYTES: u64 = 2000;
 
     fn add(table: &Resumables, client: &str, length: u64) -> Result<String, StatusCode> {
-        let upload = Upload::new(None, Wish { length, ..Wish::default() }, tempfile::tempfile().unwrap());
+        let upload = Upload::new(
+            None,
+            Wish { length, ..Wish::default() },
+            Arc::new(crate::shared::room::Room::alone(std::env::temp_dir())).file(0).unwrap(),
+        );
         let name = table.new_name().unwrap();
         table.add(&name, client.to_owned(), Arc::new(upload), FREE_BYTES).map_err(|problem| problem.status)?;
         Ok(name)

@@ -5,8 +5,6 @@
 //! The newest request always gets its turn. An older one that waits for bytes is ended, since its client has probably lost the connection.
 //! One that waits for the disk or the cluster finishes that first.
 
-use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -27,6 +25,7 @@ use crate::shared::body::plain::check_plain_trailers;
 use crate::shared::limits::PATIENCE;
 use crate::shared::offload::offload;
 use crate::shared::problem::Problem;
+use crate::shared::room::BodyFile;
 use crate::shared::spool::{self, Spooled};
 
 /// An upload that was created here.
@@ -41,8 +40,8 @@ pub struct Upload {
 }
 
 struct Progress {
-    file: Option<Arc<File>>, // until the image is accepted
-    kept: Fingerprint,       // kept.length < length
+    file: Option<Arc<BodyFile>>, // until the image is accepted
+    kept: Fingerprint,           // kept.length < length
     receipt: Option<Receipt>,
 }
 
@@ -55,7 +54,7 @@ pub struct Turn {
 
 impl Upload {
     /// Its bytes will wait in `file`.
-    pub fn new(token: Option<String>, wish: Wish, file: File) -> Upload {
+    pub fn new(token: Option<String>, wish: Wish, file: BodyFile) -> Upload {
         let kept = Fingerprint { length: 0, checksum: CRC64_EMPTY };
         let progress = Progress { file: Some(Arc::new(file)), kept, receipt: None };
         let (used, progress) = (Mutex::new(Instant::now()), Arc::new(tokio::sync::Mutex::new(progress)));
@@ -156,8 +155,7 @@ impl Turn {
                 outcome?;
             }
         }
-        let image = |(file, whole): (&Arc<File>, _)| Spooled::of_file(file.try_clone().map_err(spool::no_room)?, whole);
-        self.progress.file.as_ref().zip(whole).map(image).transpose()
+        Ok(self.progress.file.clone().zip(whole).map(|(file, whole)| Spooled::of_file(file, whole)))
     }
 
     /// The cluster has accepted the image.
@@ -175,7 +173,7 @@ impl Turn {
 
     async fn write(&self, piece: Bytes, at: u64) -> Result<(), Problem> {
         let file = self.progress.file.clone().expect("an accepted upload has no room for bytes");
-        let write = move || spool::check_room(&file, piece.len() as u64).and_then(|()| file.write_all_at(&piece, at));
+        let write = move || file.write_at(&piece, at, 0);
         offload(write).await?.map_err(spool::no_room)
     }
 }
