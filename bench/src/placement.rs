@@ -172,6 +172,8 @@ pub fn shard_config() -> ShardConfig {
         reserve_bytes: 0,
         upload_idle_us: 1_000_000,
         session_idle_ms: 1_000,
+        drives_only: false,
+        scrub_stretches: false,
         scrub_pass_us: 0,
         copy_bytes_per_second: 0,
         memory_bytes: 1 << 30,

@@ -157,9 +157,10 @@ impl ClientRequest {
                 InboxRequest::Drop(drop) => (Some(request), Leader, Right::Receive(&drop.name)),
             },
             Self::Probe { request, payload } if payload.is_empty() => (Some(request), Leader, Right::Any),
-            Self::Probe { request, .. } | Self::ChangeLink { request, .. } | Self::ChangeCluster { request, .. } => {
-                (Some(request), Leader, Right::Administer)
-            }
+            Self::Probe { request, .. }
+            | Self::RepairRate { request, .. }
+            | Self::ChangeLink { request, .. }
+            | Self::ChangeCluster { request, .. } => (Some(request), Leader, Right::Administer),
         };
         Class { request: request.copied(), kind, right }
     }

@@ -461,6 +461,14 @@ pub enum ClientRequest {
         /// CRC-32 of the body.
         crc32: u32,
     },
+    /// Sets the least rate at which each node fetches new copies and repairs. Answered by `ProbeDone`.
+    #[wire(kind = 0x012d)]
+    RepairRate {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// 0 for no minimum.
+        bytes_per_second: u64,
+    },
 }
 
 /// See `ClientRequest::Begin`.

@@ -329,6 +329,7 @@ fn table_without_its_required_fields_is_refused() {
         Kind::RequestHistories,
         Kind::RequestTimelines,
         Kind::RequestAudit,
+        Kind::RequestRepairRate,
         Kind::ReplyCredit,
         Kind::ReplyProbeDone,
         Kind::ReplyPong,

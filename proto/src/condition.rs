@@ -64,6 +64,23 @@ pub struct Condition {
     pub reads_all: Option<bool>,
     /// Where all images are. `None` before `Version::LAST_COPIES`, or if there are more than `HOLDER_SETS_MAX`.
     pub holder_sets: Option<Vec<HolderSet>>,
+    /// How far repairs are. `None` before `Version::REPAIR_RATE`.
+    pub repair: Option<Repair>,
+}
+
+/// What is left to repair, and how fast that goes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Wire)]
+#[wire(table = reply::Repair)]
+#[non_exhaustive]
+pub struct Repair {
+    /// Bytes of the copies that the whole cluster lacks.
+    pub missing_bytes: u64,
+    /// About how many bytes of its own copies this node must replace. It counts each with the average size.
+    pub own_bytes: u64,
+    /// What this node has fetched for both, over the last 30 seconds.
+    pub bytes_per_second: u64,
+    /// The cluster's minimum for each node that fetches; 0 if there is none.
+    pub bytes_per_second_min: u64,
 }
 
 /// A directory for images on which reads or writes fail.

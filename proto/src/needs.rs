@@ -32,6 +32,7 @@ impl RecordBody {
             RecordBody::ChangeInbox(_, None) => Version::POOLS,
             RecordBody::ChangeInbox(_, Some(worker)) if worker.near.0 != 0 => Version::BATCHES,
             RecordBody::ChangeInbox(_, Some(_)) => Version::WORKERS,
+            RecordBody::RepairRate { .. } => Version::REPAIR_RATE,
             RecordBody::Postpone(_) => Version::EVIDENCE,
             RecordBody::Ready(ready) if ready.description.details().origin().is_some() => Version::HISTORY,
             RecordBody::Ready(ready) if ready.input.is_some() => Version::POOLS,
@@ -82,6 +83,7 @@ impl LeaderRequest {
             | LeaderRequest::Forward(_)
             | LeaderRequest::ChangeRoute(_)
             | LeaderRequest::Postpone(_)
+            | LeaderRequest::RepairRate { .. }
             | LeaderRequest::ChangeLink(_)
             | LeaderRequest::Restrict(_) => true,
             LeaderRequest::Intent(_)
@@ -112,6 +114,7 @@ impl LeaderRequest {
             LeaderRequest::Intent(intent) if intent.passes || intent.output > 0 => Version::ROUTES,
             LeaderRequest::Batch { .. } => Version::BATCHES,
             LeaderRequest::Yielding(_) => Version::YIELDING,
+            LeaderRequest::RepairRate { .. } => Version::REPAIR_RATE,
             LeaderRequest::Postpone(_) => Version::EVIDENCE,
             LeaderRequest::Intent(intent) if intent.input.is_some() => Version::POOLS,
             LeaderRequest::Intent(intent) => intent.description.details().needs().max(needs_of_order(intent.after)),

@@ -618,6 +618,11 @@ pub enum LeaderRequest {
         /// Together at most `BATCH_IMAGES_MAX` images.
         runs: Vec<Run>,
     },
+    /// See `ClientRequest::RepairRate`.
+    RepairRate {
+        /// 0 for no minimum.
+        bytes_per_second: u64,
+    },
 }
 
 impl LeaderRequest {

@@ -245,6 +245,11 @@ pub enum RecordBody {
     },
     /// A core has all bytes of these damaged images after all, and is their holder.
     Found(#[wire(flat(holder, records))] Copies),
+    /// Each node fetches new copies and repairs at least so fast, also beside senders.
+    RepairRate {
+        /// 0 for no minimum.
+        bytes_per_second: u64,
+    },
 }
 
 impl RecordBody {

@@ -930,6 +930,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::ChangeRoute(routes::change()),
         LeaderRequest::Yielding(copies()),
         runs::request(),
+        LeaderRequest::RepairRate { bytes_per_second: 9 << 20 },
     ]
 }
 
@@ -1055,6 +1056,7 @@ pub fn records() -> Vec<Record> {
         .chain([
             RecordBody::ChangeInbox(pools::renewal(INBOX), Some(pools::near_worker())),
             history::forward_of_guest(),
+            RecordBody::RepairRate { bytes_per_second: 9 << 20 },
         ])
         .enumerate()
         .map(with_time)
@@ -1079,6 +1081,7 @@ pub fn pieces() -> Vec<Piece> {
         is_new: false,
         has_own_images_max: false,
         has_own_bytes_max: false,
+        repair_rate_min: 0,
         retain_ms: 0,
         wall_ms: 0,
         capacities: Vec::new(),

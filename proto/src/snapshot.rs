@@ -172,6 +172,8 @@ pub struct Head {
     pub forgotten: u64,
     /// See `AuditPage::forgotten_ms`.
     pub forgotten_ms: u64,
+    /// See `RecordBody::RepairRate`.
+    pub repair_rate_min: u64,
 }
 
 /// What a member said last about its version.

@@ -62,6 +62,8 @@ impl Version {
     pub const FAMILIES: Version = Version(10);
     /// Nodes tell the leader whether their copies can be read, and take back the bytes of a former data directory.
     pub const LAST_COPIES: Version = Version(11);
+    /// Repairs have a minimum rate, and nodes tell their progress.
+    pub const REPAIR_RATE: Version = Version(11);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -38,6 +38,7 @@ mod moment;
 #[cfg(target_env = "gnu")]
 mod name_service;
 mod new_file;
+mod repair;
 mod routes;
 mod secret_file;
 mod signals;

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use crate::exit::{Cause, Failure, failure};
 use crate::expiry::{days_until, first_expiry_ms, valid_until_ms};
 use crate::moment::now_ms;
+use crate::repair::Progress;
 
 /// A node that has not answered after this long is shown as silent. An unreachable one is shown as silent at once.
 pub const PATIENCE_MAX: Duration = Duration::from_secs(3);
@@ -219,6 +220,12 @@ impl Survey {
         self.nodes.values().map(|(_, status)| status).max_by_key(|status| (status.term, status.applied))
     }
 
+    /// `None` if the newest node is too old to tell.
+    pub fn repair(&self) -> Option<Progress> {
+        let newest = self.conditions.get(&self.newest()?.node)?.repair?;
+        Some(Progress::of(newest, self.conditions.values().filter_map(|condition| condition.repair)))
+    }
+
     /// The version whose records the cluster uses.
     pub fn enabled(&self) -> Option<Version> {
         self.nodes.values().map(|(_, status)| status.enabled).max()
@@ -364,6 +371,7 @@ impl Survey {
             "sessions": newest.map(|status| status.sessions),
             "undelivered": newest.map(|status| status.undelivered),
             "few_copies": newest.map(|status| status.few_copies),
+            "repair": self.repair().map(Progress::json),
             "damaged": newest.map(|status| status.damaged),
             "copies_down": self.copies_down(),
             "memory": self.findings().memory().map(|memory| json!({

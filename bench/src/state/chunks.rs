@@ -34,7 +34,13 @@ pub fn core_with(objects: impl Iterator<Item = ObjectId>) -> Result<Shard, Strin
             table.extend(
                 Slot { object, chunk: 0, length, crc32: (crc64 >> 20) as u32, crc64, extent, birth }.encode(SIGNATURE),
             );
-            claims.push(Claim { image, fingerprint, index: LogIndex(birth), is_coming: false });
+            claims.push(Claim {
+                image,
+                fingerprint,
+                index: LogIndex(birth),
+                is_coming: false,
+                urgency: Default::default(),
+            });
             block += extent.blocks;
             bytes += fingerprint.length;
         }

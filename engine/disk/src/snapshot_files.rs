@@ -4,7 +4,7 @@
 //! A full disk must not stop snapshots, because without them no log segment can be used again. So a preallocated file, the
 //! ballast, reserves space. It is shortened when the disk is full, and lengthened when a snapshot was removed.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -19,7 +19,7 @@ use crate::dir::{DataDir, DataDirView, publish, remove_unfinished, sync_dir};
 use crate::direct_io;
 use crate::error::{Outcome, from_glommio, is_device_fault, is_no_space, outcome};
 use crate::log_files::SegmentMap;
-use crate::machine::allocate;
+use crate::machine::{allocate, free_bytes};
 use crate::new_file::blocking;
 use crate::page_folder::{PageFolder, read_part};
 use crate::reading;
@@ -47,7 +47,7 @@ impl SnapshotMaps {
         let path = dir.view().snapshots_dir();
         remove_unfinished(&path)?;
         sync_dir(&path)?;
-        lengthen_ballast(dir.view());
+        size_ballast(dir.view(), None);
         SnapshotMaps::inspect(dir.view())
     }
 
@@ -100,6 +100,7 @@ pub struct SnapshotFiles {
     dir: DataDirView,
     // Unfinished snapshots.
     open: RefCell<BTreeMap<SnapshotFile, Unfinished>>,
+    ballast_bytes: Cell<Option<u64>>,
 }
 
 /// A snapshot that is being written. Its parts are whole sectors, but writes are whole blocks: each begins with what the last
@@ -116,7 +117,7 @@ impl SnapshotFiles {
     /// For the directory of this process.
     #[must_use]
     pub fn new(dir: &DataDir) -> SnapshotFiles {
-        SnapshotFiles { dir: dir.view().clone(), open: RefCell::default() }
+        SnapshotFiles { dir: dir.view().clone(), open: RefCell::default(), ballast_bytes: Cell::default() }
     }
 
     /// Appends whole sectors. The write at offset 0 begins a new file. Nothing is durable before `finish`.
@@ -192,12 +193,20 @@ impl SnapshotFiles {
     pub async fn remove(&self, which: SnapshotFile) -> io::Result<()> {
         self.abandon(which).await?;
         let dir = self.dir.clone();
+        let ballast_bytes = self.ballast_bytes.get();
         blocking(move || {
             remove_if_there(fs::remove_file(dir.snapshot_file_path(which)))?;
-            lengthen_ballast(&dir);
+            size_ballast(&dir, ballast_bytes);
             Ok(())
         })
         .await
+    }
+
+    /// Gives the ballast at least this length from now on, as far as the disk has room.
+    pub async fn keep_ballast(&self, bytes: u64) {
+        self.ballast_bytes.set(Some(bytes));
+        let dir = self.dir.clone();
+        executor::blocking(move || size_ballast(&dir, Some(bytes))).await;
     }
 
     /// Closes all open files.
@@ -228,12 +237,18 @@ fn not_begun() -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, "the snapshot was not begun")
 }
 
-/// Reserves space for the next snapshots, as far as the disk has it.
-fn lengthen_ballast(dir: &DataDirView) {
+/// Reserves space for the next snapshots, as far as the disk has it. None is given back until `wanted` is known.
+fn size_ballast(dir: &DataDirView, wanted: Option<u64>) {
     let newest = dir.snapshots().ok().and_then(|indexes| fs::metadata(dir.snapshot_path(*indexes.last()?)).ok());
-    let bytes = newest.map_or(0, |newest| 2 * newest.len()).max(BALLAST_BYTES_MIN);
+    let least = newest.map_or(0, |newest| 2 * newest.len()).max(BALLAST_BYTES_MIN);
+    let size = |file: File| {
+        let length = file.metadata()?.len();
+        // The log needs what is free, too.
+        let bytes = wanted.unwrap_or(length).min(length + free_bytes(dir.path())? / 2).max(least);
+        if bytes < length { file.set_len(bytes) } else { allocate(&file, bytes) }
+    };
     let file = File::options().create(true).truncate(false).write(true).open(dir.ballast_path());
-    if let Err(error) = file.and_then(|file| allocate(&file, bytes)) {
+    if let Err(error) = file.and_then(size) {
         tracing::warn!(%error, "cannot reserve disk space for the next snapshot: free space on the data directory's disk");
     }
 }

@@ -405,6 +405,11 @@ impl Group {
     pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match (&mut self.phase, note) {
             (phase, CoreNote::Report(report)) => {
+                if let Phase::Running(running) = phase
+                    && self.reports.names_another_retired_drive(&report)
+                {
+                    running.claims.walk_again(cx, &running.state);
+                }
                 let (node, now) = (self.config.address.node, cx.now);
                 let status = || match &phase {
                     Phase::Running(running) => {
@@ -443,6 +448,13 @@ impl Group {
         }
     }
 
+    /// Another node says that it is still loading its state.
+    pub fn on_loading(&mut self, node: NodeId, now: Now) {
+        if let Phase::Running(running) = &mut self.phase {
+            running.duties.on_loading(node, now);
+        }
+    }
+
     /// The operator wants this node to end.
     pub fn on_end(&mut self, cx: &mut Context<'_>) {
         let end_us = *self.end_us.get_or_insert(cx.now.mono_us + FAREWELL_US);
@@ -474,11 +486,10 @@ impl Group {
             }
             Phase::Running(running) => {
                 running.on_tick(cx, &self.heard);
-                self.reports.tell_pace(cx, running.accepted_us);
+                self.reports.tell_pace(cx, &running.state, running.accepted_us);
                 self.reports.on_tick(cx, &running.state);
-                if let Some(drives) = self.reports.room().filter(|_| !running.claims.is_walking()) {
-                    running.room.on_tick(cx, &running.state, self.config.memory_bytes, drives);
-                }
+                let drives = self.reports.room().filter(|_| !running.claims.is_walking());
+                running.room.on_tick(cx, &running.state, self.config.memory_bytes, drives);
                 if !running.claims.is_walking() {
                     running.sampling.on_tick(cx, running.state.applied(), self.config.cores);
                 }

@@ -62,7 +62,7 @@ impl RecoveredStore {
         drives: Vec<DriveStart>,
         now: Now,
     ) -> RecoveredStore {
-        let chunks = Chunks::new(Drives::new(drives, config.reserve_bytes), config.cache_bytes);
+        let chunks = Chunks::new(Drives::new(drives, config.reserve_bytes, config.drives_only), config.cache_bytes);
         let mut holder = Holder::new(chunks, config, now);
         files.into_iter().for_each(|found| holder.on_file_found(found, now));
         RecoveredStore { holder }
@@ -297,6 +297,7 @@ impl Stages {
                 self.on_peer(cx, (from, incarnation), link, message, body);
             }
             Input::PeerUnreachable { node } => self.on_unreachable(cx, node),
+            Input::PeerLoading { node } => self.group.iter_mut().for_each(|group| group.on_loading(node, cx.now)),
             Input::Core { from, note } => self.on_note(cx, from, note),
             Input::ChunkWritten { ticket } => self.holder.on_written(cx, ticket),
             Input::ChunkRead { ticket, result } => self.on_chunk_read(cx, ticket, result),
@@ -442,6 +443,9 @@ impl Stages {
                 forwarding.is_guest |= self.clients.grant(conn).is_some_and(|grant| !grant.administer);
                 self.clients.ask(cx, conn, request, LeaderRequest::Forward(forwarding));
             }
+            ClientRequest::RepairRate { request, bytes_per_second } => {
+                self.clients.ask(cx, conn, request, LeaderRequest::RepairRate { bytes_per_second });
+            }
             ClientRequest::Postpone { request, postponement } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::Postpone(postponement));
             }
@@ -586,6 +590,7 @@ impl Stages {
     /// The view has changed.
     fn on_view(&mut self, cx: &mut Context<'_>, older: &View) {
         self.holder.chunks.space.on_log_growth(cx.view.log_growth_bytes);
+        self.holder.chunks.space.on_image_limit(cx.view.image_bytes_max);
         if cx.view.leader != older.leader && cx.view.leader != NodeId(0) {
             cx.requests.on_leader(cx.me, cx.now, cx.out);
             self.ingest.on_leader(cx);

@@ -88,6 +88,9 @@ pub struct NodeConfig {
     /// A further directory for images, on another disk. Repeat this for each.
     #[arg(long = "drive", value_name = "DIR")]
     pub drives: Vec<PathBuf>,
+    /// Store images only on those drives, and move those in the data directory there.
+    #[arg(long)]
+    pub drives_only: bool,
     /// Where to listen for clients [default: from this node's --member, else 127.0.0.1:7400]
     #[arg(long, value_name = "HOST:PORT")]
     pub client: String,
@@ -159,10 +162,11 @@ pub struct NodeConfig {
     #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(SECONDS, 0..=u64::MAX))]
     #[serde(deserialize_with = "units::seconds_key")]
     pub session_idle_seconds: u64,
-    /// Time in which all stored data is read and checked once; 0 for never [default: 1d]
+    /// Time in which all stored data is read and checked once; 0 for never [default: 1d, and longer for drives with
+    /// over 1.7 TB]
     #[arg(long, value_name = "SECONDS", value_parser = units::whole::<u64>(SECONDS, 0..=u64::MAX))]
-    #[serde(deserialize_with = "units::seconds_key")]
-    pub scrub_seconds: u64,
+    #[serde(deserialize_with = "some_seconds", skip_serializing_if = "Option::is_none")]
+    pub scrub_seconds: Option<u64>,
     /// Most image bytes that this node fetches per second for new copies and repairs; 0 for what senders leave [default: 0]
     #[arg(long, value_name = "SIZE", value_parser = units::size::<u64>)]
     #[serde(deserialize_with = "units::size_key")]
@@ -305,6 +309,7 @@ impl Default for NodeConfig {
             node: 0,
             data: PathBuf::new(),
             drives: Vec::new(),
+            drives_only: false,
             forget_drive: Vec::new(),
             accept_outdated: Vec::new(),
             lose: false,
@@ -327,7 +332,7 @@ impl Default for NodeConfig {
             flush: FlushChoice::default(),
             upload_idle_seconds: 3600,
             session_idle_seconds: 7 * 24 * 3600,
-            scrub_seconds: 24 * 3600,
+            scrub_seconds: None,
             copy_bytes_per_second: 0,
             connections_max: 0,
             client_percent: 25,
@@ -366,6 +371,7 @@ impl NodeConfig {
         self.update_from_arg_matches(flags).expect("clap has checked the flags");
         // A switch that is missing on the command line reads as false, and names add up.
         self.auto_join |= file.auto_join;
+        self.drives_only |= file.drives_only;
         self.https_only |= file.https_only;
         self.insecure |= file.insecure;
         self.poll |= file.poll;
@@ -439,7 +445,7 @@ impl NodeConfig {
         within("cache_bytes", self.cache_bytes, 0, CACHE_BYTES_MAX)?;
         within("upload_idle_seconds", self.upload_idle_seconds, 1, IDLE_SECONDS_MAX)?;
         within("session_idle_seconds", self.session_idle_seconds, 1, IDLE_SECONDS_MAX)?;
-        within("scrub_seconds", self.scrub_seconds, 0, IDLE_SECONDS_MAX)?;
+        within("scrub_seconds", self.scrub_seconds.unwrap_or(0), 0, IDLE_SECONDS_MAX)?;
         if (1..COPY_BYTES_PER_SECOND_MIN).contains(&self.copy_bytes_per_second) {
             let rule = "must be at least 64K, or 0 for no cap; a plain number counts bytes";
             return Err(value("copy_bytes_per_second", self.copy_bytes_per_second, rule));
@@ -457,6 +463,9 @@ impl NodeConfig {
     }
 
     fn check_drives(&self) -> Result<(), ConfigError> {
+        if self.drives_only && self.drives.is_empty() {
+            return Err(value("drives_only", true, "leaves no place for images; name one with `drives` or --drive"));
+        }
         if self.drives.len() >= DRIVES_MAX {
             let rule = format!("must be at most {}; join disks with LVM or RAID", DRIVES_MAX - 1);
             return Err(value("drives", format!("{} directories", self.drives.len()), &rule));
@@ -566,6 +575,10 @@ impl FromArgMatches for Flags {
         self.0.clone_from(matches);
         Ok(())
     }
+}
+
+fn some_seconds<'de, D: serde::Deserializer<'de>>(key: D) -> Result<Option<u64>, D::Error> {
+    units::seconds_key(key).map(Some)
 }
 
 fn parse_member(text: &str) -> Result<MemberConfig, String> {

@@ -79,6 +79,7 @@ fn values_have_bounds_and_a_remedy() {
     check(&with("segment_bytes = 1048577"), "segment_bytes = 1048577: must be a multiple");
     check(&with("segment_bytes = 1048576"), "ok");
     check(&with("upload_idle_seconds = 0"), "upload_idle_seconds = 0: must be 1 to");
+    check(&with("drives_only = true"), "drives_only = true: leaves no place for images");
     check(&with("copy_bytes_per_second = 50"), "copy_bytes_per_second = 50: must be at least 64K");
     check(&with("connections_max = 2000000"), "connections_max = 2000000: must be 0 to");
     check(&with("http_threads = 2000"), "http_threads = 2000: must be 0 to 1024");
@@ -101,7 +102,7 @@ fn cores_gateway_and_twice_the_state_fit_into_the_machine() {
 #[test]
 fn sizes_and_durations_take_units() {
     let typed = "image_bytes_max = \"64M\"\nsegment_bytes = \"64 MiB\"\ncache_bytes = \"65536K\"\nreserve_bytes = \"0.25G\"\n\
-        upload_idle_seconds = \"1h\"\nsession_idle_seconds = \"7d\"\nscrub_seconds = \"86400\"";
+        upload_idle_seconds = \"1h\"\nsession_idle_seconds = \"604800\"";
     assert_eq!(NodeConfig::parse(&with(typed), "node.toml"), NodeConfig::parse(SMALLEST, "node.toml"));
     check(&with("cache_bytes = 1G # much"), "node.toml line 3: a value with a unit needs quotes: cache_bytes = \"1G\"");
     check(&with("scrub_seconds = 2d"), "node.toml line 3: a value with a unit needs quotes: scrub_seconds = \"2d\"");

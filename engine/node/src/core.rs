@@ -113,6 +113,7 @@ pub(crate) enum SnapshotChange {
     Write { ticket: Ticket, file: SnapshotFile, offset: u64, bytes: Vec<u8> },
     Finish { ticket: Ticket, file: SnapshotFile },
     Remove { file: SnapshotFile },
+    Ballast { bytes: u64 },
 }
 
 /// Who this node is, as needed to check a handshake.

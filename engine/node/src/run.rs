@@ -2,6 +2,7 @@
 
 mod effects;
 mod generations;
+mod loading;
 mod machine_watch;
 mod mesh;
 mod missing;
@@ -425,7 +426,9 @@ fn shard_config(
         upload_idle_us: config.upload_idle_seconds * 1_000_000,
         session_idle_ms: config.session_idle_seconds * 1_000,
         version: Version::OWN,
-        scrub_pass_us: config.scrub_seconds * 1_000_000,
+        scrub_pass_us: config.scrub_seconds.unwrap_or(24 * 3600) * 1_000_000,
+        scrub_stretches: config.scrub_seconds.is_none(),
+        drives_only: config.drives_only,
         copy_bytes_per_second: config.copy_bytes_per_second,
         beginning: entry.beginning,
     })

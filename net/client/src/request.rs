@@ -92,6 +92,8 @@ pub enum Question {
     Audit(LogIndex),
     /// Changes limits later. Only once `Version::EVIDENCE` is enabled.
     Postpone(Postponement),
+    /// See `ClientRequest::RepairRate`.
+    RepairRate(u64),
     /// The postponed changes from this inbox on. Only once `Version::EVIDENCE` is enabled.
     Postponed(InboxId),
     /// Finds images. This and the following ones only once `Version::HISTORY` is enabled.
@@ -447,7 +449,7 @@ impl RequestSession {
                     | (Question::Links(_), Answer::Links(_))
                     | (Question::Grants(_), Answer::Grants(_))
                     | (Question::Keys(_), Answer::Keys(..))
-                    | (Question::Restrict(_) | Question::SignIn(..), Answer::Probed(_))
+                    | (Question::Restrict(_) | Question::SignIn(..) | Question::RepairRate(_), Answer::Probed(_))
                     | (Question::Inboxes(..), Answer::Inboxes(_))
                     | (Question::Drop(_) | Question::DropSeen(..), Answer::Dropped(_))
                     | (Question::Timelines | Question::Timeline, Answer::Timelines(_))
@@ -580,6 +582,7 @@ impl RequestSession {
                 Question::Preview(name, change, counted) => {
                     ClientRequest::Preview { request, name: name.clone(), change: *change, counted: *counted }
                 }
+                &Question::RepairRate(bytes_per_second) => ClientRequest::RepairRate { request, bytes_per_second },
                 Question::Postpone(change) => ClientRequest::Postpone { request, postponement: change.clone() },
                 Question::Postponed(first) => ClientRequest::Postponed { request, first: *first },
                 Question::Drop(drop) => ClientRequest::Drop { request, drop: drop.clone(), witness: 0 },

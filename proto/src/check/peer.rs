@@ -189,6 +189,7 @@ impl LeaderRequest {
             LeaderRequest::OpenSession { sender, key: _, is_temporary: _ } => inner_name("sender", sender),
             LeaderRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
             LeaderRequest::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
+            LeaderRequest::RepairRate { .. } => Ok(()),
             LeaderRequest::Postpone(postponement) => postponement.check(),
             LeaderRequest::ChangeHistory(change) => change.check(),
             LeaderRequest::ChangeRoute(change) => change.route.check(),

@@ -31,6 +31,7 @@ impl RecordBody {
             RecordBody::OpenSession { sender, key: _ } => inner_name("sender", sender),
             RecordBody::EndSession { session } => range("session", session.0, 1, u64::MAX),
             RecordBody::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
+            RecordBody::RepairRate { .. } => Ok(()),
             RecordBody::Postpone(postponement) => postponement.check(),
             RecordBody::ChangeHistory(change) => change.check(),
             RecordBody::ChangeRoute(change) => change.route.check(),

@@ -5729,6 +5729,119 @@ impl ::core::fmt::Debug for TakeBack<'_> {
       ds.finish()
   }
 }
+pub enum RepairRateOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct RepairRate<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for RepairRate<'a> {
+  type Inner = RepairRate<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> RepairRate<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_BYTES_PER_SECOND: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    RepairRate { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RepairRateArgs
+  ) -> ::flatbuffers::WIPOffset<RepairRate<'bldr>> {
+    let mut builder = RepairRateBuilder::new(_fbb);
+    builder.add_bytes_per_second(args.bytes_per_second);
+    builder.add_request(args.request);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(RepairRate::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn bytes_per_second(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(RepairRate::VT_BYTES_PER_SECOND, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for RepairRate<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<u64>("bytes_per_second", Self::VT_BYTES_PER_SECOND, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RepairRateArgs {
+    pub request: u64,
+    pub bytes_per_second: u64,
+}
+impl<'a> Default for RepairRateArgs {
+  #[inline]
+  fn default() -> Self {
+    RepairRateArgs {
+      request: 0,
+      bytes_per_second: 0,
+    }
+  }
+}
+
+pub struct RepairRateBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RepairRateBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(RepairRate::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_bytes_per_second(&mut self, bytes_per_second: u64) {
+    self.fbb_.push_slot::<u64>(RepairRate::VT_BYTES_PER_SECOND, bytes_per_second, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RepairRateBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RepairRateBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<RepairRate<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for RepairRate<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("RepairRate");
+      ds.field("request", &self.request());
+      ds.field("bytes_per_second", &self.bytes_per_second());
+      ds.finish()
+  }
+}
 }  // pub mod request
 
 #[allow(unused_imports, dead_code)]
@@ -9948,6 +10061,153 @@ impl ::core::fmt::Debug for HolderSet<'_> {
       ds.finish()
   }
 }
+pub enum RepairOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Repair<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Repair<'a> {
+  type Inner = Repair<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Repair<'a> {
+  pub const VT_MISSING_BYTES: ::flatbuffers::VOffsetT = 4;
+  pub const VT_OWN_BYTES: ::flatbuffers::VOffsetT = 6;
+  pub const VT_BYTES_PER_SECOND: ::flatbuffers::VOffsetT = 8;
+  pub const VT_BYTES_PER_SECOND_MIN: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Repair { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RepairArgs
+  ) -> ::flatbuffers::WIPOffset<Repair<'bldr>> {
+    let mut builder = RepairBuilder::new(_fbb);
+    builder.add_bytes_per_second_min(args.bytes_per_second_min);
+    builder.add_bytes_per_second(args.bytes_per_second);
+    builder.add_own_bytes(args.own_bytes);
+    builder.add_missing_bytes(args.missing_bytes);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn missing_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Repair::VT_MISSING_BYTES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn own_bytes(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Repair::VT_OWN_BYTES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn bytes_per_second(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Repair::VT_BYTES_PER_SECOND, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn bytes_per_second_min(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Repair::VT_BYTES_PER_SECOND_MIN, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Repair<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("missing_bytes", Self::VT_MISSING_BYTES, false)?
+     .visit_field::<u64>("own_bytes", Self::VT_OWN_BYTES, false)?
+     .visit_field::<u64>("bytes_per_second", Self::VT_BYTES_PER_SECOND, false)?
+     .visit_field::<u64>("bytes_per_second_min", Self::VT_BYTES_PER_SECOND_MIN, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RepairArgs {
+    pub missing_bytes: u64,
+    pub own_bytes: u64,
+    pub bytes_per_second: u64,
+    pub bytes_per_second_min: u64,
+}
+impl<'a> Default for RepairArgs {
+  #[inline]
+  fn default() -> Self {
+    RepairArgs {
+      missing_bytes: 0,
+      own_bytes: 0,
+      bytes_per_second: 0,
+      bytes_per_second_min: 0,
+    }
+  }
+}
+
+pub struct RepairBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RepairBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_missing_bytes(&mut self, missing_bytes: u64) {
+    self.fbb_.push_slot::<u64>(Repair::VT_MISSING_BYTES, missing_bytes, 0);
+  }
+  #[inline]
+  pub fn add_own_bytes(&mut self, own_bytes: u64) {
+    self.fbb_.push_slot::<u64>(Repair::VT_OWN_BYTES, own_bytes, 0);
+  }
+  #[inline]
+  pub fn add_bytes_per_second(&mut self, bytes_per_second: u64) {
+    self.fbb_.push_slot::<u64>(Repair::VT_BYTES_PER_SECOND, bytes_per_second, 0);
+  }
+  #[inline]
+  pub fn add_bytes_per_second_min(&mut self, bytes_per_second_min: u64) {
+    self.fbb_.push_slot::<u64>(Repair::VT_BYTES_PER_SECOND_MIN, bytes_per_second_min, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RepairBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RepairBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Repair<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Repair<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Repair");
+      ds.field("missing_bytes", &self.missing_bytes());
+      ds.field("own_bytes", &self.own_bytes());
+      ds.field("bytes_per_second", &self.bytes_per_second());
+      ds.field("bytes_per_second_min", &self.bytes_per_second_min());
+      ds.finish()
+  }
+}
 pub enum ConditionOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -9986,6 +10246,7 @@ impl<'a> Condition<'a> {
   pub const VT_FRAMES: ::flatbuffers::VOffsetT = 42;
   pub const VT_READS_ALL: ::flatbuffers::VOffsetT = 44;
   pub const VT_HOLDER_SETS: ::flatbuffers::VOffsetT = 46;
+  pub const VT_REPAIR: ::flatbuffers::VOffsetT = 48;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -10005,6 +10266,7 @@ impl<'a> Condition<'a> {
     builder.add_in_one_zone(args.in_one_zone);
     builder.add_stranded(args.stranded);
     builder.add_unreadable(args.unreadable);
+    if let Some(x) = args.repair { builder.add_repair(x); }
     if let Some(x) = args.holder_sets { builder.add_holder_sets(x); }
     if let Some(x) = args.missing_files { builder.add_missing_files(x); }
     if let Some(x) = args.shortages { builder.add_shortages(x); }
@@ -10177,6 +10439,13 @@ impl<'a> Condition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<HolderSet>>>>(Condition::VT_HOLDER_SETS, None)}
   }
+  #[inline]
+  pub fn repair(&self) -> Option<Repair<'a>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Repair>>(Condition::VT_REPAIR, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Condition<'_> {
@@ -10207,6 +10476,7 @@ impl ::flatbuffers::Verifiable for Condition<'_> {
      .visit_field::<u64>("frames", Self::VT_FRAMES, false)?
      .visit_field::<bool>("reads_all", Self::VT_READS_ALL, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<HolderSet>>>>("holder_sets", Self::VT_HOLDER_SETS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<Repair>>("repair", Self::VT_REPAIR, false)?
      .finish();
     Ok(())
   }
@@ -10234,6 +10504,7 @@ pub struct ConditionArgs<'a> {
     pub frames: u64,
     pub reads_all: Option<bool>,
     pub holder_sets: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<HolderSet<'a>>>>>,
+    pub repair: Option<::flatbuffers::WIPOffset<Repair<'a>>>,
 }
 impl<'a> Default for ConditionArgs<'a> {
   #[inline]
@@ -10261,6 +10532,7 @@ impl<'a> Default for ConditionArgs<'a> {
       frames: 0,
       reads_all: None,
       holder_sets: None,
+      repair: None,
     }
   }
 }
@@ -10359,6 +10631,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_HOLDER_SETS, holder_sets);
   }
   #[inline]
+  pub fn add_repair(&mut self, repair: ::flatbuffers::WIPOffset<Repair<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Repair>>(Condition::VT_REPAIR, repair);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ConditionBuilder {
@@ -10402,6 +10678,7 @@ impl ::core::fmt::Debug for Condition<'_> {
       ds.field("frames", &self.frames());
       ds.field("reads_all", &self.reads_all());
       ds.field("holder_sets", &self.holder_sets());
+      ds.field("repair", &self.repair());
       ds.finish()
   }
 }

@@ -726,10 +726,10 @@ pub mod ask {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_REQUEST: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_REQUEST: u8 = 22;
+pub const ENUM_MAX_LEADER_REQUEST: u8 = 23;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 23] = [
+pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 24] = [
   LeaderRequest::NONE,
   LeaderRequest::Register,
   LeaderRequest::OpenSession,
@@ -753,6 +753,7 @@ pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 23] = [
   LeaderRequest::ChangeRoute,
   LeaderRequest::Yielding,
   LeaderRequest::Batch,
+  LeaderRequest::RepairRate,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -783,9 +784,10 @@ impl LeaderRequest {
   pub const ChangeRoute: Self = Self(20);
   pub const Yielding: Self = Self(21);
   pub const Batch: Self = Self(22);
+  pub const RepairRate: Self = Self(23);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 22;
+  pub const ENUM_MAX: u8 = 23;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Register,
@@ -810,6 +812,7 @@ impl LeaderRequest {
     Self::ChangeRoute,
     Self::Yielding,
     Self::Batch,
+    Self::RepairRate,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -837,6 +840,7 @@ impl LeaderRequest {
       Self::ChangeRoute => Some("ChangeRoute"),
       Self::Yielding => Some("Yielding"),
       Self::Batch => Some("Batch"),
+      Self::RepairRate => Some("RepairRate"),
       _ => None,
     }
   }
@@ -4001,6 +4005,102 @@ impl ::core::fmt::Debug for Batch<'_> {
       ds.finish()
   }
 }
+pub enum RepairRateOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct RepairRate<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for RepairRate<'a> {
+  type Inner = RepairRate<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> RepairRate<'a> {
+  pub const VT_BYTES_PER_SECOND: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    RepairRate { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RepairRateArgs
+  ) -> ::flatbuffers::WIPOffset<RepairRate<'bldr>> {
+    let mut builder = RepairRateBuilder::new(_fbb);
+    builder.add_bytes_per_second(args.bytes_per_second);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn bytes_per_second(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(RepairRate::VT_BYTES_PER_SECOND, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for RepairRate<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("bytes_per_second", Self::VT_BYTES_PER_SECOND, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RepairRateArgs {
+    pub bytes_per_second: u64,
+}
+impl<'a> Default for RepairRateArgs {
+  #[inline]
+  fn default() -> Self {
+    RepairRateArgs {
+      bytes_per_second: 0,
+    }
+  }
+}
+
+pub struct RepairRateBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RepairRateBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_bytes_per_second(&mut self, bytes_per_second: u64) {
+    self.fbb_.push_slot::<u64>(RepairRate::VT_BYTES_PER_SECOND, bytes_per_second, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RepairRateBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RepairRateBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<RepairRate<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for RepairRate<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("RepairRate");
+      ds.field("bytes_per_second", &self.bytes_per_second());
+      ds.finish()
+  }
+}
 }  // pub mod ask
 
 #[allow(unused_imports, dead_code)]
@@ -6176,6 +6276,20 @@ impl<'a> Request<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_repair_rate(&self) -> Option<super::ask::RepairRate<'a>> {
+    if self.body_type() == super::ask::LeaderRequest::RepairRate {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::ask::RepairRate::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Request<'_> {
@@ -6211,6 +6325,7 @@ impl ::flatbuffers::Verifiable for Request<'_> {
           super::ask::LeaderRequest::ChangeRoute => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::ChangeRoute>>("super::ask::LeaderRequest::ChangeRoute", pos),
           super::ask::LeaderRequest::Yielding => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Yielding>>("super::ask::LeaderRequest::Yielding", pos),
           super::ask::LeaderRequest::Batch => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Batch>>("super::ask::LeaderRequest::Batch", pos),
+          super::ask::LeaderRequest::RepairRate => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::RepairRate>>("super::ask::LeaderRequest::RepairRate", pos),
           _ => Ok(()),
         }
      })?
@@ -6444,6 +6559,13 @@ impl ::core::fmt::Debug for Request<'_> {
         },
         super::ask::LeaderRequest::Batch => {
           if let Some(x) = self.body_as_batch() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::ask::LeaderRequest::RepairRate => {
+          if let Some(x) = self.body_as_repair_rate() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

@@ -12,10 +12,10 @@ pub mod record {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_RECORD_BODY: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_RECORD_BODY: u8 = 38;
+pub const ENUM_MAX_RECORD_BODY: u8 = 39;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 39] = [
+pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 40] = [
   RecordBody::NONE,
   RecordBody::Genesis,
   RecordBody::Register,
@@ -55,6 +55,7 @@ pub const ENUM_VALUES_RECORD_BODY: [RecordBody; 39] = [
   RecordBody::Replaced,
   RecordBody::Timeline,
   RecordBody::Found,
+  RecordBody::RepairRate,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -101,9 +102,10 @@ impl RecordBody {
   pub const Replaced: Self = Self(36);
   pub const Timeline: Self = Self(37);
   pub const Found: Self = Self(38);
+  pub const RepairRate: Self = Self(39);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 38;
+  pub const ENUM_MAX: u8 = 39;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Genesis,
@@ -144,6 +146,7 @@ impl RecordBody {
     Self::Replaced,
     Self::Timeline,
     Self::Found,
+    Self::RepairRate,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -187,6 +190,7 @@ impl RecordBody {
       Self::Replaced => Some("Replaced"),
       Self::Timeline => Some("Timeline"),
       Self::Found => Some("Found"),
+      Self::RepairRate => Some("RepairRate"),
       _ => None,
     }
   }
@@ -4923,6 +4927,102 @@ impl ::core::fmt::Debug for Timeline<'_> {
       ds.finish()
   }
 }
+pub enum RepairRateOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct RepairRate<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for RepairRate<'a> {
+  type Inner = RepairRate<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> RepairRate<'a> {
+  pub const VT_BYTES_PER_SECOND: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    RepairRate { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args RepairRateArgs
+  ) -> ::flatbuffers::WIPOffset<RepairRate<'bldr>> {
+    let mut builder = RepairRateBuilder::new(_fbb);
+    builder.add_bytes_per_second(args.bytes_per_second);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn bytes_per_second(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(RepairRate::VT_BYTES_PER_SECOND, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for RepairRate<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("bytes_per_second", Self::VT_BYTES_PER_SECOND, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct RepairRateArgs {
+    pub bytes_per_second: u64,
+}
+impl<'a> Default for RepairRateArgs {
+  #[inline]
+  fn default() -> Self {
+    RepairRateArgs {
+      bytes_per_second: 0,
+    }
+  }
+}
+
+pub struct RepairRateBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RepairRateBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_bytes_per_second(&mut self, bytes_per_second: u64) {
+    self.fbb_.push_slot::<u64>(RepairRate::VT_BYTES_PER_SECOND, bytes_per_second, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RepairRateBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    RepairRateBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<RepairRate<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for RepairRate<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("RepairRate");
+      ds.field("bytes_per_second", &self.bytes_per_second());
+      ds.finish()
+  }
+}
 pub enum FoundOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -5646,6 +5746,20 @@ impl<'a> Record<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_repair_rate(&self) -> Option<RepairRate<'a>> {
+    if self.body_type() == RecordBody::RepairRate {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { RepairRate::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Record<'_> {
@@ -5695,6 +5809,7 @@ impl ::flatbuffers::Verifiable for Record<'_> {
           RecordBody::Replaced => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Replaced>>("RecordBody::Replaced", pos),
           RecordBody::Timeline => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Timeline>>("RecordBody::Timeline", pos),
           RecordBody::Found => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Found>>("RecordBody::Found", pos),
+          RecordBody::RepairRate => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<RepairRate>>("RecordBody::RepairRate", pos),
           _ => Ok(()),
         }
      })?
@@ -6032,6 +6147,13 @@ impl ::core::fmt::Debug for Record<'_> {
         },
         RecordBody::Found => {
           if let Some(x) = self.body_as_found() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        RecordBody::RepairRate => {
+          if let Some(x) = self.body_as_repair_rate() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

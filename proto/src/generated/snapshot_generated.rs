@@ -647,6 +647,7 @@ impl<'a> Head<'a> {
   pub const VT_RESTORED: ::flatbuffers::VOffsetT = 60;
   pub const VT_FORGOTTEN: ::flatbuffers::VOffsetT = 62;
   pub const VT_FORGOTTEN_MS: ::flatbuffers::VOffsetT = 64;
+  pub const VT_REPAIR_RATE_MIN: ::flatbuffers::VOffsetT = 66;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -658,6 +659,7 @@ impl<'a> Head<'a> {
     args: &'args HeadArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Head<'bldr>> {
     let mut builder = HeadBuilder::new(_fbb);
+    builder.add_repair_rate_min(args.repair_rate_min);
     builder.add_forgotten_ms(args.forgotten_ms);
     builder.add_forgotten(args.forgotten);
     builder.add_restored(args.restored);
@@ -910,6 +912,13 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Head::VT_FORGOTTEN_MS, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn repair_rate_min(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Head::VT_REPAIR_RATE_MIN, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -949,6 +958,7 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<u64>("restored", Self::VT_RESTORED, false)?
      .visit_field::<u64>("forgotten", Self::VT_FORGOTTEN, false)?
      .visit_field::<u64>("forgotten_ms", Self::VT_FORGOTTEN_MS, false)?
+     .visit_field::<u64>("repair_rate_min", Self::VT_REPAIR_RATE_MIN, false)?
      .finish();
     Ok(())
   }
@@ -985,6 +995,7 @@ pub struct HeadArgs<'a> {
     pub restored: u64,
     pub forgotten: u64,
     pub forgotten_ms: u64,
+    pub repair_rate_min: u64,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -1021,6 +1032,7 @@ impl<'a> Default for HeadArgs<'a> {
       restored: 0,
       forgotten: 0,
       forgotten_ms: 0,
+      repair_rate_min: 0,
     }
   }
 }
@@ -1155,6 +1167,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Head::VT_FORGOTTEN_MS, forgotten_ms, 0);
   }
   #[inline]
+  pub fn add_repair_rate_min(&mut self, repair_rate_min: u64) {
+    self.fbb_.push_slot::<u64>(Head::VT_REPAIR_RATE_MIN, repair_rate_min, 0);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -1205,6 +1221,7 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("restored", &self.restored());
       ds.field("forgotten", &self.forgotten());
       ds.field("forgotten_ms", &self.forgotten_ms());
+      ds.field("repair_rate_min", &self.repair_rate_min());
       ds.finish()
   }
 }

@@ -1,7 +1,7 @@
 //! Samples of what `Version::LAST_COPIES` adds.
 
 use crate::client::{ClientReply, ClientRequest};
-use crate::condition::Condition;
+use crate::condition::{Condition, Repair};
 use crate::copies::HolderSet;
 use crate::ids::{Fingerprint, ImageId, Incarnation, LogIndex, NodeId, ObjectId, RequestId, Sequence, SessionId};
 use crate::peer::{Bootstrap, PeerMessage};
@@ -12,18 +12,22 @@ const OBJECT: ObjectId = ObjectId {
     fingerprint: Fingerprint { length: 3 << 20, checksum: 77 },
 };
 
-pub(super) fn requests(request: RequestId) -> [ClientRequest; 2] {
+pub(super) fn requests(request: RequestId) -> [ClientRequest; 3] {
     let ObjectId { image, fingerprint } = OBJECT;
     [
         ClientRequest::Missing { request, after: image, is_stranded: true },
         ClientRequest::TakeBack { request, image, fingerprint, offset: 1 << 20, crc32: 0x89ab_cdef },
+        ClientRequest::RepairRate { request, bytes_per_second: 9 << 20 },
     ]
 }
 
 pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
     let holder_sets = Some(vec![HolderSet::new(vec![NodeId(1), NodeId(3)], 9)]);
     let condition = Condition { reads_all: Some(false), holder_sets, ..Condition::default() };
+    let repair = Some(Repair { missing_bytes: 1, own_bytes: 2, bytes_per_second: 3, bytes_per_second_min: 4 });
+    let repairing = Condition { repair, ..Condition::default() };
     vec![
+        ClientReply::Status { request, status: Box::default(), condition: Some(Box::new(repairing)) },
         ClientReply::Missing { request, objects: vec![OBJECT], unconfirmed: 3 },
         ClientReply::Status { request, status: Box::default(), condition: Some(Box::new(condition)) },
     ]

@@ -9,6 +9,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod addresses;
+mod ageing;
 mod archives;
 mod auto_join;
 mod capacity;

@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod ageing;
 mod cores;
 mod drives;
 mod files;
@@ -33,7 +34,11 @@ const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
 /// A name, the bytes of the filesystem, and what runs on it.
 type Test = (&'static str, u64, fn(&Path));
 
-const TESTS: [Test; 15] = [
+const TESTS: [Test; 19] = [
+    ("new_copies_pass_a_full_core", ageing::FILESYSTEM_BYTES, ageing::full_core),
+    ("images_leave_the_data_directory_for_the_log_or_on_request", ageing::FILESYSTEM_BYTES, ageing::making_way),
+    ("room_that_is_shown_takes_an_image_through_http", ageing::FILESYSTEM_BYTES, ageing::shown_room),
+    ("restart_of_a_node_that_was_full_evicts_no_history", ageing::FILESYSTEM_BYTES, ageing::restart),
     ("emptied_disk_takes_images_for_the_inboxes_of_all_cores", cores::FILESYSTEM_BYTES, cores::run),
     ("ten_volumes_pass_through_default_history_without_a_refusal", history::FILESYSTEM_BYTES, history::passing),
     ("default_history_gives_way_to_a_backlog", history::FILESYSTEM_BYTES, history::yielding),

@@ -23,11 +23,11 @@ pub fn run(folder: &Path) {
         let (to, length) = [("slow", 70_000), ("fast", 900_000)][number % 2];
         settle(hand_over(&sender, &mut ledger, &number.to_string(), &[to], length), &mut ledger).is_err()
     };
-    let pairs = (0..500).position(is_refused).unwrap() as u64 / 2;
+    (0..500).position(is_refused).unwrap();
     receive_and_check(&cluster, &ledger, "fast");
     let is_freed = |cluster: &mut Cluster| {
         let room = cluster.status(1)?.cores[0].room_bytes;
-        if room > pairs * 900_000 { Ok(()) } else { Err(Problem(format!("room for {room}"))) }
+        if room >= 40 << 20 { Ok(()) } else { Err(Problem(format!("room for {room}"))) }
     };
     cluster.wait_for("the space is free", PATIENCE, is_freed).unwrap();
     send(&sender, &mut ledger, "large", &["slow"], 40 << 20);

@@ -70,6 +70,7 @@ fn check_bytes(bytes: &[u8]) {
             | ChangeLink(_)
             | ChangeRoute(_)
             | Postpone(_)
+            | RecordBody::RepairRate { .. }
             | Restrict(_)
             | SignIn(_)
             | Slow { .. }

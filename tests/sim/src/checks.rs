@@ -116,6 +116,7 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         | LeaderRequest::EndSession { .. }
         | LeaderRequest::Restrict(_)
         | LeaderRequest::SignIn(_)
+        | LeaderRequest::RepairRate { .. }
         | LeaderRequest::ChangeLink(_)
         | LeaderRequest::ChangeCluster(_) => |answer| matches!(answer, LeaderAnswer::Applied { .. }),
         LeaderRequest::Return { .. }

@@ -216,7 +216,7 @@ impl Run {
         assert!(self.world.start(node));
     }
 
-    fn all_copies_are_sound(&self) -> bool {
+    pub(crate) fn all_copies_are_sound(&self) -> bool {
         self.world.checks.holders.values().all(|&(image, fingerprint, ref holders)| {
             holders.iter().all(|at| self.world.nodes[&at.node].has_sound(at.core, ObjectId { image, fingerprint }))
         })

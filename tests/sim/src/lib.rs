@@ -5,6 +5,7 @@
 //! wrong, `checks` must hold after every step, and `scenario` is a whole run. `shrink` reduces a failing run. `mutants`
 //! are wrong decisions that must be caught. `census` tells which kinds of records and requests occur.
 
+mod ageing;
 mod audit;
 mod backup;
 mod book;

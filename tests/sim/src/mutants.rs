@@ -207,6 +207,7 @@ pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
             }
             Mutant::LogErrorIsRot => try_with(seed, scheduled, |run| run.log_is_unreadable()).err()?,
             Mutant::GiveUpUnread => try_with(seed, scheduled, |run| run.operator_gives_up(true, true)).err()?,
+            Mutant::ScrubChasesSenders => try_with(seed, scheduled, |run| run.senders_never_pause()).err()?,
             Mutant::ScrubStartsOver => {
                 try_with(seed, scheduled, |run| run.node_restarts_more_often_than_it_scrubs()).err()?
             }

@@ -597,7 +597,7 @@ impl World {
             }
             Done::ChunkRead { ticket, extent } => {
                 let facts = core.read(extent).filter(|_| reads(drive_of(extent.file))).ok_or(DiskError::Unreadable);
-                let found = if is_refused(ticket) { Err(DiskError::Refused) } else { facts };
+                let found = if self.refuses_reads && is_refused(ticket) { Err(DiskError::Refused) } else { facts };
                 Input::ChunkRead { ticket, result: found.map(|facts| self.new_body(at, facts, None)) }
             }
             Done::File { file } => {

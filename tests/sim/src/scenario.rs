@@ -1027,6 +1027,9 @@ impl Run {
         if limits.volumes && seed % 19 < 2 && self.world.nodes().len() > 1 {
             return self.volumes_go_missing(limits.mask);
         }
+        if limits.volumes && seed % 23 == 22 && self.world.nodes().len() > 1 && !self.world.plan.is_mixed {
+            return self.senders_never_pause();
+        }
         if self.world.nodes().len() == 1 && limits.mask.has(Fault::Join) {
             (0..2).for_each(|_| _ = self.world.join());
         }
@@ -1046,6 +1049,13 @@ impl Run {
             // Some history is there before the first fault.
             self.submit_round(3000);
             self.pass(2_000_000);
+        }
+        if limits.volumes && seed % 29 < 8 && !self.world.plan.is_mixed {
+            self.pass(1_000_000);
+            self.tell_any_node(ClientRequest::RepairRate {
+                request: RequestId(1),
+                bytes_per_second: (seed % 29) << 24,
+            });
         }
         let drawn = 4 + seed % (PHASES_MAX - 3);
         self.torment(limits.mask, limits.focus, drawn.min(limits.phases));

@@ -32,6 +32,8 @@ pub fn shard_config(plan: &Plan, address: Address, members: &[InitialMember], en
         reserve_bytes: 1 << 20,
         upload_idle_us: plan.upload_idle_us,
         session_idle_ms: plan.session_idle_ms,
+        drives_only: false,
+        scrub_stretches: false,
         scrub_pass_us: SCRUB_PASS_US,
         copy_bytes_per_second: 0,
         memory_bytes: (32 << 20) + (entropy[0] % 3) * (8 << 20),

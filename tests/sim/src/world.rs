@@ -235,6 +235,8 @@ pub struct World {
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     /// How slow and long the lines are.
     pub lines: Lines,
+    /// Whether the system refuses a read of a chunk now and then. Another holder then sends the chunk.
+    pub refuses_reads: bool,
     pub(crate) network: Network,
     pub(crate) programs: Programs,
     pub(crate) credit: Credit,
@@ -285,6 +287,7 @@ impl World {
             plan,
             nodes: BTreeMap::new(),
             lines: Lines::default(),
+            refuses_reads: true,
             network: Network::default(),
             programs: Programs::new(&plan),
             credit: Credit::default(),
@@ -687,6 +690,7 @@ impl World {
                 Done::SnapshotRead { ticket, file, offset, length }
             }
             Effect::SnapshotRemove { file } => return self.remove_snapshot(at.node, file),
+            Effect::Ballast { .. } => return, // No simulated state outgrows the least one.
             Effect::SegmentPrepare { segment, header } => Done::Segment { segment, header },
             Effect::LogRead { ticket, segment, offset, length } => Done::LogRead { ticket, segment, offset, length },
             Effect::VoteWrite { ticket, sector } => Done::Vote { ticket, sector },

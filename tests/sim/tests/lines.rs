@@ -44,6 +44,7 @@ fn each_byte_crosses_a_slow_line_once() {
     for (seed, nodes, clients) in [(0, Line::default(), SATELLITE), (1, FAR, SATELLITE), (4, slow, Line::default())] {
         let mut run = run_on(seed, nodes, clients);
         let (lengths, before) = ([3 * MIB + 5, 100_000, 2 * MIB], run.world.lines);
+        run.world.refuses_reads = false;
         run.carry(&lengths, 400);
         let (bytes, lines) = (lengths.iter().sum::<u64>(), run.world.lines);
         assert_eq!(lines.client_bytes - before.client_bytes, bytes, "seed {seed}");

@@ -113,6 +113,11 @@ fn full_holder_keeps_its_bytes_until_it_is_replaced() {
 }
 
 #[test]
+fn scrub_and_repair_end_beside_senders_that_never_pause() {
+    check(&SEEDS[..3], |run| _ = run.senders_never_pause());
+}
+
+#[test]
 fn scrub_continues_across_restarts() {
     check(&SEEDS[..4], Run::node_restarts_more_often_than_it_scrubs);
 }

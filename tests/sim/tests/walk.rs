@@ -70,7 +70,11 @@ fn every_kind_of_record_and_request_occurs() {
         healthy(1, 5).nodes_are_replaced_while_images_wait();
         healthy(1, 5).spare_holder_leaves();
         Run::new(plan(4, Limits::FULL)).one_node_is_slow(Fault::Pauses, false);
+        for seed in [6, 26, 46] {
+            Run::new(plan(seed, Limits { versions: false, ..Limits::FULL })).full_node_has_the_last_copy();
+        }
         Run::new(plan(46, Limits { versions: false, ..Limits::FULL })).full_node_loses_a_drive();
+        healthy(1, 3).senders_never_pause();
         healthy(1, 3).track_outlasts_sessions(1);
         healthy(1, 3).bring_lost_bytes_back();
         (1..=4).for_each(|seed| _ = healthy(seed, 5).volumes_go_missing(Mask::NONE));

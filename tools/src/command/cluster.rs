@@ -68,6 +68,10 @@ fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
     if start == Start::AfterGrace {
         wanted = Settings { inbox_images_max: None, inbox_bytes_max: None, ..wanted };
     }
+    let repair_rate_min = match arguments.repair_rate_min {
+        Some(rate) => client.set_repair_rate_min(rate).map(|()| rate)?,
+        None => survey::glance(&connect::options(nodes)?).repair().map_or(0, |repair| repair.bytes_per_second_min),
+    };
     if wanted != Settings::default() {
         client.change_cluster(ClusterChange::Set(wanted))?;
     }
@@ -88,10 +92,15 @@ fn set(arguments: &ClusterSetArguments) -> Result<(), Failure> {
     let shown = settings::named(&settings::changed(&known, &wanted));
     let shown = shown.into_iter().map(|(name, value)| (name, value.unwrap_or_default()));
     if *json {
-        say!("{}", Value::from_iter(shown.chain([("retain_for_ms", retain_ms)])));
+        say!("{}", Value::from_iter(shown.chain([("retain_for_ms", retain_ms), ("repair_rate_min", repair_rate_min)])));
     } else {
         shown.for_each(|(name, value)| say!("{:<17}{value}", name.replace('_', "-")));
         say!("{:<17}{}", "retain-for", if retain_ms == 0 { "off".to_owned() } else { rules::time_of(retain_ms) });
+        say!(
+            "{:<17}{}",
+            "repair-rate-min",
+            if repair_rate_min == 0 { "off".to_owned() } else { repair_rate_min.to_string() }
+        );
     }
     if let Some(postponed) = postponed_of(&mut client, None)? {
         note!("For every inbox, {}.", rules::text_of_postponed(&postponed));

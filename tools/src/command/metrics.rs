@@ -26,6 +26,7 @@ use self::gauges::{gauge, signed};
 use self::inboxes::Inboxes;
 use self::routes::Routes;
 use crate::moment::now_ms;
+use crate::repair::Progress;
 use crate::{history, survey};
 
 /// How long the node may take to answer.
@@ -49,6 +50,7 @@ pub fn of_node(options: &Options, inboxes_max: usize) -> Result<String, ClientEr
         status,
         condition,
         health: survey.health(),
+        repair: survey.repair(),
         is_partial: survey.is_partial,
         key_until_ms,
         inboxes,
@@ -64,6 +66,7 @@ struct Reading {
     status: NodeStatus,
     condition: Option<Condition>,
     health: Health,
+    repair: Option<Progress>,
     is_partial: bool, // no other node was asked
     key_until_ms: Option<u64>,
     inboxes: Option<Inboxes>,
@@ -72,6 +75,16 @@ struct Reading {
 }
 
 impl Reading {
+    fn repair(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let Some((all, own)) = self.repair.zip(self.condition.as_ref().and_then(|own| own.repair)) else {
+            return Ok(());
+        };
+        gauge(page, "repair_left_bytes", "Bytes that the cluster still has to copy or repair.", all.bytes_left)?;
+        gauge(page, "repair_bytes_per_second", "How fast this node fetches them.", own.bytes_per_second)?;
+        let seconds = all.seconds_left().filter(|_| !self.is_partial);
+        seconds.map_or(Ok(()), |left| gauge(page, "repair_left_seconds", "How long that will take the cluster.", left))
+    }
+
     fn page(self) -> String {
         let (mut registry, mut page) = (Registry::with_prefix("heliograph"), String::new());
         registry.register_collector(Box::new(self));
@@ -86,6 +99,7 @@ impl Collector for Reading {
         state(&mut page, &self.status)?;
         health::verdict(&mut page, &self.health, self.is_partial)?;
         self.condition.iter().try_for_each(|condition| health::faults(&mut page, condition))?;
+        self.repair(&mut page)?;
         parts(&mut page, &self.status)?;
         drives(&mut page, &self.status.drives)?;
         self.inboxes.iter().try_for_each(|inboxes| inboxes.encode(&mut page))?;
@@ -238,6 +252,7 @@ mod tests {
             status,
             condition: Some(condition),
             health: Health::of(&[]),
+            repair: None,
             is_partial: true,
             key_until_ms: Some(7000),
             inboxes: None,

@@ -12,6 +12,7 @@ use super::retention;
 use crate::connect::{self, Nodes};
 use crate::exit::Failure;
 use crate::moment::now_ms;
+use crate::repair::Progress;
 use crate::survey::{Survey, look_briefly, room_bytes, sum};
 use crate::table::{Table, counted, grouped};
 use crate::{health, history};
@@ -98,6 +99,7 @@ fn print(survey: &Survey, histories: Option<&Histories>) {
             let copies = newest.settings.copies.unwrap_or_default();
             say!("stored images: {} of them on fewer than {copies} nodes: being copied", grouped(newest.few_copies));
         }
+        survey.repair().and_then(Progress::text).into_iter().for_each(|line| say!("{line}"));
         if let Some(images) = survey.copies_down().filter(|images| *images > 0) {
             say!("stored images: {} of them with a copy on a node that is down", grouped(images));
         }

@@ -10,7 +10,7 @@ use proto::record::RecordBody;
 
 use crate::group::state::{Images, Outcome, State};
 use crate::seam::context::Context;
-use crate::seam::io::{Claim, ClaimChange, CoreNote, Effect};
+use crate::seam::io::{Claim, ClaimChange, CoreNote, Effect, Urgency};
 use crate::seam::limits::{CLAIMS_MAX, REPORT_US};
 use crate::seam::mutant::{Mutant, sized};
 
@@ -55,7 +55,8 @@ impl Claims {
         let me = (self.node, self.incarnation);
         let count = sized(CLAIMS_MAX, 2);
         if let Some((from, upto)) = self.walk {
-            let (claims, next) = state.images().claims(me, from, count);
+            let (claims, next) =
+                state.images().claims(me, from, count, |index, image| state.urgency(index, image, Some(self.node)));
             let mut by_core: BTreeMap<CoreId, Vec<Claim>> = BTreeMap::new();
             for (holder, claim) in claims.into_iter().filter(|(_, claim)| claim.index <= upto) {
                 by_core.entry(holder.address.core).or_default().push(claim);
@@ -67,7 +68,7 @@ impl Claims {
                 (0..self.cores).for_each(|core| cx.tell(CoreId(core), CoreNote::ClaimsComplete));
             }
         } else if let Some((replaced, from)) = self.replaced.pop_front() {
-            let (claims, next) = replaced.claims(me, from, count);
+            let (claims, next) = replaced.claims(me, from, count, |_, _| Urgency::default());
             for (holder, claim) in
                 claims.into_iter().filter(|(holder, claim)| !state.images().is_holder(claim.index, holder))
             {
@@ -83,15 +84,18 @@ impl Claims {
     /// Notes the claims that the record at `index` has made and ended.
     pub fn on_record(&mut self, state: &State, index: LogIndex, (record, outcome): (&RecordBody, &Outcome)) {
         if let (RecordBody::Ready(ready), Outcome::Ready(_) | Outcome::Result(..)) = (record, outcome) {
-            let claim = Claim { image: ready.image, fingerprint: ready.fingerprint, index, is_coming: false };
+            let urgency = Urgency { copies: (ready.holders.len() as u8).saturating_sub(1), is_received: false };
+            let claim = Claim { image: ready.image, fingerprint: ready.fingerprint, index, is_coming: false, urgency };
             self.note(&ready.holders, ClaimChange::Begun(claim));
         } else if let Outcome::Copying(begun, _) = outcome
             && let RecordBody::Copying(copies) | RecordBody::Replacing(copies, _) | RecordBody::Found(copies) = record
         {
             let is_coming = !matches!(record, RecordBody::Found(_));
             for &index in begun {
-                let (image, fingerprint) = state.images().image_at(index).expect("it was given a holder just now");
-                self.note(&[copies.holder], ClaimChange::Begun(Claim { image, fingerprint, index, is_coming }));
+                let row = state.images().get(index).expect("it was given a holder just now");
+                let urgency = state.urgency(index, &row, Some(self.node));
+                let claim = Claim { image: row.image, fingerprint: row.fingerprint, index, is_coming, urgency };
+                self.note(&[copies.holder], ClaimChange::Begun(claim));
             }
         }
         for freed in outcome.freed() {
@@ -121,8 +125,13 @@ impl Claims {
 
     /// A snapshot has replaced the state.
     pub fn on_replaced(&mut self, cx: &mut Context<'_>, before: State, after: &State) {
-        self.walk = Some((LogIndex(0), after.applied()));
         self.replaced.push_back((before.into_images(), LogIndex(0)));
+        self.walk_again(cx, after);
+    }
+
+    /// Tells all claims anew. The cores of a drive that has failed so learn which of its images wait.
+    pub fn walk_again(&mut self, cx: &mut Context<'_>, state: &State) {
+        self.walk = Some((LogIndex(0), state.applied()));
         self.ask(cx.out);
     }
 

@@ -110,6 +110,8 @@ pub(crate) fn config(node: NodeId, cores: u16) -> ShardConfig {
         reserve_bytes: 0,
         upload_idle_us: TICK_US,
         session_idle_ms: 1,
+        drives_only: false,
+        scrub_stretches: false,
         scrub_pass_us: 0,
         copy_bytes_per_second: 0,
         memory_bytes: 1 << 30,

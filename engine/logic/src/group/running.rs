@@ -152,6 +152,9 @@ impl Running {
     fn on_admitted(&mut self, cx: &mut Context<'_>, source: Source, message: PeerMessage) {
         let Source { address: from, link, .. } = source;
         let Running { manager, state, duties, snapshots, reach, .. } = self;
+        if matches!(message, PeerMessage::SnapshotAsk { .. } | PeerMessage::PageAsk { .. }) && !cx.is_up(from.node) {
+            duties.on_loading(from.node, cx.now);
+        }
         match message {
             PeerMessage::Raft(message) => {
                 if is_from_follower(&message) {
@@ -628,7 +631,9 @@ impl Running {
         let contact = standing.role == RoleKind::Leader || is_heard;
         let unreached = self.reach.unreached();
         let is_leaderless = !contact && self.led_us.is_some_and(|led_us| cx.now.mono_us >= led_us + CUT_OFF_US);
-        let is_cut_off = is_leaderless && !unreached.is_empty() || unreached.contains(&leader);
+        // A follower whose log takes no more entries knows neither new sessions nor new names.
+        let is_left_behind = standing.role != RoleKind::Leader && self.manager.is_log_exhausted();
+        let is_cut_off = is_leaderless && !unreached.is_empty() || unreached.contains(&leader) || is_left_behind;
         let log_growth_bytes = self.snapshots.growth_bytes(&self.state, self.manager.log(), config);
         let is_known = known.ring.epoch() == self.state.ring().epoch()
             && (known.leader, known.contact, known.log_growth_bytes) == (leader, contact, log_growth_bytes)

@@ -132,6 +132,7 @@ impl State {
             RecordBody::Voters { nodes } => self.cluster.members_mut().change_voters(index, nodes),
             RecordBody::Leave { node, leaving } => self.cluster.members_mut().leave(index, *node, *leaving),
             RecordBody::Removed { node, incarnation } => self.remove_member(index, *node, *incarnation),
+            RecordBody::RepairRate { bytes_per_second } => self.cluster.set_repair_rate(*bytes_per_second),
             RecordBody::Set(settings) => self.set(settings),
             RecordBody::Enable { version, is_new } => {
                 if self.cluster.enable(*version, *is_new) {

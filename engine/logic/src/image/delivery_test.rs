@@ -160,7 +160,7 @@ fn check_read_ahead(cache_bytes: u64, credit: u64, expected: &[u32]) {
         let object = proto::ids::ObjectId { image, fingerprint };
         let slot = Slot { object, chunk: 0, length: 10, crc32: 0, crc64: 1, extent, birth: seq.0 };
         table[seq.0 as usize * SLOT_BYTES..][..SLOT_BYTES].copy_from_slice(&slot.encode(7));
-        claims.push(Claim { image, fingerprint, index, is_coming: false });
+        claims.push(Claim { image, fingerprint, index, is_coming: false, urgency: Default::default() });
     }
     let mut home = greeted_with(vec![ChunkFileStart { file: FileId(1), signature: 7, table }], cache_bytes);
     home.note(CoreNote::Claims(claims));

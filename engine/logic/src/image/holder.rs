@@ -16,11 +16,14 @@
 //! | `packed`, `packing` | images that nothing is happening to, as rows |
 //! | `wholes` | one report to each ingest for all that a write has finished |
 //! | `scrub`, `sample` | finds damaged bytes; tries each drive when the leader asks |
-//! | `repair`, `repair_queue`, `throttle` | fetches them from other holders, as fast as the senders allow |
+//! | `repair`, `repair_queue` | fetches them from other holders |
+//! | `agenda`, `throttle` | in which order; as fast as the senders allow |
 //! | `faults`, `spares` | what read errors and failed drives mean for images; older slots that may be the last copy |
+//! | `settling` | when the room is known after a start |
 //! | `moves`, `moving` | moves chunks to make room |
 //! | `neighbours`, `yielding` | the free space of the other cores; a full holder leaves an image to another node |
 
+mod agenda;
 mod faults;
 mod moves;
 mod moving;
@@ -32,6 +35,7 @@ mod repair;
 mod repair_queue;
 mod sample;
 mod scrub;
+mod settling;
 mod spares;
 mod throttle;
 mod wholes;
@@ -58,7 +62,9 @@ pub(crate) use self::repair::is_of_repair;
 use self::repair_queue::Repairs;
 use self::sample::Sample;
 use self::scrub::Scrub;
+use self::settling::Settling;
 use self::spares::Spares;
+use self::throttle::Throttle;
 use crate::image::store::chunks::{ChunkId, Chunks, ReadPurpose, Unread};
 use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
@@ -88,6 +94,7 @@ pub(crate) struct Holder {
     look_us: u64,         // when undecided objects are looked through next
     asked_upto: ObjectId, // the last one of `undecided` that core 0 was asked about in this round
     repairs: Repairs,
+    settling: Settling,
     spares: Spares,
     bad_before: Vec<RangeInclusive<ImageId>>, // from the bookmark: read again before they count
     pub sample: Sample,
@@ -104,6 +111,7 @@ impl fmt::Debug for Holder {
 impl Holder {
     /// The files that were found on disk follow, and then the claims.
     pub fn new(chunks: Chunks, config: &ShardConfig, now: Now) -> Holder {
+        let throttle = Throttle::new(config.copy_bytes_per_second, chunks.space.count());
         Holder {
             chunks,
             packed: Packed::default(),
@@ -121,11 +129,12 @@ impl Holder {
             claims_upto: LogIndex(1),
             look_us: 0,
             asked_upto: ObjectId::default(),
-            repairs: Repairs::new(config.entropy[3], config.copy_bytes_per_second),
+            repairs: Repairs::new(config.entropy[3], throttle),
+            settling: Settling::default(),
             spares: Spares::default(),
             bad_before: Vec::new(),
             sample: Sample::default(),
-            scrub: Scrub::new(config.scrub_pass_us, config.cores, now),
+            scrub: Scrub::new((config.scrub_pass_us, config.scrub_stretches), config.cores, now),
         }
     }
 
@@ -208,8 +217,8 @@ impl Holder {
         self.chunks.turn(cx);
         if self.repairs.is_crowded() {
             self.scrub.note_pause();
-        } else if self.claims_complete {
-            self.scrub.turn(cx, (&self.objects, &self.packed), &mut self.chunks);
+        } else if self.claims_complete && self.claims_upto > LogIndex(1) {
+            self.scrub.turn(cx, (&self.objects, &self.packed), &mut self.chunks, self.claims_upto);
         }
         if Mutant::ConfirmBeforeSync.is_planted() {
             self.chunks.under_way().into_iter().for_each(|(id, slot)| self.confirm(cx, id, slot));
@@ -314,12 +323,12 @@ impl Holder {
         self.bad_before.iter().any(|range| range.contains(&image))
     }
 
-    fn claim_object(&mut self, Claim { image, fingerprint, index, is_coming }: Claim, now_us: u64) {
+    fn claim_object(&mut self, Claim { image, fingerprint, index, is_coming, urgency }: Claim, now_us: u64) {
         let object = ObjectId { image, fingerprint };
         let was_bad = self.was_bad(image);
         let known = self.objects.entry(object).or_insert_with(|| Object::new(object, now_us));
         if (known.claim, known.is_coming) == (index, is_coming) {
-            return; // A walk repeats it.
+            return self.repairs.rank(object, urgency); // A walk repeats it.
         }
         self.to_pack.push(object);
         (known.claim, known.is_whole, known.is_coming) = (index, false, is_coming);
@@ -340,6 +349,7 @@ impl Holder {
         if !is_whole {
             // Right after a start, later records may free what is missing.
             self.repairs.lack(object, if is_coming { now_us } else { now_us + REPAIR_AFTER_US });
+            self.repairs.rank(object, urgency);
             if is_coming && !was_bad {
                 self.repairs.coming.insert(object);
             }
@@ -389,6 +399,9 @@ impl Holder {
         for &image in images {
             let of_image = self.of_image(image).filter(|(_, known)| known.claim == LogIndex(0));
             for object in of_image.map(|(object, _)| object).collect::<Vec<_>>() {
+                if self.objects[&object].ingest.is_none() {
+                    self.settling.prolong(cx.now.mono_us);
+                }
                 self.drop_object(cx, object);
             }
         }
@@ -436,6 +449,10 @@ impl Holder {
     pub fn on_tick(&mut self, cx: &mut Context<'_>) {
         self.repair(cx);
         let is_up = cx.view.contact && cx.view.ring.member(cx.me.node).is_some_and(|member| member.up);
+        if !is_up || !self.claims_complete {
+            self.settling.prolong(cx.now.mono_us);
+        }
+        self.settling.on_tick(cx.now.mono_us);
         let lacks_nothing = is_up && self.claims_complete && self.sweep.is_none() && self.repairs() == 0;
         self.chunks.space.forget_absent_files(lacks_nothing, cx.now.mono_us);
         self.chunks.space.rescan(cx);
@@ -446,7 +463,11 @@ impl Holder {
             self.sweep(cx);
             self.chunks.space.on_tick(cx.view.enabled >= Version::PAGES);
         }
-        self.scrub.on_tick(cx.now, self.objects.len() + self.packed.claimed() as usize, self.image_bytes);
+        if self.claims_complete {
+            let bytes =
+                [self.image_bytes, self.image_bytes + self.neighbours.image_bytes, self.chunks.space.fullest_bytes()];
+            self.scrub.on_tick(cx.now, self.objects.len() + self.packed.claimed() as usize, bytes);
+        }
         self.chunks.expire_cached(cx);
         let hopeless = self.chunks.take_hopeless(cx, |id| self.moves.has(id));
         self.refuse_for_space(cx, hopeless);
@@ -478,6 +499,10 @@ impl Holder {
                 cx.requests.ask(cx.me, cx.now, Purpose::Abandoned(object), withdraw, cx.out);
             }
         }
+    }
+
+    fn is_settled(&self) -> bool {
+        self.claims_complete && self.settling.is_over()
     }
 
     /// Whether the leader may have heard that an undecided object is whole, perhaps from an earlier process.
@@ -552,9 +577,6 @@ impl Holder {
         let length = object.fingerprint.length;
         let blocks = blocks_of_image(length);
         if !self.chunks.space.has_room_for(blocks) {
-            if !self.claims_complete {
-                return Err((Refusal::NotReady, "the node does not know its free space yet; try again".to_owned()));
-            }
             let room = self.chunks.space.room_bytes();
             let text = match self.neighbours.free_bytes {
                 0 => format!("no space: the image has {length} bytes, node {} has room for {room}", cx.me.node),
@@ -595,6 +617,10 @@ impl Holder {
         leaves: bool,
     ) {
         let ObjectId { image, fingerprint } = object;
+        let (refusal, text) = match refusal == Refusal::NoSpace && !self.is_settled() {
+            true => (Refusal::NotReady, "the node does not know its free space yet; try again".to_owned()),
+            false => (refusal, text),
+        };
         let may_go_elsewhere = refusal == Refusal::NoSpace && !(leaves && self.is_half_full());
         let bytes = blocks_of_image(fingerprint.length) * BLOCK_BYTES as u64;
         let other_core = self.neighbours.with_room(bytes).filter(|_| may_go_elsewhere);

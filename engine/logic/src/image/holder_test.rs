@@ -70,6 +70,7 @@ impl Core {
             fingerprint: slot.object.fingerprint,
             index: LogIndex(9),
             is_coming: false,
+            urgency: Default::default(),
         };
         self.note(CoreNote::Claims(slots.iter().map(claim).collect()));
         self.note(CoreNote::ClaimsComplete);
@@ -261,7 +262,13 @@ fn bad_older_slot_of_an_unjudged_chunk_does_not_cost_the_younger_one() {
     let slots = [slot(5, 1, 0), slot(1, 1, 1), slot(1, 2, 0)];
     let mut core = Core::new(&slots);
     let ObjectId { image, fingerprint } = slots[0].object;
-    core.note(CoreNote::Claims(vec![Claim { image, fingerprint, index: LogIndex(8), is_coming: false }]));
+    core.note(CoreNote::Claims(vec![Claim {
+        image,
+        fingerprint,
+        index: LogIndex(8),
+        is_coming: false,
+        urgency: Default::default(),
+    }]));
     core.fetch(&slots[0]);
     // After a failed read, the drive's other chunks are probed.
     let ticket =

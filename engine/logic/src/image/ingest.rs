@@ -314,10 +314,17 @@ impl Ingest {
             }
             Refusal::NoSpace => {
                 passing.full.push(from.node);
-                if !passing.replace(cx, position) {
-                    let text = format!("no node has room for another copy ({text}); free space or add disks");
-                    passing.withdraw(cx, refusal, text);
+                let is_untried = passing.next_holder_of(cx, |member| !passing.full.contains(&member.node)).is_some();
+                if passing.replace(cx, position) {
+                    return;
                 }
+                if is_untried {
+                    // "No space" would be final, and evict history.
+                    let text = "a node that may have room is not ready; try again".to_owned();
+                    return self.end(cx, object.image, Refusal::Busy, text);
+                }
+                let text = format!("no node has room for another copy ({text}); free space or add disks");
+                passing.withdraw(cx, refusal, text);
             }
             _ if passing.replace(cx, position) => {}
             _ => self.end(cx, object.image, refusal, text),

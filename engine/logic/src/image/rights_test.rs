@@ -113,6 +113,7 @@ fn changes_of_the_cluster_are_only_for_administrators() {
             | ClientRequest::Audit { .. }
             | ClientRequest::Missing { .. }
             | ClientRequest::TakeBack { .. }
+            | ClientRequest::RepairRate { .. }
             | ClientRequest::Grants { .. } => true,
             _ => false,
         };

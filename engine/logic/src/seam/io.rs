@@ -276,6 +276,11 @@ pub enum Input {
         /// The node.
         node: NodeId,
     },
+    /// A node has refused a connection, because it is still reading its files.
+    PeerLoading {
+        /// Which.
+        node: NodeId,
+    },
     /// A note of another core of this node (or this one).
     Core {
         /// Which core.
@@ -587,6 +592,11 @@ pub enum Effect {
     SnapshotRemove {
         /// Which.
         file: SnapshotFile,
+    },
+    /// Keep so much room allocated for snapshots, as far as the disk has it.
+    Ballast {
+        /// How much.
+        bytes: u64,
     },
     /// Writes term and vote: first copy, sync, second copy, sync.
     VoteWrite {
@@ -929,6 +939,12 @@ pub struct StoreStatus {
     pub coming: u64,
     /// Whether its scrub is late and has found faults, so that more are likely.
     pub expects_faults: bool,
+    /// The largest image that it can store now.
+    pub largest_image_bytes: u64,
+    /// Whether it has freed what its start found of images that nobody needs. Until then it seems fuller than it is.
+    pub is_settled: bool,
+    /// Bytes that it has fetched or moved for repairs and new copies since its start.
+    pub repaired_bytes: u64,
 }
 
 /// What a core that fetches missing chunks must leave room for.
@@ -938,6 +954,8 @@ pub struct Pace {
     pub is_idle: bool,
     /// Cores of this node that fetch.
     pub cores: u16,
+    /// They fetch at least so much together, whatever that costs the senders.
+    pub bytes_per_second_min: u64,
 }
 
 /// A record names a core as holder of an image's bytes.
@@ -951,6 +969,17 @@ pub struct Claim {
     pub index: LogIndex,
     /// The core need not have the bytes yet. It counts as a holder once it has told the leader that it does.
     pub is_coming: bool,
+    /// If the core lacks them.
+    pub urgency: Urgency,
+}
+
+/// How soon an image needs another copy. The least comes first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Urgency {
+    /// Its other copies on nodes that are up. Without any, nothing can be fetched, and this is the largest number.
+    pub copies: u8,
+    /// Whether nobody waits for it.
+    pub is_received: bool,
 }
 
 /// An image in an inbox, as the home needs it.

@@ -152,6 +152,8 @@ mutants! {
     StayOnFailedDrive = "stay-on-failed-drive",
     /// Each start puts the scrub off by a whole period (P4).
     ScrubStartsOver = "scrub-starts-over",
+    /// A pass also reads the images that arrive meanwhile (P4).
+    ScrubChasesSenders = "scrub-chases-senders",
     /// A start forgets which copies were found bad (P11).
     ForgetBadCopies = "forget-bad-copies",
     /// An image counts as a copy before the checksum of the whole image is compared (P3).

@@ -46,12 +46,16 @@ pub struct ShardConfig {
     pub memory_bytes: u64,
     /// Bytes of the filesystem that chunk files leave free for the log.
     pub reserve_bytes: u64,
+    /// Whether images are kept off the data directory.
+    pub drives_only: bool,
     /// Incomplete uploads without any progress for this long may be dropped.
     pub upload_idle_us: u64,
     /// Sessions unused for this long (log time) end.
     pub session_idle_ms: u64,
     /// Least time between two scrubs of all stored chunks, the log and the snapshots; 0 for no scrubs.
     pub scrub_pass_us: u64,
+    /// Whether that time grows with what the drives store.
+    pub scrub_stretches: bool,
     /// Most image bytes per second that this node fetches for new copies and repairs; 0 for no cap.
     pub copy_bytes_per_second: u64,
     /// How this node gets a cluster if it has none.

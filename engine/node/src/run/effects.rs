@@ -83,6 +83,7 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
             group(core).snapshot_changes.push(SnapshotChange::Finish { ticket, file });
         }
         Effect::SnapshotRemove { file } => group(core).snapshot_changes.push(SnapshotChange::Remove { file }),
+        Effect::Ballast { bytes } => group(core).snapshot_changes.push(SnapshotChange::Ballast { bytes }),
         Effect::SnapshotRead { ticket, file, offset, length } => {
             snapshots::read(core, ticket, (file, offset, length));
         }

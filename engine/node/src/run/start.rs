@@ -54,6 +54,7 @@ use crate::limits::{CANCEL_TURNS, CLIENT_BUFFER_BYTES, FAREWELL, OPERATIONS_END}
 use crate::peers::{self, route};
 use crate::recovery::found::GroupFound;
 use crate::run::effects::carry_out;
+use crate::run::loading::Loading;
 use crate::run::store::StoreFound;
 use crate::run::{machine_watch, mesh, missing, peer_limit, shard_loop};
 use crate::setup::clones::Starting;
@@ -127,6 +128,7 @@ pub(crate) async fn run_core(start: CoreStart) {
     let me = config.address;
     let mut effects = Vec::new();
     let pools = Pools::new();
+    let loading = listeners.as_ref().and_then(|listeners| Loading::begin(&listeners.peer, keys.clone()));
     let recovered = unpinned(cpus.as_ref(), recover(&config, &dir, flush, clock, &pools, &mut effects)).await;
     let (mut shard, files) = match recovered {
         Ok(recovered) => recovered,
@@ -146,6 +148,7 @@ pub(crate) async fn run_core(start: CoreStart) {
     if told.is_err() || go.recv().is_err() {
         return;
     }
+    drop(loading);
     let inputs = Rc::new(Inputs::new());
     let identity = PeerIdentity { source: me, cluster, incarnation: Incarnation::default(), start };
     let discarded = Discarded::default();
@@ -335,7 +338,9 @@ fn peer_events(inputs: Rc<Inputs>, waiting: Rc<Waiting>, reached: missing::Reach
         PeerEvent::Refused { node, refusal, text } => {
             waiting.forget(node);
             reached.borrow_mut().remove(&node);
-            if refused.borrow_mut().insert(node, refusal) != Some(refusal) {
+            if refusal == Refusal::NotReady {
+                inputs.push(Input::PeerLoading { node });
+            } else if refused.borrow_mut().insert(node, refusal) != Some(refusal) {
                 tracing::warn!(%node, ?refusal, text, "another node refuses links from this node");
             }
             inputs.push(Input::PeerUnreachable { node });

@@ -1,10 +1,12 @@
-//! Reads the first chunk files of a core at its start, and leaves the others to a scan.
+//! Reads the first chunk files of a core at its start, from all drives at once, and leaves the others to a scan.
 //! A drive that fails does not stop that, unless the data directory fails a write.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::resume_unwind;
 use std::sync::Arc;
+use std::thread;
 
-use disk::chunk_files::{self, ChunkOpenError};
+use disk::chunk_files::{self, ChunkOpenError, FoundChunkFile};
 use disk::chunk_scan::ChunkScan;
 use disk::error::is_device_fault;
 use disk::{ChunkFiles, DataDir, DataDirView, Repair};
@@ -27,8 +29,28 @@ pub(super) struct StoreFound {
     files: Vec<FileId>,        // those that were read
     open: Vec<ChunkFileStart>, // whose tables are to be written
     bookmark: Option<Vec<u8>>,
-    read_bytes: usize,
     loading: BTreeSet<DriveId>, // they have files that were not tried
+}
+
+/// Those of one drive. All tables together may need more memory than there is.
+struct FirstFiles {
+    scan: ChunkScan,
+    files: Vec<FoundChunkFile>,
+    has_more: bool,
+}
+
+impl FirstFiles {
+    fn read(mut scan: ChunkScan, bytes_max: usize) -> Result<FirstFiles, ChunkOpenError> {
+        let mut unread = scan.unread()?.into_iter();
+        let mut files = Vec::new();
+        let mut bytes = 0;
+        while bytes < bytes_max
+            && let Some(file) = unread.next()
+        {
+            files.extend(scan.read(file, false)?.inspect(|found| bytes += drives::weight(&found.start)));
+        }
+        Ok(FirstFiles { scan, files, has_more: unread.len() > 0 })
+    }
 }
 
 impl StoreFound {
@@ -40,30 +62,26 @@ impl StoreFound {
     ) -> Result<(StoreFound, RecoveredStore), NodeError> {
         let core = config.address.core;
         let mut found = StoreFound { bookmark: disk::bookmark::read(dir.view(), core), ..StoreFound::default() };
-        let mut listed = Vec::new();
-        for (drive, _) in dir.view().drives() {
-            let scan = found.scans.entry(drive).or_insert(ChunkScan::new(dir.clone(), core, drive));
-            listed.extend(scan.unread().map_err(refusal)?);
-        }
         let drives = drive_starts(dir.view())?;
-        let mut bad = None;
-        // One after the other: all tables together may need more memory than there is.
-        let files = listed.into_iter().map_while(|file| found.read_file(file).map_err(|error| bad = Some(error)).ok());
-        let store = RecoveredStore::new(config, files.flatten(), drives, now);
-        bad.map_or(Ok((found, store)), |error| Err(refusal(error)))
-    }
-
-    fn read_file(&mut self, file: FileId) -> Result<Option<ChunkFileStart>, ChunkOpenError> {
-        if self.read_bytes >= START_TABLE_BYTES {
-            self.loading.insert(drive_of(file));
-            return Ok(None);
+        let bytes_max = START_TABLE_BYTES / drives.len();
+        let firsts: Vec<_> = thread::scope(|scope| {
+            let scans = drives.iter().map(|start| ChunkScan::new(dir.clone(), core, start.drive));
+            let threads = Vec::from_iter(scans.map(|scan| scope.spawn(move || FirstFiles::read(scan, bytes_max))));
+            threads.into_iter().map(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
+        });
+        let mut starts = Vec::new();
+        for (DriveStart { drive, .. }, first) in drives.iter().zip(firsts) {
+            let FirstFiles { scan, files, has_more } = first.map_err(refusal)?;
+            found.scans.insert(*drive, scan);
+            found.loading.extend(has_more.then_some(*drive));
+            for file in files {
+                found.files.push(file.start.file);
+                found.repairs.extend(file.repairs);
+                found.open.extend(file.is_open.then(|| file.start.clone()));
+                starts.push(file.start);
+            }
         }
-        let Some(found) = self.scan(drive_of(file)).read(file, false)? else { return Ok(None) };
-        self.read_bytes += drives::weight(&found.start);
-        self.files.push(file);
-        self.repairs.extend(found.repairs);
-        self.open.extend(found.is_open.then(|| found.start.clone()));
-        Ok(Some(found.start))
+        Ok((found, RecoveredStore::new(config, starts, drives, now)))
     }
 
     /// Repairs the files, and makes them known.

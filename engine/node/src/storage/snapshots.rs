@@ -37,6 +37,10 @@ pub(crate) async fn carry_out(core: Rc<Core>) {
                 }
                 result.map(|result| Some(Input::SnapshotFinished { ticket, result }))
             }
+            SnapshotChange::Ballast { bytes } => {
+                files.keep_ballast(bytes).await;
+                Ok(None)
+            }
             SnapshotChange::Remove { file } => {
                 paths.borrow_mut().remove(&core.dir.snapshot_file_path(file));
                 files.remove(file).await.map(|()| None)

@@ -136,8 +136,13 @@ impl<'a> Findings<'a> {
         self.stored.get(&node).copied().unwrap_or(0)
     }
 
-    /// Images whose bytes a node should have, and lacks.
+    /// Images whose bytes a node should have, and lacks. Copies that only move there, as from a full node, are no
+    /// fault.
     pub(super) fn repairs(&self, node: NodeId) -> u64 {
+        let reads_all = self.condition(node).is_some_and(|condition| condition.reads_all == Some(true));
+        if reads_all && self.newest.is_some_and(|newest| newest.few_copies == 0) {
+            return 0;
+        }
         let cores = self.status(node).into_iter().flat_map(|status| &status.cores);
         cores.map(|core| core.repairs).fold(0, u64::saturating_add)
     }

@@ -142,7 +142,12 @@ fn fault_keeps_only_the_nodes_that_share_its_images() {
 fn new_copies_keep_no_node_and_a_late_scrub_only_those_that_share_its_images() {
     let mut answers = in_pairs("v vr v v v", &[]);
     answers[2].0.scrub_seconds = 100_000;
-    check(&answers, "degraded repairing:2 late_scrub:3 | 0 | 1 2 3 5");
+    check(&answers, "degraded late_scrub:3 | 0 | 1 2 3 5");
+}
+
+#[test]
+fn copies_that_only_move_are_no_trouble() {
+    check(&in_pairs("v vr v v v", &[]), "healthy | 1 | 1 2 3 4 5");
 }
 
 #[test]

@@ -420,6 +420,7 @@ impl Connection {
             | ClientRequest::Audit { .. }
             | ClientRequest::Missing { .. }
             | ClientRequest::TakeBack { .. }
+            | ClientRequest::RepairRate { .. }
             | ClientRequest::ChangeRoute { .. }
             | ClientRequest::Restrict { .. }
             | ClientRequest::SignIn { .. }

@@ -179,6 +179,9 @@ pub struct ClusterSetArguments {
     /// How long inboxes without a retention of their own retain received images, or `off`. This history gives way to new images.
     #[arg(long, value_name = "DURATION", value_parser = retention::parse_time)]
     pub retain_for: Option<u64>,
+    /// Bytes a second that each node fetches at least for new copies and repairs, even if senders slow down; or `off`.
+    #[arg(long, value_name = "SIZE", value_parser = crate::repair::parse_rate)]
+    pub repair_rate_min: Option<u64>,
     /// The node to which --weight and --zone apply.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..), requires = "seat")]
     pub node: Option<u64>,

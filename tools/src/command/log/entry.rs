@@ -150,7 +150,7 @@ impl<'a> Entry<'a> {
                 RecordBody::Copying(_) | RecordBody::Replacing(..) => Kind::Copying,
                 RecordBody::Copied(_) | RecordBody::Replaced(..) => Kind::Copied,
                 RecordBody::Gone { .. } => Kind::Gone,
-                RecordBody::Set(_) => Kind::Set,
+                RecordBody::Set(_) | RecordBody::RepairRate { .. } => Kind::Set,
                 RecordBody::Grant(ref grant) if grant.is_revoked_token() => Kind::Revoke,
                 RecordBody::SignIn(SignIn { step: SignInStep::End, .. }) => Kind::Revoke,
                 RecordBody::Grant(_) | RecordBody::Restrict(_) | RecordBody::SignIn(_) => Kind::Grant,
@@ -318,6 +318,9 @@ impl<'a> Entry<'a> {
             RecordBody::Released(copies) => {
                 format!("{} need not store the bytes of {}", copies.holder.address, records(copies))
             }
+            RecordBody::RepairRate { bytes_per_second } => {
+                format!("repairs of at least {bytes_per_second} bytes a second")
+            }
             RecordBody::Set(Settings {
                 copies,
                 image_bytes_max,
@@ -439,6 +442,7 @@ impl<'a> Entry<'a> {
             RecordBody::Leave { node, leaving } => {
                 json!({ "node": node.0, "leaving": format!("{leaving:?}").to_lowercase() })
             }
+            RecordBody::RepairRate { bytes_per_second } => json!({ "repair_rate_min": bytes_per_second }),
             RecordBody::Set(settings) => Value::from_iter(named(settings)),
             RecordBody::Seat(Seat { node, weight, zone }) => json!({ "node": node.0, "weight": weight, "zone": zone }),
             RecordBody::Dropped { inbox, upto, unregister } => {

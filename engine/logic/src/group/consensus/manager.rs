@@ -523,6 +523,11 @@ impl RaftManager {
         self.hand_over.room(self.log(), self.voters.len().saturating_sub(1))
     }
 
+    /// Whether entries wait that not even the reserve of the log has room for.
+    pub fn is_log_exhausted(&self) -> bool {
+        self.log_room() != LogRoom::Enough && self.log().room_bytes() < self.log().waiting_bytes()
+    }
+
     fn unfit(&self) -> Option<&'static str> {
         self.hand_over.unfit(self.log())
     }

@@ -264,6 +264,9 @@ impl LeaderDesk<'_> {
                 }
             }
             LeaderRequest::ChangeRoute(change) => self.admission.propose(Some(asker), RecordBody::ChangeRoute(change)),
+            LeaderRequest::RepairRate { bytes_per_second } => {
+                self.admission.propose(Some(asker), RecordBody::RepairRate { bytes_per_second })
+            }
             LeaderRequest::Postpone(change) => self.admission.propose(Some(asker), RecordBody::Postpone(change)),
             LeaderRequest::ChangeLink(change) => self.change_link(asker, change),
             LeaderRequest::Return { node, incarnation, cores, client_address, peer_address, applied, heals } => {
@@ -926,6 +929,7 @@ fn may_use_reserve(body: &RecordBody) -> bool {
         | RecordBody::Replaced(..)
         | RecordBody::Gone { .. }
         | RecordBody::Capacity(_)
+        | RecordBody::RepairRate { .. }
         | RecordBody::Slow { .. }
         | RecordBody::Set(_)
         | RecordBody::Seat(_)

@@ -1,13 +1,14 @@
-//! The leader's care for copies: it notices which nodes are gone, and gives images that lack a copy new holders, oldest first.
+//! The leader's care for copies: it notices which nodes are gone, and gives images that lack a copy new holders.
 //! It does the same for images whose copies are all in one zone, for those on a full node while another one has room, and for those
 //! whose holder yields.
 //!
-//! Everything that matters is in the records. A new leader begins its search at the oldest image.
+//! Everything that matters is in the records. Each urgency has a search of its own, and the most urgent one
+//! gives its orders first. A new leader begins them anew.
 //!
 //! A new holder chooses its own pace, so it gets orders at once until it has `COMING_MAX`. Further ones come at a fixed rate, because those
 //! that it has may wait for a node that never returns. So do all orders while nodes of the first release, which fetch at once, may run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::ids::{Holder, LogIndex, NodeId};
 use proto::limits::LOST_MAX;
@@ -17,22 +18,31 @@ use proto::versions::Version;
 
 use crate::group::leader::admission::Admission;
 use crate::group::state::{State, Wanting};
-use crate::seam::io::Now;
+use crate::seam::io::{Now, Urgency};
 use crate::seam::limits::{COPY_AVOID_US, COPY_BYTES_PER_SECOND, COPY_LOOK_US, COPY_LOOKS_MAX};
-use crate::seam::view::{counterpart, next_with_room};
+use crate::seam::view::{Fill, counterpart, fill_of, next_with_room};
 
 /// Images that a node is told to fetch ahead.
 const COMING_MAX: u64 = 2048;
 /// The same for those that only relieve a full node.
 const RELIEVING_MAX: u64 = 256;
+/// A node that is avoided and not full gets a missing copy after this long, if no other one can take it.
+const AGAIN_US: u64 = 2_000_000;
+/// A node counts as loading for this long after it said so. That covers catching up with the log afterwards.
+const LOADING_KNOWN_US: u64 = 60_000_000;
+/// It becomes gone so much later. Without a bound, a start that hangs or fails again and again would prevent all
+/// copies.
+const LOADING_GRACE_MS: u64 = 3_600_000;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Copying {
-    from: Option<LogIndex>,         // where the search continues; `None` while no image lacks a copy
-    look_us: u64,                   // when to look again whether any does
-    paid_us: u64,                   // the copies ordered so far may take until then
-    avoided: BTreeMap<NodeId, u64>, // nodes that get no copies, and until when
+    searches: BTreeMap<Urgency, [u64; 2]>, // where each continues
+    loading: BTreeMap<NodeId, u64>,        // when nodes last said that they are loading
+    look_us: u64,                          // when to look again whether any does
+    paid_us: u64,                          // the copies ordered so far may take until then
+    avoided: BTreeMap<NodeId, u64>,        // nodes that get only the copies that no other takes, and since when
+    failures: BTreeMap<NodeId, u16>,       // how often each was avoided since no image lacked a copy
 }
 
 impl Copying {
@@ -40,13 +50,23 @@ impl Copying {
     pub fn on_tick(&mut self, state: &State, admission: &mut Admission, now: Now, log_time_ms: u64) {
         if now.mono_us >= self.look_us {
             self.look_us = now.mono_us + COPY_LOOK_US;
-            if let Some(node) = gone(state, log_time_ms).filter(|&node| admission.may_change_ring(node, now)) {
+            let is_down = |node| state.ring().member(node).is_some_and(|member| !member.up);
+            self.loading.retain(|node, said_us| is_down(*node) && now.mono_us < *said_us + LOADING_KNOWN_US);
+            if let Some(node) =
+                gone(state, log_time_ms, &self.loading).filter(|&node| admission.may_change_ring(node, now))
+            {
                 tracing::warn!(%node, "a node has been down for long: its images get new copies");
                 let incarnation = state.ring().member(node).expect("it is down").incarnation;
                 admission.propose(None, RecordBody::Gone { node, incarnation });
             }
-            if self.from.is_none() && (state.few_copies() > 0 || state.has_copies_to_move()) {
-                self.from = Some(LogIndex(0));
+            let is_needed = state.few_copies() > 0 || state.has_copies_to_move();
+            self.failures.retain(|node, _| is_needed || self.avoided.contains_key(node));
+            let levels = if is_needed { state.wanted_levels() } else { BTreeSet::new() };
+            self.searches.retain(|urgency, _| levels.contains(&urgency.copies));
+            for copies in levels {
+                for is_received in [false, true] {
+                    self.searches.entry(Urgency { copies, is_received }).or_default();
+                }
             }
         }
         self.paid_us = self.paid_us.max(now.mono_us);
@@ -55,15 +75,21 @@ impl Copying {
         }
         let replacing = admission.yielders.take_wanting(state);
         self.order(state, admission, now, &replacing); // Those for which there is no time are asked for again.
-        if let Some(from) = self.from {
-            let (wanting, next) = state.wanting(from, COPY_LOOKS_MAX);
-            self.from = self.order(state, admission, now, &wanting).or(next);
+        let mut seen = BTreeSet::new();
+        for (urgency, from) in std::mem::take(&mut self.searches) {
+            let (mut wanting, next) = match urgency.is_received {
+                true => state.wanting(LogIndex(from[0]), COPY_LOOKS_MAX),
+                false => state.wanting_in_inboxes(from, COPY_LOOKS_MAX),
+            };
+            wanting.retain(|wanting| wanting.urgency.copies == urgency.copies && seen.insert(wanting.index));
+            let next = self.order(state, admission, now, &wanting).or(next);
+            self.searches.extend(next.map(|next| (urgency, next)));
         }
     }
 
     /// Gives images new holders: the first node on the ring that has no copy. Returns the first one for which there was no time.
-    fn order(&mut self, state: &State, admission: &mut Admission, now: Now, wanting: &[Wanting]) -> Option<LogIndex> {
-        self.avoided.retain(|_, until_us| now.mono_us < *until_us);
+    fn order(&mut self, state: &State, admission: &mut Admission, now: Now, wanting: &[Wanting]) -> Option<[u64; 2]> {
+        self.avoided.retain(|_, since_us| now.mono_us < *since_us + COPY_AVOID_US);
         let mut late = None;
         let mut orders: BTreeMap<(Holder, Option<Holder>), Vec<LogIndex>> = BTreeMap::new();
         let ring = state.ring();
@@ -72,9 +98,9 @@ impl Copying {
         let is_free = |member: &Member| member.up && member.weight > 0 && !self.avoided.contains_key(&member.node);
         let is_urgent = !wanting.is_empty() && state.few_copies() > 0;
         let mut outside: BTreeMap<&str, Vec<&Member>> = BTreeMap::new();
-        for Wanting { index, length, receiver, core, served, crowded, is_relief, yielding } in wanting {
+        for Wanting { index, at, length, receiver, core, served, crowded, is_relief, yielding, .. } in wanting {
             if self.paid_us > now.mono_us + COPY_LOOK_US {
-                late = Some(*index);
+                late = Some(*at);
                 break;
             }
             let is_fit = |member: &Member| is_free(member) && (!is_relief || state.is_relieved_by(*index, member));
@@ -87,16 +113,23 @@ impl Copying {
                 });
                 member = others.get(index.0 as usize % others.len().max(1)).copied();
             }
+            if member.is_none() && !is_relief && crowded.is_none() && yielding.is_none() {
+                member =
+                    ring.next_holder(receiver, served, |member| member.up && self.may_try_again(state, member, now));
+            }
             let Some(member) = member else { continue };
             // Not far ahead, since the full node may soon have enough room.
             if *is_relief && coming.get(&member.node).is_some_and(|coming| *coming >= RELIEVING_MAX) {
                 if is_urgent {
                     continue;
                 }
-                late = Some(*index);
+                late = Some(*at);
                 break;
             }
-            let address = counterpart(member, *core);
+            // One core may be full while another has room. So each failure leads to the next one.
+            let mut address = counterpart(member, *core);
+            let failures = self.failures.get(&member.node).map_or(0, |failures| failures % member.cores);
+            address.core.0 = (address.core.0 + failures) % member.cores;
             orders.entry((Holder { address, incarnation: member.incarnation }, *yielding)).or_default().push(*index);
             let coming = coming.entry(member.node).or_default();
             *coming += 1;
@@ -117,17 +150,34 @@ impl Copying {
         late
     }
 
-    /// A node has lost bytes, or has no room for them: it gets no copies for a while.
+    fn may_try_again(&self, state: &State, member: &Member, now: Now) -> bool {
+        member.weight > 0
+            && fill_of(state.cluster().capacities(), member.node) < Fill::Full
+            && self.avoided.get(&member.node).is_some_and(|since_us| now.mono_us >= since_us + AGAIN_US)
+    }
+
+    /// A node is loading its state, from its disk or from this one.
+    pub fn on_loading(&mut self, node: NodeId, now: Now) {
+        if self.loading.insert(node, now.mono_us).is_none() {
+            tracing::info!(%node, "a node is loading its state: it gets more time before it counts as gone");
+        }
+    }
+
+    /// A node has lost bytes, or has no room for them: others get the copies for a while.
     pub fn avoid(&mut self, node: NodeId, now: Now) {
-        self.avoided.insert(node, now.mono_us + COPY_AVOID_US);
+        if self.avoided.insert(node, now.mono_us).is_none_or(|since_us| now.mono_us >= since_us + AGAIN_US) {
+            let failures = self.failures.entry(node).or_default();
+            *failures = failures.wrapping_add(1);
+        }
     }
 }
 
 /// A node that has been down for too long. Nobody is gone while many are down: then the network is at fault, or this node.
-fn gone(state: &State, log_time_ms: u64) -> Option<NodeId> {
+fn gone(state: &State, log_time_ms: u64, loading: &BTreeMap<NodeId, u64>) -> Option<NodeId> {
     let down: Vec<_> = state.members().down().filter(|(_, down)| !down.is_gone).collect();
     let is_fault = down.len() > 1 && down.len() * 4 > state.ring().members().len();
     let gone_ms = state.cluster().settings().gone_s.map_or(u64::MAX, |seconds| u64::from(seconds) * 1000);
     let is_over = |since_ms: u64| log_time_ms.saturating_sub(since_ms) >= gone_ms;
-    down.into_iter().find(|(_, down)| !is_fault && is_over(down.since_ms)).map(|(node, _)| node)
+    let grace_ms = |node| if loading.contains_key(&node) { LOADING_GRACE_MS } else { 0 };
+    down.into_iter().find(|(node, down)| !is_fault && is_over(down.since_ms + grace_ms(*node))).map(|(node, _)| node)
 }

@@ -206,6 +206,11 @@ impl Duties {
         }
     }
 
+    /// A node is loading its state.
+    pub fn on_loading(&mut self, node: NodeId, now: Now) {
+        self.leading.iter_mut().for_each(|leading| leading.copying.on_loading(node, now));
+    }
+
     /// A node says how long it is held up.
     pub fn on_lag(&mut self, state: &State, node: NodeId, lag_us: u64, now: Now) {
         if let Some(leading) = self.leading.as_mut().filter(|_| state.enabled() >= Version::SLOW) {

@@ -108,6 +108,7 @@ impl Gate {
             LeaderRequest::ChangeInbox(..)
                 | LeaderRequest::Batch { .. }
                 | LeaderRequest::Postpone(_)
+                | LeaderRequest::RepairRate { .. }
                 | LeaderRequest::ChangeHistory(_)
                 | LeaderRequest::Forward(_)
                 | LeaderRequest::ChangeRoute(_)

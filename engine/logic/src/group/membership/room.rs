@@ -23,27 +23,31 @@ pub(crate) struct RoomReports {
 }
 
 impl RoomReports {
-    /// Time passes. `drives`: the bytes that images take, and the room for more.
-    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, memory_bytes: u64, (used, room): (u64, u64)) {
+    /// Time passes. `drives`: the bytes that images take, and the room for more, once they are known.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, memory_bytes: u64, drives: Option<(u64, u64)>) {
         if cx.now.mono_us < self.due_us || !cx.view.contact || state.enabled() < Version::PAGES {
             return;
         }
-        let known = state.cluster().capacities().get(&cx.me.node).copied().unwrap_or_default();
-        // The simulator's few images fill no file.
-        let room = room.saturating_sub(sized(0, 256 << 20));
-        let all = used.saturating_add(room);
-        let percent = 100 - room.checked_div(all.div_ceil(100)).unwrap_or(0);
-        let is_past = |limit: u64, was_past: bool| percent >= limit - if was_past { MARGIN_PERCENT } else { 0 };
-        let capacity = Capacity {
-            node: cx.me.node,
-            memory_bytes,
-            disk_bytes: if all.abs_diff(known.disk_bytes) > known.disk_bytes / 4 { all } else { known.disk_bytes },
-            is_filling: is_past(FILLING_PERCENT, known.is_filling),
-            is_full: is_past(FULL_PERCENT, known.is_full),
-        };
-        if capacity != known {
+        let known = state.cluster().capacities().get(&cx.me.node).copied();
+        let Some(drives) = drives.map(|drives| judged(known.unwrap_or_default(), drives)).or(known) else { return };
+        let capacity = Capacity { node: cx.me.node, memory_bytes, ..drives };
+        if Some(capacity) != known {
             self.due_us = cx.now.mono_us + 2 * REPORT_US;
             cx.send(group_address(cx.view.leader), PeerMessage::Capacity { capacity });
         }
+    }
+}
+
+fn judged(known: Capacity, (used, room): (u64, u64)) -> Capacity {
+    // The simulator's few images fill no file.
+    let room = room.saturating_sub(sized(0, 256 << 20));
+    let all = used.saturating_add(room);
+    let percent = 100 - room.checked_div(all.div_ceil(100)).unwrap_or(0);
+    let is_past = |limit: u64, was_past: bool| percent >= limit - if was_past { MARGIN_PERCENT } else { 0 };
+    Capacity {
+        disk_bytes: if all.abs_diff(known.disk_bytes) > known.disk_bytes / 4 { all } else { known.disk_bytes },
+        is_filling: is_past(FILLING_PERCENT, known.is_filling),
+        is_full: is_past(FULL_PERCENT, known.is_full),
+        ..known
     }
 }

@@ -1,12 +1,12 @@
 //! Status reports of this node's cores, the clients that wait for them, and what the cores need to know of each other: their room,
 //! and the pace of those that lack chunks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto::client::{CoreStatus, DriveStatus, NodeStatus};
 use proto::codec::decode_record;
-use proto::condition::Condition;
+use proto::condition::{Condition, Repair};
 use proto::counts::Counts;
 use proto::ids::{CoreId, LogIndex, NodeId, RequestId};
 use proto::limits::BLOCK_BYTES;
@@ -21,6 +21,8 @@ use crate::seam::stalls::Stalls;
 
 /// The cluster counts as idle when it has accepted no image for this long.
 const IDLE_US: u64 = 3_000_000;
+/// The rate of repair is that of so many reports.
+const RATE_LOOKS: usize = 60;
 
 /// The last report of each core, and who asked for new ones.
 #[derive(Debug, Default)]
@@ -32,6 +34,7 @@ pub(crate) struct Reports {
     rooms: Arc<[CoreRoom]>, // the same
     outboxes: Stalls<String>,
     look_us: u64,
+    repaired: VecDeque<(u64, u64)>, // at recent looks during a repair: the time, and the bytes so far
     // Images for this node in the entries that the start could not apply. No core has looked for their bytes, so they count as repairs.
     unchecked: Vec<LogIndex>,
 }
@@ -95,9 +98,16 @@ impl Reports {
             status.cores[0].repairs += unchecked;
             self.last.values().for_each(|report| add_faults(&mut condition, report));
             condition.reads_all = Some(unchecked == 0 && state.is_some_and(|state| self.reads_all(state, cx.me.node)));
+            condition.repair = state.map(|state| self.repair(state));
             condition.stalled_relays = self.outboxes.count();
             cx.tell(core, CoreNote::StatusTold { conn, request, status, condition: Box::new(condition) });
         }
+    }
+
+    /// Whether a core has retired a drive since its last report.
+    pub fn names_another_retired_drive(&self, report: &CoreReport) -> bool {
+        let retired = |report: &CoreReport| report.store.failed_drives.iter().filter(|drive| drive.is_retired).count();
+        self.last.get(&report.status.core).is_some_and(|last| retired(report) > retired(last))
     }
 
     /// Time passes.
@@ -107,6 +117,10 @@ impl Reports {
         }
         self.look_us = cx.now.mono_us + REPORT_US;
         self.tell_rooms(cx);
+        let bytes = self.last.values().map(|report| report.store.repaired_bytes).sum();
+        let is_repairing = self.pace.cores > 0 || self.repaired.back().is_some_and(|(_, before)| bytes > *before);
+        self.repaired.drain(..self.repaired.len().saturating_sub(if is_repairing { RATE_LOOKS } else { 0 }));
+        self.repaired.push_back((cx.now.mono_us, bytes));
         self.outboxes.next_look();
         for name in self.last.values().flat_map(|report| &report.idle_outboxes) {
             if let Some((inbox, acked)) = state.inboxes().inbox_of(name)
@@ -119,11 +133,11 @@ impl Reports {
             .end_if(|name, progress| state.inboxes().inbox_of(name).is_none_or(|(_, acked)| acked.0 > progress));
     }
 
-    /// The bytes that images take on this node and its room for more, once all cores have reported.
+    /// The bytes that images take on this node and its room for more, once all cores know them.
     pub fn room(&self) -> Option<(u64, u64)> {
         let all = self.last.values().map(|report| &report.status);
         let used = all.map(|core| core.image_bytes.max(core.images * BLOCK_BYTES as u64)).sum();
-        self.has_all().then(|| (used, self.room_bytes()))
+        (self.has_all() && self.last.values().all(|report| report.store.is_settled)).then(|| (used, self.room_bytes()))
     }
 
     /// See `Condition::reads_all`. The cores must have reported since they heard their claims.
@@ -138,6 +152,18 @@ impl Reports {
         sum(|report| report.status.repairs) <= coming && !self.last.values().any(has_faults)
     }
 
+    fn repair(&self, state: &State) -> Repair {
+        let own = self.last.values().map(|report| report.status.repairs.saturating_sub(report.store.coming));
+        let mut repair = Repair::default();
+        repair.missing_bytes = state.missing_bytes();
+        repair.own_bytes = own.sum::<u64>() * (state.images().bytes() / state.images().len().max(1));
+        repair.bytes_per_second_min = state.cluster().config().repair_rate_min;
+        if let Some(((from_us, before), (to_us, after))) = self.repaired.front().zip(self.repaired.back()) {
+            repair.bytes_per_second = (after - before) * 1000 / ((to_us - from_us) / 1000).max(1);
+        }
+        repair
+    }
+
     fn has_all(&self) -> bool {
         self.last.len() == usize::from(self.cores)
     }
@@ -149,14 +175,18 @@ impl Reports {
     /// Adds what the cores have reported.
     fn with_cores(&self, status: NodeStatus) -> NodeStatus {
         let all = self.last.values();
-        let room_bytes = self.room_bytes();
+        // All chunks of an image are on one core, and each needs its blocks in a row.
+        let largest = all.clone().map(|report| report.store.largest_image_bytes).max().unwrap_or(0);
+        let room_max = if Some(largest) < status.settings.image_bytes_max { largest } else { u64::MAX };
+        let room_bytes = self.room_bytes().min(room_max);
         let mut counts = Counts::default();
         all.clone().for_each(|report| counts.merge(&report.counts));
         let stores = all.clone().map(|report| &report.store);
         let drive = |(at, first): (usize, &DriveStatus)| DriveStatus {
             path: first.path.clone(),
             image_bytes: stores.clone().map(|store| store.drives[at].image_bytes).sum(),
-            room_bytes: rooms::of_node(stores.clone().map(|store| (store.drives[at].room_bytes, store.free_bytes[at]))),
+            room_bytes: rooms::of_node(stores.clone().map(|store| (store.drives[at].room_bytes, store.free_bytes[at])))
+                .min(room_max),
         };
         NodeStatus {
             cores: all.clone().map(|report| CoreStatus { room_bytes, ..report.status }).collect(),
@@ -176,10 +206,11 @@ impl Reports {
     }
 
     /// Tells the cores when the pace of fetching changes. Any image counts, since the node that serves the chunks may have to store it.
-    pub fn tell_pace(&mut self, cx: &mut Context<'_>, accepted_us: Option<u64>) {
+    pub fn tell_pace(&mut self, cx: &mut Context<'_>, state: &State, accepted_us: Option<u64>) {
         let cores = self.last.values().filter(|report| report.status.repairs > 0).count() as u16;
         let is_idle = cores > 0 && accepted_us.is_none_or(|accepted_us| cx.now.mono_us >= accepted_us + IDLE_US);
-        let pace = Pace { is_idle, cores };
+        let bytes_per_second_min = if cores > 0 { state.cluster().config().repair_rate_min } else { 0 };
+        let pace = Pace { is_idle, cores, bytes_per_second_min };
         if std::mem::replace(&mut self.pace, pace) != pace {
             self.last.keys().for_each(|&core| cx.tell(core, CoreNote::Pace(pace)));
         }

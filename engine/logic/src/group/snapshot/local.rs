@@ -29,6 +29,9 @@ use crate::seam::limits::{
 };
 use crate::seam::reread::Reread;
 
+/// The ballast changes in such steps.
+const BALLAST_STEP_BYTES: u64 = 16 << 20;
+
 /// A snapshot that is durable here.
 #[derive(Debug)]
 pub(crate) struct Kept {
@@ -66,8 +69,10 @@ pub(super) struct Local {
     again_us: u64,      // after a failure, none is begun earlier
     reads: BTreeMap<Ticket, Read>,
     pub files: PageFiles,
-    rows: u64,    // the most that the state has had since the last snapshot began
-    tidy_us: u64, // no snapshot only tidies before then
+    rows: u64,           // the most that the state has had since the last snapshot began
+    unstored_bytes: u64, // the most descriptions that were only in memory
+    ballast_bytes: u64,  // as last asked for
+    tidy_us: u64,        // no snapshot only tidies before then
 }
 
 impl Local {
@@ -87,7 +92,7 @@ impl Local {
     /// What further page files may need before any goes: each kept snapshot may rewrite all rows, in two copies.
     pub fn pages_bound(&self, state: &State) -> u64 {
         let rows = SNAPSHOTS_KEPT as u64 * state.rows() * ROW_BYTES;
-        2 * (rows + state.descriptions().unstored_bytes()) + self.files.carried_bytes_max()
+        2 * (rows + self.unstored_bytes) + self.files.carried_bytes_max()
     }
 
     /// Bytes of the kept roots, and whether one is being made.
@@ -105,6 +110,8 @@ impl Local {
         // Pages are written twice.
         self.budget = 2 * SNAPSHOT_TICK_BYTES;
         self.rows = self.rows.max(state.rows());
+        self.unstored_bytes = self.unstored_bytes.max(state.descriptions().unstored_bytes());
+        self.keep_ballast(cx, state);
         if self.making.is_none()
             && cx.now.mono_us >= self.again_us
             && (self.is_due(state, manager.log()) || may_tidy && self.ask_to_tidy(cx, state))
@@ -112,6 +119,15 @@ impl Local {
             self.begin(cx, state, manager);
         }
         self.go_on(cx, state, manager.log_mut());
+    }
+
+    /// Has the room for the pages of one whole snapshot allocated.
+    fn keep_ballast(&mut self, cx: &mut Context<'_>, state: &State) {
+        let bytes = (2 * (state.rows() * ROW_BYTES + self.unstored_bytes)).max(1).next_multiple_of(BALLAST_STEP_BYTES);
+        if self.making.is_none() && (bytes > self.ballast_bytes || bytes < self.ballast_bytes / 2) {
+            self.ballast_bytes = bytes;
+            cx.out.push(Effect::Ballast { bytes });
+        }
     }
 
     /// Whether a snapshot is due for the sake of the page files. It needs a record of its own, which this asks for in an idle cluster.

@@ -58,6 +58,9 @@ pub(super) fn step_of(state: &Before<'_>, record: &Record) -> Option<Step> {
             member(node, &joined([named("weight", weight.as_ref()), named("zone", zone.as_ref())]))
         }
         RecordBody::Set(settings) => Some(step(Action::Setting, "", &text_of_settings(settings))),
+        RecordBody::RepairRate { bytes_per_second } => {
+            Some(step(Action::Setting, "", &joined([named("repair-rate-min", Some(bytes_per_second))])))
+        }
         RecordBody::Grant(grant) => step_of_grant(state, grant, false),
         RecordBody::Restrict(grant) => step_of_grant(state, grant, true),
         RecordBody::Register { name, seal } => step_of_registration(state, name, false, Rules::default(), seal),

@@ -118,6 +118,9 @@ impl Holder {
             stranded: unreadable.min(self.repairs.stranded.len() as u64),
             coming: self.repairs.coming.len() as u64 + self.packed.deferred_coming(),
             expects_faults: self.scrub.expects_faults(),
+            largest_image_bytes: space.largest_image_bytes(),
+            is_settled: self.is_settled(),
+            repaired_bytes: self.repairs.done_bytes,
         }
     }
 

@@ -18,7 +18,8 @@ use crate::seam::limits::{REPAIR_LOOKS_MAX, REPAIRS_MAX};
 impl Holder {
     /// Begins the moves that are due, at the pace of repairs unless a chunk waits for the room.
     pub(super) fn move_chunks(&mut self, cx: &mut Context<'_>) {
-        let Some(((file, end), mut block)) = self.moves.at.or_else(|| Some((self.chunks.space.draining()?, 0))) else {
+        let next = || self.chunks.space.draining().map(|(file, blocks)| ((file, blocks.end), blocks.start));
+        let Some(((file, end), mut block)) = self.moves.at.or_else(next) else {
             return;
         };
         let now_us = cx.now.mono_us;
@@ -44,6 +45,12 @@ impl Holder {
             if self.is_movable(&slot) {
                 self.moves.under_way.push((slot, now_us));
                 self.chunks.read(cx, slot, ReadPurpose::Move);
+            } else if self.spares.has(slot.object)
+                && !self.moves.has(ChunkId::of(&slot))
+                && let Some(Chunk::Durable(younger)) = self.chunk(ChunkId::of(&slot))
+            {
+                // It was moved before the start. Reading the copy frees it.
+                self.chunks.read(cx, younger, ReadPurpose::Move);
             }
         }
         self.moves.at = Some(((file, end), block));
@@ -75,7 +82,7 @@ impl Holder {
             Chunk::Durable(copy);
         self.chunks.free(original.extent);
         self.chunks.uncache(cx, id.object);
-        self.repairs.throttle.on_done(cx.now.mono_us, id.length(), cx.now.mono_us - begun_us);
+        self.repairs.throttle.on_done(cx.now.mono_us, (None, id.length()), cx.now.mono_us - begun_us);
     }
 
     fn is_movable(&self, slot: &Slot) -> bool {

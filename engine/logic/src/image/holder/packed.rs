@@ -4,12 +4,14 @@
 //! found at a start --Claim--> claimed      either --anything else--> Object --claimed and sound--> claimed
 //! ```
 
+use std::collections::BTreeMap;
+
 use proto::ids::{Fingerprint, ImageId, LogIndex, Sequence, SessionId};
 
 use crate::image::store::drives::Drives;
 use crate::image::store::layout::{file_of_number, number_of_file};
 use crate::image::store::slot::Slot;
-use crate::seam::io::{Claim, FileId};
+use crate::seam::io::{Claim, FileId, Urgency};
 use crate::seam::table::Table;
 
 /// A chunk.
@@ -36,10 +38,10 @@ impl Row {
 #[derive(Debug, Default)]
 pub(super) struct Packed {
     rows: Table<5, 6>,
-    claimed: u64,          // objects
-    unjudged: u64,         // rows
-    deferred: Table<2, 6>, // claims that need a repair while too many others do
-    deferred_coming: u64,  // those of them that are new copies
+    claimed: u64,                             // objects
+    unjudged: u64,                            // rows
+    deferred: BTreeMap<Urgency, Table<2, 6>>, // claims that need a repair while too many others do
+    deferred_coming: u64,                     // those of them that are new copies
 }
 
 impl Packed {
@@ -53,7 +55,7 @@ impl Packed {
     }
 
     pub fn deferred(&self) -> u64 {
-        self.deferred.len()
+        self.deferred.values().map(Table::len).sum()
     }
 
     pub fn deferred_coming(&self) -> u64 {
@@ -94,24 +96,30 @@ impl Packed {
         rows
     }
 
-    pub fn defer(&mut self, Claim { image, fingerprint: Fingerprint { length, checksum }, index, is_coming }: Claim) {
+    pub fn defer(&mut self, claim: Claim) {
+        let Claim { image, fingerprint: Fingerprint { length, checksum }, index, is_coming, urgency } = claim;
         self.take_deferred(image);
         self.deferred_coming += u64::from(is_coming);
-        self.deferred.insert([image.session.0, image.sequence.0, length, checksum, index.0, is_coming.into()]);
+        let row = [image.session.0, image.sequence.0, length, checksum, index.0, is_coming.into()];
+        self.deferred.entry(urgency).or_default().insert(row);
     }
 
+    /// The most urgent one.
     pub fn first_deferred(&self) -> Option<ImageId> {
-        self.deferred.from([0, 0]).next().map(|row| image_of(row[0], row[1]))
+        self.deferred.values().find_map(|table| table.from([0, 0]).next()).map(|row| image_of(row[0], row[1]))
     }
 
     pub fn take_deferred(&mut self, image: ImageId) -> Option<Claim> {
-        let [_, _, length, checksum, index, is_coming] = self.deferred.remove([image.session.0, image.sequence.0])?;
+        let key = [image.session.0, image.sequence.0];
+        let (urgency, [_, _, length, checksum, index, is_coming]) =
+            self.deferred.iter_mut().find_map(|(urgency, table)| Some((*urgency, table.remove(key)?)))?;
         self.deferred_coming -= is_coming;
         Some(Claim {
             image,
             fingerprint: Fingerprint { length, checksum },
             index: LogIndex(index),
             is_coming: is_coming == 1,
+            urgency,
         })
     }
 

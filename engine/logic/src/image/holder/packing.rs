@@ -21,6 +21,7 @@ impl Holder {
         slots.sort_unstable_by_key(|slot| (slot.object.image, slot.chunk));
         for slot in slots {
             let image = slot.object.image;
+            self.settling.begin(now.mono_us);
             self.image_bytes += u64::from(slot.length);
             self.packed.insert(&slot, LogIndex(0));
             let is_claimed = || self.packed.claimed() > 0 && self.packed.of(image).any(|row| row.claim != LogIndex(0));
@@ -43,6 +44,11 @@ impl Holder {
         let slots: Vec<Slot> = self.packed.of(claim.image).map(|row| row.slot(space)).collect();
         let ids = (0..object.fingerprint.length.div_ceil(CHUNK_BYTES_MAX as u64) as u32)
             .map(|number| ChunkId { object, number });
+        // Otherwise it would wait for the sweep, behind all older images of its drive.
+        let is_urgent = !claim.urgency.is_received && slots.iter().any(|slot| space.is_retired(slot));
+        if is_urgent && self.repairs.takes_urgent() && !Mutant::StayOnFailedDrive.is_planted() {
+            return false;
+        }
         if slots.iter().map(ChunkId::of).eq(ids) && !claim.is_coming && !self.was_bad(claim.image) {
             slots.iter().for_each(|slot| self.packed.insert(slot, claim.index));
             return true;
@@ -112,6 +118,7 @@ impl Holder {
         let may_repair = space.has_retired() || self.packed.deferred() > 0;
         let has_room = self.undecided.len() < 2 * RECEIVING_MAX && !(may_repair && self.repairs.is_crowded());
         let Some(from) = self.sweep.take_if(|_| has_room) else { return };
+        self.settling.prolong(cx.now.mono_us);
         let mut images = Vec::new();
         for (looks, row) in self.packed.from((from, 0)).enumerate() {
             if row.image > from && (looks >= SWEEP_LOOKS_MAX || images.len() >= images_max) {

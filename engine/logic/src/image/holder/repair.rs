@@ -24,7 +24,7 @@ use crate::image::store::chunks::{ChunkId, ReadPurpose, Unread};
 use crate::image::store::layout::chunk_length;
 use crate::image::store::slot::{Slot, blocks_for};
 use crate::seam::context::Context;
-use crate::seam::io::{Body, CoreNote, Pace};
+use crate::seam::io::{Body, CoreNote, Pace, Urgency};
 use crate::seam::limits::{FETCH_AGAIN_US, FETCH_TIMEOUT_US, REPAIR_LOOKS_MAX};
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose};
@@ -46,11 +46,12 @@ impl Holder {
 
     /// Core 0 tells what the fetching must leave room for.
     pub fn on_pace(&mut self, pace: Pace) {
-        self.repairs.throttle.pace = pace;
+        self.repairs.throttle.set_pace(pace);
     }
 
     /// Continues what is late, begins what is due, and tells the leader what is lost.
     pub(super) fn repair(&mut self, cx: &mut Context<'_>) {
+        self.repairs.usual = Urgency { copies: cx.view.copies.saturating_sub(1), is_received: true };
         let is_late = |repair: &Repair| {
             let asked = repair.holders.as_ref().and_then(|holders| holders.get(repair.tried));
             !repair.is_reading
@@ -201,6 +202,8 @@ impl Holder {
             if self.chunks.can_write() {
                 return self.fetch(cx, object, id.offset());
             }
+        } else if !self.is_settled() {
+            return self.repairs.pause(object, now_us);
         } else if self.objects[&object].is_coming && self.is_gone(id) {
             self.ask_for_room(cx, object);
             self.repairs.hopeless.insert(object); // Another node may have room.
@@ -362,8 +365,7 @@ impl Holder {
 impl Holder {
     /// The next page of the objects that neither a drive nor another holder supplies.
     pub fn stranded_after(&self, after: ImageId) -> Vec<ObjectId> {
-        let following =
-            self.repairs.lacking.range(ObjectId { image: after, ..ObjectId::default() }..).map(|(object, _)| *object);
+        let following = self.repairs.lacking.from(ObjectId { image: after, ..ObjectId::default() });
         // One that was supplied stays listed until all its chunks are sound.
         let is_stranded =
             |object: &ObjectId| self.repairs.stranded.contains(object) || self.objects[object].supplied_until_us > 0;

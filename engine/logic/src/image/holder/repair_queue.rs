@@ -1,19 +1,20 @@
 //! The objects that lack chunks, the repairs under way, and what the leader still has to hear of them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Unbounded};
 
 use proto::ids::{Address, ObjectId, RequestId};
 
+use super::agenda::Agenda;
 use super::throttle::Throttle;
 use crate::image::store::chunks::ChunkId;
-use crate::seam::limits::{FETCH_AGAIN_US, LACKING_MAX, REPAIR_LOOKS_MAX, REPAIRS_MAX};
+use crate::seam::io::Urgency;
+use crate::seam::limits::{LACKING_MAX, REPAIR_LOOKS_MAX, REPAIRS_MAX};
 use crate::seam::mutant::sized;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
-    pub lacking: BTreeMap<ObjectId, u64>, // claimed objects that are not sound, and when to try next
+    pub lacking: Agenda,                  // claimed objects that are not sound
     pub hopeless: BTreeSet<ObjectId>,     // no other holder has the chunks of these
     pub coming: BTreeSet<ObjectId>,       // of `lacking`: new copies that have had no fault
     pub bad: BTreeSet<ObjectId>,          // of `lacking`: a chunk read wrong, or not at all
@@ -23,7 +24,8 @@ pub(super) struct Repairs {
     pub unplaced: BTreeSet<ObjectId>, // of `lacking`: the last write found free blocks, but not enough in a row
     pub throttle: Throttle,
     begun: BTreeSet<ObjectId>, // got a chunk, and are next; at most `REPAIRS_MAX`
-    pub at: ObjectId,          // where the search for the next one continues
+    pub usual: Urgency,        // of an object whose claim is not at hand
+    pub done_bytes: u64,
     pub by_request: BTreeMap<RequestId, ObjectId>,
     pub last_request: u64,
     pub is_told: bool,                     // the leader was told of lost copies, and has not answered
@@ -42,13 +44,14 @@ pub(super) struct Repair {
     pub refused: usize,                // of these, how many do not have it
     pub since_us: u64,                 // of the question, request or write that is under way
     begun_us: u64,
+    is_retry: bool,
     bytes: u64,
 }
 
 impl Repairs {
     /// Requests are numbered from a random start, so that an answer to an earlier process is ignored.
-    pub fn new(entropy: u64, bytes_per_second: u64) -> Repairs {
-        Repairs { last_request: entropy >> 1, throttle: Throttle::new(bytes_per_second), ..Repairs::default() }
+    pub fn new(entropy: u64, throttle: Throttle) -> Repairs {
+        Repairs { last_request: entropy >> 1, throttle, ..Repairs::default() }
     }
 
     /// Whether so many wait that nobody should look for more.
@@ -56,9 +59,14 @@ impl Repairs {
         self.lacking.len() >= sized(LACKING_MAX, 8)
     }
 
+    /// Whether there is memory for another one that should not wait behind those.
+    pub fn takes_urgent(&self) -> bool {
+        self.lacking.len() < 2 * sized(LACKING_MAX, 8)
+    }
+
     /// Whether anything is still to be done about an object.
     pub fn concerns(&self, object: ObjectId) -> bool {
-        self.lacking.contains_key(&object) || self.copied.contains(&object)
+        self.lacking.contains(object) || self.copied.contains(&object)
     }
 
     /// Whether another chunk may be fetched now.
@@ -80,6 +88,7 @@ impl Repairs {
             refused: 0,
             since_us: now_us,
             begun_us: now_us,
+            is_retry: self.lacking.was_retry,
             bytes,
         };
         self.busy.insert(id.object, repair);
@@ -89,7 +98,9 @@ impl Repairs {
     pub fn finish(&mut self, object: ObjectId, now_us: u64) {
         if let Some(repair) = self.busy.remove(&object) {
             self.by_request.retain(|_, other| *other != object);
-            self.throttle.on_done(now_us, repair.bytes, now_us - repair.begun_us);
+            let source = repair.holders.as_ref().and_then(|holders| Some(holders.get(repair.tried)?.node));
+            self.done_bytes += repair.bytes;
+            self.throttle.on_done(now_us, (source, repair.bytes), now_us - repair.begun_us);
             self.begun.insert(object);
             self.stranded.remove(&object);
         }
@@ -97,9 +108,14 @@ impl Repairs {
 
     /// A claimed object lacks a chunk, which is fetched from then on.
     pub fn lack(&mut self, object: ObjectId, from_us: u64) {
-        self.lacking.entry(object).or_insert(from_us);
+        self.lacking.add(object, from_us, self.usual);
         self.coming.remove(&object);
         self.copied.remove(&object);
+    }
+
+    /// Its claim says how urgent that is.
+    pub fn rank(&mut self, object: ObjectId, urgency: Urgency) {
+        self.lacking.rank(object, urgency);
     }
 
     /// A new copy is whole. The leader hears it.
@@ -109,7 +125,7 @@ impl Repairs {
 
     /// The object is whole, or gone.
     pub fn end(&mut self, object: ObjectId) {
-        self.lacking.remove(&object);
+        self.lacking.remove(object);
         self.coming.remove(&object);
         self.hopeless.remove(&object);
         self.yielding.remove(&object);
@@ -127,7 +143,7 @@ impl Repairs {
     pub fn pause(&mut self, object: ObjectId, now_us: u64) {
         if self.busy.remove(&object).is_some() {
             self.by_request.retain(|_, other| *other != object);
-            self.lacking.insert(object, now_us + FETCH_AGAIN_US);
+            self.lacking.put_off(object, now_us);
         }
     }
 
@@ -136,17 +152,9 @@ impl Repairs {
         if let Some(object) = self.begun.pop_first() {
             return Some(object);
         }
-        for _ in 0..REPAIR_LOOKS_MAX {
-            let next = self.lacking.range((Excluded(self.at), Unbounded)).next();
-            let Some((&object, &again_us)) = next else {
-                self.at = ObjectId::default();
-                return None;
-            };
-            self.at = object;
-            if now_us >= again_us && !self.busy.contains_key(&object) && !self.hopeless.contains(&object) {
-                return Some(object);
-            }
-        }
-        None
+        // Each may wait for a silent node.
+        let may_retry = self.busy.values().filter(|repair| repair.is_retry).count() < REPAIRS_MAX / 2;
+        let mut due = std::iter::from_fn(|| self.lacking.take(now_us, may_retry)).take(REPAIR_LOOKS_MAX);
+        due.find(|object| !self.busy.contains_key(object) && !self.hopeless.contains(object))
     }
 }

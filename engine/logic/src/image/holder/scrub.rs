@@ -1,10 +1,11 @@
 //! Reads stored chunks again, pass after pass: what reads wrong is repaired while another holder has it.
 //!
 //! A pass reads as fast as it must to end in time, a few chunks at once. Its work is counted in bytes, plus `OBJECT_COST` for each image.
+//! It covers the images that were accepted when it began, so new ones cannot keep it from ending.
 
 use std::collections::BTreeMap;
 
-use proto::ids::{ImageId, LogIndex, ObjectId};
+use proto::ids::{ImageId, LogIndex, ObjectId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
 
 use super::object::{Chunk, Object};
@@ -14,6 +15,7 @@ use crate::image::store::slot::Slot;
 use crate::seam::bookmark::Progress;
 use crate::seam::context::Context;
 use crate::seam::io::Now;
+use crate::seam::mutant::Mutant;
 
 /// Work per second of a node whose passes have time to spare.
 const RATE_MIN: u64 = 5 << 20;
@@ -27,15 +29,21 @@ const READING_BYTES_MAX: u64 = CHUNK_BYTES_MAX as u64;
 const LOOKS_MAX: usize = 256;
 /// A pass that was held up makes up for at most this much time.
 const CATCH_UP_US: u64 = 1_000_000;
-/// The speed is measured over this time.
+/// The speed is measured over this time, and at least over one part in so many of the period: a burst is no fault.
 const SAMPLE_US: u64 = 10_000_000;
+const SAMPLE_PARTS: u64 = 100;
+/// A period that stretches has a second for so many bytes of the fullest drive: a tenth of what a hard disk reads.
+const DRIVE_RATE: u64 = 20_000_000;
+/// But it is no longer than this.
+const STRETCHED_US_MAX: u64 = 30 * 86_400_000_000;
 
 /// The passes of one core.
 #[derive(Debug)]
 pub(crate) struct Scrub {
-    pass_us: u64,  // time between the beginnings of two passes, at least; 0 if there are none
-    rate_min: u64, // this core's part of `RATE_MIN`
-    next: Now,     // when the next pass begins
+    pass_us: u64,           // time between the beginnings of two passes, at least; 0 if there are none
+    periods_us: (u64, u64), // the least and the most of that
+    rate_min: u64,          // this core's part of `RATE_MIN`
+    next: Now,              // when the next pass begins
     pass: Option<Pass>,
     reads: Vec<(ImageId, u32)>, // under way, the oldest first
     reading: u64,               // bytes
@@ -45,9 +53,11 @@ pub(crate) struct Scrub {
 
 #[derive(Debug)]
 struct Pass {
-    at: (ImageId, u32), // the next chunk
+    at: (ImageId, u32),     // the next chunk
+    upto: Option<LogIndex>, // the last record that it covers
     begun_us: u64,
-    rate: u64,    // work per second; it never falls
+    total: u64,   // the most work that a whole pass would have been meanwhile
+    rate: u64,    // work per second
     paid_us: u64, // the work so far was due by then
     sample: Sample,
 }
@@ -61,10 +71,11 @@ struct Sample {
 }
 
 impl Scrub {
-    pub fn new(pass_us: u64, cores: u16, now: Now) -> Scrub {
+    pub fn new((pass_us, stretches): (u64, bool), cores: u16, now: Now) -> Scrub {
         let rate_min = RATE_MIN / u64::from(cores);
         Scrub {
             pass_us,
+            periods_us: (pass_us, if stretches { STRETCHED_US_MAX.max(pass_us) } else { pass_us }),
             rate_min,
             next: now.after(pass_us),
             pass: None,
@@ -83,11 +94,11 @@ impl Scrub {
 
     /// Continues where an earlier process ended.
     pub(super) fn resume(&mut self, progress: Progress<(ImageId, u32)>, now: Now) {
-        self.next = progress.due(now, self.pass_us);
+        self.next = progress.due(now, self.periods_us.1);
         let Some(at) = progress.at.filter(|_| self.pass_us > 0) else { return };
         let begun_us = now.mono_us;
         let sample = Sample { begun_us, total: u64::MAX, done: 0 };
-        self.pass = Some(Pass { at, begun_us, rate: self.rate_min, paid_us: begun_us, sample });
+        self.pass = Some(Pass { at, upto: None, total: 0, begun_us, rate: self.rate_min, paid_us: begun_us, sample });
     }
 
     /// Seconds that a pass takes, if that is longer than it should; else 0.
@@ -110,8 +121,13 @@ impl Scrub {
         self.is_disturbed && self.late_us > 0
     }
 
-    /// Begins a pass when it is due, and adapts its rate to what is stored.
-    pub(super) fn on_tick(&mut self, now: Now, objects: usize, image_bytes: u64) {
+    /// Begins a pass when it is due, and adapts its rate to what is stored. `node_bytes` are those of all cores, and
+    /// `drive_bytes` those of this one on its fullest drive.
+    pub(super) fn on_tick(&mut self, now: Now, objects: usize, [image_bytes, node_bytes, drive_bytes]: [u64; 3]) {
+        let (least_us, most_us) = self.periods_us;
+        let needed_us = scale(scale(node_bytes, drive_bytes, image_bytes), 1_000_000, DRIVE_RATE);
+        // A pass keeps its time when images go.
+        self.pass_us = needed_us.clamp(if self.pass.is_some() { self.pass_us } else { least_us }, most_us);
         self.plan(now, image_bytes + objects as u64 * OBJECT_COST);
     }
 
@@ -121,6 +137,7 @@ impl Scrub {
         cx: &mut Context<'_>,
         (objects, packed): (&BTreeMap<ObjectId, Object>, &Packed),
         chunks: &mut Chunks,
+        claims_upto: LogIndex,
     ) {
         let now_us = cx.now.mono_us;
         for _ in 0..LOOKS_MAX {
@@ -128,12 +145,25 @@ impl Scrub {
                 self.reads.len() < READS_MAX && self.reading < READING_BYTES_MAX * chunks.space.count() as u64;
             let Some(pass) = self.pass.as_mut().filter(|pass| has_room && pass.paid_us <= now_us) else { return };
             let row = packed.from(pass.at).next();
-            let row =
-                row.map(|row| ((row.image, row.chunk), (row.claim != LogIndex(0)).then(|| row.slot(&chunks.space))));
-            let next = row.into_iter().chain(next_of(objects, pass.at)).min_by_key(|(at, slot)| (*at, slot.is_none()));
-            let Some(((image, number), slot)) = next else { return self.end(now_us) };
+            let row = row.map(|row| {
+                ((row.image, row.chunk), row.claim, (row.claim != LogIndex(0)).then(|| row.slot(&chunks.space)))
+            });
+            let next =
+                row.into_iter().chain(next_of(objects, pass.at)).min_by_key(|(at, _, slot)| (*at, slot.is_none()));
+            let upto = if Mutant::ScrubChasesSenders.is_planted() {
+                claims_upto
+            } else {
+                *pass.upto.get_or_insert(claims_upto)
+            };
+            // A session has the index of its record, and its images are accepted in order.
+            let next = next.filter(|((image, _), ..)| image.session.0 <= upto.0);
+            let Some(((image, number), claim, slot)) = next else { return self.end(now_us) };
+            if claim > upto {
+                pass.at = (ImageId { session: SessionId(image.session.0 + 1), sequence: Sequence(0) }, 0);
+                continue;
+            }
             pass.at = (image, number + 1);
-            if number == 0 {
+            if number == 0 && claim != LogIndex(0) {
                 pass.pay(now_us, OBJECT_COST);
             }
             if let Some(slot) = slot {
@@ -156,17 +186,27 @@ impl Scrub {
     fn plan(&mut self, now: Now, total: u64) {
         let now_us = now.mono_us;
         let sample = Sample { begun_us: now_us, total, done: 0 };
-        // A quarter faster than needed, for images that arrive meanwhile.
-        let rate = scale(total, 1_250_000, self.pass_us).max(self.rate_min);
+        // A quarter faster than needed, for the times at which the drives are busy.
+        let rate_for = |total| scale(total, 1_250_000, self.pass_us).max(self.rate_min);
+        let rate = rate_for(total);
         let Some(pass) = &mut self.pass else {
             if self.pass_us > 0 && now_us >= self.next.mono_us {
                 self.next = now.after(self.pass_us);
-                self.pass = Some(Pass { at: Default::default(), begun_us: now_us, rate, paid_us: now_us, sample });
+                self.pass = Some(Pass {
+                    at: Default::default(),
+                    upto: None,
+                    total,
+                    begun_us: now_us,
+                    rate,
+                    paid_us: now_us,
+                    sample,
+                });
             }
             return;
         };
-        pass.rate = pass.rate.max(rate);
-        if now_us >= pass.sample.begun_us + SAMPLE_US {
+        pass.total = pass.total.max(total);
+        pass.rate = rate_for(pass.total);
+        if now_us >= pass.sample.begun_us + SAMPLE_US.max(self.pass_us / SAMPLE_PARTS) {
             let Sample { begun_us, total: before, done } = std::mem::replace(&mut pass.sample, sample);
             let takes_us = scale(now_us - begun_us, total.min(before), done).max(now_us - pass.begun_us);
             self.judge(takes_us);
@@ -203,14 +243,17 @@ impl Pass {
     }
 }
 
-/// The first chunk from `at` on, with its slot if that is to be read.
-fn next_of(objects: &BTreeMap<ObjectId, Object>, at: (ImageId, u32)) -> Option<((ImageId, u32), Option<Slot>)> {
+/// The first chunk from `at` on, with its claim, and its slot if that is to be read.
+fn next_of(
+    objects: &BTreeMap<ObjectId, Object>,
+    at: (ImageId, u32),
+) -> Option<((ImageId, u32), LogIndex, Option<Slot>)> {
     let mut following = objects.range(ObjectId { image: at.0, ..ObjectId::default() }..);
     following.find_map(|(object, known)| {
         let number = if object.image == at.0 { at.1 } else { 0 };
         let chunk = known.chunks.get(number as usize)?;
         let is_due = known.claim != LogIndex(0) && matches!(chunk, Chunk::Durable(_));
-        Some(((object.image, number), chunk.slot().filter(|_| is_due)))
+        Some(((object.image, number), known.claim, chunk.slot().filter(|_| is_due)))
     })
 }
 
@@ -244,18 +287,33 @@ mod tests {
 
     #[test]
     fn ten_terabytes_are_read_in_a_day_and_no_faster_than_needed() {
-        let mut scrub = Scrub::new(DAY_US, 1, Now::default());
+        let mut scrub = Scrub::new((DAY_US, false), 1, Now::default());
         assert_eq!(minute(&mut scrub, 0, 100), 0, "it is not due");
         let hours = TEN_TB / minute(&mut scrub, DAY_US, 100) / 60;
         assert_eq!((hours, scrub.late_seconds()), (19, 0));
     }
 
     #[test]
-    fn slow_disk_is_reported_within_a_minute_and_so_is_its_recovery() {
-        let mut scrub = Scrub::new(DAY_US, 1, Now::default());
-        minute(&mut scrub, DAY_US, 2);
+    fn default_period_leaves_a_large_drive_most_of_its_time() {
+        // One of 16 cores, on a node with four equal drives. Returns days, and MB a second on each drive.
+        let plan = |terabytes: u64| {
+            let mut scrub = Scrub::new((DAY_US, true), 16, Now::default());
+            let drive = terabytes * TEN_TB / 10;
+            scrub.on_tick(Now::default().after(DAY_US), 0, [drive / 4, 4 * drive, drive / 16]);
+            (scrub.pass_us / DAY_US, scrub.pass.map_or(0, |pass| pass.rate * 4 / 1_000_000))
+        };
+        assert_eq!([1, 16, 100].map(plan), [(1, 14), (9, 25), (30, 48)]);
+    }
+
+    #[test]
+    fn slow_disk_is_reported_unless_it_is_brief_and_so_is_its_recovery() {
+        let mut scrub = Scrub::new((DAY_US, false), 1, Now::default());
+        for number in 0..15 {
+            assert_eq!(scrub.late_seconds(), 0);
+            minute(&mut scrub, DAY_US + number * 60_000_000, 2);
+        }
         assert_eq!(scrub.late_seconds() / 3600, TEN_TB / (40 << 20) / 3600);
-        minute(&mut scrub, DAY_US + 60_000_000, 100);
+        (15..30).for_each(|number| _ = minute(&mut scrub, DAY_US + number * 60_000_000, 100));
         assert_eq!(scrub.late_seconds(), 0);
         scrub.end(2 * DAY_US + 1_000_000);
         assert_eq!(scrub.late_seconds(), 86_401);

@@ -1,9 +1,14 @@
 //! How fast a core fetches the chunks that it lacks.
 //!
-//! While the cluster accepts no images, enough chunks are under way to keep a disk busy. Otherwise one is, so that an image waits for
-//! at most one chunk on any disk or line. After each the core rests, longer if the chunk took longer: a busy disk is left alone. Cores
-//! that fetch at the same time share these rates, since they share the drives.
+//! While the cluster accepts no images, enough chunks are under way to keep a disk busy. Otherwise a *window* bounds
+//! them. The quickest chunk from a node shows how long one takes without any queue, and the rest of a chunk's time is
+//! waiting. The window grows or shrinks so that only `QUEUED_WEIGHT` waits, wherever that is. So a long line is filled,
+//! and a busy disk is left to the senders. Cores that fetch at the same time share that weight and the operator's
+//! rates.
 
+use std::collections::BTreeMap;
+
+use proto::ids::NodeId;
 use proto::limits::{CHUNK_BYTES_MAX, LANE_CREDIT_BYTES};
 
 use crate::seam::io::Pace;
@@ -11,56 +16,84 @@ use crate::seam::limits::{COPY_BYTES_PER_SECOND, TICK_US};
 
 /// Weight under way in an idle cluster: one half is read while the other is sent and written.
 const IDLE_WEIGHT: u64 = 2 * LANE_CREDIT_BYTES;
-/// Weight under way beside senders.
-const LOADED_WEIGHT: u64 = CHUNK_BYTES_MAX as u64;
+/// Weight that may wait in queues beside senders, for each drive.
+const QUEUED_WEIGHT: u64 = CHUNK_BYTES_MAX as u64 / 2;
 /// A chunk weighs its bytes, and at least this much.
-const WEIGHT_MIN: u64 = LOADED_WEIGHT / 8;
-/// Beside senders, chunks are under way for one part in so many of the time.
-const TIME_PARTS: u64 = 4;
+const WEIGHT_MIN: u64 = CHUNK_BYTES_MAX as u64 / 8;
 /// A chunk without news for this long waits for a silent or distant node, and keeps no other one waiting.
 const SILENT_US: u64 = 2 * TICK_US;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
-    pub pace: Pace,
+    pace: Pace,
+    drives: u64,
     bytes_per_second: u64, // the operator's cap for the node; 0 if there is none
     capped_us: u64,        // the cap allows the next chunk from then on
-    rested_us: u64,        // the rest ends then
+    owed_us: u64,          // the minimum rate demands it from then on
+    window: u64,
+    quickest_us: BTreeMap<(Option<NodeId>, u32), u64>, // by source, and the logarithm of the weight
+    rested_us: u64,                                    // a window of less than a chunk is kept by resting until then
     is_resting: bool,
 }
 
 impl Throttle {
-    pub fn new(bytes_per_second: u64) -> Throttle {
-        Throttle { bytes_per_second, ..Throttle::default() }
+    pub fn new(bytes_per_second: u64, drives: usize) -> Throttle {
+        Throttle { bytes_per_second, drives: drives as u64, ..Throttle::default() }
+    }
+
+    /// The next repair measures anew, since lines and disks change.
+    pub fn set_pace(&mut self, pace: Pace) {
+        if pace.cores == 0 {
+            self.quickest_us.clear();
+            self.window = 0;
+        }
+        self.pace = pace;
     }
 
     /// Whether another chunk may be fetched beside those under way: their bytes, and the time of their last news.
     pub fn allows(&self, now_us: u64, under_way: impl Iterator<Item = (u64, u64)>) -> bool {
         let moving = under_way.filter(|(_, news_us)| now_us < news_us + SILENT_US);
         let weight: u64 = moving.map(|(bytes, _)| bytes.max(WEIGHT_MIN)).sum();
-        let has_room =
-            if self.pace.is_idle { weight < IDLE_WEIGHT } else { weight < LOADED_WEIGHT && now_us >= self.rested_us };
+        let is_behind = self.pace.bytes_per_second_min > 0 && now_us >= self.owed_us;
+        let has_room = match self.pace.is_idle || is_behind {
+            true => weight < IDLE_WEIGHT,
+            false => weight < self.window() && now_us >= self.rested_us,
+        };
         has_room && now_us >= self.capped_us
     }
 
     /// A chunk is asked for.
     pub fn on_begun(&mut self, now_us: u64, bytes: u64) {
-        if let Some(cost_us) = (bytes * 1_000_000 * self.cores()).checked_div(self.bytes_per_second) {
+        let cost = bytes * 1_000_000 * self.cores();
+        if let Some(cost_us) = cost.checked_div(self.bytes_per_second) {
             pay(&mut self.capped_us, now_us, cost_us);
+        }
+        // Being ahead earns no credit for later.
+        if let Some(cost_us) = cost.checked_div(self.pace.bytes_per_second_min) {
+            self.owed_us = self.owed_us.min(now_us + TICK_US);
+            pay(&mut self.owed_us, now_us, cost_us);
         }
     }
 
-    /// A chunk is durable, `took_us` after it was asked for. Rests never make copying slower than `COPY_BYTES_PER_SECOND`.
-    pub fn on_done(&mut self, now_us: u64, bytes: u64, took_us: u64) {
+    /// A chunk from another node, or from this one, is durable `took_us` after it was asked for. Rests never make
+    /// copying slower than `COPY_BYTES_PER_SECOND`.
+    pub fn on_done(&mut self, now_us: u64, (source, bytes): (Option<NodeId>, u64), took_us: u64) {
         if self.pace.is_idle {
             return;
         }
         let weight = bytes.max(WEIGHT_MIN);
-        let cost_us = (TIME_PARTS * took_us * weight / LOADED_WEIGHT).min(weight * 1_000_000 / COPY_BYTES_PER_SECOND);
-        let cores = self.cores();
-        pay(&mut self.rested_us, now_us.saturating_sub(took_us), cost_us * cores);
-        self.is_resting = true;
+        let window = self.window();
+        let quickest_us = self.quickest_us.entry((source, weight.ilog2())).or_insert(took_us);
+        *quickest_us = took_us.min(*quickest_us);
+        let queued = window * (took_us - *quickest_us) / took_us.max(1);
+        let step = weight.min(window) / 4;
+        self.window = if queued < self.queued_max() { IDLE_WEIGHT.min(window + step) } else { window - step };
+        if window < weight {
+            let cost_us = (took_us * weight / window).min(weight * 1_000_000 * self.cores() / COPY_BYTES_PER_SECOND);
+            pay(&mut self.rested_us, now_us.saturating_sub(took_us), cost_us);
+            self.is_resting = true;
+        }
     }
 
     /// Whether a rest has ended since the last call. If only ticks ended them, chunks would come in bursts, and an image would meet
@@ -69,6 +102,14 @@ impl Throttle {
         let has_rested = self.is_resting && now_us >= self.rested_us;
         self.is_resting &= !has_rested;
         has_rested
+    }
+
+    fn window(&self) -> u64 {
+        self.window.max(self.queued_max())
+    }
+
+    fn queued_max(&self) -> u64 {
+        QUEUED_WEIGHT * self.drives.max(1) / self.cores()
     }
 
     fn cores(&self) -> u64 {
@@ -87,50 +128,60 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// Fetches for ten seconds from a source that takes `took_us` for each chunk. Checks MiB a second, and the most chunks under way.
-    fn check((is_idle, cores): (bool, u16), cap: u64, (bytes, took_us): (u64, u64), expected: (u64, usize)) {
-        let mut throttle = Throttle { pace: Pace { is_idle, cores }, ..Throttle::new(cap) };
-        let (mut begun, mut fetched, mut most) = (Vec::new(), 0, 0);
-        for now_us in (1_000_000..11_000_000).step_by(500) {
-            let done = begun.extract_if(.., |begun_us| now_us >= *begun_us + took_us).count();
-            (0..done).for_each(|_| throttle.on_done(now_us, bytes, took_us));
-            fetched += done as u64 * bytes;
-            let is_woken = done > 0 || now_us % TICK_US == 0;
-            while is_woken && throttle.allows(now_us, begun.iter().map(|&begun_us| (bytes, begun_us))) {
-                throttle.on_begun(now_us, bytes);
-                begun.push(now_us);
+    const LOADED: Pace = Pace { is_idle: false, cores: 1, bytes_per_second_min: 0 };
+
+    /// Fetches chunks over a line, through a disk that does 200 MiB a second. After ten seconds, senders put a queue of
+    /// `busy_us` before that disk. Returns MiB a second and the longest wait behind other chunks, for the next ten.
+    fn fetch(pace: Pace, cap: u64, trip_us: u64, busy_us: u64) -> (u64, u64) {
+        let mut throttle = Throttle { pace, ..Throttle::new(cap, 1) };
+        let mut under_way: Vec<(u64, u64)> = Vec::new();
+        let (mut free_us, mut fetched, mut wait_us) = (0, 0, 0);
+        for now_us in (0..20_000_000).step_by(500) {
+            let counts = u64::from(now_us >= 10_000_000);
+            for (begun_us, _) in under_way.extract_if(.., |(_, done_us)| now_us >= *done_us) {
+                throttle.on_done(now_us, (None, MIB), now_us - begun_us);
+                fetched += counts;
             }
-            most = most.max(begun.len());
+            while throttle.allows(now_us, under_way.iter().map(|_| (MIB, now_us))) {
+                throttle.on_begun(now_us, MIB);
+                free_us = now_us.max(free_us);
+                wait_us = wait_us.max(counts * (free_us - now_us));
+                free_us += 5000;
+                under_way.push((now_us, free_us + trip_us + counts * busy_us));
+            }
         }
-        let rate = (fetched + 5 * MIB) / (10 * MIB);
-        assert!(rate.abs_diff(expected.0) <= expected.0 / 50 && most == expected.1, "{rate} MiB/s, {most} at a time");
+        (fetched / 10, wait_us)
     }
 
     #[test]
     fn idle_cluster_copies_as_fast_as_the_disk_unless_there_is_a_cap() {
-        check((true, 1), 0, (MIB, 10_000), (3200, 32));
-        check((true, 1), 20 * MIB, (MIB, 10_000), (20, 2));
-        check((true, 4), 20 * MIB, (MIB, 10_000), (5, 1));
+        let idle = Pace { is_idle: true, ..LOADED };
+        assert_eq!(fetch(idle, 0, 0, 0).0, 200);
+        assert_eq!(fetch(idle, 20 * MIB, 0, 0).0, 20);
+        assert_eq!(fetch(Pace { cores: 4, ..idle }, 20 * MIB, 0, 0).0, 5);
     }
 
     #[test]
-    fn beside_senders_one_chunk_is_under_way_for_a_part_of_the_time() {
-        check((false, 1), 0, (MIB, 2_000), (125, 1));
-        check((false, 5), 0, (MIB, 2_000), (25, 1));
-        check((false, 1), 0, (MIB / 16, 1_000), (125, 8));
-        check((false, 1), 10 * MIB, (MIB, 2_000), (10, 1));
+    fn spare_time_is_used_with_a_short_queue_whatever_the_round_trip() {
+        for trip_us in [0, 2000, 20_000, 100_000] {
+            let (rate, wait_us) = fetch(LOADED, 0, trip_us, 0);
+            assert!(rate >= 160 && wait_us <= 30_000, "{trip_us} us away: {rate} MiB/s, a queue of {wait_us} us");
+        }
     }
 
     #[test]
-    fn end_of_a_rest_is_noticed_once() {
+    fn busy_disk_is_left_to_the_senders_unless_there_is_a_minimum_rate() {
+        let hurried = Pace { bytes_per_second_min: 100 * MIB, ..LOADED };
+        assert!((10..=25).contains(&fetch(LOADED, 0, 0, 45_000).0));
+        assert!((98..=110).contains(&fetch(hurried, 0, 0, 45_000).0));
+        assert!((48..=50).contains(&fetch(hurried, 50 * MIB, 0, 45_000).0), "the cap comes first");
+    }
+
+    #[test]
+    fn end_of_a_rest_is_noticed_once_and_a_silent_node_stops_nothing() {
         let mut throttle = Throttle { rested_us: 1_000_000, ..Throttle::default() };
-        throttle.on_done(1_002_000, MIB, 2_000);
-        assert_eq!([1_007_999, 1_008_000, 1_008_001].map(|now_us| throttle.take_rested(now_us)), [false, true, false]);
-    }
-
-    #[test]
-    fn busy_disks_do_not_stop_the_copying_and_neither_does_a_silent_node() {
-        check((false, 1), 0, (MIB, 15_000), (32, 1));
+        throttle.on_done(1_002_000, (None, MIB), 2_000);
+        assert_eq!([1_003_999, 1_004_000, 1_004_001].map(|now_us| throttle.take_rested(now_us)), [false, true, false]);
         assert!(Throttle::default().allows(SILENT_US, [(MIB, 0)].into_iter()));
     }
 }

@@ -302,8 +302,11 @@ impl Chunks {
     }
 
     /// Chunks that wait for a file that cannot be made now. Smaller ones may still have room. While a file is drained, only its own
-    /// chunks give up.
+    /// chunks give up, and not while one of them is about to make room.
     pub fn take_hopeless(&mut self, cx: &mut Context<'_>, is_moved: impl Fn(ChunkId) -> bool) -> Vec<ChunkId> {
+        if self.writing.values().flatten().any(|(id, _)| is_moved(*id)) {
+            return Vec::new();
+        }
         let Some(blocks) = self.space.give_up() else { return Vec::new() };
         let is_draining = self.space.draining().is_some();
         let (hopeless, waiting) =

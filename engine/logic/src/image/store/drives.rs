@@ -4,15 +4,16 @@
 //! The id of a chunk file tells its drive. Promises and birth numbers are those of the whole store.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use proto::client::DriveStatus;
 use proto::ids::ObjectId;
-use proto::limits::BLOCK_BYTES;
+use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES};
 
 use crate::image::store::drive::{Drive, Faults, Unreadable};
-use crate::image::store::layout::{SLOT_BYTES, drive_of, first_file};
+use crate::image::store::layout::{CHUNK_BLOCKS, SLOT_BYTES, drive_of, first_file};
 use crate::image::store::slot::Slot;
-use crate::image::store::space::{FileStep, Space};
+use crate::image::store::space::{FileStep, Role, Space};
 use crate::seam::io::{DiskError, DriveId, Extent, FileId, Room};
 use crate::seam::start::{ChunkFileStart, DriveStart};
 
@@ -27,14 +28,15 @@ pub(crate) struct Drives {
 }
 
 impl Drives {
-    /// Drives without files, ascending.
-    pub fn new(found: Vec<DriveStart>, reserve_bytes: u64) -> Drives {
+    /// Drives without files, ascending. With `drives_only`, the first one gets no chunks.
+    pub fn new(found: Vec<DriveStart>, reserve_bytes: u64, drives_only: bool) -> Drives {
         let mut drives = Vec::new();
         for DriveStart { drive: id, path, id: marker_id, room } in found {
             let (mut space, _) = Space::recover([], room, reserve_bytes);
             space.number_files_from(first_file(id));
             drives.push(Drive { id, path, marker_id, space, faults: Faults::default() });
         }
+        drives[0].space.role = if drives_only { Role::Log } else { Role::LogAndImages };
         Drives {
             turns: (0..drives.len()).collect(),
             drives,
@@ -67,13 +69,19 @@ impl Drives {
 
     /// See `Space::on_tick`. A drive that fails is left alone.
     pub fn on_tick(&mut self, writes_lists: bool) {
+        let mut elsewhere = 0;
         let sound = self.drives.iter_mut().filter(|drive| !drive.faults.fails_reads());
-        sound.filter_map(Drive::writable).for_each(|space| space.on_tick(writes_lists));
+        // The data directory comes last.
+        for space in sound.filter_map(Drive::writable).rev() {
+            space.shed(elsewhere, self.promised_blocks);
+            space.on_tick(writes_lists);
+            elsewhere += space.room_blocks();
+        }
     }
 
-    /// See `Space::draining`.
-    pub fn draining(&self) -> Option<(FileId, u32)> {
-        self.writable().find_map(Space::draining)
+    /// A file, and its blocks whose chunks are to be moved.
+    pub fn draining(&self) -> Option<(FileId, Range<u32>)> {
+        self.writable().find_map(|space| Some((space.draining()?.0, space.upkeep.moving.clone())))
     }
 
     /// See `Space::end_draining`.
@@ -106,6 +114,22 @@ impl Drives {
         self.room_blocks().saturating_mul(BLOCK_BYTES as u64)
     }
 
+    /// The largest image that fits into that room as it lies.
+    pub fn largest_image_bytes(&self) -> u64 {
+        let chunks = self.writable().map(Space::room_chunks).sum::<u64>();
+        let chunks = chunks.saturating_sub(self.promised_blocks.div_ceil(CHUNK_BLOCKS.into()));
+        if chunks > 0 {
+            return chunks.saturating_mul(CHUNK_BYTES_MAX as u64);
+        }
+        let blocks = self.writable().map(Space::longest_run).max().unwrap_or(0).min(self.room_blocks());
+        (blocks * BLOCK_BYTES as u64).saturating_sub(CHUNK_HEADER_BYTES as u64).min(CHUNK_BYTES_MAX as u64)
+    }
+
+    /// Image bytes on the drive that has the most.
+    pub fn fullest_bytes(&self) -> u64 {
+        self.drives.iter().map(|drive| drive.space.image_bytes()).max().unwrap_or(0)
+    }
+
     /// Chunk files on disk.
     pub fn file_count(&self) -> u64 {
         self.drives.iter().map(|drive| drive.space.file_count()).sum()
@@ -123,7 +147,9 @@ impl Drives {
 
     /// Of the room on each drive, what lies in the files that exist.
     pub fn free_bytes(&self) -> Vec<u64> {
-        let free_blocks = |drive: &Drive| if drive.faults.takes_writes() { drive.space.free_blocks } else { 0 };
+        let free_blocks = |drive: &Drive| {
+            if drive.faults.takes_writes() { drive.space.free_blocks.min(drive.space.room_blocks()) } else { 0 }
+        };
         self.drives.iter().map(|drive| free_blocks(drive) * BLOCK_BYTES as u64).collect()
     }
 
@@ -151,7 +177,9 @@ impl Drives {
     /// An extent of `blocks`, or `None` until another file is open on some drive.
     pub fn allocate(&mut self, blocks: u32, is_small: bool) -> Option<Extent> {
         let Drives { drives, turns, .. } = self;
-        turns.sort_by_key(|&at| (drives[at].faults.fails_reads(), drives[at].space.writing_blocks()));
+        turns.sort_by_key(|&at| {
+            (drives[at].faults.fails_reads(), drives[at].space.is_crowding_the_log(), drives[at].space.writing_blocks())
+        });
         let mut tries = turns.iter().enumerate();
         let (turn, extent) =
             tries.find_map(|(turn, &at)| Some((turn, drives[at].writable()?.allocate(blocks, is_small)?)))?;
@@ -211,6 +239,12 @@ impl Drives {
         self.drives.iter_mut().for_each(|drive| drive.space.on_log_growth(bytes));
     }
 
+    /// The cluster accepts images up to this size.
+    pub fn on_image_limit(&mut self, bytes: u64) {
+        let chunks = 2 * bytes.div_ceil(CHUNK_BYTES_MAX as u64);
+        self.drives.iter_mut().for_each(|drive| drive.space.upkeep.wanted_chunks = chunks);
+    }
+
     /// Room for new files on a drive now.
     pub fn on_room(&mut self, drive: DriveId, room: Room) {
         let at = self.place(drive);
@@ -258,7 +292,7 @@ mod tests {
             id: String::new(),
             room: Room { free_bytes: files * FILE_BYTES },
         };
-        let mut drives = Drives::new([0, 5].into_iter().zip(rooms).map(start).collect(), 0);
+        let mut drives = Drives::new([0, 5].into_iter().zip(rooms).map(start).collect(), 0, false);
         let used = files.into_iter().flat_map(|file| drives.take_over(file)).collect();
         settle(&mut drives);
         (drives, used)

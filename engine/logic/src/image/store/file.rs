@@ -1,8 +1,9 @@
 //! The free blocks of one chunk file.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use crate::image::store::layout::FILE_BLOCKS;
+use crate::image::store::layout::{CHUNK_BLOCKS, FILE_BLOCKS};
 use crate::seam::io::Extent;
 
 /// See the top of this file.
@@ -12,6 +13,7 @@ pub(super) struct File {
     pub stage: Stage,
     free: BTreeMap<u32, u32>, // first block -> blocks; no two touch
     pub free_blocks: u32,     // sum over `free`
+    pub free_chunks: u32,     // how many of the largest chunks fit into `free`
     pub live_blocks: u32,     // what is neither free nor live is being written
     pub run_blocks: u32,      // the longest in `free`, while it is closed
     pub drained_to: u32,      // `live_blocks` after its chunks were last moved
@@ -35,6 +37,7 @@ impl File {
             stage: Stage::Opening,
             free,
             free_blocks: FILE_BLOCKS,
+            free_chunks: FILE_BLOCKS / CHUNK_BLOCKS,
             live_blocks: 0,
             run_blocks: 0,
             drained_to: 0,
@@ -60,6 +63,30 @@ impl File {
             blocks -= length;
         }
         0
+    }
+
+    /// Free blocks that the largest chunks cannot use.
+    pub fn scattered_blocks(&self) -> u32 {
+        self.free_blocks - self.free_chunks * CHUNK_BLOCKS
+    }
+
+    /// The stretch with the most of those, and at most `used_max` other blocks in use. Returns their number, too.
+    pub fn most_scattered(&self, used_max: u32) -> (u32, Range<u32>) {
+        let mut best = (0, 0..0);
+        let (mut free, mut scattered) = (0, 0);
+        let mut firsts = self.free.iter().peekable();
+        for (&start, &blocks) in &self.free {
+            free += blocks;
+            scattered += blocks % CHUNK_BLOCKS;
+            while let Some((_, left)) = firsts.next_if(|(first, _)| start + blocks - **first - free > used_max) {
+                free -= left;
+                scattered -= left % CHUNK_BLOCKS;
+            }
+            if scattered > best.0 {
+                best = (scattered, *firsts.peek().expect("one run alone has no used block").0..start);
+            }
+        }
+        best
     }
 
     /// Takes this very extent if all of it is free.
@@ -90,14 +117,25 @@ impl File {
 
     /// Takes a part of the free run that begins at `start`.
     fn cut(&mut self, start: u32, block: u32, blocks: u32) {
-        let end = start + self.free.remove(&start).expect("the caller found it");
+        let end = start + self.remove_run(start);
         if start < block {
-            self.free.insert(start, block - start);
+            self.add_run(start, block - start);
         }
         if block + blocks < end {
-            self.free.insert(block + blocks, end - block - blocks);
+            self.add_run(block + blocks, end - block - blocks);
         }
         self.free_blocks -= blocks;
+    }
+
+    fn add_run(&mut self, start: u32, blocks: u32) {
+        self.free.insert(start, blocks);
+        self.free_chunks += blocks / CHUNK_BLOCKS;
+    }
+
+    fn remove_run(&mut self, start: u32) -> u32 {
+        let blocks = self.free.remove(&start).expect("the caller found it");
+        self.free_chunks -= blocks / CHUNK_BLOCKS;
+        blocks
     }
 
     pub fn give_back(&mut self, extent: Extent) {
@@ -105,18 +143,18 @@ impl File {
         if let Some((&before, &length)) = self.free.range(..start).next_back() {
             assert!(before + length <= start, "freed twice: {extent:?}");
             if before + length == start {
-                self.free.remove(&before);
+                self.remove_run(before);
                 start = before;
             }
         }
         if let Some((&after, &length)) = self.free.range(extent.block..).next() {
             assert!(after >= end, "freed twice: {extent:?}");
             if after == end {
-                self.free.remove(&after);
+                self.remove_run(after);
                 end = after + length;
             }
         }
-        self.free.insert(start, end - start);
+        self.add_run(start, end - start);
         self.run_blocks = self.run_blocks.max(end - start);
         self.free_blocks += extent.blocks;
         assert!(self.free_blocks <= FILE_BLOCKS);

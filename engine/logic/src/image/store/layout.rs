@@ -15,6 +15,8 @@ use crate::seam::io::{DriveId, FileId};
 
 /// Blocks of the data region of one chunk file.
 pub const FILE_BLOCKS: u32 = 16_384;
+/// Blocks of the largest chunk, with its header.
+pub(crate) const CHUNK_BLOCKS: u32 = (CHUNK_BYTES_MAX / BLOCK_BYTES) as u32 + 1;
 /// Where the slot table begins.
 pub const TABLE_OFFSET: u64 = BLOCK_BYTES as u64;
 /// Length of the slot table.

@@ -5,6 +5,7 @@
 //! | `chunks`, `cache` | reads and writes of chunks; which stay in memory |
 //! | `space`, `drives`, `drive`, `file` | where the next chunk goes, and what each drive and file holds |
 //! | `upkeep` | which files are drained, converted or removed |
+//! | `shedding` | which files make way for the log |
 //! | `faults` | what follows when a read or write fails |
 //! | `layout`, `slot`, `slots` | the format of chunk files |
 
@@ -15,6 +16,7 @@ pub(crate) mod drives;
 mod faults;
 mod file;
 pub mod layout;
+mod shedding;
 pub mod slot;
 mod slots;
 pub mod space;

@@ -11,9 +11,10 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use crate::image::store::file::{File, Stage};
-use crate::image::store::layout::{FILE_BLOCKS, FILE_BYTES, SLOT_BYTES};
+use crate::image::store::layout::{CHUNK_BLOCKS, FILE_BLOCKS, FILE_BYTES, SLOT_BYTES};
 use crate::image::store::slot::{Slot, slots_in, table_of};
 use crate::image::store::slots::Slots;
 use crate::seam::io::{DiskError, Extent, FileId, Room};
@@ -52,6 +53,10 @@ pub(super) struct Upkeep {
     pub writes_lists: bool,
     pub unlisted: BTreeSet<FileId>, // they were last closed with a whole table
     pub draining: Option<(FileId, u32)>,
+    pub moving: Range<u32>,            // the blocks of that file whose chunks move
+    pub leaving: Option<FileId>,       // see `shedding`
+    pub wanted_chunks: u64,            // gaps are joined until so many of the largest chunks fit
+    pub joined_at: Option<(u64, u64)>, // `free_blocks` and `free_chunks` when that was last begun
     pub is_removing: bool,
     pub listing: Option<FileId>,
     pub may_list: bool, // one in each tick
@@ -59,6 +64,15 @@ pub(super) struct Upkeep {
     pub empty_min: usize, // the fewest empty files at the recent looks
     pub removable: usize,
     pub is_sharing: bool, // another core could use a file
+}
+
+/// What a drive is for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Role {
+    #[default]
+    Images,
+    LogAndImages,
+    Log,
 }
 
 /// Free and used space of one core on one drive.
@@ -80,10 +94,12 @@ pub struct Space {
     next_birth: u64,
     pub(super) room: Room,
     reserve_bytes: u64,
-    log_growth_bytes: u64,       // what log and snapshots may come to take beside what they have
-    pub(super) free_blocks: u64, // over all files
-    writing_blocks: u64,         // allocated, and neither written nor given back
-    image_bytes: u64,            // payload of the written ones
+    pub(super) role: Role,
+    pub(super) log_growth_bytes: u64, // what log and snapshots may come to take beside what they have
+    pub(super) free_blocks: u64,      // over all files
+    pub(super) free_chunks: u64,      // the same
+    writing_blocks: u64,              // allocated, and neither written nor given back
+    image_bytes: u64,                 // payload of the written ones
 }
 
 impl Space {
@@ -134,8 +150,25 @@ impl Space {
 
     /// Blocks that could still be allocated, files not yet made included.
     pub fn room_blocks(&self) -> u64 {
+        (self.free_blocks + self.coming_files() * u64::from(FILE_BLOCKS)).saturating_sub(self.owed_blocks())
+    }
+
+    /// How many of the largest chunks fit into that room.
+    pub fn room_chunks(&self) -> u64 {
+        let chunks = self.free_chunks + self.coming_files() * u64::from(FILE_BLOCKS / CHUNK_BLOCKS);
+        chunks.min(self.room_blocks() / u64::from(CHUNK_BLOCKS))
+    }
+
+    /// The most blocks in a row of that room, in the files that exist.
+    pub fn longest_run(&self) -> u64 {
+        let open = self.active.iter().map(|id| self.files[id].longest_run());
+        let longest = open.chain(self.by_run.last().map(|(blocks, _)| *blocks)).max();
+        u64::from(longest.unwrap_or(0)).min(self.room_blocks())
+    }
+
+    fn coming_files(&self) -> u64 {
         let new_files = if self.refused.is_some() { 0 } else { self.new_files() };
-        self.free_blocks + (new_files + u64::from(self.upkeep.is_removing)) * u64::from(FILE_BLOCKS)
+        new_files + u64::from(self.upkeep.is_removing && self.room.free_bytes >= self.reserve())
     }
 
     /// Blocks that are being written.
@@ -158,10 +191,12 @@ impl Space {
         for &id in &self.active {
             let floor = self.floor_of(id);
             let file = self.files.get_mut(&id).expect("an active file exists");
+            let chunks_before = file.free_chunks;
             if file.stage == Stage::Open
                 && let Some(block) = file.take(blocks, is_small || floor > 0, floor)
             {
                 self.free_blocks -= u64::from(blocks);
+                self.free_chunks -= u64::from(chunks_before - file.free_chunks);
                 self.writing_blocks += u64::from(blocks);
                 return Some(Extent { file: id, block, blocks });
             }
@@ -220,13 +255,14 @@ impl Space {
             let id = self.active.remove(at);
             return Some(self.close(id));
         }
-        self.prepare().or_else(|| self.take_upkeep())
+        self.take_leaving().or_else(|| self.prepare()).or_else(|| self.take_upkeep())
     }
 
     /// Makes another file ready for chunks, if one is needed.
     fn prepare(&mut self) -> Option<FileStep> {
         let open = self.active.iter().map(|id| &self.files[id]).filter(|file| file.stage == Stage::Open);
         let has_spare = open.map(|file| file.free_blocks).sum::<u32>() >= self.spare_blocks;
+        self.is_stuck |= self.role == Role::Log;
         if self.is_preparing || self.is_stuck || (has_spare && self.lacking == 0) {
             return None;
         }
@@ -325,7 +361,9 @@ impl Space {
             self.by_free.remove(&(file.free_blocks, Reverse(id)));
             self.by_run.remove(&(file.run_blocks, Reverse(id)));
         }
+        self.free_chunks -= u64::from(file.free_chunks);
         change(file);
+        self.free_chunks += u64::from(file.free_chunks);
         if file.stage == Stage::Closed {
             self.by_free.insert((file.free_blocks, Reverse(id)));
             self.by_run.insert((file.run_blocks, Reverse(id)));
@@ -376,6 +414,7 @@ impl Space {
 
     fn add_file(&mut self, id: FileId, file: File) {
         self.free_blocks += u64::from(file.free_blocks);
+        self.free_chunks += u64::from(file.free_chunks);
         assert!(self.files.insert(id, file).is_none(), "chunk file {id:?} twice");
         self.next_file = self.next_file.max(id.0 + 1);
     }

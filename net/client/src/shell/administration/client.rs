@@ -221,6 +221,12 @@ impl AsyncClient {
         Ok(())
     }
 
+    /// Makes each node fetch new copies and repairs at least so fast, whatever that costs the senders. 0 ends that.
+    pub async fn set_repair_rate_min(&mut self, bytes_per_second: u64) -> Result<(), ClientError> {
+        self.require(Version::REPAIR_RATE, "a minimum rate of repair").await?;
+        self.ask("setting the rate of repair", Question::RepairRate(bytes_per_second)).await.map(drop)
+    }
+
     /// What each key allows, in the order of their ids.
     pub async fn grants(&mut self) -> Result<Vec<Grant>, ClientError> {
         Ok(self.keys().await?.into_iter().map(|key| key.grant).collect())

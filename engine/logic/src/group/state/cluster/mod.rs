@@ -52,6 +52,8 @@ pub(crate) struct Config {
     pub voters: u8,
     /// What may wait in one inbox.
     pub inbox_max: Amount,
+    /// See `RecordBody::RepairRate`.
+    pub repair_rate_min: u64,
     // Before `Version::PAGES` these three may differ between nodes, and decide nothing.
     pub is_new: bool,
     pub has_own_images_max: bool, // an operator has set it
@@ -232,6 +234,12 @@ impl Cluster {
         config.inbox_max.bytes = settings.inbox_bytes_max.unwrap_or(config.inbox_max.bytes);
         config.has_own_images_max |= settings.inbox_images_max.is_some();
         config.has_own_bytes_max |= settings.inbox_bytes_max.is_some();
+    }
+
+    /// Applies `RecordBody::RepairRate`.
+    pub(crate) fn set_repair_rate(&mut self, bytes_per_second: u64) -> Outcome {
+        self.config.repair_rate_min = bytes_per_second;
+        Outcome::Changed
     }
 
     /// Returns whether `Version::PAGES` begins with this.

@@ -88,7 +88,12 @@ impl<'a> Placement<'a> {
 
     /// Whether too few nodes store an image. Nobody can copy a damaged one.
     pub fn has_few(&self, holders: &Holders) -> bool {
-        !holders.whole.is_empty() && self.staying(holders.whole.iter()).len() < self.copies
+        self.missing(holders) > 0
+    }
+
+    /// How many more should.
+    pub fn missing(&self, holders: &Holders) -> usize {
+        if holders.whole.is_empty() { 0 } else { self.copies.saturating_sub(self.staying(holders.whole.iter()).len()) }
     }
 
     /// Whether some image has all its copies in one zone, while several zones are up to take them; or one on a full

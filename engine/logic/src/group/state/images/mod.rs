@@ -27,7 +27,7 @@ use self::row::{
 pub(crate) use self::row::{Image, Receivers};
 pub(crate) use self::texts::Texts;
 use super::shared::{Freed, Holders, Interned};
-use crate::seam::io::Claim;
+use crate::seam::io::{Claim, Urgency};
 use crate::seam::mutant::Mutant;
 use crate::seam::page::Page;
 use crate::seam::table::Table;
@@ -48,6 +48,7 @@ pub struct Images {
     erasing: BTreeSet<LogIndex>, // erased owners that still have forwards
     lost: BTreeSet<(ImageId, LogIndex)>, // owners without a holder, unless they only tell a sender of that
     counts: Counts,
+    bytes_by_holders: BTreeMap<u64, u64>, // of owners, by the number of their list
 }
 
 /// Bytes of all owners; rows that wait; damaged ones that wait; damaged ones that are only retained.
@@ -126,17 +127,20 @@ impl Images {
     }
 
     /// What up to `count` undelivered images from `from` on claim of a node; and where to continue, if images are left.
-    pub fn claims(
+    pub(crate) fn claims(
         &self,
         node: (NodeId, Incarnation),
         from: LogIndex,
         count: usize,
+        urgency_of: impl Fn(LogIndex, &Image) -> Urgency,
     ) -> (Vec<(Holder, Claim)>, Option<LogIndex>) {
         let mut claims = Vec::new();
         let mut rows = self.from(from);
-        for (index, Image { image, fingerprint, holders, .. }) in rows.by_ref().take(count) {
+        for (index, row) in rows.by_ref().take(count) {
+            let Image { image, fingerprint, ref holders, .. } = row;
             for holder in holders.all().filter(|holder| (holder.address.node, holder.incarnation) == node) {
-                claims.push((holder, Claim { image, fingerprint, index, is_coming: holders.coming.contains(&holder) }));
+                let is_coming = holders.coming.contains(&holder);
+                claims.push((holder, Claim { image, fingerprint, index, is_coming, urgency: urgency_of(index, &row) }));
             }
         }
         (claims, rows.next().map(|(index, _)| index))
@@ -236,6 +240,11 @@ impl Images {
     /// The distinct lists, each with the count of its images.
     pub(crate) fn lists_of_holders(&self) -> impl Iterator<Item = (&Holders, u64)> {
         self.holders.in_use()
+    }
+
+    /// The same with their bytes.
+    pub(crate) fn bytes_of_holders(&self) -> impl Iterator<Item = (&Holders, u64)> {
+        self.bytes_by_holders.iter().map(|(number, bytes)| (&**self.holders.get(*number), *bytes))
     }
 
     /// Whether an image has a holder on this node, or is getting one.
@@ -455,6 +464,11 @@ impl Images {
         }
         let waits = row[LEFT] > 0;
         let bytes = if row[OWNER] == 0 { row[LENGTH] } else { 0 };
+        let held = self.bytes_by_holders.entry(row[HOLDERS]).or_default();
+        *held = if is_added { *held + bytes } else { *held - bytes };
+        if *held == 0 {
+            self.bytes_by_holders.remove(&row[HOLDERS]);
+        }
         let counts = [bytes, waits.into(), (is_lost && waits).into(), (is_lost && !waits && row[KEPT] > 0).into()];
         for (sum, count) in self.counts.iter_mut().zip(counts) {
             *sum = if is_added { *sum + count } else { *sum - count };

@@ -130,6 +130,7 @@ impl State {
             is_new,
             has_own_images_max,
             has_own_bytes_max,
+            repair_rate_min,
         } = self.cluster.config();
         let (forgotten, forgotten_ms) = self.trail.forgotten();
         Head {
@@ -162,6 +163,7 @@ impl State {
             is_new,
             has_own_images_max,
             has_own_bytes_max,
+            repair_rate_min,
             capacities: self.cluster.capacities().values().copied().collect(),
             reports: self.cluster.versions().reports(),
         }

@@ -154,6 +154,7 @@ impl Rebuild {
             wall_ms,
             has_own_images_max,
             has_own_bytes_max,
+            repair_rate_min,
             capacities,
             routes_revision,
             forgotten,
@@ -174,6 +175,7 @@ impl Rebuild {
             is_new,
             has_own_images_max,
             has_own_bytes_max,
+            repair_rate_min,
         };
         let members = Members::restore(ring, down, removed, rejoined, log_time_ms);
         let state = &mut self.state;

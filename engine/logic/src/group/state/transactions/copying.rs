@@ -2,7 +2,7 @@
 //!
 //! A member is removed only once no image names it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto::condition::Condition;
@@ -18,18 +18,25 @@ use crate::group::state::State;
 use crate::group::state::cluster::Lack;
 use crate::group::state::images::{Image, Receivers};
 use crate::group::state::shared::{Freed, Holders, Outcome};
+use crate::seam::io::Urgency;
 use crate::seam::limits::FORMER_LOOKS_MAX;
 use crate::seam::mutant::Mutant;
 use crate::seam::view::{Fill, fill_of};
 
 /// Images that a refusal names.
 const NAMES_SHOWN: usize = 10;
+/// Forwards of an image that are asked whether they wait.
+const FORWARD_LOOKS_MAX: usize = 16;
 
 /// An undelivered image with too few copies, with all in one zone, or with one on a full node.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Wanting {
     /// Its record.
     pub index: LogIndex,
+    /// Where a search finds it again.
+    pub at: [u64; 2],
+    /// How soon it needs the copy.
+    pub urgency: Urgency,
     /// Bytes of a copy.
     pub length: u64,
     /// Its first receiver: where it is on the ring, a copy serves best.
@@ -93,14 +100,59 @@ impl State {
         self.images.holders_of(index).is_some_and(|whole| self.cluster.placement().relieved(whole, member).is_some())
     }
 
-    /// Looks at up to `count` undelivered images from `from` on. Returns those that need another holder, and where to
-    /// continue, if images are left.
-    pub fn wanting(&self, from: LogIndex, count: usize) -> (Vec<Wanting>, Option<LogIndex>) {
+    /// How soon an owner needs another copy beside those on other nodes than `besides`.
+    pub(crate) fn urgency(&self, index: LogIndex, image: &Image, besides: Option<NodeId>) -> Urgency {
+        let mut forwards = self.images.forwards_of(index).take(FORWARD_LOOKS_MAX);
+        let waits = image.left > 0 || forwards.any(|forward| self.images.at(forward).left > 0);
+        Urgency { copies: self.sources(&image.holders, besides), is_received: !waits }
+    }
+
+    /// The values of `Urgency::copies` of the images that need another holder.
+    pub fn wanted_levels(&self) -> BTreeSet<u8> {
+        let placement = self.cluster.placement();
+        let lists = self.images.lists_of_holders().map(|(holders, _)| holders);
+        let wanting = lists.filter(|holders| !holders.whole.is_empty() && placement.lack_later(holders).is_some());
+        wanting.map(|holders| self.sources(holders, None)).collect()
+    }
+
+    /// Bytes of all copies that images lack.
+    pub fn missing_bytes(&self) -> u64 {
+        let placement = self.cluster.placement();
+        self.images.bytes_of_holders().map(|(holders, bytes)| placement.missing(holders) as u64 * bytes).sum()
+    }
+
+    fn sources(&self, holders: &Holders, besides: Option<NodeId>) -> u8 {
+        let others = holders.whole.iter().filter(|holder| Some(holder.address.node) != besides);
+        match others.filter(|holder| self.members().is_up(holder)).count() {
+            0 => u8::MAX,
+            count => count as u8,
+        }
+    }
+
+    /// Looks at up to `count` images from `from` on. Returns those that need another holder, and where to continue, if
+    /// images are left.
+    pub fn wanting(&self, from: LogIndex, count: usize) -> (Vec<Wanting>, Option<[u64; 2]>) {
+        self.wanting_among(self.images.from(from).map(|(index, ready)| ([index.0, 0], index, ready)), count)
+    }
+
+    /// The same for the images that wait, by inbox and place. They may be few among many that are retained.
+    pub fn wanting_in_inboxes(&self, from: [u64; 2], count: usize) -> (Vec<Wanting>, Option<[u64; 2]>) {
+        let owners = self.inboxes.places().from(from).filter_map(|[inbox, place, record]| {
+            self.images.owner_of(LogIndex(record)).map(|owner| ([inbox, place], owner.owner, owner))
+        });
+        self.wanting_among(owners, count)
+    }
+
+    fn wanting_among(
+        &self,
+        images: impl Iterator<Item = ([u64; 2], LogIndex, Image)>,
+        count: usize,
+    ) -> (Vec<Wanting>, Option<[u64; 2]>) {
         let placement = self.cluster.placement();
         let mut found = Vec::new();
-        for (looked, (index, ready)) in self.images.from(from).enumerate() {
+        for (looked, (at, index, ready)) in images.enumerate() {
             if looked == count {
-                return (found, Some(index));
+                return (found, Some(at));
             }
             // A new copy of nothing would keep the image from being called damaged.
             let has_source = ready.holders.whole.iter().any(|holder| !self.members().is_over(holder));
@@ -111,7 +163,7 @@ impl State {
                 Some(Lack::CopyOutside(zone)) => Some(zone.to_owned()),
             };
             let is_relief = matches!(lack, Some(Lack::Room));
-            found.push(Wanting { crowded, is_relief, ..self.wanting_copy(index, &ready) });
+            found.push(Wanting { at, crowded, is_relief, ..self.wanting_copy(index, &ready) });
         }
         (found, None)
     }
@@ -186,6 +238,8 @@ impl State {
             ready.holders.all().filter(|holder| self.members().is_staying(holder)).map(|holder| holder.address.node);
         Wanting {
             index,
+            at: [index.0, 0],
+            urgency: self.urgency(index, ready, None),
             length: ready.fingerprint.length,
             receiver,
             core: ready.holders.whole.first().map_or(CoreId(0), |holder| holder.address.core),

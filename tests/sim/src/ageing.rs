@@ -1,0 +1,56 @@
+//! Senders that never pause: the scrub and the repairs end all the same.
+
+use proto::client::ClientRequest;
+use proto::ids::RequestId;
+
+use crate::scenario::{Done, Run};
+
+/// A camera sends an image of so many bytes after each pause. That is more than the scrub's least rate.
+const IMAGE_BYTES: u64 = 1 << 20;
+const PAUSE_US: u64 = 125_000;
+/// It stops when it is so far ahead of the cluster.
+const OPEN_MAX: u64 = 16;
+/// Three periods of the scrub, and time to repair.
+const PATIENCE_US: u64 = 35_000_000;
+
+impl Run {
+    /// Old images rot behind the scrub, and then a node loses its disk.
+    pub fn senders_never_pause(&mut self) -> Done {
+        self.send_away(true);
+        self.pass(3_000_000);
+        let bytes_per_second = self.weather.within(0, 3) * (20 << 20);
+        self.tell_any_node(ClientRequest::RepairRate { request: RequestId(1), bytes_per_second });
+        let in_a_pass_us = self.world.now_us + self.weather.within(8_000_000, 10_000_000);
+        self.send_on_until("time passes", |run| run.world.now_us >= in_a_pass_us);
+
+        let holder = self.world.checks.fullest().0;
+        self.world.rot_all_chunks(holder);
+        self.send_on_until("the scrub has found all rot", |run| run.all_copies_are_sound());
+
+        self.world.empty(holder, true);
+        assert!(self.world.rejoin(holder));
+        self.send_on_until("all copies are made again", |run| {
+            let state = run.world.checks.state();
+            let has_rejoined = state.ring().member(holder).is_some_and(|member| member.up && member.incarnation.0 > 1);
+            assert_eq!(state.few_copies() == 0, state.missing_bytes() == 0);
+            has_rejoined && state.few_copies() == 0 && run.world.repairs() == 0
+        });
+        self.send_away(false);
+        let done = self.settle();
+        assert_eq!(done.damaged, 0, "images were damaged");
+        done
+    }
+
+    fn send_on_until(&mut self, what: &str, holds: impl Fn(&Run) -> bool) {
+        let deadline_us = self.world.now_us + PATIENCE_US;
+        while !holds(self) {
+            assert!(self.world.now_us < deadline_us, "not in time, beside a sender: {what}");
+            for _ in 0..4 {
+                if (self.book.open() as u64) < OPEN_MAX {
+                    self.submit_one(IMAGE_BYTES);
+                }
+                self.pass(PAUSE_US);
+            }
+        }
+    }
+}
