@@ -70,6 +70,9 @@ pub struct BacklogArguments {
     /// Cores of each node.
     #[arg(long, default_value_t = 1, value_name = "N")]
     cores: u16,
+    /// Directories for images on each node, with its data directory.
+    #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=16))]
+    drives: u16,
     /// Directory for the nodes' data, which is removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR")]
     dir: PathBuf,
@@ -79,7 +82,7 @@ pub struct BacklogArguments {
 pub fn run(arguments: &BacklogArguments) -> Result<(), String> {
     let names: Vec<String> = (1..=arguments.receivers.max(1)).map(|number| format!("receiver-{number}")).collect();
     let mut cluster = start(arguments, &names)?;
-    shape::print(shape::plain(arguments.cores));
+    shape::print(cluster::Shape { drives: arguments.drives, ..shape::plain(arguments.cores) });
     let empty_bytes = disk_bytes(cluster.folder());
     for _ in 0..arguments.turns.max(1) {
         let mut images = arguments.images;
@@ -106,6 +109,7 @@ pub fn run(arguments: &BacklogArguments) -> Result<(), String> {
 
 fn start(arguments: &BacklogArguments, names: &[String]) -> Result<Cluster, String> {
     let mut setup = node::setup(&arguments.dir, arguments.cores)?;
+    setup.drives = arguments.drives;
     if arguments.helio.is_some() {
         setup.program = node::helio(arguments.helio.as_deref())?;
     }

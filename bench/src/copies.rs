@@ -26,7 +26,7 @@ use serde_json::json;
 use crate::failure::failed;
 use crate::numbers::{at_us, median, round, table};
 use crate::stream::{self, Audit, Plan};
-use crate::{images, progress, shape};
+use crate::{node, progress, shape};
 
 const PATIENCE: Duration = Duration::from_secs(600);
 /// The receiver of the images that wait.
@@ -35,6 +35,8 @@ const ABSENT: &str = "absent";
 const QUIET: Duration = Duration::from_millis(3100);
 /// Between two looks at what is copied.
 const LOOK: Duration = Duration::from_millis(25);
+/// The senders run for at most this part of the time that the copying took without them.
+const LASTING_SHARE: f64 = 0.6;
 /// Bar: without load, copying reaches this part of the disk's limit.
 const BAR_SHARE: f64 = 0.6;
 /// Bar: the senders' p99 grows by at most this factor.
@@ -55,7 +57,13 @@ pub struct CopiesArguments {
     /// Images in flight of the sender; each number is measured by itself.
     #[arg(long, value_delimiter = ',', default_value = "1,16", value_name = "N,...")]
     in_flight: Vec<usize>,
-    /// How long to measure each number, alone and beside the copying.
+    /// Send at this part of the rate that the most images in flight reach, instead of as fast as possible.
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
+    load: Option<u8>,
+    /// Run the nodes with this `helio`, to compare versions.
+    #[arg(long, value_name = "PROGRAM")]
+    helio: Option<PathBuf>,
+    /// How long to measure each number, alone and beside the copying; less if --stored does not last so long.
     #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = units::seconds)]
     seconds: f64,
     /// Turns of each.
@@ -108,10 +116,15 @@ pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
         drop(loss);
 
         let mut loss = Loss::new(arguments)?;
-        send(arguments, &loss, 16)?; // Files, connections and caches are ready after this.
+        let lasting = LASTING_SHARE * arguments.stored as f64 / found[2] / arguments.in_flight.len() as f64;
+        let seconds = arguments.seconds.min(lasting);
+        // Files, connections and caches are ready after this.
+        let full =
+            send(arguments, &loss, arguments.in_flight.iter().copied().fold(16, usize::max), None, arguments.seconds)?;
+        let rate = arguments.load.map(|percent| full.images * f64::from(percent) / 100.0);
         for side in 0..2 {
             for (turns, &in_flight) in turns.iter_mut().zip(&arguments.in_flight) {
-                let sending = send(arguments, &loss, in_flight)?;
+                let sending = send(arguments, &loss, in_flight, rate, seconds)?;
                 audit.add(sending.audit);
                 turns[side].push(sending);
             }
@@ -139,7 +152,11 @@ fn middle(mut turns: Vec<Sending>) -> Sending {
 
 impl Loss {
     fn new(arguments: &CopiesArguments) -> Result<Loss, String> {
-        let mut cluster = images::start(&arguments.dir, 1)?;
+        let mut setup = node::setup(&arguments.dir, 1)?;
+        if arguments.helio.is_some() {
+            setup.program = node::helio(arguments.helio.as_deref())?;
+        }
+        let mut cluster = node::start(setup)?;
         let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(failed("client"))?;
         for name in [ABSENT, "bench-0"] {
             client.register(name).map_err(failed(name))?;
@@ -221,14 +238,20 @@ fn receive(arguments: &CopiesArguments, cluster: &Cluster) -> Result<(), String>
 }
 
 /// Sends images that are received at once, so they add next to nothing to what the target stores.
-fn send(arguments: &CopiesArguments, loss: &Loss, in_flight: usize) -> Result<Sending, String> {
+fn send(
+    arguments: &CopiesArguments,
+    loss: &Loss,
+    in_flight: usize,
+    rate: Option<f64>,
+    seconds: f64,
+) -> Result<Sending, String> {
     let plan = Plan {
         contents: Arc::new((0..16).map(|seed| bytes_of(seed, arguments.size.max(1))).collect()),
         senders: 1,
         receivers: vec!["bench-0".to_owned()],
         in_flight: in_flight.max(1),
-        rate: None,
-        duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
+        rate,
+        duration: Duration::from_secs_f64(seconds.clamp(0.01, 3600.0)),
         keys: None,
         there: None,
         backlog_max: None,

@@ -3,7 +3,7 @@
 //! Every turn ends with an empty inbox, so that all begin with the same room. The first round only warms up.
 
 pub mod ground;
-mod line;
+pub mod line;
 mod receiving;
 pub mod sending;
 pub mod tally;

@@ -11,7 +11,7 @@ use ::disk::baseline::{FloorFile, flush_floor};
 use ::node::units;
 use clap::Args;
 use client::{Client, Options};
-use cluster::{Cluster, Shape};
+use cluster::Shape;
 use hdrhistogram::Histogram;
 use seal::Keys;
 use serde_json::{Value, json};
@@ -295,11 +295,6 @@ fn subject(arguments: &ImagesArguments) -> Result<(Option<Started>, Options), St
     let started = node::start_as(setup, arguments.as_deployed)?;
     let options = started.cluster.options(client::Routing::Home, Duration::from_secs(60));
     Ok((Some(started), options))
-}
-
-/// Three nodes on loopback, ready.
-pub fn start(dir: &Path, cores: u16) -> Result<Cluster, String> {
-    node::start(node::setup(dir, cores)?)
 }
 
 fn baseline(dir: &Path, image_bytes: usize) -> Result<Costs, String> {

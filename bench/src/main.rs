@@ -6,6 +6,7 @@
 #[macro_use]
 mod output;
 
+mod ageing;
 mod backlog;
 mod ceiling;
 mod chart;
@@ -120,6 +121,8 @@ enum Command {
     Http(http::HttpArguments),
     /// Measure single HTTP uploads to one node
     Uploads(uploads::UploadsArguments),
+    /// Turn a nearly full store over many times, with a restart and a lost node
+    Ageing(ageing::AgeingArguments),
     /// Measure how fast `helio send` and `helio inbox` move folders
     Folders(folders::FoldersArguments),
     /// Measure workers in Python and Rust, `helio work`, and a Python sender
@@ -176,6 +179,7 @@ fn main() -> ExitCode {
         Command::Links(arguments) => links::run(&arguments),
         Command::Http(arguments) => http::run(&arguments),
         Command::Uploads(arguments) => uploads::run(&arguments),
+        Command::Ageing(arguments) => ageing::run(&arguments),
         Command::Folders(arguments) => folders::run(&arguments),
         Command::Pipeline(arguments) => pipeline::run(&arguments),
         Command::Watch(arguments) => watch::run(&arguments),

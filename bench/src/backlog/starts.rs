@@ -21,7 +21,8 @@ pub fn measure(cluster: &mut Cluster) -> Result<(), String> {
     cluster.kill_together(&cluster.numbers()).map_err(failed("killing"))?;
     let mut rows = Vec::new();
     for number in cluster.numbers() {
-        let closed = cache_all_but_closed(&cluster.data_path(number)).map_err(failed("a data directory"))?;
+        let closed = cluster.drive_paths(number).iter().map(|path| cache_all_but_closed(path)).sum::<io::Result<u64>>();
+        let closed = closed.map_err(failed("a data directory"))?;
         let began = Instant::now();
         cluster.start_node(number).map_err(failed("starting"))?;
         let seconds_until = |holds: &dyn Fn(&NodeStatus) -> bool| {

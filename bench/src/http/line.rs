@@ -27,6 +27,11 @@ impl Line {
         Ok(&self.body)
     }
 
+    /// The same with an idempotency key.
+    pub fn ask_once(&mut self, request: &str, key: u64, body: &[u8]) -> Result<(), String> {
+        self.begin(&format!("{request} HTTP/1.1\r\nIdempotency-Key: {key}"), body)
+    }
+
     /// The lines of an answer without an end. HTTP/1.0 has no chunks.
     pub fn listen(mut self, request: &str) -> Result<impl Iterator<Item = String> + use<>, String> {
         self.begin(&format!("{request} HTTP/1.0"), b"")?;

@@ -1,0 +1,29 @@
+//! The commands that need `helio`, in their shortest form. No speed is judged. `cargo test-long` builds both programs.
+
+#![allow(clippy::unwrap_used)]
+
+use serde_json::Value;
+
+fn bench(words: &str) -> Value {
+    let dir = tempfile::tempdir().unwrap();
+    let output =
+        cluster::command(env!("CARGO_BIN_EXE_bench")).args(words.split(' ')).current_dir(&dir).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 0);
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+#[test]
+fn full_store_turns_over_through_a_restart_and_a_lost_node() {
+    let result = bench("ageing --in-memory --store 768M --turnovers 3 --json");
+    let turnovers = result["turnovers"].as_array().unwrap();
+    assert_eq!(Vec::from_iter(turnovers.iter().map(|turnover| &turnover["fault"])), ["", "restart", "lost node"]);
+    assert!(turnovers[1]["stored_percent"].as_f64() > Some(70.0), "{result}");
+    assert_eq!(result["refused_with_room"], 0, "{result}");
+}
+
+#[test]
+fn uploads_arrive_from_memory_and_from_files() {
+    let result = bench("uploads --size 4K,17M --connections 2 --seconds 0.1 --rounds 1 --json");
+    assert_eq!(result["results"].as_array().unwrap().len(), 2);
+}
