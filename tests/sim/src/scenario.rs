@@ -25,7 +25,7 @@ use crate::readers::Readers;
 use crate::routes::administrator::Administrator;
 use crate::rude::Rude;
 use crate::setup::{SEGMENT_BYTES, SESSION_IDLE_MS};
-use crate::user::{InboxUser, SenderUser, ask_once, fingerprint, hello, impostor, register, register_as};
+use crate::user::{InboxUser, SenderUser, ask_at, ask_once, fingerprint, hello, impostor, register, register_as};
 use crate::watcher::Watcher;
 use crate::world::{Heard, Plan, World};
 
@@ -929,6 +929,24 @@ impl Run {
         self.inboxes.iter_mut().for_each(|user| user.vanish(&mut self.world));
         self.settle();
         refused
+    }
+
+    /// Fills the disk of one follower, and has the leader commit these requests. After each 50, the follower is asked
+    /// to commit a probe. Returns whether it sent that client away.
+    pub fn full_follower_refuses(&mut self, requests: impl Iterator<Item = ClientRequest>) -> bool {
+        self.submit(10);
+        self.settle();
+        let leader = self.world.leader().expect("a settled cluster has a leader");
+        let follower = self.world.nodes().into_iter().find(|node| *node != leader).expect("there are several nodes");
+        self.world.fill(follower, true);
+        let probe = ClientRequest::Probe { request: RequestId(1), payload: Vec::new() };
+        for (number, request) in requests.enumerate() {
+            ask_at(&mut self.world, leader, request).expect("two nodes have room");
+            if number % 50 == 49 && ask_at(&mut self.world, follower, probe.clone()) == Err(Some(Refusal::NoLeader)) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Cuts each node off from the others in turn, while clients still reach it. Images must arrive before the network heals.

@@ -739,6 +739,11 @@ pub fn register_as(name: &str) -> ClientRequest {
 pub fn ask_once(world: &mut World, request: ClientRequest) -> Result<ClientReply, Option<Refusal>> {
     let nodes = world.nodes();
     let node = nodes[world.random.within(0, nodes.len() as u64) as usize];
+    ask_at(world, node, request)
+}
+
+/// Like `ask_once`, at this node.
+pub fn ask_at(world: &mut World, node: NodeId, request: ClientRequest) -> Result<ClientReply, Option<Refusal>> {
     let conn = world.connect(Address { node, core: CoreId(0) }, hello(Target::Any));
     world.request(conn, request, None);
     let deadline_us = world.now_us + 3_000_000;

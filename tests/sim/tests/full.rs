@@ -1,5 +1,7 @@
 //! Full disks: operations that free space always have room.
 
+use proto::client::ClientRequest;
+use proto::ids::RequestId;
 use sim::scenario::Run;
 use sim::world::Plan;
 
@@ -33,5 +35,19 @@ fn full_disks_leave_room_for_elections_and_acknowledgements() {
 fn full_disks_do_not_stop_the_log() {
     for seed in 1..=5 {
         assert_eq!(small_logs(seed, 16 << 10).reuse_logs(200), 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn full_follower_sends_clients_away_only_if_no_snapshot_frees_its_log() {
+    for seed in 1..=3 {
+        let probes = (0..500).map(|_| ClientRequest::Probe { request: RequestId(1), payload: vec![7; 1000] });
+        assert!(!small_logs(seed, 16 << 10).full_follower_refuses(probes), "seed {seed}");
+        let names = (0..5000).map(|number| ClientRequest::Register {
+            request: RequestId(1),
+            name: format!("{number:0>120}"),
+            seal: String::new(),
+        });
+        assert!(small_logs(seed, 16 << 10).full_follower_refuses(names), "seed {seed}");
     }
 }

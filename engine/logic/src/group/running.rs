@@ -71,7 +71,8 @@ pub(super) struct Running {
     pub sampling: Sampling,
     pub reach: Reach,
     pub histories: Histories,
-    led_us: Option<u64>, // when it last had contact with a leader, or began to run
+    led_us: Option<u64>,       // when it last had contact with a leader, or began to run
+    exhausted_us: Option<u64>, // since when its log takes no more entries
     pub claims: Claims,
     revoking: Revoking,
     is_removed: bool, // this node: its process ends
@@ -117,6 +118,7 @@ impl Running {
             reach: Reach::default(),
             histories: Histories::default(),
             led_us: None,
+            exhausted_us: None,
             accepted_us: None,
             is_removed: false,
             copied: Copied::new(config.directory),
@@ -283,6 +285,7 @@ impl Running {
         self.reach.on_tick(cx, &self.state);
         self.histories.on_tick(cx, &self.state, self.manager.voters());
         self.led_us = self.led_us.filter(|_| !cx.view.contact).or(Some(cx.now.mono_us));
+        self.exhausted_us = self.manager.is_log_exhausted().then(|| self.exhausted_us.unwrap_or(cx.now.mono_us));
         // First: corruption that a snapshot covers is no reason to hand leadership over.
         self.snapshots.scrub(cx, self.manager.log_mut());
         self.manager.set_slow(self.state.ring().slow().collect());
@@ -631,8 +634,10 @@ impl Running {
         let contact = standing.role == RoleKind::Leader || is_heard;
         let unreached = self.reach.unreached();
         let is_leaderless = !contact && self.led_us.is_some_and(|led_us| cx.now.mono_us >= led_us + CUT_OFF_US);
-        // A follower whose log takes no more entries knows neither new sessions nor new names.
-        let is_left_behind = standing.role != RoleKind::Leader && self.manager.is_log_exhausted();
+        // A follower whose log takes no more entries knows neither new sessions nor new names. On a full disk that
+        // often lasts only until a snapshot has freed a segment.
+        let is_left_behind = standing.role != RoleKind::Leader
+            && self.exhausted_us.is_some_and(|since_us| cx.now.mono_us >= since_us + CUT_OFF_US);
         let is_cut_off = is_leaderless && !unreached.is_empty() || unreached.contains(&leader) || is_left_behind;
         let log_growth_bytes = self.snapshots.growth_bytes(&self.state, self.manager.log(), config);
         let is_known = known.ring.epoch() == self.state.ring().epoch()
