@@ -18,7 +18,7 @@ use crate::seam::io::{
     Body, BufId, ChunkFileStart, Claim, ClaimChange, CoreNote, CoreRoom, DiskError, DriveId, Effect, Extent, FileId,
     Input, Now, Room, Scanned, View,
 };
-use crate::seam::limits::{LACKING_MAX, PROBE_READS, SWEEP_IMAGES_MAX, TICK_US};
+use crate::seam::limits::{LACKING_MAX, PROBE_READS, REPAIRS_MAX, SWEEP_IMAGES_MAX, TICK_US};
 use crate::seam::start::{ShardConfig, ShardStart};
 use crate::shard::Shard;
 
@@ -246,6 +246,25 @@ fn move_does_not_revive_a_chunk_that_was_freed_meanwhile() {
     core.note(CoreNote::Applied(vec![ClaimChange::Freed(moved.object.image, LogIndex(9))]));
     core.write();
     assert_eq!((core.fetch(&moved), core.stored()), (Some(Refusal::NotHeld), 2));
+}
+
+#[test]
+fn originals_that_a_start_finds_again_are_freed_at_the_pace_of_moves() {
+    let originals = (0..100).map(|block| slot(u64::from(block) + 1, 1, FILE_BLOCKS / 2 + block));
+    let copies: Vec<Slot> = (0..200).map(|block| slot(u64::from(block) + 1, 2, block)).collect();
+    let mut core = Core::new(&Vec::from_iter(originals.chain(copies.clone())));
+    core.claim(&copies);
+    for _ in 0..200 {
+        core.ticks(1);
+        let block_of = |effect: &Effect| {
+            if let Effect::ChunkRead { extent, .. } = effect { Some(u64::from(extent.block)) } else { None }
+        };
+        assert!(core.effects.iter().filter_map(block_of).count() <= REPAIRS_MAX);
+        if let Some(block) = core.effects.iter().rev().find_map(block_of) {
+            assert_eq!(core.read(block + 1), 2);
+        }
+    }
+    assert_eq!(core.stored(), 200);
 }
 
 #[test]

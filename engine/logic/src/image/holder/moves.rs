@@ -9,6 +9,7 @@ use crate::seam::io::FileId;
 pub(super) struct Moves {
     pub at: Option<((FileId, u32), u32)>, // what is drained, and the next block to look at
     pub under_way: Vec<(Slot, u64)>,      // the originals, and when each began
+    pub checked: Vec<Slot>,               // copies from before the start, which are being read to free their originals
 }
 
 impl Moves {

@@ -28,17 +28,19 @@ impl Holder {
         under_way.retain(|(slot, _)| self.is_movable(slot));
         self.moves.under_way = under_way;
         for _ in 0..REPAIR_LOOKS_MAX {
-            let moving = self.moves.under_way.iter().map(|(slot, _)| (u64::from(slot.length), now_us));
+            let slots = self.moves.under_way.iter().map(|(slot, _)| slot).chain(&self.moves.checked);
+            let count = slots.clone().count();
+            let moving = slots.map(|slot| (u64::from(slot.length), now_us));
             let has_time = self.chunks.space.is_hopeless() || self.repairs.throttle.allows(now_us, moving);
             let Some(slot) = self.chunks.space.slots_in(file, block).next().filter(|slot| slot.extent.block < end)
             else {
-                if self.moves.under_way.is_empty() {
+                if count == 0 {
                     self.moves.at = None;
                     return self.chunks.space.end_draining(file);
                 }
                 break;
             };
-            if !has_time || self.moves.under_way.len() >= REPAIRS_MAX {
+            if !has_time || count >= REPAIRS_MAX {
                 break;
             }
             block = slot.extent.block + 1;
@@ -50,14 +52,19 @@ impl Holder {
                 && let Some(Chunk::Durable(younger)) = self.chunk(ChunkId::of(&slot))
             {
                 // It was moved before the start. Reading the copy frees it.
+                self.moves.checked.push(younger);
                 self.chunks.read(cx, younger, ReadPurpose::Move);
             }
         }
         self.moves.at = Some(((file, end), block));
     }
 
-    /// The original was read. What is not right was noted before.
+    /// The original was read, or a copy from before the start. What is not right was noted before.
     pub fn on_move_read(&mut self, cx: &mut Context<'_>, slot: Slot, read: Result<Body, Unread>) {
+        if let Some(at) = self.moves.checked.iter().position(|checked| *checked == slot) {
+            self.moves.checked.swap_remove(at);
+            return read.into_iter().for_each(|body| cx.release(body.buf));
+        }
         let id = ChunkId::of(&slot);
         match read {
             Ok(body) if self.moves.has(id) && self.chunks.can_write() => self.chunks.write(id, body),
