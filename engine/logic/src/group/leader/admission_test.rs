@@ -15,7 +15,7 @@ use proto::versions::Version;
 use super::{Admission, LeaderDesk};
 use crate::group::consensus::{Desk, LogRoom, Request};
 use crate::group::leader::undecided::tests::cluster;
-use crate::group::state::{Outcome, State};
+use crate::group::state::{Outcome, PoolFeed, State};
 use crate::seam::io::Now;
 
 /// What a leader proposes for a request, and how many answers it gives at once.
@@ -77,6 +77,22 @@ fn leader_that_lacks_a_pool_lets_the_log_judge_its_worker() {
     let change = InboxChange { name: "detect".into(), inbox: InboxId(99), body };
     let request = LeaderRequest::ChangeInbox(change.clone(), None);
     assert_eq!(admit(request), (vec![RecordBody::ChangeInbox(change, None)], 0));
+}
+
+#[test]
+fn repeated_lease_is_not_told_that_the_pool_is_empty_while_its_record_is_under_way() {
+    let feed = PoolFeed::of(true, Default::default()).with(1);
+    let mut admission = Admission::default();
+    let answers = [7, 7, 8].map(|lease| {
+        let body = InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms: 0 };
+        let name = feed.state.inboxes().name_of(feed.inbox).unwrap().to_owned();
+        let body = LeaderRequest::ChangeInbox(InboxChange { name, inbox: feed.inbox, body }, None);
+        let mut out = Vec::new();
+        let mut desk = LeaderDesk { admission: &mut admission, state: &feed.state, now: Now::default(), out: &mut out };
+        desk.admit(Request { origin: Address::default(), request: RequestId(lease), hops: 0, body, by: None });
+        out.len()
+    });
+    assert_eq!(answers, [0, 0, 1]);
 }
 
 /// Found by the simulator, seed 11069: a new node died before its log was complete, and got a vote that it could never use.

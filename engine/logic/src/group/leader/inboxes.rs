@@ -60,6 +60,8 @@ impl LeaderDesk<'_> {
         let nothing = InboxChanged { inbox, ..InboxChanged::default() };
         let known = match change.body {
             InboxAction::Tidy { .. } => return refuse(self.out, asker, Refusal::BadRequest, "only the leader tidies"),
+            // The answer "no image" would hide the one that the first request is about to get.
+            InboxAction::Lease { lease, .. } if self.admission.workers.is_proposed(inbox, lease) => None,
             InboxAction::Lease { lease, .. }
                 if state.leases().knows(inbox, lease) || state.leases().has_lapsed(inbox, lease) =>
             {
@@ -160,7 +162,7 @@ impl Admission {
         }
         self.workers.roster.on_tick(now.mono_us);
         self.trim(state, now);
-        self.workers.forget_promises();
+        self.workers.forget_promises(self.log_ms);
         self.workers.counts().into_keys().for_each(|inbox| self.serve(out, state, inbox));
         for record in self.tidying.on_tick(state, (now.mono_us, self.log_ms)) {
             self.propose(None, record);
@@ -186,8 +188,8 @@ impl Admission {
         let mut inboxes = outcome.accepted().unwrap_or_default();
         if let RecordBody::ChangeInbox(InboxChange { inbox, body, .. }, _) = record {
             inboxes = std::slice::from_ref(inbox);
-            if matches!(body, InboxAction::Lease { .. }) {
-                self.workers.on_leased(*inbox);
+            if let InboxAction::Lease { lease, .. } = body {
+                self.workers.on_leased(*inbox, *lease);
             } else if matches!(body, InboxAction::Tidy { .. }) {
                 self.tidying.on_tidied(state, *inbox, now.mono_us);
             }
@@ -228,8 +230,8 @@ impl Admission {
     }
 
     fn propose_change(&mut self, asker: Asker, change: InboxChange, worker: Option<Box<WorkerFacts>>) {
-        if matches!(change.body, InboxAction::Lease { .. }) {
-            self.workers.promise(change.inbox);
+        if let InboxAction::Lease { lease, .. } = change.body {
+            self.workers.promise(change.inbox, lease, self.log_ms);
         }
         self.propose(Some(asker), RecordBody::ChangeInbox(change, worker));
     }

@@ -14,6 +14,9 @@ use super::roster::Roster;
 use crate::group::state::State;
 use crate::seam::limits::{IDLE_LAPSE_US, IDLE_WORKERS_MAX};
 
+/// A proposal that was not applied within this time has failed.
+const PROPOSED_MS_MAX: u64 = 30_000;
+
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Workers {
@@ -21,6 +24,7 @@ pub(super) struct Workers {
     arrivals: BTreeMap<(InboxId, u64), u64>, // the same numbers by lease
     arrived: u64,
     promised: BTreeMap<InboxId, usize>, // leases in records that are not applied yet
+    proposed: BTreeMap<(InboxId, u64), u64>, // the same by lease, with the log's time of each
     called: BTreeMap<InboxId, usize>,   // workers that should ask again in a moment
     pub roster: Roster,
 }
@@ -102,9 +106,15 @@ impl Workers {
     }
 
     /// A lease is proposed.
-    pub fn promise(&mut self, inbox: InboxId) {
+    pub fn promise(&mut self, inbox: InboxId, lease: u64, log_ms: u64) {
+        self.proposed.insert((inbox, lease), log_ms);
         *self.promised.entry(inbox).or_default() += 1;
         self.called.entry(inbox).and_modify(|called| *called = called.saturating_sub(1));
+    }
+
+    /// Whether a record that is not applied yet may give this lease an image.
+    pub fn is_proposed(&self, inbox: InboxId, lease: u64) -> bool {
+        self.proposed.contains_key(&(inbox, lease))
     }
 
     /// A worker is told to ask again.
@@ -113,14 +123,16 @@ impl Workers {
     }
 
     /// A lease was applied.
-    pub fn on_leased(&mut self, inbox: InboxId) {
+    pub fn on_leased(&mut self, inbox: InboxId, lease: u64) {
+        self.proposed.remove(&(inbox, lease));
         if let Some(promised) = self.promised.get_mut(&inbox) {
             *promised = promised.saturating_sub(1);
         }
     }
 
     /// Proposals may have failed, and called workers have left. Forgetting one that is under way costs at most a record that leases nothing.
-    pub fn forget_promises(&mut self) {
+    pub fn forget_promises(&mut self, log_ms: u64) {
+        self.proposed.retain(|_, proposed_ms| log_ms < *proposed_ms + PROPOSED_MS_MAX);
         self.promised.clear();
         self.called.clear();
     }
@@ -176,7 +188,7 @@ mod tests {
         }
         assert!(workers.take_due(IDLE_LAPSE_US).is_empty());
         assert_eq!(workers.take_served(&feed.state, feed.inbox, 0).map(|idle| idle.lease), Some(8));
-        workers.promise(feed.inbox);
+        workers.promise(feed.inbox, 8, 0);
         assert!(workers.take_served(&feed.state, feed.inbox, 0).is_none());
     }
 }
