@@ -27,6 +27,8 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const REPEAT_GAP: Duration = Duration::from_millis(100);
 /// How much of an output is shown.
 const SHOWN_BYTES_MAX: usize = 64 << 10;
+/// ext4, XFS, Btrfs and tmpfs.
+const LOCAL_FILESYSTEMS: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994];
 
 /// A folder, an address on loopback, and the servers that steps have started there. Dropping it ends and removes all.
 pub struct Site {
@@ -35,6 +37,7 @@ pub struct Site {
     servers: BTreeMap<String, Process>,
     // Last, so that the servers are gone before their files.
     folder: TempDir,
+    in_memory: Vec<TempDir>,
 }
 
 /// What a step brought.
@@ -54,7 +57,13 @@ impl Site {
         let others = env::var_os("COMPAT_PROGRAMS").map(PathBuf::from);
         let (own, system) = (Path::new(program).parent().unwrap().to_owned(), env::var_os("PATH").unwrap());
         let path = env::join_paths(others.into_iter().chain([own]).chain(env::split_paths(&system))).unwrap();
-        let mut site = Site { ip: own_address(), variables: BTreeMap::new(), servers: BTreeMap::new(), folder };
+        let mut site = Site {
+            ip: own_address(),
+            variables: BTreeMap::new(),
+            servers: BTreeMap::new(),
+            folder,
+            in_memory: Vec::new(),
+        };
         let variables = [
             ("PATH", path.into_string().unwrap()),
             ("COMPAT", concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/compat").to_owned()),
@@ -67,6 +76,22 @@ impl Site {
         ];
         site.variables.extend(variables.map(|(name, value)| (name.to_owned(), value)));
         site
+    }
+
+    /// Makes sure that a watcher sees all writers in these folders. On overlayfs it cannot, and removes a file only
+    /// after 15 minutes, so they become links into `/dev/shm`. A container has too little room there for the nodes.
+    #[allow(dead_code, reason = "two programs share it")]
+    pub fn with_local_folders(mut self, names: &[&str]) -> Site {
+        let filesystem = rustix::fs::statfs(self.folder.path()).unwrap().f_type as u32;
+        if LOCAL_FILESYSTEMS.contains(&filesystem) {
+            return self;
+        }
+        for name in names {
+            let folder = tempfile::tempdir_in("/dev/shm").expect("this needs /dev/shm, or TMPDIR on ext4 or xfs");
+            std::os::unix::fs::symlink(folder.path(), self.path(name)).unwrap();
+            self.in_memory.push(folder);
+        }
+        self
     }
 
     /// A file in the folder.
