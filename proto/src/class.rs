@@ -109,7 +109,7 @@ impl ClientRequest {
             }
             Self::Peek { request, name, .. } => (Some(request), Query(CommittedIfAbsent), Right::Receive(name)),
             Self::Search { request, search } => (Some(request), Query(CommittedIfAbsent), Right::Receive(&search.name)),
-            Self::Query { request, query: asked } => {
+            Self::Query { request, query: asked, is_lenient: _ } => {
                 let right = if asked.name.is_empty() { Right::Any } else { Right::Receive(&asked.name) };
                 (Some(request), query(asked.seen.0 == 0, CommittedIfAbsent), right)
             }

@@ -364,6 +364,8 @@ pub enum ClientRequest {
         request: RequestId,
         /// Which.
         query: Box<Query>,
+        /// Whether `True` matches `true`. Older clients erase all that they find, and never ask for that.
+        is_lenient: bool,
     },
     /// Lists what is retained. Needs `Version::HISTORY`.
     #[wire(kind = 0x0123)]

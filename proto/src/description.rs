@@ -3,6 +3,7 @@
 //! A new field is added to `Fields`, to `pack` and `unpack`, and to `Details` in `schema/ids.fbs`. Nothing else in the engine names the fields.
 
 mod labels;
+mod matching;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -15,7 +16,6 @@ use crate::limits::{
     PATH_BYTES_MAX, WORKED_LABEL_BYTES_MAX, WORKED_LABELS_MAX,
 };
 use crate::name::{check_file_name, check_inner_name};
-use crate::spelling::is_same_value;
 use crate::versions::Version;
 
 /// The file name of an image and its details. Cloning it allocates nothing.
@@ -141,16 +141,6 @@ impl<'a> Packed<'a> {
     /// See `Details::origin`.
     pub fn origin(self) -> Option<&'a str> {
         self.text(b'o')
-    }
-
-    /// See `Details::has_labels_of`.
-    pub fn has_labels_of(self, wanted: &Details) -> bool {
-        // Both ascend by key.
-        let mut own = self.fields(b'l');
-        wanted.labels().all(|(key, value)| {
-            let found = own.find_map(|label| label.strip_prefix(key.as_bytes())?.strip_prefix(b"="));
-            found.and_then(|bytes| str::from_utf8(bytes).ok()).is_some_and(|own| is_same_value(own, value))
-        })
     }
 
     fn text(self, letter: u8) -> Option<&'a str> {

@@ -36,6 +36,7 @@ pub mod pages;
 pub mod peer;
 pub mod pools;
 pub mod postponing;
+pub mod reasons;
 pub mod record;
 pub mod ring;
 pub mod routes;

@@ -18,6 +18,9 @@ impl RecordBody {
     pub fn needs(&self) -> Version {
         match self {
             RecordBody::Forward(forward) if forward.is_guest => Version::ROUTED_REPLAYS,
+            RecordBody::Ready(ready) if ready.routed.as_ref().is_some_and(|routed| !routed.case_misses.is_empty()) => {
+                Version::BOOLEANS
+            }
             RecordBody::Ready(ready) if ready.description.details().has_many_labels() => Version::MORE_LABELS,
             RecordBody::ChangeHistory(change) => change.needs(),
             RecordBody::Forward(_) => Version::HISTORY,

@@ -12,7 +12,9 @@ use crate::error::Refusal;
 use crate::grants::matches;
 use crate::ids::{InboxId, LogIndex};
 use crate::links::is_remote;
-use crate::spelling::{fits, fits_path, folded};
+use crate::reasons::Reason;
+pub use crate::reasons::TEXT_OF_UNROUTED;
+use crate::spelling::{fits, fits_path, folded, is_same_but_for_case, is_same_value, other_spelling};
 use crate::versions::Version;
 
 /// Routes of a cluster. Every core knows their rules.
@@ -23,12 +25,10 @@ pub const RULES_MAX: usize = 256;
 pub const ROUTE_BYTES_MAX: usize = 64 << 10;
 /// Senders that a route remembers. Beyond that, it forgets the one that was silent for the longest.
 pub const ROUTE_SENDERS_MAX: usize = 1024;
-/// With this begins the reason why a route refuses an image.
-pub const TEXT_OF_UNROUTED: &str = "the image cannot be routed";
 
 /// Whether a route has refused an image. That says nothing about the sender's other images.
 pub fn is_unrouted(refusal: Refusal, text: &str) -> bool {
-    refusal == Refusal::BadRequest && text.starts_with(TEXT_OF_UNROUTED)
+    Reason::of(refusal, text) == Some(Reason::Unrouted)
 }
 
 /// A name to which senders send. An image goes to the targets of all rules that it matches, once to each.
@@ -81,6 +81,8 @@ pub struct Choice<'a> {
     pub rules: Vec<usize>,
     /// Each inbox once; none if it is refused.
     pub targets: Vec<&'a str>,
+    /// The positions of the rules that it misses only by letter case, and that would have given it another inbox.
+    pub case_misses: Vec<usize>,
 }
 
 impl Route {
@@ -123,20 +125,34 @@ impl Route {
         let is_local = !is_remote(sender);
         let is_reached = |target: &&String| is_local || !is_remote(target);
         let candidate = Candidate { sender, description, enabled, path: OnceCell::new() };
+        let fit_of = |(position, rule): (usize, &RouteRule)| {
+            let fit = rule.fit(&candidate)?;
+            rule.to.iter().any(|target| is_reached(&target)).then_some((position, fit))
+        };
+        let fits: Vec<(usize, Fit)> = self.rules.iter().enumerate().filter_map(fit_of).collect();
+        let exact = || fits.iter().filter(|(_, fit)| *fit == Fit::Exact).map(|(position, _)| &self.rules[*position]);
         let mut choice = Choice::default();
-        for (position, rule) in self.rules.iter().enumerate() {
-            if rule.admits(&candidate) && rule.to.iter().any(|target| is_reached(&target)) {
-                choice.rules.push(position);
-                for target in rule.to.iter().filter(is_reached) {
-                    if !choice.targets.contains(&target.as_str()) {
-                        choice.targets.push(target);
-                    }
+        for &(position, fit) in &fits {
+            let rule = &self.rules[position];
+            if fit != Fit::Exact && exact().any(|other| other.outspells(rule)) {
+                continue;
+            }
+            if fit == Fit::OtherCase {
+                choice.case_misses.push(position);
+                continue;
+            }
+            choice.rules.push(position);
+            for target in rule.to.iter().filter(is_reached) {
+                if !choice.targets.contains(&target.as_str()) {
+                    choice.targets.push(target);
                 }
             }
         }
         if choice.rules.is_empty() {
             choice.targets.extend(self.default.iter().filter(is_reached).map(String::as_str));
         }
+        let is_missed = |target: &String| is_reached(&target) && !choice.targets.contains(&target.as_str());
+        choice.case_misses.retain(|position| self.rules[*position].to.iter().any(is_missed));
         choice
     }
 
@@ -149,6 +165,16 @@ impl Route {
     }
 }
 
+/// How well an image fits a condition, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fit {
+    Exact,
+    /// It has the other spelling of a truth value. That is a match.
+    OtherSpelling,
+    /// It differs only by letter case. That is no match.
+    OtherCase,
+}
+
 /// An image, as rules see it.
 struct Candidate<'a> {
     sender: &'a str,
@@ -158,12 +184,18 @@ struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
-    fn has_labels_of(&self, wanted: &Details) -> bool {
+    fn fit_of_label(&self, key: &str, value: &str) -> Option<Fit> {
         let details = self.description.details();
-        if self.enabled < Version::SPELLING {
-            return wanted.labels().all(|(key, value)| details.label(key) == Some(value));
+        let own = details.label(key);
+        let is_near =
+            |(own_key, own): (&str, &str)| own_key.eq_ignore_ascii_case(key) && is_same_but_for_case(own, value);
+        match own {
+            _ if self.enabled < Version::SPELLING => (own == Some(value)).then_some(Fit::Exact),
+            Some(own) if is_same_value(own, value) => Some(Fit::Exact),
+            Some(own) if other_spelling(own) == Some(value) => Some(Fit::OtherSpelling),
+            Some(own) => is_same_but_for_case(own, value).then_some(Fit::OtherCase),
+            None => details.labels().any(is_near).then_some(Fit::OtherCase),
         }
-        details.has_labels_of(wanted)
     }
 
     fn has_path(&self, pattern: &str) -> bool {
@@ -178,13 +210,26 @@ impl RouteRule {
         RouteRule { to: targets.into_iter().map(Into::into).collect(), ..RouteRule::default() }
     }
 
-    fn admits(&self, image: &Candidate<'_>) -> bool {
+    fn fit(&self, image: &Candidate<'_>) -> Option<Fit> {
+        let origin = image.description.details().origin().unwrap_or(image.sender);
+        let mut fit = fit_of_name(&self.sender, image.sender)?.max(fit_of_name(&self.origin, origin)?);
+        for (key, value) in self.labels.labels() {
+            fit = fit.max(image.fit_of_label(key, value)?);
+        }
+        let counts = fit == Fit::Exact || image.enabled >= Version::BOOLEANS;
+        (counts && self.admits_file(image)).then_some(fit)
+    }
+
+    /// Whether this rule, which an image fits exactly, asks for a label that the other one spells differently. Then the
+    /// route tells the two spellings apart.
+    fn outspells(&self, other: &RouteRule) -> bool {
+        other.labels.labels().any(|(key, value)| self.labels.label(key).is_some_and(|own| !is_same_value(own, value)))
+    }
+
+    fn admits_file(&self, image: &Candidate<'_>) -> bool {
         let details = image.description.details();
         let modified_ms = || details.modified_ns().map(|ns| ns.div_euclid(1_000_000));
-        image.has_labels_of(&self.labels)
-            && self.admits_sender(image.sender)
-            && (self.origin.is_empty() || matches(&self.origin, details.origin().unwrap_or(image.sender)))
-            && has_type(&self.content_type, details.content_type())
+        has_type(&self.content_type, details.content_type())
             && self.modified_since_ms.is_none_or(|since| modified_ms().is_some_and(|ms| since <= ms))
             && self.modified_until_ms.is_none_or(|until| modified_ms().is_some_and(|ms| ms < until))
             && (self.path.is_empty() || image.has_path(&self.path))
@@ -198,6 +243,13 @@ impl RouteRule {
         let RouteRule { number, sender, to, .. } = self.clone();
         *self != RouteRule { number, sender, to, ..RouteRule::default() }
     }
+}
+
+fn fit_of_name(pattern: &str, name: &str) -> Option<Fit> {
+    if pattern.is_empty() || matches(pattern, name) {
+        return Some(Fit::Exact);
+    }
+    fits(pattern, name).then_some(Fit::OtherCase)
 }
 
 /// Whether a pattern is empty, or fits a content type without its parameters, in upper or lower case.
@@ -236,6 +288,16 @@ pub struct RouteStatus {
     pub has_inbox: bool,
     /// The key may only send to it, and so sees neither rules nor figures.
     pub is_hidden: bool,
+    /// For each rule, the accepted images among `Choice::case_misses` since `revision`. Empty if there are none.
+    #[wire(with = sparse)]
+    pub case_misses: Vec<u64>,
+}
+
+impl RouteStatus {
+    /// `case_misses` of the rule at this position.
+    pub fn case_misses_of(&self, position: usize) -> u64 {
+        self.case_misses.get(position).copied().unwrap_or(0)
+    }
 }
 
 /// Who has sent to a route.
@@ -285,15 +347,23 @@ pub struct Routed {
     pub names: Vec<String>,
     /// For each rule that matched: its route's position in `names` times `RULES_MAX`, plus its own position.
     pub matched: Vec<u64>,
+    /// The same for `Choice::case_misses`. Needs `Version::BOOLEANS`.
+    #[wire(with = sparse)]
+    pub case_misses: Vec<u64>,
 }
 
 impl Routed {
     /// The positions of the rules that matched, in the route at this position of `names`.
     pub fn rules_of(&self, name: usize) -> impl Iterator<Item = usize> {
-        self.matched
-            .iter()
-            .map(|code| *code as usize)
-            .filter(move |code| code / RULES_MAX == name)
-            .map(|code| code % RULES_MAX)
+        positions_in(&self.matched, name)
     }
+
+    /// The same for `case_misses`.
+    pub fn case_misses_of(&self, name: usize) -> impl Iterator<Item = usize> {
+        positions_in(&self.case_misses, name)
+    }
+}
+
+fn positions_in(codes: &[u64], name: usize) -> impl Iterator<Item = usize> {
+    codes.iter().map(|code| *code as usize).filter(move |code| code / RULES_MAX == name).map(|code| code % RULES_MAX)
 }

@@ -25,6 +25,27 @@ pub fn is_same_value(one: &str, other: &str) -> bool {
     one == other || composed(without_zero_fraction(one)) == composed(without_zero_fraction(other))
 }
 
+/// The other way to write a truth value. The Python module of version 0.2.0 wrote `True`; later ones write `true`.
+pub fn other_spelling(value: &str) -> Option<&'static str> {
+    match value {
+        "true" => Some("True"),
+        "True" => Some("true"),
+        "false" => Some("False"),
+        "False" => Some("false"),
+        _ => None,
+    }
+}
+
+/// Whether two values of a label match from `Version::BOOLEANS` on.
+pub fn is_equivalent(one: &str, other: &str) -> bool {
+    is_same_value(one, other) || other_spelling(one) == Some(other)
+}
+
+/// Whether two texts are equal if letter case is ignored.
+pub(crate) fn is_same_but_for_case(one: &str, other: &str) -> bool {
+    if one.is_ascii() && other.is_ascii() { one.eq_ignore_ascii_case(other) } else { folded(one) == folded(other) }
+}
+
 /// Whether a pattern fits a whole path or its file name. Both are `folded`; ASCII letters need not be.
 pub fn fits_path(pattern: &str, path: &str) -> bool {
     fits(pattern, path) || !pattern.contains('/') && path.rsplit_once('/').is_some_and(|(_, name)| fits(pattern, name))

@@ -64,6 +64,8 @@ impl Version {
     pub const LAST_COPIES: Version = Version(11);
     /// Repairs have a minimum rate, and nodes tell their progress.
     pub const REPAIR_RATE: Version = Version(11);
+    /// `True` matches `true`, and routes count the images that a rule misses only by letter case.
+    pub const BOOLEANS: Version = Version(11);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -187,3 +187,9 @@ pub fn client(nodes: &Nodes) -> Result<Client, Failure> {
 pub fn watched(nodes: &Nodes) -> Result<(Watch, Client), Failure> {
     Ok((Watch::start(nodes, |text| note!("{text}"))?, client(nodes)?))
 }
+
+/// A client that asks only this node.
+pub fn at_node(options: &Options, address: &str, patience: Duration) -> Option<Client> {
+    let nodes = vec![address.to_owned()];
+    Client::new(Options { nodes, routing: client::Routing::Fixed, deadline: Some(patience), ..options.clone() }).ok()
+}

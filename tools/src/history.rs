@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use client::{
-    Client, ClientError, Fate, Findings, FoundImage, Histories, InboxHistory, Options, Query, Routing, Whereabouts,
-};
+use client::{Client, ClientError, Fate, Findings, FoundImage, Histories, InboxHistory, Options, Query, Whereabouts};
 use proto::error::Refusal;
 use proto::ids::InboxId;
 use proto::name::check_name;
@@ -78,13 +76,7 @@ pub fn at_node(options: &Options, address: &str, enabled: Version, patience: Dur
     if enabled < Version::HISTORY {
         return Some(Histories::default());
     }
-    let options = Options {
-        nodes: vec![address.to_owned()],
-        routing: Routing::Fixed,
-        deadline: Some(patience),
-        ..options.clone()
-    };
-    Client::new(options).ok()?.histories().ok()
+    crate::connect::at_node(options, address, patience)?.histories().ok()
 }
 
 /// That of one inbox, if it retains images or has a retention of its own.

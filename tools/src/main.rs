@@ -23,6 +23,7 @@ macro_rules! note {
 
 #[cfg(feature = "engine")]
 mod authority;
+mod case_misses;
 mod command;
 mod connect;
 mod details;

@@ -9,9 +9,9 @@ use client::{Client, ClientError, NodeReport, Options, Routing};
 use proto::client::{NodeStatus, RelayStatus};
 use proto::condition::Condition;
 use proto::counts::FIRST_TIME_US;
-use proto::error::Refusal;
 use proto::ids::{ClusterId, NodeId};
 use proto::links::link_of;
+use proto::reasons::Reason;
 use proto::ring::Ring;
 use proto::versions::Version;
 use serde_json::{Value, json};
@@ -148,8 +148,7 @@ fn ask_all(options: &Options, addresses: &[String]) -> Vec<Result<NodeReport, Cl
 
 fn silent(address: &str, error: &ClientError) -> Silent {
     let Failure { cause, text } = failure(error);
-    let is_forming =
-        matches!(error, ClientError::Refused { refusal: Refusal::NotReady, text } if text.contains("not formed"));
+    let is_forming = error.reason() == Some(Reason::NotFormed);
     let failure = match error {
         ClientError::Connection { text, .. } => Failure::new(cause, text), // The address is printed beside it.
         ClientError::Refused { text, .. } if is_forming => Failure::new(cause, text),

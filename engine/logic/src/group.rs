@@ -42,6 +42,7 @@ use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, CoreId, Incarnation, LogIndex, NodeId};
 use proto::limits::SECTOR_BYTES;
 use proto::peer::{self, PeerMessage};
+use proto::reasons::Reason;
 use proto::ring::Member;
 use proto::versions::{Span, Version};
 
@@ -254,7 +255,7 @@ impl Group {
                 let own = self.identity.incarnation();
                 let replaced = || text_of_replaced(self.identity.node, incarnation, own);
                 if incarnation > own {
-                    let why = if text == TEXT_OF_REMOVED { text } else { replaced() };
+                    let why = if Reason::NodeRemoved.is_in(&text) { TEXT_OF_REMOVED.to_owned() } else { replaced() };
                     self.shut_out(cx, &why);
                 }
             }

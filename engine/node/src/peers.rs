@@ -20,6 +20,7 @@ use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, NodeId};
 use proto::limits::{LANE_CREDIT_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{Lane, PeerHello, PeerMessage, PeerWelcome};
+use proto::reasons::Reason;
 use proto::tunnel::{has_name, name_of_node};
 use proto::versions::Version;
 
@@ -169,11 +170,6 @@ fn is_of_log(message: &PeerMessage) -> bool {
     )
 }
 
-/// What every version from 10 on answers to a hello from its own node id. A clone knows itself by it.
-pub(crate) fn text_of_twin(node: NodeId) -> String {
-    format!("this is {node} already; give each node an id of its own")
-}
-
 fn text_of_keyless(node: NodeId) -> String {
     format!(
         "the nodes of this cluster have keys: start {node} with --key and the file that `helio keys node {}` makes",
@@ -195,7 +191,7 @@ fn judge(hello: &PeerHello, me: Address, (ours, enabled): (ClusterId, Version), 
         return refused(Refusal::NotMember, text);
     }
     if hello.source.node == me.node {
-        return refused(Refusal::NotMember, text_of_twin(me.node));
+        return refused(Refusal::NotMember, Reason::SameNode(me.node).to_string());
     }
     // One that names this cluster is about to join it, or has joined and this node does not know yet.
     let is_expected = ours != ClusterId::UNKNOWN && hello.cluster == ours;

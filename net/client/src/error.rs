@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, InboxSeq};
 use proto::name::NameError;
+use proto::reasons::Reason;
 use seal::OpenError;
 
 use crate::credentials::{KeyError, KeySource};
@@ -207,7 +208,19 @@ pub enum SendError {
     Client(#[from] ClientError),
 }
 
+impl ClientError {
+    /// A finer code for some refusals.
+    pub fn reason(&self) -> Option<Reason> {
+        if let ClientError::Refused { refusal, text } = self { Reason::of(*refusal, text) } else { None }
+    }
+}
+
 impl SendError {
+    /// A finer code for some refusals.
+    pub fn reason(&self) -> Option<Reason> {
+        if let SendError::Refused { refusal, text } = self { Reason::of(*refusal, text) } else { None }
+    }
+
     /// Reading the image failed.
     pub(crate) fn source(name: &str, error: io::Error) -> SendError {
         match error.kind() {

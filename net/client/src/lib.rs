@@ -71,6 +71,7 @@ pub use proto::audit::{AuditEvent, AuditPage, Author};
 pub use proto::description::{Description, Details, DetailsError};
 pub use proto::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
 pub use proto::history::{Forwarded, Histories, InboxHistory, Retention};
+pub use proto::reasons::Reason;
 pub use proto::routes::{Route, RouteRule, RouteSender, RouteStatus};
 pub use proto::rules::Rules;
 pub use session::Routing;

@@ -25,15 +25,13 @@ use proto::error::Refusal;
 use proto::ids::{ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::links::{Relay, session_sender};
+use proto::reasons::Reason;
 use proto::versions::Version;
 
 use crate::limits::{RELAY_STUCK_US, RELAY_UNACCEPTED_BYTES_MAX, RELAY_WAIT_US_MAX, REQUEST_AGAIN_US};
 use crate::line::{Line, LineEvent};
 use crate::replies::replies_of;
 use crate::session::{Action, LinkId, LinkInput, Routing, SessionOptions};
-
-/// The status of a relay names this when nothing else helps, in every version. `health` looks for it.
-pub(crate) const RESET_COMMAND: &str = "helio link reset";
 
 /// What a relay is told.
 #[derive(Clone, Debug, PartialEq)]
@@ -376,7 +374,8 @@ impl RelaySession {
                 let remedy = match refusal {
                     Refusal::AlreadyFinished | Refusal::DifferentBytes => format!(
                         "; one of the two clusters was restored from an old copy, or this one ran version 0.2.0 or older on \
-                         several cores: see `{RESET_COMMAND} --help`"
+                         several cores: see `{} --help`",
+                        Reason::LinkNeedsReset
                     ),
                     _ => String::new(),
                 };

@@ -560,7 +560,7 @@ impl RequestSession {
                     is_fresh: false,
                     wait_ms: *wait_ms,
                 },
-                Question::Query(query) => ClientRequest::Query { request, query: query.clone() },
+                Question::Query(query) => ClientRequest::Query { request, query: query.clone(), is_lenient: true },
                 Question::Histories(first) => ClientRequest::Histories { request, first: *first },
                 Question::ChangeHistory(change) => ClientRequest::ChangeHistory { request, change: change.clone() },
                 Question::Routes(first, is_fresh) => {

@@ -308,9 +308,14 @@ fn guarded(s3: Router, guard: Arc<Guard>, readiness: Arc<Readiness>, has_keys: b
 
 fn routes(apis: OpenApiRouter<Arc<Door>>, door: Arc<Door>, guard: Arc<Guard>, readiness: Arc<Readiness>) -> Router {
     openapi::finish(apis.merge(probes::routes().with_state(readiness)))
-        .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, "there is nothing here; see docs/http.md") })
+        // Released modules know these two answers by their first words.
+        .fallback(|| async {
+            Problem::new(StatusCode::NOT_FOUND, "there is nothing here; see docs/http.md")
+                .with_member("reason", "no_such_route")
+        })
         .method_not_allowed_fallback(|| async {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "this resource does not know that method")
+                .with_member("reason", "no_such_route")
         })
         // `send` counts by itself, against the cluster's limit.
         .layer(DefaultBodyLimit::disable())

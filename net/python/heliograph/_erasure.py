@@ -43,6 +43,8 @@ class Erasure:
     #: False if the key is no administrator's, and so erases only in its own inboxes.
     is_everywhere: bool = False
     is_done: bool = False
+    #: Once it is done: the images that stay since they have `True` for `true` or `False` for `false`, or the reverse.
+    other_spelling: int = 0
 
 
 class Eraser:
@@ -91,6 +93,7 @@ class Eraser:
             sealed=(*self.progress.sealed, *answer["sealed"]),
             is_everywhere=answer["everywhere"],
             is_done=answer["next_past"] is None,
+            other_spelling=answer.get("other_spelling", 0),
         )
 
 

@@ -46,6 +46,8 @@ export interface Erasure {
   /** False if the key is no administrator's, and so erases only in its own inboxes. */
   isEverywhere: boolean;
   isDone: boolean;
+  /** Once it is done, if any: the images that stay since they have `True` for `true`, or the like. */
+  otherSpelling?: number;
 }
 
 /** One answer of the gateway. */
@@ -54,6 +56,7 @@ interface Step extends Pick<Erasure, "remaining" | "kept" | "linked" | "sealed">
   images: string[];
   next_past: number | null;
   before: number;
+  other_spelling?: number;
 }
 
 export async function eraseMatching(door: Door, erasing: Erasing): Promise<Erasure> {
@@ -117,6 +120,7 @@ class Tally {
       sealed: [...this.#sealed],
       isEverywhere: step.everywhere,
       isDone: step.next_past === null,
+      ...(step.other_spelling ? { otherSpelling: step.other_spelling } : {}),
     };
   }
 }

@@ -38,12 +38,14 @@ impl RouteStatus {
     pub(super) fn check(&self) -> Result<(), CheckError> {
         self.route.check()?;
         length("matched", self.matched.len(), self.route.rules.len(), self.route.rules.len())?;
+        length("case_misses", self.case_misses.len(), 0, self.route.rules.len())?;
         length("senders", self.senders.len(), 0, ROUTE_SENDERS_MAX)
     }
 }
 
 impl Routed {
     pub(super) fn check(&self) -> Result<(), CheckError> {
+        length("case_misses", self.case_misses.len(), 0, RECEIVERS_MAX)?;
         receiver_names(&self.names, false).and(length("matched", self.matched.len(), 0, RECEIVERS_MAX))
     }
 }

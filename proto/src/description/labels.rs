@@ -28,11 +28,6 @@ impl Details {
         value.filter(|_| !key.contains('='))
     }
 
-    /// Whether each label of `wanted` is here, with the same value: see `spelling::is_same_value`.
-    pub fn has_labels_of(&self, wanted: &Details) -> bool {
-        wanted.labels().all(|(key, value)| self.label(key).is_some_and(|own| is_same_value(own, value)))
-    }
-
     /// With one more label of its sender. Repeating one with the same value changes nothing.
     pub fn with_label(self, key: &str, value: &str) -> Result<Details, DetailsError> {
         let is_new = self.label(key).is_none();

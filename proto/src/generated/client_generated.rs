@@ -4391,6 +4391,7 @@ impl<'a> ::flatbuffers::Follow<'a> for Query<'a> {
 impl<'a> Query<'a> {
   pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
   pub const VT_QUERY: ::flatbuffers::VOffsetT = 6;
+  pub const VT_LENIENT: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -4404,6 +4405,7 @@ impl<'a> Query<'a> {
     let mut builder = QueryBuilder::new(_fbb);
     builder.add_request(args.request);
     if let Some(x) = args.query { builder.add_query(x); }
+    builder.add_lenient(args.lenient);
     builder.finish()
   }
 
@@ -4422,6 +4424,13 @@ impl<'a> Query<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::Query>>(Query::VT_QUERY, None).unwrap()}
   }
+  #[inline]
+  pub fn lenient(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Query::VT_LENIENT, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Query<'_> {
@@ -4432,6 +4441,7 @@ impl ::flatbuffers::Verifiable for Query<'_> {
     v.visit_table(pos)?
      .visit_field::<u64>("request", Self::VT_REQUEST, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::Query>>("query", Self::VT_QUERY, true)?
+     .visit_field::<bool>("lenient", Self::VT_LENIENT, false)?
      .finish();
     Ok(())
   }
@@ -4439,6 +4449,7 @@ impl ::flatbuffers::Verifiable for Query<'_> {
 pub struct QueryArgs<'a> {
     pub request: u64,
     pub query: Option<::flatbuffers::WIPOffset<super::ids::Query<'a>>>,
+    pub lenient: bool,
 }
 impl<'a> Default for QueryArgs<'a> {
   #[inline]
@@ -4446,6 +4457,7 @@ impl<'a> Default for QueryArgs<'a> {
     QueryArgs {
       request: 0,
       query: None, // required field
+      lenient: false,
     }
   }
 }
@@ -4462,6 +4474,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> QueryBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_query(&mut self, query: ::flatbuffers::WIPOffset<super::ids::Query<'b >>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::Query>>(Query::VT_QUERY, query);
+  }
+  #[inline]
+  pub fn add_lenient(&mut self, lenient: bool) {
+    self.fbb_.push_slot::<bool>(Query::VT_LENIENT, lenient, false);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> QueryBuilder<'a, 'b, A> {
@@ -4484,6 +4500,7 @@ impl ::core::fmt::Debug for Query<'_> {
     let mut ds = f.debug_struct("Query");
       ds.field("request", &self.request());
       ds.field("query", &self.query());
+      ds.field("lenient", &self.lenient());
       ds.finish()
   }
 }

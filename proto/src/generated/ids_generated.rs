@@ -12177,6 +12177,7 @@ impl<'a> RouteStatus<'a> {
   pub const VT_SENDERS: ::flatbuffers::VOffsetT = 14;
   pub const VT_HAS_INBOX: ::flatbuffers::VOffsetT = 16;
   pub const VT_HIDDEN: ::flatbuffers::VOffsetT = 18;
+  pub const VT_CASE_MISSES: ::flatbuffers::VOffsetT = 20;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -12191,6 +12192,7 @@ impl<'a> RouteStatus<'a> {
     builder.add_defaulted(args.defaulted);
     builder.add_revision(args.revision);
     builder.add_id(args.id);
+    if let Some(x) = args.case_misses { builder.add_case_misses(x); }
     if let Some(x) = args.senders { builder.add_senders(x); }
     if let Some(x) = args.matched { builder.add_matched(x); }
     if let Some(x) = args.route { builder.add_route(x); }
@@ -12256,6 +12258,13 @@ impl<'a> RouteStatus<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(RouteStatus::VT_HIDDEN, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn case_misses(&self) -> Option<::flatbuffers::Vector<'a, u64>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(RouteStatus::VT_CASE_MISSES, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for RouteStatus<'_> {
@@ -12272,6 +12281,7 @@ impl ::flatbuffers::Verifiable for RouteStatus<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<RouteSender>>>>("senders", Self::VT_SENDERS, true)?
      .visit_field::<bool>("has_inbox", Self::VT_HAS_INBOX, false)?
      .visit_field::<bool>("hidden", Self::VT_HIDDEN, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("case_misses", Self::VT_CASE_MISSES, false)?
      .finish();
     Ok(())
   }
@@ -12285,6 +12295,7 @@ pub struct RouteStatusArgs<'a> {
     pub senders: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<RouteSender<'a>>>>>,
     pub has_inbox: bool,
     pub hidden: bool,
+    pub case_misses: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
 }
 impl<'a> Default for RouteStatusArgs<'a> {
   #[inline]
@@ -12298,6 +12309,7 @@ impl<'a> Default for RouteStatusArgs<'a> {
       senders: None, // required field
       has_inbox: false,
       hidden: false,
+      case_misses: None,
     }
   }
 }
@@ -12340,6 +12352,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RouteStatusBuilder<'a, 'b, A>
     self.fbb_.push_slot::<bool>(RouteStatus::VT_HIDDEN, hidden, false);
   }
   #[inline]
+  pub fn add_case_misses(&mut self, case_misses: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(RouteStatus::VT_CASE_MISSES, case_misses);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RouteStatusBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     RouteStatusBuilder {
@@ -12368,6 +12384,7 @@ impl ::core::fmt::Debug for RouteStatus<'_> {
       ds.field("senders", &self.senders());
       ds.field("has_inbox", &self.has_inbox());
       ds.field("hidden", &self.hidden());
+      ds.field("case_misses", &self.case_misses());
       ds.finish()
   }
 }

@@ -4075,6 +4075,7 @@ impl<'a> Routed<'a> {
   pub const VT_REVISION: ::flatbuffers::VOffsetT = 4;
   pub const VT_NAMES: ::flatbuffers::VOffsetT = 6;
   pub const VT_MATCHED: ::flatbuffers::VOffsetT = 8;
+  pub const VT_CASE_MISSES: ::flatbuffers::VOffsetT = 10;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -4087,6 +4088,7 @@ impl<'a> Routed<'a> {
   ) -> ::flatbuffers::WIPOffset<Routed<'bldr>> {
     let mut builder = RoutedBuilder::new(_fbb);
     builder.add_revision(args.revision);
+    if let Some(x) = args.case_misses { builder.add_case_misses(x); }
     if let Some(x) = args.matched { builder.add_matched(x); }
     if let Some(x) = args.names { builder.add_names(x); }
     builder.finish()
@@ -4114,6 +4116,13 @@ impl<'a> Routed<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Routed::VT_MATCHED, None).unwrap()}
   }
+  #[inline]
+  pub fn case_misses(&self) -> Option<::flatbuffers::Vector<'a, u64>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Routed::VT_CASE_MISSES, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Routed<'_> {
@@ -4125,6 +4134,7 @@ impl ::flatbuffers::Verifiable for Routed<'_> {
      .visit_field::<u64>("revision", Self::VT_REVISION, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<&'_ str>>>>("names", Self::VT_NAMES, true)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("matched", Self::VT_MATCHED, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("case_misses", Self::VT_CASE_MISSES, false)?
      .finish();
     Ok(())
   }
@@ -4133,6 +4143,7 @@ pub struct RoutedArgs<'a> {
     pub revision: u64,
     pub names: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<&'a str>>>>,
     pub matched: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub case_misses: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
 }
 impl<'a> Default for RoutedArgs<'a> {
   #[inline]
@@ -4141,6 +4152,7 @@ impl<'a> Default for RoutedArgs<'a> {
       revision: 0,
       names: None, // required field
       matched: None, // required field
+      case_misses: None,
     }
   }
 }
@@ -4161,6 +4173,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RoutedBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_matched(&mut self, matched: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Routed::VT_MATCHED, matched);
+  }
+  #[inline]
+  pub fn add_case_misses(&mut self, case_misses: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Routed::VT_CASE_MISSES, case_misses);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RoutedBuilder<'a, 'b, A> {
@@ -4185,6 +4201,7 @@ impl ::core::fmt::Debug for Routed<'_> {
       ds.field("revision", &self.revision());
       ds.field("names", &self.names());
       ds.field("matched", &self.matched());
+      ds.field("case_misses", &self.case_misses());
       ds.finish()
   }
 }

@@ -31,7 +31,11 @@ fn erasure() -> HistoryChange {
 pub(super) fn requests(request: RequestId) -> [ClientRequest; 3] {
     [
         ClientRequest::Audit { request, after: LogIndex(29) },
-        ClientRequest::Query { request, query: Query { made_of: vec![LogIndex(12)], ..Query::everywhere() }.into() },
+        ClientRequest::Query {
+            request,
+            query: Query { made_of: vec![LogIndex(12)], ..Query::everywhere() }.into(),
+            is_lenient: false,
+        },
         ClientRequest::ChangeHistory { request, change: erasure() },
     ]
 }

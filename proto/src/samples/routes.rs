@@ -28,10 +28,11 @@ pub(super) fn page() -> RoutePage {
         senders: vec![RouteSender { name: "camera-7".into(), images: 5, last_ms: 9000 }],
         has_inbox: true,
         is_hidden: false,
+        case_misses: Vec::new(),
     };
     RoutePage { revision: LogIndex(8), routes: vec![status], next: "sorted".into() }
 }
 
 pub(super) fn routed() -> Routed {
-    Routed { revision: LogIndex(8), names: vec!["line".into()], matched: vec![0] }
+    Routed { revision: LogIndex(8), names: vec!["line".into()], matched: vec![0], case_misses: Vec::new() }
 }

@@ -271,3 +271,37 @@ fn new_target_catches_up_without_a_duplicate() {
     site.hears("send a.jpg a.jpg.json --to gallery", "--sidecar json");
     site.hears("inbox review --out out --layout {label.Serial}/{name}", "no label \"Serial\"");
 }
+
+#[test]
+fn truth_values_match_in_both_spellings_but_are_erased_apart() {
+    let site = Site::new();
+    site.helio("route add line --label defect=True --to review").ok();
+    let send = |labels: &str| site.helio(&format!("send a.jpg --to line --idempotency-key k {labels}"));
+    send("--label defect=True --label night=false").ok();
+    send("--label defect=true --label night=false").ok();
+    assert_ne!(send("--label defect=true --label night=FALSE").code, 0);
+    site.helio("send b.png --to line --label defect=true").ok();
+    assert_eq!(site.finds("review --label defect=true"), ["a.jpg", "b.png"]);
+    site.hears("erase review --label defect=True --dry-run", "1 image with the other spelling");
+    let erased = site.json("erase --everywhere --label defect=true --yes");
+    assert_eq!((&erased["images"], &erased["other_spelling"]), (&json!(1), &json!(1)));
+    assert_eq!(site.finds("review --label defect=true"), ["a.jpg"]);
+}
+
+#[test]
+fn status_names_a_rule_that_misses_by_letter_case_until_it_is_mended() {
+    let site = Site::new();
+    site.helio("route add line --label verdict=FAIL --to review").ok();
+    let send = "send a.jpg --to line --label verdict=fail";
+    assert!(site.helio(send).stderr.contains("rule 1 differs only by letter case"));
+    site.helio("route add line --default --to archive").ok();
+    site.helio(send).ok();
+    site.hears("status", "has missed 1 image only by letter case");
+    assert_eq!(site.json("status")["case_misses"], json!([{ "route": "line", "rule": 1, "images": 1 }]));
+    assert_eq!(site.json("route list line")["rules"][0]["case_misses"], 1);
+    site.helio("route add line --label verdict=fail --to review").ok();
+    site.helio("replay archive --before-route line --to review").ok();
+    site.helio(send).ok();
+    assert_eq!(site.finds("review"), ["a.jpg", "a.jpg"]);
+    assert_eq!(site.json("status")["case_misses"], json!([]));
+}

@@ -316,7 +316,9 @@ impl SenderUser {
         let key = Key(name.trim_end_matches(".img").parse().expect("a name of this world"));
         // The rules have the composed form.
         let passed = if world.checks.enabled() >= Version::SPELLING { "re\u{301}ussi" } else { "réussi" };
-        let verdict = if key.0.is_multiple_of(2) { "raté" } else { passed };
+        let verdict = ["raté", passed, "True", passed, "true", "TRUE"][key.0 as usize % 6];
+        // What a leader has chosen before version 11 was enabled may be applied afterwards.
+        let verdict = if verdict.is_ascii() && world.checks.enabled() < Version::BOOLEANS { "raté" } else { verdict };
         let mut details = details_of(&name).with_label("verdict", verdict);
         if input.place.0.is_multiple_of(2) {
             details = details.and_then(|details| details.with_origin(&image.sender));

@@ -110,14 +110,15 @@ impl EraseArguments {
 pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     let query = arguments.query()?;
     let (watch, mut client) = connect::watched(&arguments.nodes)?;
-    let (mut erasure, sealed) = match query {
+    let (mut erasure, sealed) = match query.clone() {
         Some(query) => plan_search(&mut client, arguments, query)?,
         None => (plan_image(&mut client, arguments)?, Vec::new()),
     };
     if !arguments.dry_run {
         carry_out(&mut client, &watch, &mut erasure)?;
     }
-    Report { erasure: &erasure, sealed, is_dry: arguments.dry_run }.print(arguments.json);
+    let other_spelling = query.map_or(Ok(0), |query| client.count_other_spelling(&query))?;
+    Report { erasure: &erasure, sealed, other_spelling, is_dry: arguments.dry_run }.print(arguments.json);
     match erasure.kept().len() as u64 {
         0 => Ok(()),
         kept => Err(Failure::new(Cause::Refused, format!("the image stays in {}", counted(kept, "place")))),

@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use client::health::Trouble;
-use client::{Histories, Retention};
+use client::{Histories, Options, Retention, RouteStatus};
 use proto::ids::NodeId;
 use proto::versions::Version;
 
 use super::retention;
+use crate::case_misses::CaseMiss;
 use crate::connect::{self, Nodes};
 use crate::exit::Failure;
 use crate::moment::now_ms;
 use crate::repair::Progress;
-use crate::survey::{Survey, look_briefly, room_bytes, sum};
+use crate::survey::{PATIENCE_MAX, Survey, look_briefly, room_bytes, sum};
 use crate::table::{Table, counted, grouped};
 use crate::{health, history};
 
@@ -43,12 +44,25 @@ pub fn run(arguments: &StatusArguments) -> Result<(), Failure> {
     let options = connect::options(&arguments.nodes)?;
     let survey = look_briefly(&options);
     let histories = health::histories(&options, &survey);
+    let routes = routes(&options, &survey).unwrap_or_default();
+    let misses: Vec<CaseMiss<'_>> = routes.iter().flat_map(CaseMiss::all_of).collect();
     if arguments.json {
-        say!("{:#}", health::json_of(&survey, histories.as_ref()));
+        let mut report = health::json_of(&survey, histories.as_ref());
+        report["case_misses"] = misses.iter().map(CaseMiss::json).collect();
+        say!("{report:#}");
     } else {
-        print(&survey, histories.as_ref());
+        print(&survey, histories.as_ref(), &misses);
     }
     survey.verdict()
+}
+
+/// The routes, if they count their misses, as the node with the newest state knows them.
+fn routes(options: &Options, survey: &Survey) -> Option<Vec<RouteStatus>> {
+    let (address, status) = survey.nodes.get(&survey.newest()?.node)?;
+    if status.enabled < Version::BOOLEANS {
+        return None;
+    }
+    connect::at_node(options, address, PATIENCE_MAX)?.routes().ok()
 }
 
 /// Says which version is enabled, and which each node runs.
@@ -76,7 +90,7 @@ fn text_of_history(all: &Histories) -> String {
     )
 }
 
-fn print(survey: &Survey, histories: Option<&Histories>) {
+fn print(survey: &Survey, histories: Option<&Histories>, misses: &[CaseMiss<'_>]) {
     if let Some(newest) = survey.newest() {
         let leader = survey.leader().map_or("none".to_owned(), |leader| leader.to_string());
         say!("cluster {}  leader {leader}  term {}  committed {}", newest.cluster, newest.term.0, newest.committed);
@@ -136,6 +150,7 @@ fn print(survey: &Survey, histories: Option<&Histories>) {
         say!("{}", table.render());
     }
     remarks(survey).iter().for_each(|remark| say!("{remark}"));
+    misses.iter().for_each(|miss| say!("{}", miss.text()));
     for (link, trouble) in survey.links() {
         let state =
             if trouble.is_empty() { "accepts images".to_owned() } else { format!("{trouble}; see `helio link list`") };

@@ -47,14 +47,13 @@ pub enum Rejoin {
     Asks,
     /// The directory is set aside first, for this reason.
     SetsAside(String),
+    /// The directory has no fault, and is set aside all the same.
+    Usable,
     /// The node rejoined earlier, with this incarnation, and its directory is usable. The flag may be left over.
     Admitted(Incarnation),
     /// The node refuses to start, and changes nothing.
     Refuses(String),
 }
-
-/// Why a directory without a fault is set aside.
-pub const TEXT_OF_USABLE: &str = "it may come from a backup or a snapshot";
 
 /// Judges the files as a start with `--rejoin` does. Only reads.
 pub fn rejoin(start: &GroupStart<'_>) -> Rejoin {
@@ -79,7 +78,7 @@ pub fn rejoin(start: &GroupStart<'_>) -> Rejoin {
     let config = config(identity.node, identity.cores);
     match Group::new(config, start, None, Now::default(), Ticket(1), &mut Vec::new()) {
         Ok(_) if membership.incarnation > Incarnation(1) => Rejoin::Admitted(membership.incarnation),
-        Ok(_) => Rejoin::SetsAside(TEXT_OF_USABLE.to_owned()),
+        Ok(_) => Rejoin::Usable,
         Err(error) if error.is_amnesia => Rejoin::SetsAside(error.text),
         Err(error) => Rejoin::Refuses(error.text),
     }

@@ -15,6 +15,7 @@ use proto::condition::Condition;
 use proto::discards::Discard;
 use proto::ids::{CoreId, Holder, Incarnation, LogIndex, NodeId};
 use proto::peer::{self, LeaderRequest, PeerMessage};
+use proto::reasons::Reason;
 use proto::record::RecordBody;
 use proto::timelines::Past;
 use proto::versions::{Span, Version};
@@ -123,9 +124,11 @@ impl Running {
             is_removed: false,
             copied: Copied::new(config.directory),
         };
+        if running.was_removed(identity.node) {
+            return Err(StartError::new(TEXT_OF_REMOVED)); // Here --rejoin is no remedy.
+        }
         if let Some(text) = running.replaced(identity.node) {
-            let is_removed = text == TEXT_OF_REMOVED; // Then --rejoin is no remedy.
-            return Err(if is_removed { StartError::new(text) } else { StartError::amnesia(text) });
+            return Err(StartError::amnesia(text));
         }
         if let Some(text) = running.outdated() {
             return Err(StartError::new(text));
@@ -574,7 +577,7 @@ impl Running {
     pub fn tell_replaced(&self, cx: &mut Context<'_>, to: NodeId) {
         let (incarnation, text) = match self.state.ring().member(to) {
             Some(member) => (member.incarnation, "another data directory has replaced this one".to_owned()),
-            None => (Incarnation(self.state.members().incarnation_of(to).0 + 1), TEXT_OF_REMOVED.to_owned()),
+            None => (Incarnation(self.state.members().incarnation_of(to).0 + 1), Reason::NodeRemoved.to_string()),
         };
         let told = peer::Bootstrap::Deferred { incarnation, text, enabled: self.state.enabled(), is_refused: false };
         cx.send(group_address(to), PeerMessage::Bootstrap(told));
@@ -582,11 +585,19 @@ impl Running {
 
     /// Ends the process if the state says that this node was removed, or that another directory has replaced its own.
     fn end_if_replaced(&mut self, cx: &mut Context<'_>) {
-        match self.replaced(cx.me.node).filter(|_| !self.is_removed) {
-            Some(text) if text == TEXT_OF_REMOVED => self.end_as_removed(cx),
-            Some(text) => cx.out.push(Effect::Fatal { text }),
-            None => {}
+        if self.is_removed {
+            return;
         }
+        if self.was_removed(cx.me.node) {
+            self.end_as_removed(cx);
+        } else if let Some(text) = self.replaced(cx.me.node) {
+            cx.out.push(Effect::Fatal { text });
+        }
+    }
+
+    fn was_removed(&self, node: NodeId) -> bool {
+        let members = self.state.members();
+        members.is_removed(node) && members.incarnation_of(node) >= self.membership.incarnation
     }
 
     fn end_as_removed(&mut self, cx: &mut Context<'_>) {
@@ -609,9 +620,6 @@ impl Running {
     /// Why this node must stop, if another directory has replaced its own.
     fn replaced(&self, node: NodeId) -> Option<String> {
         let (known, own) = (self.state.members().incarnation_of(node), self.membership.incarnation);
-        if self.state.members().is_removed(node) && known >= own {
-            return Some(TEXT_OF_REMOVED.to_owned());
-        }
         if let Some(member) = self.state.ring().member(node)
             && member.incarnation == own
             && member.cores > self.claims.cores()

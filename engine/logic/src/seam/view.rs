@@ -1,13 +1,14 @@
 //! What core 0 tells the other cores about the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use proto::capacity::Capacity;
 use proto::grants::{Grant, KeyId};
 use proto::guide::{Contact, Guide};
 use proto::ids::{Address, ClusterId, CoreId, Incarnation, NodeId};
 use proto::links::Link;
+use proto::reasons::Reason;
 use proto::ring::{Member, Ring, first_serving_core};
 use proto::routes::Route;
 use proto::terms::Terms;
@@ -115,6 +116,7 @@ impl View {
 
     /// Why this node serves no clients; `None` if it does.
     pub fn not_ready(&self) -> Option<&str> {
+        static NOT_FORMED: LazyLock<String> = LazyLock::new(|| format!("{}; try again", Reason::NotFormed));
         match &self.shut_out {
             Some(why) => Some(why),
             None if self.is_starting => Some("this node is starting; try again"),
@@ -123,7 +125,7 @@ impl View {
             None if self.incarnation > Incarnation(0) => {
                 Some("this node is still copying its state from the other nodes; try again")
             }
-            None => Some("the cluster is not formed yet; try again"),
+            None => Some(&NOT_FORMED),
         }
     }
 }

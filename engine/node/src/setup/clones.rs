@@ -11,10 +11,10 @@ use logic::seam::start::{InitialMember, ShardConfig};
 use proto::ids::{Address, ClusterId, CoreId, Incarnation};
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{Lane, PeerHello};
+use proto::reasons::Reason;
 
 use crate::config::resolve;
 use crate::error::NodeError;
-use crate::peers::text_of_twin;
 use crate::setup::join::status_at;
 
 /// A start waits this long for a machine that is silent.
@@ -101,7 +101,7 @@ impl Starting<'_> {
         };
         let expected = self.keys.map(|keys| Expected::node(keys, me.node));
         match link::refusal_of(&address.to_string(), &hello, expected.as_ref()).await {
-            Some(DialError::Refused { text, .. }) => text == text_of_twin(me.node),
+            Some(DialError::Refused { text, .. }) => Reason::SameNode(me.node).is_in(&text),
             Some(_) => false,
             // Versions before 10 welcome their own id, and do not tell their incarnation.
             None => true,

@@ -10,7 +10,7 @@ use client::health::{Findings, Obstacle};
 use client::{KeySource, NodeReport};
 use disk::drives::Wanted;
 use disk::{DataDir, DataDirView, LogFiles, SnapshotMaps, last_start, small_files};
-use logic::group::forecast::{Rejoin, TEXT_OF_USABLE, held_images, rejoin};
+use logic::group::forecast::{Rejoin, held_images, rejoin};
 use logic::group::membership::bootstrap::voters_of;
 use logic::seam::limits::REJOIN_REFUSED_US;
 use logic::seam::start::GroupStart;
@@ -50,12 +50,12 @@ pub(crate) fn open(
         None => judge(&dir)?,
     };
     let data = config.data.display();
+    let is_usable = matches!(judged, Rejoin::Usable | Rejoin::Admitted(_));
     let why = match judged {
         // There may be chunk files, and nothing else.
         Rejoin::Asks => (!dir.view().identity_path().exists()).then(|| "the identity file is missing".to_owned()),
         Rejoin::SetsAside(why) => Some(why),
-        Rejoin::Admitted(_) if !last_start::had_rejoin(dir.view()) => Some(TEXT_OF_USABLE.to_owned()),
-        Rejoin::Admitted(incarnation) => {
+        Rejoin::Admitted(incarnation) if last_start::had_rejoin(dir.view()) => {
             tracing::warn!(
                 %incarnation,
                 "already rejoined with this directory: --rejoin has no effect, leave it out. If the directory came \
@@ -64,9 +64,9 @@ pub(crate) fn open(
             dir.attach(Wanted { rejoins: false, ..config.wanted_drives() }).map_err(NodeError::of_drive)?;
             return Ok(Some(dir));
         }
+        Rejoin::Usable | Rejoin::Admitted(_) => Some("it may come from a backup or a snapshot".to_owned()),
         Rejoin::Refuses(text) => return Err(NodeError::Recovery { text: format!("{data}: --rejoin: {text}") }),
     };
-    let is_usable = why.as_deref() == Some(TEXT_OF_USABLE);
     let may_have_copies = is_usable || why.is_some() && has_chunk_files(dir.view(), config);
     if !config.lose && (may_have_copies || config.auto_join) {
         check_what_the_leader_cannot(config, &held, stop)?;

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::client::RelayStatus;
 use proto::links::link_of;
+use proto::reasons::Reason;
 use proto::ring::Member;
 
 use super::findings::Findings;
 use super::trouble::{State, Trouble};
-use crate::relay::RESET_COMMAND;
 
 /// A key that expires within so many days is a trouble.
 const KEY_DAYS: u64 = 30;
@@ -189,7 +189,7 @@ fn failing_links(found: &Findings<'_>) -> Vec<Trouble> {
     let mut links: BTreeMap<&str, bool> = BTreeMap::new();
     for relay in relays.into_values().filter(|relay| !relay.text.is_empty()) {
         if let Some(link) = link_of(&relay.outbox) {
-            *links.entry(link).or_default() |= relay.text.contains(RESET_COMMAND);
+            *links.entry(link).or_default() |= Reason::LinkNeedsReset.is_in(&relay.text);
         }
     }
     links.into_iter().map(|(link, needs_reset)| Trouble::LinkFails { link: link.to_owned(), needs_reset }).collect()

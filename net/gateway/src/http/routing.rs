@@ -74,6 +74,8 @@ struct RouteRule {
     to: Vec<String>,
     /// Accepted images that matched it.
     matched: u64,
+    /// Those that it has missed only by letter case, since the route was last changed.
+    case_misses: u64,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -115,13 +117,12 @@ impl Route {
     fn of(status: RouteStatus) -> Route {
         let sender =
             |own: client::RouteSender| RouteSender { name: own.name, images: own.images, last_ms: own.last_ms };
-        let rules = status.route.rules.iter().zip(status.matched);
         Route {
             name: status.route.name.clone(),
             has_inbox: status.has_inbox,
             is_hidden: status.is_hidden,
             revision: status.revision.0,
-            rules: rules.map(|(rule, matched)| RouteRule::of(rule, matched)).collect(),
+            rules: (0..status.route.rules.len()).map(|position| RouteRule::of(&status, position)).collect(),
             default: status.route.default.clone(),
             defaulted: status.defaulted,
             senders: status.senders.into_iter().map(sender).collect(),
@@ -130,7 +131,8 @@ impl Route {
 }
 
 impl RouteRule {
-    fn of(rule: &client::RouteRule, matched: u64) -> RouteRule {
+    fn of(status: &RouteStatus, position: usize) -> RouteRule {
+        let rule = &status.route.rules[position];
         let pattern = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         RouteRule {
             number: rule.number,
@@ -142,7 +144,8 @@ impl RouteRule {
             modified_since_ms: rule.modified_since_ms,
             modified_until_ms: rule.modified_until_ms,
             to: rule.to.clone(),
-            matched,
+            matched: status.matched[position],
+            case_misses: status.case_misses_of(position),
         }
     }
 }

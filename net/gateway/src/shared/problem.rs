@@ -157,7 +157,9 @@ impl From<SendError> for Problem {
     fn from(error: SendError) -> Problem {
         match error {
             SendError::Refused { refusal, ref text, .. } if is_unrouted(refusal, text) => {
-                Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error).with_member(UNROUTED, true)
+                Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error)
+                    .with_member(UNROUTED, true)
+                    .with_member("reason", "unrouted")
             }
             SendError::Refused { refusal, .. } => Problem::new(status_of(refusal), error),
             // It may still become accepted.

@@ -117,7 +117,10 @@ impl Administrator {
                 rule.to.extend(self.remote.clone());
             }
             0 => rule.origin = random.pick(&["feeder", "*ner"]).to_string(),
-            1 => rule.labels = rule.labels.with_label("verdict", "réussi").expect("it is a label"),
+            1 | 4 => {
+                let verdict = random.pick(&["réussi", "true", "True"]).to_string();
+                rule.labels = rule.labels.with_label("verdict", &verdict).expect("it is a label");
+            }
             2 => rule.sender = random.pick(&["worker", "*e*e*", "scanner"]).to_string(),
             3 => rule.path = random.pick(&["Card/*", "1*.IMG", "0*"]).to_string(),
             _ => {}

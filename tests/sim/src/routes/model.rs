@@ -35,6 +35,7 @@ struct Counts {
     id: InboxId,
     revision: LogIndex,
     matched: BTreeMap<u32, u64>, // by the rule's number
+    case_misses: BTreeMap<u32, u64>,
     defaulted: u64,
     senders: BTreeMap<String, u64>, // `NAME@` stands for that sender of all other clusters
 }
@@ -115,6 +116,7 @@ impl RouteModel {
             counts.matched = route.rules.iter().map(kept).collect();
             if self.revisions.get(&counts.revision) != Some(&route) {
                 counts.revision = self.revision;
+                counts.case_misses.clear();
             }
             self.revisions.insert(self.revision, route);
         }
@@ -137,6 +139,14 @@ impl RouteModel {
             let (numbers, targets) = choose(&self.revisions[&counts.revision], &sender, &ready.description);
             assert!(!targets.is_empty(), "{name} accepts an image that matches nothing: {ready:?}");
             assert!(pool.is_none_or(|pool| !targets.contains(pool)), "a result returns to its pool: {ready:?}");
+            for rule in &self.revisions[&counts.revision].rules {
+                let is_miss = is_shouted(rule, &ready.description)
+                    && admits_but_for_labels(rule, &sender, &ready.description)
+                    && reached(&rule.to, &sender).any(|target| !targets.contains(target));
+                if is_miss {
+                    *counts.case_misses.entry(rule.number).or_default() += 1;
+                }
+            }
             counts.defaulted += u64::from(numbers.is_empty());
             numbers.into_iter().for_each(|number| *counts.matched.entry(number).or_default() += 1);
             *counts.senders.entry(sender.clone()).or_default() += 1;
@@ -167,7 +177,16 @@ impl RouteModel {
             *senders.entry(sender.name.split_inclusive('@').take(1).collect()).or_default() += sender.images;
         }
         let matched = status.route.rules.iter().map(|rule| rule.number).zip(status.matched).collect();
-        let told = Counts { id: status.id, revision: status.revision, matched, defaulted: status.defaulted, senders };
+        let case_misses = status.route.rules.iter().map(|rule| rule.number).zip(status.case_misses);
+        let case_misses = case_misses.filter(|(_, images)| *images > 0).collect();
+        let told = Counts {
+            id: status.id,
+            revision: status.revision,
+            matched,
+            case_misses,
+            defaulted: status.defaulted,
+            senders,
+        };
         assert_eq!(told, *counts, "the counts of {name}");
     }
 }
@@ -184,17 +203,37 @@ fn is_valid(route: &Route, state: &State) -> bool {
 
 /// The numbers of the rules that match, and the targets.
 fn choose<'a>(route: &'a Route, sender: &str, description: &Description) -> (Vec<u32>, BTreeSet<&'a str>) {
-    let reached =
-        |to: &'a [String]| to.iter().map(String::as_str).filter(|to| !(to.contains('@') && sender.contains('@')));
-    let matching = route.rules.iter().filter(|rule| admits(rule, sender, description) && reached(&rule.to).count() > 0);
+    let possible = route
+        .rules
+        .iter()
+        .filter(|rule| admits_but_for_labels(rule, sender, description) && reached(&rule.to, sender).count() > 0);
+    let own = description.details().label("verdict").map(|own| own.replace("e\u{301}", "é"));
+    let has_exact = possible.clone().any(|rule| rule.labels.label("verdict") == own.as_deref());
+    let matching = possible.filter(|rule| match (rule.labels.label("verdict"), own.as_deref()) {
+        (None, _) => true,
+        (Some("true"), Some("True")) | (Some("True"), Some("true")) => !has_exact,
+        (wanted, own) => wanted == own,
+    });
     let numbers: Vec<u32> = matching.clone().map(|rule| rule.number).collect();
-    let default = reached(&route.default).filter(|_| numbers.is_empty());
-    let targets = matching.flat_map(|rule| reached(&rule.to)).chain(default).collect();
+    let default = reached(&route.default, sender).filter(|_| numbers.is_empty());
+    let targets = matching.flat_map(|rule| reached(&rule.to, sender)).chain(default).collect();
     (numbers, targets)
 }
 
-/// Simulated rules ask for neither a content type nor a time.
-fn admits(rule: &RouteRule, sender: &str, description: &Description) -> bool {
+fn reached<'a>(targets: &'a [String], sender: &str) -> impl Iterator<Item = &'a str> {
+    targets.iter().map(String::as_str).filter(|target| !(target.contains('@') && sender.contains('@')))
+}
+
+/// Whether the image has the rule's verdict in capitals.
+fn is_shouted(rule: &RouteRule, description: &Description) -> bool {
+    matches!(
+        (rule.labels.label("verdict"), description.details().label("verdict")),
+        (Some("true" | "True"), Some("TRUE"))
+    )
+}
+
+/// Simulated rules ask for neither a content type nor a time, and for no label but `verdict`.
+fn admits_but_for_labels(rule: &RouteRule, sender: &str, description: &Description) -> bool {
     let details = description.details();
     let allows = |pattern: &str, text: &str| pattern.is_empty() || fits(pattern, text);
     allows(&rule.sender, sender)
@@ -202,10 +241,6 @@ fn admits(rule: &RouteRule, sender: &str, description: &Description) -> bool {
         && [description.shown(), description.name()]
             .iter()
             .any(|path| allows(&rule.path.to_uppercase(), &path.to_uppercase()))
-        && rule
-            .labels
-            .labels()
-            .all(|(key, value)| details.label(key).is_some_and(|own| own.replace("e\u{301}", "é") == value))
 }
 
 /// For ASCII.

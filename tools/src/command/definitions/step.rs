@@ -4,18 +4,15 @@ use std::cell::OnceCell;
 use std::time::Duration;
 
 use client::{Client, ClientError, Route, Rules};
-use proto::error::Refusal;
 use proto::grants::KeyId;
 use proto::inboxes::InboxStatus;
 use proto::links::{Link, LinkAction};
 use proto::members::{ClusterChange, Settings};
+use proto::reasons::Reason;
 
 use super::present::{Inbox, Key};
 use super::wanted::WantedRoute;
 use crate::exit::{Cause, Failure};
-
-/// With this the leader refuses rights for a revoked key. Nothing else tells a revoked token from an unknown one.
-const TEXT_OF_REVOKED: &str = "this key was revoked";
 
 pub enum Step<'a> {
     Settings(Settings),
@@ -125,9 +122,8 @@ fn grant(client: &mut Client, key: &Key) -> Result<Outcome, Failure> {
         client.change_cluster(ClusterChange::Grant(key.grant.clone()))
     };
     match granted {
-        Err(ClientError::Refused { refusal: Refusal::BadRequest, text }) if text.contains(TEXT_OF_REVOKED) => {
-            Ok(Outcome::StaysRevoked)
-        }
+        // Nothing else tells a revoked token from an unknown one.
+        Err(error) if error.reason() == Some(Reason::KeyRevoked) => Ok(Outcome::StaysRevoked),
         granted => Ok(granted.map(|()| Outcome::Made)?),
     }
 }

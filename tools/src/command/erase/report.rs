@@ -12,6 +12,8 @@ pub struct Report<'a> {
     pub erasure: &'a Erasure,
     /// The inboxes whose images the filters could not see.
     pub sealed: Vec<String>,
+    /// The images that stay since they spell a truth value differently.
+    pub other_spelling: u64,
     pub is_dry: bool,
 }
 
@@ -37,6 +39,7 @@ impl Report<'_> {
                 "results": Vec::from_iter(erasure.remaining().map(|image| image.image.to_string())),
                 "linked": erasure.linked(),
                 "sealed": self.sealed,
+                "other_spelling": self.other_spelling,
             });
             return say!("{line}");
         }
@@ -58,6 +61,12 @@ impl Report<'_> {
             say!(
                 "  its result {result}: `helio erase {result}`{}",
                 if self.is_dry { ", or add --derived" } else { "" }
+            );
+        }
+        if self.other_spelling > 0 {
+            say!(
+                "  {} with the other spelling of a label (True or true, False or false): run it again with that one",
+                counted(self.other_spelling, "image")
             );
         }
         for name in &self.sealed {

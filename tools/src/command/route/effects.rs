@@ -14,7 +14,7 @@ pub fn covers(wide: &RouteRule, narrow: &RouteRule) -> bool {
         && admits(&wide.origin, &narrow.origin)
         && admits(&wide.path, &narrow.path)
         && (wide.content_type.is_empty() || wide.content_type == narrow.content_type)
-        && narrow.labels.has_labels_of(&wide.labels)
+        && narrow.labels.has_exact_labels_of(&wide.labels)
         && wide.modified_since_ms.is_none_or(|ms| narrow.modified_since_ms == Some(ms))
         && wide.modified_until_ms.is_none_or(|ms| narrow.modified_until_ms == Some(ms))
 }

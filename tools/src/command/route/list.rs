@@ -5,6 +5,7 @@ use client::{Client, Route, RouteRule, RouteStatus};
 use serde_json::{Value, json};
 
 use super::effects;
+use crate::case_misses::CaseMiss;
 use crate::command::list::{age, first_page, need_contact};
 use crate::connect::{self, Nodes};
 use crate::exit::{Cause, Failure};
@@ -72,9 +73,10 @@ pub fn position_of(route: &Route, number: u32) -> Result<usize, Failure> {
 }
 
 pub fn json_of(status: &RouteStatus) -> Value {
-    let rules = status.route.rules.iter().zip(&status.matched).map(|(rule, matched)| {
+    let rules = status.route.rules.iter().enumerate().map(|(position, rule)| {
         let mut object = json_of_rule(rule);
-        object["matched"] = json!(matched);
+        object["matched"] = json!(status.matched[position]);
+        object["case_misses"] = json!(status.case_misses_of(position));
         object
     });
     let senders = status.senders.iter();
@@ -123,5 +125,6 @@ fn text_of(status: &RouteStatus) -> String {
     let mut parts = vec![format!("{}: {}", route.name, counts.join(", "))];
     parts.extend([rules, senders].iter().filter(|table| !table.is_empty()).map(Table::render));
     parts.extend(effects::remarks(route, status.has_inbox));
+    parts.extend(CaseMiss::all_of(status).map(|miss| miss.text()));
     parts.join("\n").replace('\n', "\n  ")
 }

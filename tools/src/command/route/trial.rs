@@ -92,6 +92,9 @@ pub fn run(arguments: &TestArguments) -> Result<(), Failure> {
         let why = if is_default { "no rule matches; by default " } else { "" };
         say!("{name}: {why}the image would go to {}", choice.targets.join(", "));
     }
+    for rule in choice.case_misses.iter().map(|position| &route.rules[*position]) {
+        note!("rule {} misses it only by letter case: {}", rule.number, routes::conditions(rule));
+    }
     if is_refused {
         let text = format!(
             "no rule of '{name}' matches this image from {}, so it would be refused; \

@@ -14,8 +14,8 @@ use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, Sequence, SessionId};
 use proto::peer::{Intent, LeaderAnswer};
+use proto::reasons::Reason;
 use proto::record::{Ready, RecordBody};
-use proto::routes::TEXT_OF_UNROUTED;
 use proto::versions::Version;
 
 use crate::group::leader::answers::Asker;
@@ -316,12 +316,11 @@ pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) ->
     let content = (!receivers.is_empty())
         .then(|| with_input(content_of(description, names(), origin.as_ref()), intent.finishes()));
     let mut standing = state.standing(image, low_water, fingerprint, content);
-    if standing == Standing::Refused(Refusal::DifferentBytes)
-        && origin.is_none()
-        && intent.input.is_none()
-        && let Some(earlier) = earlier_content_of(description, names())
-    {
-        standing = state.standing(image, low_water, fingerprint, Some(earlier));
+    if standing == Standing::Refused(Refusal::DifferentBytes) && origin.is_none() {
+        let mut earlier = earlier_contents(state, intent)
+            .into_iter()
+            .map(|content| state.standing(image, low_water, fingerprint, Some(content)));
+        standing = earlier.find(|other| *other != standing).unwrap_or(standing);
     }
     match standing {
         Standing::Open => None,
@@ -339,6 +338,23 @@ pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) ->
             Some(LeaderAnswer::Refused { refusal, text })
         }
     }
+}
+
+/// The other checksums that a first attempt may have left, before its sender was upgraded.
+fn earlier_contents(state: &State, intent: &Intent) -> Vec<u64> {
+    let description = &intent.description;
+    let names = || intent.receivers.iter().map(String::as_str);
+    let mut contents = Vec::new();
+    if intent.input.is_none() {
+        contents.extend(earlier_content_of(description, names()));
+    }
+    if state.enabled() >= Version::BOOLEANS {
+        for details in description.details().other_spellings() {
+            let respelled = Description::new(description.name(), details).expect("its path is the same");
+            contents.push(with_input(content_of(&respelled, names(), None), intent.finishes()));
+        }
+    }
+    contents
 }
 
 /// What is equal in all intents for one image.
@@ -385,7 +401,10 @@ fn text_of(refusal: Refusal, image: ImageId) -> String {
         }
         Refusal::NotWaiting => format!("the input of image {image} has another result already, or was deleted"),
         Refusal::BadRequest => {
-            format!("{TEXT_OF_UNROUTED}: a route refused image {image}; `helio route test` tells where it would go now")
+            format!(
+                "{}: a route refused image {image}; `helio route test` tells where it would go now",
+                Reason::Unrouted
+            )
         }
         Refusal::Repeated => format!("image {image} repeats one that was accepted a short while ago"),
         Refusal::WrongSeal => format!("image {image} was not sealed for the keys of its receivers"),

@@ -184,6 +184,28 @@ pub(super) async fn plan_erasure_of(
 
 /// See `AsyncClient::find_to_erase`.
 pub(super) async fn find_to_erase(client: &mut AsyncClient, query: &Query) -> Result<Findings, ClientError> {
+    let mut page = find_unerased(client, query).await?;
+    page.images.retain(|image| is_exact(image, query));
+    Ok(page)
+}
+
+/// See `AsyncClient::count_other_spelling`.
+pub(super) async fn count_other_spelling(client: &mut AsyncClient, query: &Query) -> Result<u64, ClientError> {
+    let mut count = 0;
+    let mut rest = query.details.has_booleans().then(|| query.clone());
+    while let Some(query) = rest {
+        let page = find_unerased(client, &query).await?;
+        count += page.images.iter().filter(|image| !is_exact(image, &query)).count() as u64;
+        rest = query.after(&page);
+    }
+    Ok(count)
+}
+
+fn is_exact(image: &FoundImage, query: &Query) -> bool {
+    !query.details.has_booleans() || image.description.details().has_exact_labels_of(&query.details)
+}
+
+async fn find_unerased(client: &mut AsyncClient, query: &Query) -> Result<Findings, ClientError> {
     let has_states = query.name.is_empty() && query.fates != 0;
     let mut page = if has_states { client.find_in_all(query).await? } else { client.find(query).await? };
     page.images.retain(|image| !image.is_erased);

@@ -202,6 +202,12 @@ impl AsyncClient {
         erasure::find_to_erase(self, query).await
     }
 
+    /// How many images a search finds that an erasure leaves, since they have `True` for `true` or `False` for `false`,
+    /// or the reverse.
+    pub async fn count_other_spelling(&mut self, query: &Query) -> Result<u64, ClientError> {
+        erasure::count_other_spelling(self, query).await
+    }
+
     /// Erases the next images, for good. It may be called again after an error.
     pub async fn continue_erasure(&mut self, erasure: &mut Erasure) -> Result<(), ClientError> {
         erasure::continue_erasure(self, erasure).await

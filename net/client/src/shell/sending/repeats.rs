@@ -15,7 +15,7 @@ use std::sync::{Arc, Once};
 use std::time::SystemTime;
 
 use proto::checksum::crc64;
-use proto::description::Description;
+use proto::description::{Description, Details};
 use proto::ids::Fingerprint;
 use tempfile::NamedTempFile;
 
@@ -79,11 +79,15 @@ impl Repeats {
         self.tidied.call_once(|| remove_old(folder));
         let plain = read_through(source)?.fingerprint;
         let (name, details) = (description.name(), description.details());
-        let mut content = format!("{} {:x} {name} {}", plain.length, plain.checksum, receivers.join(" ")).into_bytes();
-        let note_of = |content: &[u8]| folder.join(format!("{:032x}-{:016x}", session, crc64(content)));
-        let earlier = details.may_be_implied().then(|| note_of(&content));
-        details.identify(&mut content);
-        let note = note_of(&content);
+        let content = format!("{} {:x} {name} {}", plain.length, plain.checksum, receivers.join(" ")).into_bytes();
+        let note_of = |details: &Details| {
+            let mut content = content.clone();
+            details.identify(&mut content);
+            folder.join(format!("{:032x}-{:016x}", session, crc64(&content)))
+        };
+        let earlier = details.may_be_implied().then(Details::default).into_iter().chain(details.other_spellings());
+        let earlier: Vec<PathBuf> = earlier.map(|details| note_of(&details)).collect();
+        let note = note_of(details);
         for note in [&note].into_iter().chain(&earlier) {
             if let Some(known) = Note::read(note)? {
                 return known.open(note.clone());

@@ -13,6 +13,7 @@ use proto::checksum::session_key;
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::Fingerprint;
+use proto::reasons::Reason;
 use proto::seals::number_of;
 use tempfile::{SpooledData, SpooledTempFile};
 
@@ -25,10 +26,6 @@ use crate::shell::sending::repeats::{Kept, Repeat, Repeats};
 use crate::shell::sending::source::{FileSource, ImageSource, MemorySource, read_through};
 use crate::shell::transport::options::Options;
 use crate::shell::transport::runtime::Runtime;
-
-/// Why an image with `SealRule::Always` is refused.
-pub(in crate::shell) const TEXT_OF_PLAIN_RECEIVERS: &str = "a sealed image is passed on only to sealed inboxes: register the receivers \
-    with --seal, or allow a plain copy with --reveal-details (`with_revealed_details` in Rust)";
 
 /// The public keys of an image's receivers, in their order; none if they want it as it is.
 type Seals = Arc<[String]>;
@@ -78,7 +75,12 @@ impl Sealing {
         let seals = self.seals_of(&image.receivers).await?;
         if image.seal_rule == SealRule::Always && seals.is_empty() {
             self.forget(); // They may have keys by the next image.
-            return Err(SendError::Refused { refusal: Refusal::BadRequest, text: TEXT_OF_PLAIN_RECEIVERS.to_owned() });
+            let text = format!(
+                "{}: register the receivers with --seal, or allow a plain copy with --reveal-details \
+                 (`with_revealed_details` in Rust)",
+                Reason::PlainReceivers
+            );
+            return Err(SendError::Refused { refusal: Refusal::BadRequest, text });
         }
         let is_light =
             seals.is_empty() && image.source.in_memory().is_some() && image.source.length() <= SUM_INLINE_BYTES_MAX;

@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use client_macros::blocking;
 use proto::error::Refusal;
-use proto::routes::is_unrouted;
+use proto::reasons::Reason;
 
 use super::outcome::{Body, Outcome};
 use super::shipment::{Shipment, Terms};
 use super::{AsyncWorker, Ending, Fault, Job, Results, Worker};
 use crate::error::{ClientError, SendError};
 use crate::session::SessionFailure;
-use crate::shell::sending::sealing::TEXT_OF_PLAIN_RECEIVERS;
 use crate::shell::sending::sender::{AsyncSender, PendingImage};
 use crate::shell::sending::source::ImageSource;
 
@@ -130,7 +129,9 @@ impl AsyncWorker {
         let fault = Fault::Failed(format!("its {what} was refused: {error}"));
         let has_own_receivers = output.is_some_and(|number| !outcome.outputs[number - 1].receivers.is_empty());
         let is_about_image = match &error {
-            SendError::Refused { refusal, text } if is_unrouted(*refusal, text) || text == TEXT_OF_PLAIN_RECEIVERS => {
+            SendError::Refused { refusal, text }
+                if matches!(Reason::of(*refusal, text), Some(Reason::Unrouted | Reason::PlainReceivers)) =>
+            {
                 // These reasons quote nothing that is sealed.
                 return Ok(self.report(job, fault, None).await?);
             }

@@ -69,6 +69,9 @@ struct ErasureStep {
     linked: Vec<String>,
     /// In the first answer: the inboxes whose images the filter cannot see, since they are sealed.
     sealed: Vec<String>,
+    /// In the last answer: the images that stay since they have `True` for `true` or `False` for `false`, or the
+    /// reverse.
+    other_spelling: u64,
     /// The `past` with which the erasure goes on, even if it has found nothing yet; null at its end.
     #[schema(required = true)]
     next_past: Option<u64>,
@@ -137,6 +140,10 @@ async fn erase_all(
         whole.linked.dedup();
         step = whole;
     }
+    if page.next.is_none() {
+        query.first = 0;
+        step.other_spelling = client.count_other_spelling(&query).await?;
+    }
     Ok(Json(ErasureStep { sealed, next_past: page.next.map(|next| next - 1), before, ..step }))
 }
 
@@ -182,6 +189,7 @@ impl ErasureStep {
             kept: erasure.kept().map(|at| KeptPlace { name: at.name.clone(), place: at.place.0 }).collect(),
             linked: erasure.linked().into_iter().map(str::to_owned).collect(),
             sealed: Vec::new(),
+            other_spelling: 0,
             next_past: None,
             before: 0,
         }

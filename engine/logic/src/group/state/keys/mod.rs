@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use proto::grants::{Grant, GrantPage, KeyId};
 use proto::limits::{GRANTS_MAX, GRANTS_PAGE};
+use proto::reasons::Reason;
 use proto::terms::Terms;
 
 use super::shared::Outcome;
@@ -68,7 +69,7 @@ impl Keys {
     /// Why the leader does not give a key this grant.
     pub(crate) fn fault_of_grant(&self, grant: &Grant) -> Option<String> {
         if !grant.is_revoked() && self.grants.get(&grant.key).is_some_and(|known| known.is_revoked()) {
-            return Some("this key was revoked, which cannot be undone: make a new one with `helio keys`".to_owned());
+            return Some(format!("{}, which cannot be undone: make a new one with `helio keys`", Reason::KeyRevoked));
         }
         if grant.administer && self.terms.get(&grant.key).is_some_and(|terms| terms.is_restricted) {
             return Some(

@@ -90,6 +90,7 @@ impl RouteTable {
         status.id = id.unwrap_or(InboxId(index.0));
         if status.route != route {
             status.revision = index;
+            status.case_misses.clear();
         }
         status.route = route;
         status
@@ -117,6 +118,10 @@ impl RouteTable {
             status.defaulted += u64::from(routed.rules_of(position).next().is_none());
             for rule in routed.rules_of(position) {
                 status.matched.get_mut(rule).into_iter().for_each(|count| *count += 1);
+            }
+            for rule in routed.case_misses_of(position) {
+                status.case_misses.resize(status.matched.len(), 0);
+                status.case_misses.get_mut(rule).into_iter().for_each(|count| *count += 1);
             }
             let known = entry_of(&mut status.senders, sender);
             known.images += 1;

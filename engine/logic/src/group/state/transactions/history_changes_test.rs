@@ -216,7 +216,7 @@ impl Site {
         let mut images = Vec::new();
         let mut rest = Some(query);
         while let Some(query) = rest {
-            let page = with_tiny_pages(|| Scan::new(query.clone(), inbox).step(&self.state, grant)).unwrap();
+            let page = with_tiny_pages(|| Scan::new(query.clone(), inbox, true).step(&self.state, grant)).unwrap();
             rest = query.after(&page);
             images.extend(page.images);
         }

@@ -396,6 +396,28 @@ fn rule_needs_all_its_labels_and_conditions() {
     check_rule(both, [false, false]);
 }
 
+/// The rules lead to `a` and `b`. Expects the targets, and the positions of the rules that miss by case.
+#[track_caller]
+fn check_spelling(enabled: Version, rules: &[&str], own: &str, expected: &str) {
+    let mut route = route("line", &[("", "a"), ("", "b")][..rules.len()], "rest");
+    route.rules.iter_mut().zip(rules).for_each(|(rule, text)| rule.labels = label(text));
+    let choice = route.choose_in(enabled, "camera", &Description::new("a.png", label(own)).unwrap());
+    assert_eq!(format!("{} {:?}", choice.targets.join(" "), choice.case_misses), expected);
+}
+
+#[test]
+fn rules_take_both_spellings_of_a_truth_value_and_nothing_more() {
+    let new = Version::BOOLEANS;
+    check_spelling(new, &["defect=True"], "defect=true", "a []");
+    check_spelling(new, &["defect=false"], "defect=False", "a []");
+    check_spelling(new, &["defect=True", "defect=true"], "defect=true", "b []");
+    check_spelling(new, &["defect=True", "defect=True"], "defect=true", "a b []");
+    check_spelling(new, &["defect=True", "defect=1"], "defect=TRUE", "rest [0]");
+    check_spelling(new, &["Teil=GRÜN"], "teil=grün", "rest [0]");
+    check_spelling(new, &["verdict=FAIL", "verdict=fail"], "verdict=fail", "b []");
+    check_spelling(Version::SPELLING, &["defect=True", "defect=TRUE"], "defect=true", "rest []");
+}
+
 #[test]
 fn time_range_of_a_rule_includes_only_its_start() {
     check_rule(|rule| rule.modified_since_ms = Some(-1), [true, false]);

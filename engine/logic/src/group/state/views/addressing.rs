@@ -10,8 +10,9 @@ use proto::ids::{InboxId, LogIndex, SessionId};
 use proto::limits::RECEIVERS_MAX;
 use proto::links::{is_outbox, is_remote, link_of, queue_of};
 use proto::peer::Intent;
+use proto::reasons::Reason;
 use proto::record::{Output, Ready};
-use proto::routes::{RULES_MAX, Route, Routed, TEXT_OF_UNROUTED};
+use proto::routes::{RULES_MAX, Route, Routed};
 use proto::seals::number_of;
 
 use super::missed;
@@ -193,15 +194,16 @@ impl State {
         }
         let sender = self.sessions.sender_of(intent.image.session);
         let sender = self.links.shown_sender(&sender_of(&sender, intent.origin.as_ref()));
-        let refused = |why: String| Err((Refusal::BadRequest, format!("{TEXT_OF_UNROUTED}: {why}")));
+        let refused = |why: String| Err((Refusal::BadRequest, format!("{}: {why}", Reason::Unrouted)));
         let mut names: Vec<String> = Vec::new();
         let mut matched = Vec::new();
+        let mut case_misses = Vec::new();
         for (position, name) in intent.receivers.iter().enumerate() {
             let mut targets = vec![name.as_str()];
             if let Some(route) = routes.get(name) {
                 let choice = route.choose_in(self.enabled(), &sender, &intent.description);
                 if choice.targets.is_empty() {
-                    return refused(text_of_unmatched(route, &sender));
+                    return refused(text_of_unmatched(route, &sender, &choice.case_misses));
                 }
                 if let Some(input) = intent
                     .input
@@ -213,7 +215,10 @@ impl State {
                         input.name
                     ));
                 }
-                matched.extend(choice.rules.iter().map(|rule| (position * RULES_MAX + rule) as u64));
+                let code_of = |rule: &usize| (position * RULES_MAX + rule) as u64;
+                matched.extend(choice.rules.iter().map(code_of));
+                case_misses.extend(choice.case_misses.iter().map(code_of));
+                case_misses.truncate(RECEIVERS_MAX);
                 targets = choice.targets;
             }
             targets.retain(|target| !names.iter().any(|known| known == target));
@@ -224,7 +229,7 @@ impl State {
                 ));
             }
         }
-        let routed = Routed { revision: self.routes.revision(), names: intent.receivers.clone(), matched };
+        let routed = Routed { revision: self.routes.revision(), names: intent.receivers.clone(), matched, case_misses };
         Ok(Addressed { names: names.into(), inboxes: Vec::new(), routed: Some(routed.into()) })
     }
 
@@ -322,13 +327,16 @@ fn unknown(receiver: &str) -> Fault {
     (Refusal::UnknownReceiver, text_of_unknown(receiver))
 }
 
-fn text_of_unmatched(route: &Route, sender: &str) -> String {
+fn text_of_unmatched(route: &Route, sender: &str, case_misses: &[usize]) -> String {
     let name = &route.name;
     let remedy = format!("`helio route add {name} --default --to INBOX` takes such images");
     if is_remote(sender) && route.targets().any(is_remote) {
         return format!(
             "it comes from another cluster, and no rule of {name:?} leads it to an inbox of this one; {remedy}"
         );
+    }
+    if let Some(number) = case_misses.first().map(|position| route.rules[*position].number) {
+        return format!("no rule of {name:?} matches it, though rule {number} differs only by letter case; {remedy}");
     }
     format!("no rule of {name:?} matches it; {remedy}")
 }
