@@ -136,19 +136,19 @@ def equal_input_gives_equal_labels_in_a_send_and_a_filter(stage):
 
 @scenario()
 def equal_input_gives_equal_labels_in_a_result(stage):
-    rows = {"command": ROWS, "rust": {name: row for name, row in TYPED.items() if name != "nested"}}.get(stage.kind, TYPED)
+    printed = {**ROWS, "torn": ROWS["torn"]._replace(labels={"v": "b"})}  # A command's last value counts.
+    flat = {name: row for name, row in TYPED.items() if name != "nested"}
+    rows = {"command": printed, "rust": flat}.get(stage.kind, TYPED)
     for name, row in rows.items():
         stage.send(f"{name}.told", picture=row.json.encode())
     if stage.kind == "command":
         for name, row in ROWS.items():
             stage.send(f"{name}2.told", picture="\n".join(texts_of(row.texts)).encode())
-        rows = {**rows, **{f"{name}2": row for name, row in ROWS.items()}}
+        rows = {**rows, **{f"{name}2": row for name, row in printed.items()}}
     full = {"from": "camera", "to": stage.pool, "name": "full.told.crops", "label": texts_of(MOST.items())}
     more = {key.upper(): value for key, value in MOST.items()}
     stage.start()
-    stage.done(*(name for name, row in rows.items() if row.labels))
-    for name in (name for name, row in rows.items() if not row.labels):
-        assert "twice" in stage.failed(name)
+    stage.done(*rows)
     check(stage.cluster, stage.receiver, rows)
 
     # A sender's most labels leave room for as many of a worker, and for our own.
@@ -174,13 +174,15 @@ def image_offers_the_same_to_every_worker(stage):
 
 @scenario(BATCHING)
 def result_belongs_to_its_image_whatever_happens_to_the_list(stage):
-    for way in ["keyed"] if stage.kind == "rust" else ["keyed", "shift", "pop", "sort"]:
+    ways = ["keyed", "shift", "pop", "sort"]
+    padded = ["padshift", "padpop", "padsort", "rotate"]
+    for way in {"rust": ["keyed"], "typescript": ways}.get(stage.kind, ways + padded):
         tags = [way + tag for tag in numbered(4)]
         stage.send(*tags)
         worker = stage.start(batch=4, batch_wait_ms=500, taking=way)
         stage.done(*tags)
         worker.stop()
-        if way == "keyed" or way == "shift" and stage.kind != "typescript":
+        if way == "keyed" or way.endswith("shift") and stage.kind != "typescript":
             equal([stage.attempts(tag) for tag in tags], [[1]] * 4)
     for image in stage.cluster.images(stage.receiver):
         equal(stage.cluster.request("GET", f"inboxes/{stage.receiver}/{image['place']}").decode(), f"seen {image['name']}")
@@ -196,5 +198,6 @@ def file_and_output_of_a_command_are_one_source_and_removing_takes_nested_labels
     stage.rules(attempts=1)
     work('echo @remove=lens; echo v=1 >"$HELIO_RESULT_LABELS"')
     work('echo v=2; echo v=1 >"$HELIO_RESULT_LABELS"')
-    equal([sorted(image["labels"]) for image in stage.cluster.images(stage.receiver)], [["input", "lenses", "v"]])
-    assert "twice" in stage.failed("a")
+    first, second = (image["labels"] for image in stage.cluster.images(stage.receiver))
+    equal(sorted(first), ["input", "lenses", "v"])
+    equal(second["v"], "2")

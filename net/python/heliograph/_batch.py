@@ -11,6 +11,7 @@ from ._source import BYTES
 
 def _watched(change: Callable[..., Any], may_replace: bool = False) -> Callable[..., Any]:
     def call(self: _Given, *arguments: Any, **options: Any) -> Any:
+        self.note_padding()
         try:
             return change(self, *arguments, **options)
         finally:
@@ -19,20 +20,47 @@ def _watched(change: Callable[..., Any], may_replace: bool = False) -> Callable[
     return call
 
 
+def _are_same(one: Sequence[object], other: Sequence[object]) -> bool:
+    return len(one) == len(other) and all(left is right for left, right in zip(one, other))
+
+
 class _Given(list[Any]):
-    """The function's list. It stays in order while members only leave from its front, or are replaced by something new."""
+    """The function's list.
+
+    It stays in order while members only leave from its front, or are replaced by something new. Until one has left, it
+    may also be padded at its end.
+    """
 
     def __init__(self, images: Sequence[object] = ()) -> None:
         super().__init__(images)
+        self._count = len(images)
         self._seen = tuple(images)
+        self._padding: Sequence[object] = ()
         self.is_in_order = True
 
+    def note_padding(self) -> bool:
+        """Whether nothing but its padding has changed."""
+        rest = self[len(self._seen) :]
+        has_grown_late = len(self._seen) < self._count and len(rest) > len(self._padding)
+        if has_grown_late or not _are_same(self[: len(self._seen)], self._seen):
+            return False
+        self._padding = rest
+        return True
+
     def look(self, may_replace: bool = False) -> None:
+        if self.note_padding():
+            return
+        if not _are_same(self[len(self) - len(self._padding) :], self._padding):
+            self._padding = ()
+        members = self[: len(self) - len(self._padding)]
         known = {id(member) for member in self._seen if member is not None}
-        changed = [found for found, seen in zip(reversed(self), reversed(self._seen)) if found is not seen]
-        if len(self) > len(self._seen) or any(not may_replace or id(found) in known for found in changed):
+        changed = [found for found, seen in zip(reversed(members), reversed(self._seen)) if found is not seen]
+        if len(members) > len(self._seen) or any(not may_replace or id(found) in known for found in changed):
             self.is_in_order = False
-        self._seen = tuple(self)
+        # One that leaves the front and stays in the padding has moved behind the others.
+        if members and any(gone is pad for gone in self._seen[: -len(members)] for pad in self._padding):
+            self.is_in_order = False
+        self._seen = tuple(members)
 
     def __reduce__(self) -> tuple[Any, ...]:
         return list, (list(self),)

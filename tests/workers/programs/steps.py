@@ -42,6 +42,14 @@ def facts_of(image):
 
 def emptied(images, way):
     """Takes a batch's list apart, and returns its images in the order in which they were taken."""
+    if way.startswith("pad"):
+        images += [None] * 3
+        if way != "padshift":
+            del images[-3:]
+        return [image for image in emptied(images, way.removeprefix("pad")) if image]
+    if way == "rotate":
+        images.append(images[0])
+        del images[0]
     if way == "sort":
         images.sort(key=lambda image: image.name, reverse=True)
     return [images.pop(-1 if way in ("pop", "keyed") else 0) for _ in range(len(images))]

@@ -46,7 +46,7 @@ pub fn outcome(arguments: &WorkArguments, scratch: &Scratch, printed: Option<Fil
         .map_err(because("HELIO_RESULT_LABELS takes KEY=VALUE lines or a JSON object"))?;
     let outcome = match printed {
         Some(_) if arguments.pass_on => {
-            // Together, since the two may contradict each other.
+            // Standard output comes last, so its values count.
             labels::read(&scratch.path(PRINTED))
                 .map(|printed| said.extend(printed))
                 .and_then(|()| labels::add(&said, &mut changes))

@@ -1,11 +1,14 @@
 //! What a command says about a result or an output: `KEY=VALUE` lines, or one JSON object.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
 use client::shell::worker::{Changes, REMOVE_KEY};
 use client::sidecar::{BYTES_MAX, labels_of_json};
 use client::text_file;
+use proto::spelling::is_same_value;
+use serde_json::Value;
 
 /// These keys are no labels.
 const NAME: &str = "@name";
@@ -24,17 +27,20 @@ pub fn read(path: &Path) -> Result<Pairs, String> {
     if text.trim_start().starts_with(['{', '[']) { pairs_of_json(&text) } else { pairs_of_lines(&text) }
 }
 
-/// Adds all that a command has said about one image.
+/// Adds all that a command has said about one image. The last value of a key counts.
 pub fn add(pairs: &Pairs, changes: &mut Changes) -> Result<(), String> {
-    let mut labels = Vec::new();
+    let mut labels: BTreeMap<&str, &str> = BTreeMap::new();
+    let mut removed = Vec::new();
     for (key, value) in pairs {
         match key.as_str() {
             NAME => changes.name = Some(value.clone()),
             TYPE => changes.content_type = Some(value.clone()),
-            key => labels.push((key, value.as_str())),
+            REMOVE_KEY => removed.push((REMOVE_KEY, value.as_str())),
+            key if labels.get(key).is_some_and(|earlier| is_same_value(earlier, value)) => {}
+            key => _ = labels.insert(key, value.as_str()),
         }
     }
-    changes.add_labels(labels).map_err(|error| error.to_string())
+    changes.add_labels(labels.into_iter().chain(removed)).map_err(|error| error.to_string())
 }
 
 fn pairs_of_lines(text: &str) -> Result<Pairs, String> {
@@ -47,10 +53,11 @@ fn pairs_of_lines(text: &str) -> Result<Pairs, String> {
 }
 
 fn pairs_of_json(text: &str) -> Result<Pairs, String> {
+    let is_text = |key: &str| serde_json::from_str::<Value>(text).is_ok_and(|object| object[key].is_string());
     let mut pairs = Pairs::new();
     for (key, value) in labels_of_json(text).map_err(|error| error.to_string())? {
         match key.as_str() {
-            NAME | TYPE if value == "null" => return Err(format!("{key} must be a text, not null")),
+            NAME | TYPE if value == "null" && !is_text(&key) => return Err(format!("{key} must be a text, not null")),
             NAME | TYPE => pairs.push((key, value)),
             REMOVE_KEY => {
                 let removed = serde_json::from_str::<Vec<String>>(&value).unwrap_or_else(|_| vec![value]);
