@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use client::file_name::name_as_text;
 use client::sidecar::is_sidecar;
-use client::{Description, ImageSource};
+use client::{Description, Details, ImageSource};
 
 use crate::backlog::{Steady, Waiting};
 use crate::claims::{Claim, Claims};
@@ -292,11 +292,19 @@ impl<'a> Examiner<'a> {
             warn(&format!("the path is not UTF-8, so it is sent as {path}"));
         }
         let own = name_as_text(name.file_name().unwrap_or_default());
-        let described = describe(&own, Some(&path), Some(opened.metadata.modified()?), &given, warn);
+        let modified = Some(opened.metadata.modified()?);
+        let described = describe(&own, Some(&path), modified, &given, warn);
         let mut description = described.map_err(|error| Verdict::Unfit(error.to_string()))?;
         if let Some(sidecar) = &sidecar {
-            description = sidecar
-                .add_to(&description, &given, self.settings.sidecar_fields.as_ref(), || Ok(file.entry.version))?;
+            let add = |described: &Description, given: &Details| {
+                sidecar.add_to(described, given, self.settings.sidecar_fields.as_ref(), || Ok(file.entry.version))
+            };
+            let as_in_path = || {
+                let pattern = self.settings.labels_from_path.as_ref()?;
+                let given = pattern.add_as_in_path(self.settings.details.clone(), &path).ok()?;
+                add(&describe(&own, Some(&path), modified, &given, |_: &str| ()).ok()?, &given).ok()
+            };
+            description = add(&description, &given).or_else(|error| as_in_path().ok_or(error))?;
             make_durable(self.shared, &sidecar.opened);
         }
         make_durable(self.shared, &opened);

@@ -27,6 +27,12 @@ struct Field {
     words: Vec<String>, // what its choices have between their wildcards
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Spelling {
+    OfPattern,
+    OfPath,
+}
+
 impl FromStr for PathLabels {
     type Err = Error;
 
@@ -69,8 +75,21 @@ impl FromStr for PathLabels {
 impl PathLabels {
     /// Adds the labels of a relative path. Fails unless its last parts fit the pattern in exactly one way.
     pub fn add_to(&self, details: Details, path: &str) -> Result<Details, LabelError> {
+        let added = self.add(details.clone(), path, Spelling::OfPattern);
+        added.or_else(|error| self.add_as_in_path(details, path).or(Err(error)))
+    }
+
+    /// The same, with each value spelled as in the path. For a sidecar that repeats those values: `FAIL` would
+    /// contradict the pattern's `fail`.
+    pub fn add_as_in_path(&self, details: Details, path: &str) -> Result<Details, LabelError> {
+        self.add(details, path, Spelling::OfPath)
+    }
+
+    fn add(&self, details: Details, path: &str, spelling: Spelling) -> Result<Details, LabelError> {
         let pattern = &self.text;
-        let [Some(longest), Some(shortest)] = self.readings.each_ref().map(|reading| self.values(reading, path)) else {
+        let [Some(longest), Some(shortest)] =
+            self.readings.each_ref().map(|reading| self.values(reading, path, spelling))
+        else {
             return Err(LabelError(format!(
                 "the path {path} does not fit --labels-from-path '{pattern}'; correct the pattern, send a folder further \
                  up if the path is too short, or leave the file out with --exclude"
@@ -87,8 +106,8 @@ impl PathLabels {
         merged.map_err(|error| LabelError(format!("--labels-from-path: {error}")))
     }
 
-    /// What a wildcard has matched is spelled as in the path, and the rest as in the pattern.
-    fn values(&self, reading: &Regex, path: &str) -> Option<Vec<String>> {
+    /// What a wildcard has matched is spelled as in the path, and the rest as `spelling` says.
+    fn values(&self, reading: &Regex, path: &str, spelling: Spelling) -> Option<Vec<String>> {
         let letters: Vec<char> = composed(path).chars().collect();
         let path = folded(path);
         let mut captures = reading.create_captures();
@@ -104,7 +123,7 @@ impl PathLabels {
             }
             let [given, spelled] = [&letters, &spelled].map(|all| String::from_iter(&all[whole.clone()]));
             // Choices may differ only in case.
-            values.push(if field.words.contains(&given) { given } else { spelled });
+            values.push(if spelling == Spelling::OfPath || field.words.contains(&given) { given } else { spelled });
         }
         Some(values)
     }

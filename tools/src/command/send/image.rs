@@ -123,7 +123,7 @@ impl Image {
     /// Its name and path, its time and content type, what the user has `given` for all images, and what its path and sidecar say.
     pub fn description(
         &self,
-        given: &Details,
+        of_flags: &Details,
         arguments: &SendArguments,
         warn: impl Fn(&Subject, &str),
     ) -> Result<Description, Failure> {
@@ -134,7 +134,7 @@ impl Image {
         let warn = |text: &str| warn(&self.subject, text);
         let unfit = |error| Failure::new(Cause::File, error);
         let path = self.relative_path.as_deref();
-        let mut given = given.clone();
+        let mut given = of_flags.clone();
         if let Some(pattern) = &arguments.labels_from_path {
             given = pattern.add_to(given, path.unwrap_or(&self.subject.name)).map_err(unfit)?;
         }
@@ -142,7 +142,16 @@ impl Image {
             .map_err(|error| Failure::new(Cause::Usage, error))?;
         match self.subject.path.as_ref().filter(|_| arguments.sidecar.is_some()) {
             Some(file) => {
-                watch::add_sidecar_fields(&described, &given, file, arguments.sidecar_fields.as_ref()).map_err(unfit)
+                let add = |described: &Description, given: &Details| {
+                    watch::add_sidecar_fields(described, given, file, arguments.sidecar_fields.as_ref())
+                };
+                let as_in_path = || {
+                    let name = &self.subject.name;
+                    let pattern = arguments.labels_from_path.as_ref()?;
+                    let given = pattern.add_as_in_path(of_flags.clone(), path.unwrap_or(name)).ok()?;
+                    add(&watch::describe(name, path, modified, &given, |_: &str| ()).ok()?, &given).ok()
+                };
+                add(&described, &given).or_else(|error| as_in_path().ok_or(error)).map_err(unfit)
             }
             None => Ok(described),
         }
