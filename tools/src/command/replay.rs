@@ -1,5 +1,6 @@
 //! `helio replay`: sends images of an inbox again, without moving their bytes.
 
+mod backfill;
 mod journal;
 mod report;
 
@@ -13,7 +14,7 @@ use client::{Client, ClientError, Fate, Forward, Query, Replay};
 use indicatif::{ProgressBar, ProgressFinish};
 use proto::checksum::session_key;
 use proto::error::Refusal;
-use proto::history::FORWARD_RECEIVERS_MAX;
+use proto::history::{FORWARD_RECEIVERS_MAX, Forwarded};
 use proto::ids::{InboxSeq, LogIndex};
 use proto::inboxes::InboxStatus;
 use proto::name::{check_name, check_receiver};
@@ -62,7 +63,8 @@ pub struct ReplayArguments {
     /// Send under this name; the filter is --sender [default: that of your key, else `helio`]
     #[arg(long, value_name = "NAME")]
     pub from: Option<String>,
-    /// Only what this route's rules now send to a receiver, and it has not got: those that a new rule has missed.
+    /// Only what this route's rules now send to a receiver, and it has not got: those that a new rule has missed. One
+    /// that is no target of the route gets all images from before its last change.
     #[arg(long, value_name = "ROUTE")]
     pub before_route: Option<String>,
     /// Only say what a new replay would send.
@@ -83,7 +85,7 @@ pub struct ReplayArguments {
     pub filters: Filters,
 }
 
-/// Carries out the replay. With a route, each receiver has missed other images, and gets a replay of its own.
+/// Carries out the replay. With a route, it may take several.
 pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
     let query = arguments.filters.query(&arguments.name)?;
     if let Some(time) = arguments.filters.relative_time().filter(|_| arguments.idempotency_key.is_some()) {
@@ -97,12 +99,14 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
         let text = format!("--to: a replay has at most {FORWARD_RECEIVERS_MAX} receivers; run several");
         return Err(Failure::new(Cause::Usage, text));
     }
-    let together = if arguments.before_route.is_some() { 1 } else { receivers.len() };
-    // All are checked before any gets an image.
-    let replays: Vec<_> =
-        receivers.chunks(together).map(|some| Replayer::connect(arguments, some, &query)).collect::<Result<_, _>>()?;
-    let mut total = Report { is_dry: arguments.dry_run, ..Report::default() };
     let mut journals = Vec::new();
+    // All are checked before any gets an image.
+    let (replayer, query) = Replayer::connect(arguments, &receivers, &query)?;
+    let replays = match &arguments.before_route {
+        Some(route) => backfill::divide(replayer, query, route, &mut journals)?,
+        None => vec![(replayer, query)],
+    };
+    let mut total = Report { is_dry: arguments.dry_run, ..Report::default() };
     for (mut replayer, query) in replays {
         let report =
             if arguments.dry_run { replayer.rehearse(query)? } else { carry_out(replayer, query, &mut journals)? };
@@ -120,9 +124,7 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
 /// Plans or continues one replay. Adds its journal, which must stay until the outcome is told.
 fn carry_out(mut replayer: Replayer<'_>, query: Query, journals: &mut Vec<Journal>) -> Result<Report, Failure> {
     let arguments = replayer.arguments;
-    let homeless = || Failure::new(Cause::File, "you have no home folder for the journal: set XDG_STATE_HOME");
-    let folder = connect::own_folder("XDG_STATE_HOME", ".local/state").ok_or_else(homeless)?.join("replays");
-    let mut journal = Journal::lock(&folder, &replayer.identity(&query))?;
+    let mut journal = replayer.journal(&query)?;
     let unfinished = if arguments.restart { None } else { journal.load()? };
     let plan = match unfinished {
         Some(plan) => {
@@ -171,6 +173,7 @@ fn carry_out(mut replayer: Replayer<'_>, query: Query, journals: &mut Vec<Journa
 
 struct Replayer<'a> {
     is_restored: bool, // the cluster has lost what the journal says
+    sent_upto: u64,    // a replay under another key has sent the places up to here
     arguments: &'a ReplayArguments,
     client: Client,
     watch: Watch,
@@ -195,16 +198,16 @@ impl Replayer<'_> {
         let inboxes = check_receivers(&mut client, &source.name, receivers)?;
         let mut query = query.clone();
         query.inbox = source.inbox;
-        if let Some(name) = &arguments.before_route {
-            let text = format!(
-                "--before-route: {name:?} is none of the routes that your key may read: see `helio route list`"
-            );
-            query =
-                query.missed_by(&client.route(name)?.ok_or_else(|| Failure::new(Cause::Usage, text))?, &receivers[0]);
-            client.find(&query.clone().at(0))?;
-        }
         let receivers = receivers.to_vec();
-        Ok((Replayer { is_restored: false, arguments, client, watch, source, sender, receivers, inboxes }, query))
+        let replayer =
+            Replayer { is_restored: false, sent_upto: 0, arguments, client, watch, source, sender, receivers, inboxes };
+        Ok((replayer, query))
+    }
+
+    fn journal(&self, query: &Query) -> Result<Journal, Failure> {
+        let homeless = || Failure::new(Cause::File, "you have no home folder for the journal: set XDG_STATE_HOME");
+        let folder = connect::own_folder("XDG_STATE_HOME", ".local/state").ok_or_else(homeless)?.join("replays");
+        Journal::lock(&folder, &self.identity(query))
     }
 
     /// Equal for all replays between the same inboxes.
@@ -241,12 +244,16 @@ impl Replayer<'_> {
         // cannot share.
         let is_once = query.missed().is_some() && query.fates == 0 && !restart;
         let Some(key) = idempotency_key.as_deref().or(is_once.then_some("")) else { return random_key() };
-        let revision = query.before.map(|revision| format!("-{revision}"));
+        let revision = query.missed().and(query.before).map(|revision| format!("-{revision}"));
         Ok(self.identity_under(key, query) + &revision.unwrap_or_default())
     }
 
     fn forward(&self, key: &str) -> Forward {
         Forward::new(&self.source, &self.sender, &self.receivers, key)
+    }
+
+    fn progress(&mut self, key: &str) -> Result<Forwarded, ClientError> {
+        self.client.forward(&self.forward(key), &[])
     }
 
     fn rehearse(&mut self, query: Query) -> Result<Report, Failure> {
@@ -258,7 +265,7 @@ impl Replayer<'_> {
     fn plan(&mut self, mut query: Query) -> Result<Plan, Failure> {
         let key = self.key(&query)?;
         // A session's id is the record that opened it. So the end stays the same if this key is used again.
-        let earlier = self.client.forward(&self.forward(&key), &[])?;
+        let earlier = self.progress(&key)?;
         let session = earlier.session.0;
         query.before = query.before.into_iter().chain([LogIndex(session)]).min();
         let (places, _) = self.select(query)?;
@@ -285,7 +292,7 @@ impl Replayer<'_> {
         let mut unreceived = 0;
         let mut forwards = 0;
         while let Some(image) = search.next(&mut self.client)? {
-            if !image.is_erased {
+            if !image.is_erased && image.place().0 > self.sent_upto {
                 places.push(image.place().0);
                 bytes += image.fingerprint.length;
                 unreceived += u64::from(image.receivers.iter().any(|at| at.fate != Fate::Received));

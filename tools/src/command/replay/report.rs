@@ -27,6 +27,7 @@ pub struct Report {
 impl Report {
     pub fn add(&mut self, other: Report) {
         self.to.extend(other.to);
+        self.to.sort();
         self.images += other.images;
         self.bytes += other.bytes;
         self.replayed += other.replayed;

@@ -6,6 +6,7 @@
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
 mod plan;
+mod spellings;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::plan::Plan;
+use self::spellings::Labels;
 use super::selection::Selection;
 use crate::http::send::key_of;
 use crate::shared::body::content::Content;
@@ -148,9 +150,13 @@ async fn replay(
         return Err(Problem::bad("places need the `inbox` of their list, and take no filter and no dry run"));
     }
     let inboxes = inboxes_of(&viewer, &source, &receivers).await?;
-    let key = json!([key_of_selection(&key, &query, places.as_ref()), inboxes]).to_string();
-    let request = json!([key, viewer.meant.inbox, target.from, receivers, target.dry_run]).to_string();
-    let forward = Forward::new(&source, &target.from, receivers, &key);
+    let key_with =
+        |labels: &Labels| json!([key_of_selection(&key, &query, labels, places.as_ref()), inboxes]).to_string();
+    let forward_of = |labels: &Labels| Forward::new(&source, &target.from, &receivers, &key_with(labels));
+    let given = labels_of(&query.details);
+    let labels = if target.dry_run { given } else { spellings::as_begun(&viewer, given, forward_of).await? };
+    let request = json!([key_with(&labels), viewer.meant.inbox, target.from, receivers, target.dry_run]).to_string();
+    let forward = forward_of(&labels);
     let plan = match (next, &places) {
         (Some(next), _) => Plan::decode(&next, &request).ok_or_else(|| {
             let text =
@@ -277,18 +283,9 @@ impl ReplayRequest {
 /// Each selection has its own progress: under a shared one, its places below the other's last one would be skipped.
 ///
 /// A replay continues across upgrades only while this text stays the same.
-fn key_of_selection(key: &str, query: &client::Query, places: Option<&BTreeSet<u64>>) -> String {
+fn key_of_selection(key: &str, query: &client::Query, labels: &Labels, places: Option<&BTreeSet<u64>>) -> String {
     let times = [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms];
-    let others = json!([
-        key,
-        times,
-        query.sender,
-        query.details.origin(),
-        query.path,
-        labels_of(&query.details),
-        query.fates,
-        places
-    ]);
+    let others = json!([key, times, query.sender, query.details.origin(), query.path, labels, query.fates, places]);
     let missed = query.missed().map(|(route, _)| json!([route, query.before.map(|revision| revision.0)]).to_string());
     format!("{others}{}{}", query.content_type, missed.unwrap_or_default())
 }
