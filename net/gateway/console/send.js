@@ -90,12 +90,16 @@ function upload(file, fields, from, to, key, onProgress) {
     request.onerror = () => done({ status: 0, text: "The node does not answer. Is it running?" });
     request.onload = () => {
       let text = `refused (${request.status})`;
+      let reason;
       try {
-        text = JSON.parse(request.responseText).detail ?? text;
+        const problem = JSON.parse(request.responseText);
+        text = problem.detail ?? text;
+        // Gateways up to 0.3.0 send only the text.
+        reason = problem.reason ?? (text.startsWith("there is nothing here") ? "no_such_route" : undefined);
       } catch {
         // Not from the gateway.
       }
-      if (isDemanded(fields) && text.startsWith("there is nothing here")) text = TOO_OLD;
+      if (isDemanded(fields) && reason === "no_such_route") text = TOO_OLD;
       done({ status: request.status, text, notes: request.getResponseHeader("Heliograph-Note") });
     };
     // A slice has no type: the query says all about the image.

@@ -136,7 +136,9 @@ class Answer:
             problem = document(text)
             # Many web frameworks write a `detail`, too.
             kind = HeliographError if problem.get("status") == self.status else ForeignError
-            return kind(self.status, str(problem["detail"]))
+            failure = kind(self.status, str(problem["detail"]))
+            failure._reason = problem.get("reason")
+            return failure
         remedy = "check the address, and any proxy in between"
         if self.status == 413:
             remedy = "raise the proxy's limit for bodies (client_max_body_size in nginx)"

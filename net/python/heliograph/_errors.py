@@ -6,6 +6,9 @@ from __future__ import annotations
 class HeliographError(Exception):
     """The cluster refused a request, or nobody answered in time. The text says what to do."""
 
+    #: The gateway's code, if it sent one.
+    _reason: str | None = None
+
     def __init__(self, status: int, detail: str) -> None:
         super().__init__(detail)
         #: The HTTP status; 0 if there was no answer, or a wrong one.

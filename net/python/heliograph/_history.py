@@ -15,12 +15,8 @@ from ._errors import HeliographError
 from ._image import AnyImage, BaseImage, ImageOf, proof_of
 from ._labels import Labels, label_pairs
 from ._reads import Reads, inbox_path
+from ._reasons import NO_SUCH_ROUTE, NOT_UNDERSTOOD, reason_of
 from ._runtime import Body
-
-#: How a gateway without these routes refuses them. It takes a word after an inbox's name for a place.
-_NO_ROUTE = ("there is nothing here", "this resource does not know", "Invalid URL: Cannot parse")
-#: How one refuses `at_most` if it does not know it.
-_NO_LIMIT = 'the query parameter "at_most"'
 
 
 class Filter(TypedDict, total=False):
@@ -247,7 +243,7 @@ async def ask(
         try:
             return await door.with_retries(_UnlessOutdated).json(method, path, expects=expects, headers=headers, body=body)
         except HeliographError as failure:
-            if str(failure).startswith((*_NO_ROUTE, _NO_LIMIT)):
+            if reason_of(failure) in (NO_SUCH_ROUTE, NOT_UNDERSTOOD):
                 return None
             raise
 

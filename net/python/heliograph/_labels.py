@@ -9,9 +9,11 @@ import re
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from decimal import Decimal
+from typing import Any
 
-#: Keys, and texts, numbers, truth values, None, lists or further mappings.
-Labels = Mapping[str, object]
+#: Keys, and texts, numbers, truth values, None, lists or further mappings. With `Any`, a program that gives only
+#: texts may also read them back as texts.
+Labels = Mapping[str, Any]
 #: Makes a text of a value of any other type, or raises TypeError.
 Fallback = Callable[[object], str]
 

@@ -16,6 +16,7 @@ from ._bundle import Bundles
 from ._details import Details
 from ._door import Answer, Door, document, is_final
 from ._errors import ForeignError, HeliographError
+from ._reasons import NO_SUCH_ROUTE, UNROUTED, reason_of
 from ._source import Picture
 
 #: Half of what nginx allows by default.
@@ -30,10 +31,6 @@ _SENDERS_MAX = 1024
 _IDLE_SECONDS_MAX = 3600.0
 _IMAGE_ID = re.compile(r"s[0-9]+\.[0-9]+")
 _TUS = {"Tus-Resumable": "1.0.0"}
-#: In the reason why a route refuses an image.
-_UNROUTED = "the image cannot be routed"
-#: How an older gateway answers a route that it does not have.
-_NO_ROUTE = "there is nothing here"
 _NOT_KEPT = "the image is sent without its time and content type: the gateway is too old to keep them"
 
 
@@ -104,7 +101,7 @@ async def offer_result(door: Door, picture: Picture | None, path: str) -> dict[s
         with await door.once("POST", path, headers=headers, body=body) as answer:
             return await answer.document("was_sent" if answer.status == 208 else "checksum")
     except HeliographError as failure:
-        if failure.status != 404 or not str(failure).startswith(_NO_ROUTE):
+        if failure.status != 404 or reason_of(failure) != NO_SUCH_ROUTE:
             raise
     door.leave()
     raise HeliographError(501, "the gateway is too old for a result's name, type, labels or outputs: upgrade it")
@@ -135,7 +132,7 @@ async def _send_after(door: Door, picture: Picture, address: str, key: str, is_i
             with await door.once("POST", f"/v1/images/after/{address}", headers=_headers(picture, key), body=body) as answer:
                 return await answer.document()
         except HeliographError as failure:
-            if _UNROUTED in str(failure):
+            if reason_of(failure) == UNROUTED:
                 raise
             is_refused = failure.status == 409 and not isinstance(failure, ForeignError)
             if is_refused or (attempts == 1 and failure.status > 0 and is_final(failure)):
@@ -155,7 +152,7 @@ async def _send_first(door: Door, picture: Picture, query: Mapping[str, str], de
         try:
             receipt = await door.json("POST", f"{route}?{query_of(query, details)}", headers=_headers(picture, key), body=body)
         except HeliographError as failure:
-            if details.is_demanded and failure.status == 404 and str(failure).startswith(_NO_ROUTE):
+            if details.is_demanded and failure.status == 404 and reason_of(failure) == NO_SUCH_ROUTE:
                 return None
             raise
         # Only receipts of the first release have no name.

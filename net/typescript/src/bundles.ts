@@ -2,7 +2,8 @@
 
 import type { Door } from "./door.js";
 import { ForeignError, type HeliographError, ours } from "./errors.js";
-import { NO_ROUTE, type Receipt } from "./upload.js";
+import { NO_SUCH_ROUTE, codeOf } from "./refusals.js";
+import type { Receipt } from "./upload.js";
 
 /** Images of a bundle, and of any other request for a batch. */
 export const BATCH_MAX = 128;
@@ -63,8 +64,9 @@ export class Bundles {
 
 /** The size of later bundles, if a proxy or an older gateway has refused this one. */
 function limitAfter(failure: HeliographError, bytes: number): number | undefined {
-  const { status, message } = failure;
-  if (!(failure instanceof ForeignError)) return status === 405 || (status === 404 && message.startsWith(NO_ROUTE)) ? 0 : undefined;
+  const { status } = failure;
+  const isUnknown = status === 405 || (status === 404 && codeOf(failure) === NO_SUCH_ROUTE);
+  if (!(failure instanceof ForeignError)) return isUnknown ? 0 : undefined;
   if (status === 413) return bytes > PROXY_BYTES_MAX ? PROXY_BYTES_MAX : bytes / 2;
   return [403, 404, 405].includes(status) ? 0 : undefined;
 }

@@ -1,6 +1,6 @@
 // The path, time, content type and labels of an image, as a gateway takes them.
 
-import { type LabelValues, labelQuery } from "./labels.js";
+import { type GivenLabels, labelQuery } from "./labels.js";
 import type { Picture } from "./source.js";
 
 /** The years 1 to 9999, which RFC 3339 can write. A gateway reports that it leaves such a time out. */
@@ -15,7 +15,7 @@ export interface Details {
   /** Otherwise a `Blob` tells it. */
   contentType?: string;
   /** Up to 32, and 2 KiB in all. */
-  labels?: LabelValues;
+  labels?: GivenLabels;
 }
 
 /** The details as parameters of a query, each with its `&`, and whether the picture must not be sent without them. */

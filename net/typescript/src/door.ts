@@ -3,6 +3,7 @@
 import { ForeignError, HeliographError, SilenceError, UntrustedError, ours } from "./errors.js";
 import { type Key, KeyFile } from "./keys.js";
 import { type Outgoing, UNASKED_BYTES_MAX, fetchInSlices, isNode, ownAddresses, request } from "./node.js";
+import { withCode } from "./refusals.js";
 import { TIMER_MS_MAX, pause } from "./time.js";
 
 /** A node that is silent for this long is left for the next one. A node itself waits 30 seconds for its cluster. */
@@ -96,10 +97,10 @@ export class Answer {
   /** The error that this answer reports. */
   async refusal(): Promise<HeliographError> {
     const text = await this.text();
-    const problem = parsed<{ detail?: unknown; status?: unknown }>(text);
+    const problem = parsed<{ detail?: unknown; status?: unknown; reason?: unknown }>(text);
     // Many web frameworks write a `detail`, too.
     const Kind = problem?.status === this.status ? HeliographError : ForeignError;
-    if (problem?.detail !== undefined) return new Kind(this.status, String(problem.detail));
+    if (problem?.detail !== undefined) return withCode(new Kind(this.status, String(problem.detail)), problem.reason);
     const remedy = this.status === 413 ? "raise the proxy's limit for bodies (client_max_body_size in nginx)" : CHECK;
     return new ForeignError(this.status, `${this.#address} answered ${this.status} with ${gist(text)}: ${remedy}`);
   }

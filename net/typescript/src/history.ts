@@ -1,17 +1,11 @@
 // The requests about history: retaining, finding, tracing and deleting.
 
-import { type LabelValues, isPlain, labelQuery } from "./labels.js";
+import { type GivenLabels, isPlain, labelQuery } from "./labels.js";
 import type { Asking, Door } from "./door.js";
 import { HeliographError, ours } from "./errors.js";
 import type { Facts } from "./image.js";
 import { proofQuery, proofs } from "./proof.js";
-
-/**
- * How a gateway without these routes, or without `at_most`, refuses them. It takes a word after an inbox's name
- * for a place.
- */
-const NO_ROUTE =
-  /^(there is nothing here|this resource does not know|Invalid URL: Cannot parse|the query parameter "at_most")/;
+import { NOT_UNDERSTOOD, NO_SUCH_ROUTE, codeOf } from "./refusals.js";
 
 /** Of an image that is in an inbox. */
 export type State = "waiting" | "leased" | "failed" | "received";
@@ -28,7 +22,7 @@ export interface Filter {
   path?: string;
   /** Such as `image/png` or `image/*`. */
   contentType?: string;
-  labels?: LabelValues;
+  labels?: GivenLabels;
   state?: State | State[];
 }
 
@@ -223,7 +217,8 @@ export function ask<T>(door: Door, method: string, path: string, asking: Asking,
     try {
       return await door.json<T>(method, path, { ...asking, final: [501] });
     } catch (error) {
-      if (NO_ROUTE.test(ours(error).message)) return undefined;
+      const code = codeOf(ours(error));
+      if (code === NO_SUCH_ROUTE || code === NOT_UNDERSTOOD) return undefined;
       throw error;
     }
   };

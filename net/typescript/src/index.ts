@@ -7,7 +7,7 @@ import { Bundles } from "./bundles.js";
 import type { BatchHandler, ImageHandler } from "./calls.js";
 import { Claim } from "./claim.js";
 import type { Details } from "./details.js";
-import { type LabelValue, type LabelValues, type Labels, labelQuery } from "./labels.js";
+import { type GivenLabels, type LabelValue, type LabelValues, type Labels, labelQuery } from "./labels.js";
 import { Door } from "./door.js";
 import { type Erasing, type Erasure, eraseMatching } from "./erasure.js";
 import { HeliographError } from "./errors.js";
@@ -49,7 +49,7 @@ export interface Options {
 
 export interface Listing {
   /** Only images that have all these labels. */
-  labels?: LabelValues;
+  labels?: GivenLabels;
 }
 
 export interface Receiving {

@@ -9,6 +9,13 @@ export type LabelValues = Readonly<Record<string, LabelValue>> | ReadonlyMap<str
 /** Keys and their texts. */
 export type Labels = Readonly<Record<string, string>> | ReadonlyMap<string, string>;
 
+/**
+ * `LabelValues` as a field of options. Programs put any of those into it, and programs that put `Labels` into it read
+ * it as `Labels`. Only `any` allows both.
+ */
+// eslint-disable-next-line @typescript-eslint/no-explicit-any
+export type GivenLabels = Readonly<Record<string, any>> | ReadonlyMap<string, any>;
+
 /** Makes a text of a value of any other type, or throws. */
 type Fallback = (value: unknown, key: string) => string;
 

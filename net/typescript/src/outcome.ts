@@ -1,7 +1,7 @@
 // What a worker's function gives, and which requests that takes. The gateway adds what is inherited from the input.
 
 import { finish, finishOne } from "./handler.js";
-import { type LabelValues, isPlain, labelQuery } from "./labels.js";
+import { type GivenLabels, isPlain, labelQuery } from "./labels.js";
 
 /** No cluster takes a larger image. */
 const RESULT_BYTES_MAX = 1 << 30;
@@ -13,7 +13,7 @@ const QUERY_BYTES_MAX = 8 << 10;
 interface Changes {
   name?: string;
   /** They replace inherited labels with the same key. */
-  labels?: LabelValues;
+  labels?: GivenLabels;
   /** Keys of inherited labels that it leaves out. */
   removeLabels?: string | readonly string[];
 }

@@ -3,6 +3,7 @@
 import { type Details, described } from "./details.js";
 import { type Answer, type Door, Retries, isFinal, parsed } from "./door.js";
 import { ForeignError, HeliographError, ours } from "./errors.js";
+import { NO_SUCH_ROUTE, UNROUTED, codeOf } from "./refusals.js";
 import { type Picture, type Source, measure } from "./source.js";
 
 /** Half of what nginx allows by default. */
@@ -17,10 +18,6 @@ const SENDERS_MAX = 1024;
 const KEY_IDLE_MS_MAX = 3_600_000;
 const IMAGE_ID = /^s[0-9]+\.[0-9]+$/;
 const TUS = { "Tus-Resumable": "1.0.0" };
-/** In the reason why a route refuses an image. */
-const UNROUTED = "the image cannot be routed";
-/** How an older gateway answers a route that it does not have. */
-export const NO_ROUTE = "there is nothing here";
 const NOT_KEPT = "the image is sent without its time and content type: the gateway is too old to keep them";
 
 export interface Sending extends Details {
@@ -134,10 +131,10 @@ async function uploadAfter(door: Door, upload: Upload, { key, after, mayHaveArri
       return await (await door.once("POST", `/v1/images/after/${address}`, asking)).document<Receipt>();
     } catch (error) {
       let failure = ours(error);
-      if (failure.message.includes(UNROUTED)) throw failure;
+      if (codeOf(failure) === UNROUTED) throw failure;
       const isRefused = failure.status === 409 && !(failure instanceof ForeignError);
       if (isRefused || (isFirst && isFinal(failure))) return undefined;
-      const isUnheard = failure instanceof ForeignError || failure.message.startsWith(NO_ROUTE);
+      const isUnheard = failure instanceof ForeignError || codeOf(failure) === NO_SUCH_ROUTE;
       if (isUnheard && [404, 413].includes(failure.status)) {
         // An earlier attempt may have been accepted. Only a gateway that takes this request can tell.
         door.leave();
@@ -159,7 +156,7 @@ async function uploadFirst(door: Door, { picture, query, details }: Upload, key:
       // Only receipts of the first release have no name.
       return more && !Object.hasOwn(receipt, "name") ? { ...receipt, notes: [NOT_KEPT] } : receipt;
     } catch (error) {
-      if (isDemanded && ours(error).status === 404 && ours(error).message.startsWith(NO_ROUTE)) return undefined;
+      if (isDemanded && ours(error).status === 404 && codeOf(ours(error)) === NO_SUCH_ROUTE) return undefined;
       throw error;
     }
   };
@@ -185,7 +182,7 @@ export async function uploadResult(door: Door, picture: Picture | undefined, pat
     } catch (error) {
       let failure = ours(error);
       if ([403, 507].includes(failure.status)) throw failure;
-      if (failure.status === 404 && failure.message.startsWith(NO_ROUTE)) {
+      if (failure.status === 404 && codeOf(failure) === NO_SUCH_ROUTE) {
         door.leave(address);
         failure = new HeliographError(501, "the gateway is too old for a result's name, type, labels or outputs: upgrade it");
       }

@@ -1,0 +1,29 @@
+// Why a gateway has refused a request, as a code. Only this file knows the texts of gateways that send none.
+
+import type { HeliographError } from "./errors.js";
+
+/** No rule of a route takes the image. */
+export const UNROUTED = "unrouted";
+/** The gateway has no such URL. */
+export const NO_SUCH_ROUTE = "no_such_route";
+/** It is too old for the method, for a word after an inbox's name, or for `at_most`. */
+export const NOT_UNDERSTOOD = "not_understood";
+
+const TEXTS: readonly [RegExp, string][] = [
+  [/^there is nothing here/, NO_SUCH_ROUTE],
+  [/^(this resource does not know|Invalid URL: Cannot parse|the query parameter "at_most")/, NOT_UNDERSTOOD],
+  [/the image cannot be routed/, UNROUTED],
+];
+
+const codes = new WeakMap<HeliographError, string>();
+
+/** Notes the `reason` of the gateway's answer, if that has one. */
+export function withCode(failure: HeliographError, reason: unknown): HeliographError {
+  if (typeof reason === "string") codes.set(failure, reason);
+  return failure;
+}
+
+/** The gateway's code, or else the one for its text. */
+export function codeOf(failure: HeliographError): string | undefined {
+  return codes.get(failure) ?? TEXTS.find(([text]) => text.test(failure.message))?.[1];
+}
