@@ -156,7 +156,7 @@ mod second_release {
 
     #[test]
     fn commands_label_work_and_watch() {
-        site().run(include_str!("981ba18/commands.steps"));
+        site().with_local_folders(&["emptied", "moved", "sent"]).run(include_str!("981ba18/commands.steps"));
     }
 
     #[test]
@@ -230,6 +230,21 @@ mod third_release {
     }
 
     #[test]
+    fn values_are_those_of_the_release() {
+        site().run(include_str!("93aacb89/values.steps"));
+    }
+
+    #[test]
+    fn jobs_that_the_release_began_are_finished() {
+        site().run(include_str!("93aacb89/jobs.steps"));
+    }
+
+    #[test]
+    fn jobs_are_finished_with_respelled_labels() {
+        site().run(include_str!("93aacb89/respelled.steps"));
+    }
+
+    #[test]
     fn outboxes_that_were_mixed_up_lose_no_image() {
         site().run(include_str!("93aacb89/mixed.steps"));
     }
@@ -279,6 +294,16 @@ mod fourth_release {
         let mut site = site();
         site.run(include_str!("fb2e7839/unpack.steps"));
         site.run(include_str!("fb2e7839/stored.steps"));
+    }
+
+    #[test]
+    fn values_are_those_of_the_release() {
+        site().run(include_str!("fb2e7839/values.steps"));
+    }
+
+    #[test]
+    fn jobs_that_the_release_began_are_finished() {
+        site().run(include_str!("fb2e7839/jobs.steps"));
     }
 
     #[test]
