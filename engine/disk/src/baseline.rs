@@ -190,6 +190,7 @@ pub fn log_flushes(
     let scratch = Scratch::new(dir)?;
     let data_dir = DataDir::open(&scratch.path.join("node"), NodeId(1), 1, true).map_err(io::Error::other)?;
     let files = LogFiles::open(&data_dir).map_err(io::Error::other)?;
+    crate::machine::raise_memlock();
     let handle = executor::spawn("bench-log", move || drive(method, files, batch, record_bytes, time));
     let outcome = handle.map_err(io::Error::other)?.join();
     let (flushes, elapsed) = outcome.map_err(|_| io::Error::other("the executor panicked"))??;

@@ -44,7 +44,7 @@ impl Capacity {
             // It heeds the affinity and the cgroup's quota.
             cpus: std::thread::available_parallelism().map_or(1, |count| count.get() as u64),
             memory_bytes: memory_bytes(|path| fs::read_to_string(path).ok()),
-            memlock_bytes: machine::memlock_limit().unwrap_or(u64::MAX),
+            memlock_bytes: machine::memlock_hard_limit().unwrap_or(u64::MAX),
             descriptors: descriptors::hard_limit().unwrap_or(u64::MAX),
             disk_bytes: data_dir.ancestors().find_map(|path| machine::free_bytes(path).ok()).unwrap_or(u64::MAX),
         }

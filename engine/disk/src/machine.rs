@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use proto::limits::BLOCK_BYTES;
 
-use executor::MEMLOCK_BYTES_MIN;
+use executor::{MEMLOCK_BYTES_MIN, StartError};
 
 use crate::descriptors;
 use crate::dir::DataDirView;
@@ -26,12 +26,24 @@ pub fn check(data_dir: &Path, cores: u16, bytes_needed: u64, clients: u32) -> Ve
     let view = DataDirView::open(data_dir).ok();
     let mut findings: Vec<Finding> = check_memlock(cores).into_iter().collect();
     findings.extend(check_descriptors(cores, clients));
-    if let Err(error) = executor::probe() {
+    if let Err(error) = probe_submitting().and_then(|()| executor::probe()) {
         // Its text names the remedy.
         findings.push(Finding { severity: Severity::Refusal, text: error.to_string() });
     }
     findings.extend(check_filesystem(data_dir, bytes_needed, view.is_some()));
     findings
+}
+
+/// A seccomp filter may allow rings, and deny their use. An executor would start then, and panic.
+#[allow(unsafe_code)]
+fn probe_submitting() -> Result<(), StartError> {
+    // SAFETY: the call names no ring and no memory, so it can only fail.
+    unsafe { libc::syscall(libc::SYS_io_uring_enter, -1, 0, 0, 0, 0_usize, 0_usize) };
+    let error = io::Error::last_os_error();
+    match error.raw_os_error() {
+        Some(libc::EPERM | libc::EACCES | libc::ENOSYS) => Err(StartError::of_system(error)),
+        _ => Ok(()),
+    }
 }
 
 /// Warns if `cpus` are too few. Such a node still starts: tests need that, and a directory cannot change its number of cores.
@@ -76,7 +88,8 @@ fn check_memlock(cores: u16) -> Option<Finding> {
         "the limit of locked memory is {limit} bytes; {cores} cores take about {wanted} (shared by all processes of this user)"
     );
     let kib = wanted.div_ceil(1024);
-    Some(Finding::warning(what, format!("raise it with `ulimit -l {kib}` or `LimitMEMLOCK={kib}K`")))
+    let remedy = format!("raise it with `ulimit -l {kib}` or `LimitMEMLOCK={kib}K`");
+    Some(Finding::warning(what, format!("{remedy}; for a container, with `--ulimit memlock={wanted}`")))
 }
 
 /// Checks that a directory for chunk files has O_DIRECT and `bytes_needed` free. It need not exist, unless a node has made it.
@@ -199,14 +212,32 @@ pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<()> {
 }
 
 /// The limit of locked memory of this process.
-#[allow(unsafe_code)]
 pub fn memlock_limit() -> io::Result<u64> {
+    read_memlock().map(|limit| limit.rlim_cur)
+}
+
+/// How far `raise_memlock` can raise that limit.
+pub(crate) fn memlock_hard_limit() -> io::Result<u64> {
+    read_memlock().map(|limit| limit.rlim_max)
+}
+
+/// Raises the soft limit of locked memory to the hard limit. If that fails and matters, an executor's start says so.
+#[allow(unsafe_code)]
+pub fn raise_memlock() {
+    let Ok(hard) = memlock_hard_limit() else { return };
+    let limit = libc::rlimit { rlim_cur: hard, rlim_max: hard };
+    // SAFETY: `limit` is a valid value for the call to read.
+    unsafe { libc::setrlimit(libc::RLIMIT_MEMLOCK, &limit) };
+}
+
+#[allow(unsafe_code)]
+fn read_memlock() -> io::Result<libc::rlimit> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: `limit` is a valid place for the call to write to.
     if unsafe { libc::getrlimit(libc::RLIMIT_MEMLOCK, &mut limit) } != 0 {
         return Err(io::Error::last_os_error());
     }
-    Ok(limit.rlim_cur)
+    Ok(limit)
 }
 
 /// Bytes that an ordinary user may still take on the filesystem of `path`.

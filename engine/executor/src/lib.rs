@@ -10,6 +10,8 @@
 //! - **No executor ends before its blocking work.** A thread of the pool panics if its executor is gone.
 //! - **Pinned only on request, never real-time.** Other processes may use the same CPUs, and the kernel's workers do.
 
+mod restrictions;
+
 use std::cell::Cell;
 use std::future::Future;
 use std::io;
@@ -19,6 +21,8 @@ use std::time::Duration;
 
 use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement, ReactorErrorKind};
 
+use crate::restrictions::{POLICY_REMEDY, Restrictions, SECCOMP_REMEDY};
+
 /// Longer than any process is stopped or waits for a CPU; see the top of this file.
 const PREEMPT_TIMER: Duration = Duration::from_secs(3600);
 /// Registered memory of one executor: the least that glommio accepts. Larger buffers come from the allocator.
@@ -27,8 +31,10 @@ const IO_MEMORY_BYTES: usize = 64 << 10;
 const BLOCKING_THREADS: usize = 3;
 /// An unoptimised build copies a task's future a dozen times when it spawns it, and nested tasks add up.
 const STACK_BYTES: usize = 16 << 20;
-/// What lets containers use io_uring.
-const PROFILE: &str = "`docker run --security-opt seccomp=tools/container/seccomp.json`";
+/// Where the hard limit of locked memory is set.
+const MEMLOCK_REMEDY: &str = "raise it to 8 MiB or more: with `ulimit -l 8192` as root or a `memlock` line in \
+    /etc/security/limits.conf, `LimitMEMLOCK=8M` in a systemd unit, or `--ulimit memlock=8388608` for a container. \
+    A pod inherits it from the unit of containerd or CRI-O";
 /// glommio refuses to start if the limit of locked memory (RLIMIT_MEMLOCK) is lower.
 pub const MEMLOCK_BYTES_MIN: u64 = 512 << 10;
 
@@ -36,10 +42,7 @@ pub const MEMLOCK_BYTES_MIN: u64 = 512 << 10;
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// RLIMIT_MEMLOCK is too low.
-    #[error(
-        "the limit of locked memory is {limit} bytes, io_uring needs at least {needed}: raise it with `ulimit -l 8192`, \
-         `LimitMEMLOCK=8M` in the systemd unit, or a `memlock` line in /etc/security/limits.conf"
-    )]
+    #[error("the limit of locked memory is {limit} bytes, io_uring needs at least {needed}: {MEMLOCK_REMEDY}")]
     MemlockTooLow {
         /// The limit of this process.
         limit: u64,
@@ -47,23 +50,24 @@ pub enum StartError {
         needed: u64,
     },
     /// The processes of this user have locked all the memory that they may.
-    #[error(
-        "the locked memory allowed to this user is too little or used up: raise it with `ulimit -l 8192` or more, \
-         `LimitMEMLOCK=` in the systemd unit, or a `memlock` line in /etc/security/limits.conf"
-    )]
+    #[error("the locked memory allowed to this user is too little or used up: {MEMLOCK_REMEDY}")]
     MemlockUsedUp,
-    /// io_uring is switched off for this process.
+    /// This process may not use io_uring.
+    #[error("io_uring is forbidden here: {advice}")]
+    IoUringForbidden {
+        /// The cause and its remedy.
+        advice: String,
+    },
+    /// A seccomp filter may only pretend that the kernel has no io_uring, as Podman's does.
     #[error(
-        "io_uring is forbidden here: set `sysctl kernel.io_uring_disabled=0`, or start the container with a seccomp profile that \
-         allows it: {}",
-        PROFILE
+        "there is no usable io_uring: a seccomp filter probably hides it: {SECCOMP_REMEDY}. Otherwise, use Linux 5.15 \
+         or newer, with CONFIG_IO_URING, and no sandbox such as gVisor"
     )]
-    IoUringForbidden,
+    IoUringHidden,
     /// The kernel has no io_uring, or one too old.
     #[error(
-        "there is no usable io_uring: Linux 5.15 or newer is needed, with CONFIG_IO_URING. In a container, its seccomp profile may hide \
-         it: {}",
-        PROFILE
+        "there is no usable io_uring: use Linux 5.15 or newer, with CONFIG_IO_URING, and no sandbox or emulator such \
+         as gVisor or qemu-user"
     )]
     IoUringMissing,
     /// Too many descriptors are open.
@@ -79,12 +83,20 @@ impl StartError {
         if let GlommioError::ReactorError(ReactorErrorKind::MemLockLimit(limit, needed)) = error {
             return StartError::MemlockTooLow { limit, needed };
         }
-        let error = io::Error::from(error);
-        match (error.raw_os_error(), error.kind()) {
+        StartError::of_system(error.into())
+    }
+
+    /// Explains why a system call of io_uring failed.
+    #[must_use]
+    pub fn of_system(error: io::Error) -> StartError {
+        let restrictions = Restrictions::of_process();
+        match (error_number(&error), error.kind()) {
             (Some(ENOMEM), _) | (_, io::ErrorKind::OutOfMemory) => StartError::MemlockUsedUp,
-            (_, io::ErrorKind::PermissionDenied) => StartError::IoUringForbidden,
-            (Some(ENOSYS | EINVAL), _) | (_, io::ErrorKind::Unsupported) => StartError::IoUringMissing,
+            (Some(EPERM), _) => StartError::IoUringForbidden { advice: restrictions.advice() },
+            (Some(EACCES), _) => StartError::IoUringForbidden { advice: POLICY_REMEDY.to_owned() },
             (Some(EMFILE | ENFILE), _) => StartError::NoDescriptor,
+            (Some(ENOSYS), _) if restrictions.has_seccomp => StartError::IoUringHidden,
+            (Some(ENOSYS | EINVAL), _) | (_, io::ErrorKind::Unsupported) => StartError::IoUringMissing,
             // glommio turns its own error into one of the system.
             _ if error.to_string().contains("MemLockLimit") => StartError::MemlockUsedUp,
             _ => StartError::Other(error),
@@ -92,8 +104,15 @@ impl StartError {
     }
 }
 
+/// glommio reports every failure of its first ring as `Unsupported`, and keeps the number only in the text.
+fn error_number(error: &io::Error) -> Option<i32> {
+    error.raw_os_error().or_else(|| error.to_string().split_once("(os error ")?.1.split_once(')')?.0.parse().ok())
+}
+
 // Linux error numbers, the same on every architecture Rust builds for.
+const EPERM: i32 = 1;
 const ENOMEM: i32 = 12;
+const EACCES: i32 = 13;
 const EINVAL: i32 = 22;
 const ENFILE: i32 = 23;
 const EMFILE: i32 = 24;

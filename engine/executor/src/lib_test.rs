@@ -58,7 +58,8 @@ fn errors_of_glommio_are_reported_with_a_remedy() {
     for (error, remedy) in [
         (memlock, "ulimit -l 8192"),
         (system(ENOMEM), "ulimit -l"),
-        (system(1), "kernel.io_uring_disabled=0"),
+        (system(EPERM), "forbidden"),
+        (system(EACCES), "SELinux"),
         (system(ENOSYS), "Linux 5.15"),
         (system(EMFILE), "ulimit -n"),
         (system(5), "Input/output error"),

@@ -138,6 +138,7 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
         }
     }
     config.address_warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+    disk::machine::raise_memlock();
     if let Err(error) = descriptors::raise() {
         tracing::warn!(%error, "the limit of open files cannot be raised");
     }

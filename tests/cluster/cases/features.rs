@@ -7,6 +7,7 @@ mod basics;
 mod crashes;
 mod details;
 mod fanout;
+mod hosts;
 mod inboxes;
 mod links;
 mod pools;

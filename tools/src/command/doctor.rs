@@ -56,8 +56,9 @@ pub fn run(arguments: &DoctorArguments) -> Result<(), Failure> {
     let mut findings = Vec::new();
     let (file, config) = configuration(arguments, &mut findings)?;
     let (data, cores) = (&config.data, config.cores_or_default());
-    // As a node does. If the limit cannot be raised, the current one is judged.
+    // As a node does. If a limit cannot be raised, the current one is judged.
     let _ = descriptors::raise();
+    machine::raise_memlock();
     let sizes = config.sizes(cores);
     let gateway = config.has_gateway().then(|| Chosen::beside(&config));
     let bytes = match file {

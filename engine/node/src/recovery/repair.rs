@@ -60,6 +60,7 @@ pub fn repair(path: &Path) -> Result<Vec<String>, NodeError> {
     let view = DataDirView::open(path).map_err(NodeError::of_dir)?;
     let mut dir = DataDir::open(path, view.node(), view.cores(), false).map_err(NodeError::of_dir)?;
     dir.attach(listed(&view.drive_paths())).map_err(NodeError::of_drive)?;
+    disk::machine::raise_memlock();
     executor::run("repair", carry_out(&dir)).map_err(|error| NodeError::Machine { text: error.to_string() })??;
     Ok(steps)
 }
