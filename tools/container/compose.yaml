@@ -15,6 +15,9 @@ x-client: &client
     HELIO_KEY: /keys/heliograph-keys/admin.pem
   # Docker forbids io_uring. This profile allows it, and little else.
   security_opt: ["seccomp=seccomp.json", "no-new-privileges"]
+  # Some hosts give containers only 64 KiB. The nodes share this, and need 256 KiB for each of their cores.
+  ulimits:
+    memlock: 8388608
   cap_drop: [ALL]
   read_only: true
   tmpfs: ["/tmp:mode=1777"]

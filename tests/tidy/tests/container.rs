@@ -17,6 +17,12 @@ fn image_needs_no_registry() {
     assert!(lines("compose.yaml").iter().any(|line| line == "pull_policy: never"));
 }
 
+/// Before Linux 5.16 a container inherits 64 KiB.
+#[test]
+fn compose_sets_the_limit_of_locked_memory() {
+    assert!(lines("compose.yaml").iter().any(|line| line == "memlock: 8388608"));
+}
+
 /// Without no-new-privileges, the runtime loads the profile before it changes to the image's user.
 #[test]
 fn seccomp_profile_lets_the_runtime_drop_its_privileges() {
