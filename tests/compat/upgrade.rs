@@ -43,7 +43,7 @@ struct Released {
 fn main() -> ExitCode {
     let Some(program) = env::args().skip_while(|word| word != "--released").nth(1) else {
         eprintln!("not run: the upgrade needs the released program: run tests/compat/upgrade");
-        return ExitCode::SUCCESS;
+        return ExitCode::from(77);
     };
     let program = Path::new(&program);
     let outcomes = [

@@ -571,6 +571,8 @@ def routes() -> None:
 
 
 PARTS = [tools, kills, refusals, objects, keyless, javascript, s3cmd, cameras, forms, model, routes]
+if not set(sys.argv[2:]) <= {part.__name__ for part in PARTS}:
+    sys.exit(f"no such part: the parts are {', '.join(part.__name__ for part in PARTS)}")
 HAPROXY = f"""defaults
     mode http
     timeout connect 5s

@@ -137,8 +137,7 @@ fn main() -> ExitCode {
     if !std::env::args().skip(1).any(is_ours) {
         println!("\nnot run: the test bed runs only on request:");
         println!("    cargo test -p tools --test bed -- --short   (or --full, --soak, --help)\n");
-        println!("test result: ok. 0 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.00s\n");
-        return ExitCode::SUCCESS;
+        return ExitCode::from(2);
     }
     let arguments = Arguments::parse();
     if arguments.list {

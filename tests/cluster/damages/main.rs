@@ -82,10 +82,6 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    if is_for_other_tests() {
-        println!("\nrunning 0 tests\n\ntest result: ok. 0 passed; 0 failed; 0 ignored; 0 measured; 1 filtered out\n");
-        return ExitCode::SUCCESS;
-    }
     let arguments = match Arguments::try_parse_from(ours()) {
         Ok(arguments) => arguments,
         Err(error) => {
@@ -114,13 +110,6 @@ fn main() -> ExitCode {
     if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// `cargo test NAME` runs every test program with the name.
-fn is_for_other_tests() -> bool {
-    let mut arguments = std::env::args().skip(1).peekable();
-    let is_name = arguments.peek().is_some_and(|first| !first.starts_with('-') && !"damages".contains(first.as_str()));
-    is_name || arguments.any(|argument| argument == "--list")
-}
-
 /// The arguments without those meant for the usual test programs.
 fn ours() -> Vec<String> {
     let theirs = ["--nocapture", "--quiet", "-q", "--test-threads", "--show-output", "damages"];
@@ -132,6 +121,9 @@ fn run(arguments: &Arguments) -> Result<bool, Problem> {
     damage::check_draws();
     let (count, rounds) = if arguments.full { FULL } else { SHORT };
     let (count, rounds) = (arguments.count.unwrap_or(count), arguments.rounds.unwrap_or(rounds));
+    if count == 0 && rounds == 0 {
+        return Err(Problem("nothing to run: raise --count or --rounds".to_owned()));
+    }
     let seed = arguments.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
     let mut is_good = true;
     for sector_bytes in arguments.sector_bytes.map_or(vec![512, damage::LARGE_SECTOR_BYTES], |chosen| vec![chosen]) {

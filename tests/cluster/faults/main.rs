@@ -56,6 +56,8 @@ pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
 /// Minimum images of a full run.
 const IMAGES_MIN_FULL: usize = 20_000;
 const EXIT_USAGE: u8 = 2;
+/// Nothing failed, but some faults could not run.
+const EXIT_NOT_RUN: u8 = 77;
 /// Log lines shown of each node when a part failed.
 const LOG_TAIL_LINES: usize = 15;
 
@@ -154,8 +156,7 @@ fn main() -> ExitCode {
         // `cargo test --test '*'` runs every test program, perhaps with arguments for the usual ones.
         println!("\nnot run: the process faults run only on request:");
         println!("    cargo test --release -p tools --test faults -- --short   (or --full, --help)\n");
-        println!("test result: ok. 0 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.00s\n");
-        return ExitCode::SUCCESS;
+        return ExitCode::from(EXIT_USAGE);
     }
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
@@ -166,13 +167,12 @@ fn main() -> ExitCode {
         }
     };
     let outcome = match &arguments.work {
-        Some(nodes) => routes::worker::run(nodes).map(|()| true),
+        Some(nodes) => routes::worker::run(nodes).map(|()| ExitCode::SUCCESS),
         None if arguments.inside.is_some() => inner(arguments),
         None => outer(arguments),
     };
     match outcome {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
+        Ok(code) => code,
         Err(Problem(text)) => {
             eprintln!("faults: {text}");
             ExitCode::FAILURE
@@ -181,7 +181,7 @@ fn main() -> ExitCode {
 }
 
 /// Chooses the seed, makes the folder, and runs the inner half.
-fn outer(arguments: Arguments) -> Result<bool, Problem> {
+fn outer(arguments: Arguments) -> Result<ExitCode, Problem> {
     let seed = arguments.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
     let shape = Shape::of_run()?;
     let (rights, reason) = ground::rights();
@@ -221,11 +221,11 @@ fn outer(arguments: Arguments) -> Result<bool, Problem> {
             _ => {}
         }
     }
-    Ok(status.success())
+    Ok(status.code().and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
 }
 
 /// Runs the parts.
-fn inner(arguments: Arguments) -> Result<bool, Problem> {
+fn inner(arguments: Arguments) -> Result<ExitCode, Problem> {
     let rights = match arguments.rights.as_str() {
         "root" => Rights::Root,
         "user" => Rights::User,
@@ -264,10 +264,14 @@ fn inner(arguments: Arguments) -> Result<bool, Problem> {
         let _ = std::fs::remove_dir_all(&folder);
     }
     if is_set(&interrupt) {
-        return Ok(false);
+        return Ok(ExitCode::FAILURE);
     }
     let images_min = if arguments.full && arguments.only.is_empty() { IMAGES_MIN_FULL } else { 0 };
-    Ok(report::summary(&parts, seed, shape, images_min))
+    if !report::summary(&parts, seed, shape, images_min) {
+        return Ok(ExitCode::FAILURE);
+    }
+    let is_whole = parts.iter().all(|part| part.outcome.not_run.is_empty());
+    Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::from(EXIT_NOT_RUN) })
 }
 
 fn run_part(mut case: Case, run: Run, is_kept: bool) -> Result<Part, Problem> {

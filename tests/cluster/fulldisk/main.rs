@@ -110,7 +110,13 @@ fn main() -> ExitCode {
     }
     let trial = |(name, bytes, _): Test, needs| Trial::ignorable_test(name, move || in_namespace(name, bytes, needs));
     let trials = TESTS.map(|test| trial(test, USER)).into_iter().chain(ROOT_TESTS.map(|test| trial(test, ROOT)));
-    libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
+    let arguments = Arguments::from_args();
+    let conclusion = libtest_mimic::run(&arguments, trials.collect());
+    if !arguments.list && conclusion.num_passed + conclusion.num_failed + conclusion.num_ignored == 0 {
+        eprintln!("no test matches: --list names them");
+        return ExitCode::from(2);
+    }
+    conclusion.exit_code()
 }
 
 /// Runs one test in a child that has the filesystem.

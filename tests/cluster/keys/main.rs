@@ -28,11 +28,9 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use cluster::Problem;
+use cluster::selection::Selection;
 
 fn main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let is_full = arguments.iter().any(|argument| argument == "--full");
-    let only = arguments.iter().position(|argument| argument == "--only").and_then(|at| arguments.get(at + 1));
     type Part = fn(bool) -> Result<String, Problem>;
     let parts: [(&str, Part, bool); 15] = [
         ("admission", admission::run, false),
@@ -51,8 +49,10 @@ fn main() -> ExitCode {
         ("rotation", rotation::run, false),
         ("attacks", attacks::run, true),
     ];
+    let selection = Selection::from_arguments(&parts.map(|(name, ..)| name));
+    let is_full = selection.is_full;
     let chosen: Vec<_> =
-        parts.into_iter().filter(|(name, _, is_long)| only.map_or(is_full || !is_long, |only| only == name)).collect();
+        parts.into_iter().filter(|(name, _, is_long)| selection.has(name, is_full || !is_long)).collect();
     println!("\nrunning {} tests", chosen.len());
     let (mut passed, mut failed, mut ignored, start) = (0, 0, 0, Instant::now());
     for (name, part, _) in chosen {

@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use client::{Client, MemorySource, PendingImage, Routing, Sender, find_link};
 use cluster::ledger::{Findings, bytes_of, receive_some};
 use cluster::random::Random;
+use cluster::selection::Selection;
 use cluster::{Cluster, Ledger, Problem, Received, Setup, problem};
 use proto::links::{LinkAction, link_of};
 
@@ -67,10 +68,14 @@ struct Outcome {
 }
 
 fn main() -> ExitCode {
-    let is_full = std::env::args().any(|argument| argument == "--full");
-    println!("\nrunning {} tests", if is_full { FULL.len() } else { SHORT.len() });
+    let names: Vec<&str> = SHORT.iter().chain(&FULL).map(|topology| topology.name).collect();
+    let selection = Selection::from_arguments(&names);
+    let short = SHORT.iter().filter(|topology| selection.has(topology.name, !selection.is_full));
+    let full = FULL.iter().filter(|topology| selection.has(topology.name, selection.is_full));
+    let chosen: Vec<&Topology> = short.chain(full).collect();
+    println!("\nrunning {} tests", chosen.len());
     let (mut passed, mut failed, start) = (0, 0, Instant::now());
-    for topology in if is_full { &FULL[..] } else { &SHORT[..] } {
+    for topology in chosen {
         let outcome = run(topology);
         let is_right = match &outcome {
             Ok(outcome) => {

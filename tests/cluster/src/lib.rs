@@ -16,6 +16,7 @@ pub mod network;
 pub mod nodes;
 pub mod probes;
 pub mod random;
+pub mod selection;
 pub mod shape;
 #[cfg(test)]
 mod shape_test;

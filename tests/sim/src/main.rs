@@ -27,7 +27,7 @@ const PROGRESS: Duration = Duration::from_secs(5);
 #[command(version)]
 struct Arguments {
     /// Seeds to run
-    #[arg(long, default_value_t = 100)]
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
     /// First seed
     #[arg(long, default_value_t = 1)]
