@@ -4,6 +4,7 @@ use proto::client::ClientRequest;
 use proto::ids::RequestId;
 
 use crate::scenario::{Done, Run};
+use crate::setup::SCRUB_PASS_US;
 
 /// A camera sends an image of so many bytes after each pause. That is more than the scrub's least rate.
 const IMAGE_BYTES: u64 = 1 << 20;
@@ -39,6 +40,16 @@ impl Run {
         let done = self.settle();
         assert_eq!(done.damaged, 0, "images were damaged");
         done
+    }
+
+    /// A camera starts just before the first pass, and is faster than it. A pass that followed it would be late.
+    pub fn sender_outruns_the_scrub(&mut self) {
+        self.send_away(true);
+        self.pass((SCRUB_PASS_US - 1_500_000).saturating_sub(self.world.now_us));
+        self.send_on_until("time passes", |run| run.world.now_us >= 5 * SCRUB_PASS_US / 2);
+        for (status, _) in self.survey() {
+            assert_eq!(status.scrub_seconds, 0, "a scrub is late");
+        }
     }
 
     fn send_on_until(&mut self, what: &str, holds: impl Fn(&Run) -> bool) {

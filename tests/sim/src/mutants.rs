@@ -1,5 +1,7 @@
 //! Wrong decisions planted into logic: a simulator that does not catch them is worth nothing.
 
+use std::ops::Range;
+
 pub use logic::seam::mutant::Mutant;
 use logic::seam::mutant::with_tiny_pages;
 
@@ -145,81 +147,96 @@ pub fn try_late_claim(seed: u64, mutant: Mutant) -> Result<(), Failure> {
     with_tiny_pages(|| try_with(seed, limits, schedule))
 }
 
-/// Runs seeds from `from` on until one catches the mutant, at most `seeds_max`.
+/// Runs seeds from `from` on until one fails with the mutant and passes without it, at most `seeds_max`.
 pub fn hunt(mutant: Mutant, from: u64, seeds_max: u64) -> Option<Caught> {
-    (from..from + seeds_max).enumerate().find_map(|(count, seed)| {
-        let limits = Limits {
-            mutant,
-            focus: focus(mutant),
-            links: is_of_links(mutant),
-            pools: is_of_pools(mutant),
-            visitors: is_of_visitors(mutant),
-            ..Limits::FULL
-        };
-        // A schedule expects that every node which joins is admitted.
-        let scheduled = Limits { versions: false, ..limits };
-        let failure = match mutant {
-            Mutant::FollowUncompared | Mutant::OneContradicts => {
-                try_with(4 * seed, scheduled, |run| run.one_node_is_rolled_back(30, 0)).err()?
-            }
-            Mutant::DecidedDuringWalk => try_late_claim(seed, mutant).err()?,
-            Mutant::TrackExpires => try_with(seed, scheduled, |run| run.track_outlasts_sessions(seed)).err()?,
-            Mutant::RepairsUntold => try_with(seed, scheduled, |run| run.audit(Mask::of(&[Fault::ChunkRot]))).err()?,
-            Mutant::CopiesStayInZone => {
-                try_with(seed, scheduled, |run| run.zones_are_named_while_images_wait()).err()?
-            }
-            Mutant::CopiedBeforeSync => {
-                try_with(3 + 4 * seed, scheduled, |run| run.new_holder_has_a_slow_drive()).err()?
-            }
-            Mutant::NoCheckpoints => try_with(4 * seed, scheduled, |run| run.one_node_is_rolled_back(3, 300)).err()?,
-            Mutant::CutLeaderStays | Mutant::StoreAcrossCut => {
-                try_with(seed, scheduled, |run| run.cut_lasts(Cut::FromLeader)).err()?
-            }
-            Mutant::DeafReturns | Mutant::CutOffKeepsClients => {
-                try_with(seed, scheduled, |run| run.cut_lasts(Cut::DeafFollower)).err()?
-            }
-            Mutant::ScrubForgetsRot => try_with(seed, scheduled, |run| run.log_of_leader_rots()).err()?,
-            Mutant::VotersOfFoundation => {
-                try_with(61 + 64 * seed, scheduled, |run| run.founder_starts_alone()).err()?
-            }
-            Mutant::ReleaseUnjudged | Mutant::RemoveWhileNamed | Mutant::RemovedLifeAgain => {
-                try_with(3 + 4 * seed, scheduled, |run| run.nodes_are_replaced_while_images_wait()).err()?
-            }
-            Mutant::RejoinUnjudged | Mutant::RelyOnDownHolder | Mutant::RelyWithoutReading => {
-                try_with(seed, scheduled, |run| run.volumes_go_missing(Mask::NONE)).err()?
-            }
-            Mutant::ReleaseLastCopy => {
-                try_with(4 * seed, scheduled, |run| run.holder_leaves_beside_a_failed_drive()).err()?
-            }
-            Mutant::LastHolderRemoved => {
-                try_with(3 + 4 * seed, scheduled, |run| run.only_holder_dies_while_it_leaves()).err()?
-            }
-            Mutant::SlowAmongEquals | Mutant::RivalAmongEquals => {
-                try_with(seed, scheduled, |run| run.all_nodes_are_slow(Fault::DyingDisk)).err()?
-            }
-            Mutant::SlowLeaderStays => {
-                try_with(seed, scheduled, |run| run.one_node_is_slow(Fault::Pauses, true)).err()?
-            }
-            Mutant::ErrorIsRot => try_with(seed, scheduled, |run| run.all_reads_fail(false)).err()?,
-            Mutant::UnscannedIsLost => try_with(seed, scheduled, |run| run.all_reads_fail(true)).err()?,
-            Mutant::ErrorIsNotHeld | Mutant::ForgetBadCopies => {
-                try_with(seed, scheduled, |run| run.one_copy_rots_while_others_are_unreadable()).err()?
-            }
-            Mutant::LogErrorIsRot => try_with(seed, scheduled, |run| run.log_is_unreadable()).err()?,
-            Mutant::GiveUpUnread => try_with(seed, scheduled, |run| run.operator_gives_up(true, true)).err()?,
-            Mutant::ScrubChasesSenders => try_with(seed, scheduled, |run| run.senders_never_pause()).err()?,
-            Mutant::ScrubStartsOver => {
-                try_with(seed, scheduled, |run| run.node_restarts_more_often_than_it_scrubs()).err()?
-            }
-            // These seeds have two drives, and the last ones a single node.
-            Mutant::YieldAtOnce => try_with(6 + 20 * seed, scheduled, |run| run.full_node_has_the_last_copy()).err()?,
-            Mutant::StayOnFailedDrive => try_with(6 + 20 * seed, scheduled, |run| run.drive_is_retired(false)).err()?,
-            Mutant::FreeOlderSlot => try_with(61 + 320 * seed, scheduled, |run| run.drive_is_retired(true)).err()?,
-            _ if let Some(schedule) = history_schedule(mutant) => {
-                with_tiny_pages(|| try_with(seed, scheduled, schedule)).err()?
-            }
-            _ => try_run(seed, limits).err()?,
-        };
-        Some(Caught { seed, seeds: count as u64 + 1, failure })
+    hunt_with(mutant, from..from + seeds_max, |seed, planted| failure_of(mutant, seed, planted))
+}
+
+fn hunt_with(mutant: Mutant, seeds: Range<u64>, run: impl Fn(u64, Mutant) -> Option<Failure>) -> Option<Caught> {
+    seeds.zip(1..).find_map(|(seed, seeds)| {
+        let failure = run(seed, mutant)?;
+        if let Some(unrelated) = run(seed, Mutant::None) {
+            let reason = unrelated.text.lines().next().unwrap_or_default();
+            eprintln!("{}: seed {seed} also fails without the mutant: {reason}", mutant.name());
+            return None;
+        }
+        Some(Caught { seed, seeds, failure })
     })
+}
+
+/// Runs the faults and the schedule that are meant for `mutant`, while `planted` is planted.
+fn failure_of(mutant: Mutant, seed: u64, planted: Mutant) -> Option<Failure> {
+    let limits = Limits {
+        mutant: planted,
+        focus: focus(mutant),
+        links: is_of_links(mutant),
+        pools: is_of_pools(mutant),
+        visitors: is_of_visitors(mutant),
+        ..Limits::FULL
+    };
+    // A schedule expects that every node which joins is admitted.
+    let scheduled = Limits { versions: false, ..limits };
+    match mutant {
+        Mutant::FollowUncompared | Mutant::OneContradicts => {
+            try_with(4 * seed, scheduled, |run| run.one_node_is_rolled_back(30, 0)).err()
+        }
+        Mutant::DecidedDuringWalk => try_late_claim(seed, planted).err(),
+        Mutant::TrackExpires => try_with(seed, scheduled, |run| run.track_outlasts_sessions(seed)).err(),
+        Mutant::RepairsUntold => try_with(seed, scheduled, |run| run.audit(Mask::of(&[Fault::ChunkRot]))).err(),
+        Mutant::CopiesStayInZone => try_with(seed, scheduled, |run| run.zones_are_named_while_images_wait()).err(),
+        Mutant::CopiedBeforeSync => try_with(3 + 4 * seed, scheduled, |run| run.new_holder_has_a_slow_drive()).err(),
+        Mutant::NoCheckpoints => try_with(4 * seed, scheduled, |run| run.one_node_is_rolled_back(3, 300)).err(),
+        Mutant::CutLeaderStays | Mutant::StoreAcrossCut => {
+            try_with(seed, scheduled, |run| run.cut_lasts(Cut::FromLeader)).err()
+        }
+        Mutant::DeafReturns | Mutant::CutOffKeepsClients => {
+            try_with(seed, scheduled, |run| run.cut_lasts(Cut::DeafFollower)).err()
+        }
+        Mutant::ScrubForgetsRot => try_with(seed, scheduled, |run| run.log_of_leader_rots()).err(),
+        Mutant::VotersOfFoundation => try_with(61 + 64 * seed, scheduled, |run| run.founder_starts_alone()).err(),
+        Mutant::ReleaseUnjudged | Mutant::RemoveWhileNamed | Mutant::RemovedLifeAgain => {
+            try_with(3 + 4 * seed, scheduled, |run| run.nodes_are_replaced_while_images_wait()).err()
+        }
+        Mutant::RejoinUnjudged | Mutant::RelyOnDownHolder | Mutant::RelyWithoutReading => {
+            try_with(seed, scheduled, |run| run.volumes_go_missing(Mask::NONE)).err()
+        }
+        Mutant::ReleaseLastCopy => try_with(4 * seed, scheduled, |run| run.holder_leaves_beside_a_failed_drive()).err(),
+        Mutant::LastHolderRemoved => {
+            try_with(3 + 4 * seed, scheduled, |run| run.only_holder_dies_while_it_leaves()).err()
+        }
+        Mutant::SlowAmongEquals | Mutant::RivalAmongEquals => {
+            try_with(seed, scheduled, |run| run.all_nodes_are_slow(Fault::DyingDisk)).err()
+        }
+        Mutant::SlowLeaderStays => try_with(seed, scheduled, |run| run.one_node_is_slow(Fault::Pauses, true)).err(),
+        Mutant::ErrorIsRot => try_with(seed, scheduled, |run| run.all_reads_fail(false)).err(),
+        Mutant::UnscannedIsLost => try_with(seed, scheduled, |run| run.all_reads_fail(true)).err(),
+        Mutant::ErrorIsNotHeld | Mutant::ForgetBadCopies => {
+            try_with(seed, scheduled, |run| run.one_copy_rots_while_others_are_unreadable()).err()
+        }
+        Mutant::LogErrorIsRot => try_with(seed, scheduled, |run| run.log_is_unreadable()).err(),
+        Mutant::GiveUpUnread => try_with(seed, scheduled, |run| run.operator_gives_up(true, true)).err(),
+        Mutant::ScrubChasesSenders => try_with(seed, scheduled, |run| run.sender_outruns_the_scrub()).err(),
+        Mutant::ScrubStartsOver => try_with(seed, scheduled, |run| run.node_restarts_more_often_than_it_scrubs()).err(),
+        // These seeds have two drives, and the last ones a single node.
+        Mutant::YieldAtOnce => try_with(6 + 20 * seed, scheduled, |run| run.full_node_has_the_last_copy()).err(),
+        Mutant::StayOnFailedDrive => try_with(6 + 20 * seed, scheduled, |run| run.drive_is_retired(false)).err(),
+        Mutant::FreeOlderSlot => try_with(61 + 320 * seed, scheduled, |run| run.drive_is_retired(true)).err(),
+        _ if let Some(schedule) = history_schedule(mutant) => {
+            with_tiny_pages(|| try_with(seed, scheduled, schedule)).err()
+        }
+        _ => try_run(seed, limits).err(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seed_that_fails_anyway_catches_no_mutant() {
+        let run = |seed: u64, planted: Mutant| {
+            (seed == 1 || planted != Mutant::None).then(|| Failure { text: "wrong".to_owned(), trace: Vec::new() })
+        };
+        assert_eq!(hunt_with(Mutant::AdmitOlder, 1..3, run).map(|caught| caught.seed), Some(2));
+    }
 }

@@ -16,7 +16,7 @@ pub const SESSION_IDLE_MS: u64 = 7 * 24 * 3_600_000;
 pub const CACHE_BYTES: u64 = 4 << 20;
 
 /// All stored chunks, the log and the snapshots are read again this often.
-const SCRUB_PASS_US: u64 = 10_000_000;
+pub(crate) const SCRUB_PASS_US: u64 = 10_000_000;
 
 /// The configuration of one core.
 pub fn shard_config(plan: &Plan, address: Address, members: &[InitialMember], entropy: [u64; 4]) -> ShardConfig {

@@ -15,7 +15,8 @@ fn known_seed(mutant: Mutant) -> Option<u64> {
 }
 
 fn is_caught(mutant: Mutant) -> bool {
-    known_seed(mutant).and_then(|seed| hunt(mutant, seed, 1)).or_else(|| hunt(mutant, 1, SEEDS_MAX)).is_some()
+    let caught = known_seed(mutant).and_then(|seed| hunt(mutant, seed, 1)).or_else(|| hunt(mutant, 1, SEEDS_MAX));
+    caught.inspect(|caught| println!("caught {} {}", mutant.name(), caught.seed)).is_some()
 }
 
 #[test]
