@@ -18,6 +18,15 @@ count() { echo "$1 $2 $3 ${stage:-run}" >>"$work/counts"; } # count PASSED FAILE
 fail() { count 0 1 0; echo "FAILED: $1"; }
 skipped() { grep -acE "$NOT_RUN" "$work/$stage.log"; }
 
+# Root can run everything, so a skipped check fails its stage unless the caller has allowed that. HELIO_STRICT=1 does so for any user.
+judge_skips() {
+    [[ $EUID -eq 0 || -n ${HELIO_STRICT:-} ]] || return 0
+    local allowed=" ${HELIO_ALLOW_SKIP:-} "
+    [[ ${allowed//,/ } != *" $stage "* ]] || return 0
+    awk -v stage="$stage" '$4 == stage && $3 { exit 1 }' "$work/counts" ||
+        fail "$stage skipped checks: provide what they need, or allow it with HELIO_ALLOW_SKIP=$stage"
+}
+
 check() { # check NAME COMMAND...: exit code 77 means that the command could not run in full
     local before
     before=$(skipped)
@@ -41,7 +50,9 @@ run_stage() {
     # Checks give the verdicts. The subshell fails only if the stage's own shell dies.
     { time { ("stage_$stage"; true) &>>"$work/$stage.log"; }; } 2>"$work/$stage.time" || fail "$stage ended early" >>"$work/$stage.log"
     read -r wall user system < <(tail -n 1 "$work/$stage.time")
+    declare -F "stage_$stage" >/dev/null || fail "there is no stage $stage" >>"$work/$stage.log"
     count 0 0 "$(skipped)"
+    judge_skips >>"$work/$stage.log"
     {
         flock 9
         printf '%-14s %6d %6d %6d\n' "$stage" "$began" "$wall" $((user + system)) >&9

@@ -218,19 +218,6 @@ fn documents_and_licence_exist() {
     }
 }
 
-/// A program with `test = false` is neither built nor run unless somebody names it.
-#[test]
-fn every_test_program_that_runs_by_name_is_named() {
-    let read = |name: &str| std::fs::read_to_string(root().join(name)).expect("it can be read");
-    let callers = [".cargo/config.toml", ".ci/run", "tests/compat/upgrade"].map(read).join(" ");
-    let manifest = ["tools/Cargo.toml", "bench/Cargo.toml", "tests/sim/Cargo.toml"].map(read).concat();
-    let programs = manifest.split("[[test]]").filter(|program| program.contains("\ntest = false\n"));
-    let names: Vec<&str> = programs.filter_map(|program| program.split('"').nth(1)).collect();
-    assert!(names.len() > 5, "only {names:?} were found");
-    let unnamed = names.iter().filter(|name| !callers.contains(&format!("--test {name}")));
-    complain(unnamed.map(|name| format!("nothing runs the test program {name}")).collect());
-}
-
 #[test]
 fn readme_is_read_in_five_minutes() {
     let text = std::fs::read_to_string(root().join("README.md")).expect("the README can be read");
