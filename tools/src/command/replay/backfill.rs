@@ -9,8 +9,9 @@ use std::slice;
 use client::{ClientError, Query};
 use proto::error::Refusal;
 
+use super::arguments::ReplayArguments;
 use super::journal::Journal;
-use super::{ReplayArguments, Replayer};
+use super::replayer::Replayer;
 use crate::exit::{Cause, Failure};
 
 type Replays<'a> = Vec<(Replayer<'a>, Query)>;
