@@ -122,7 +122,12 @@ impl Ingest {
         shares: &mut Shares,
     ) {
         let image = begin.image;
-        if let Some((refusal, text)) = check(cx, &begin) {
+        let misfit = check(cx, &begin);
+        // Neither begins an upload, so the bounds on those would not slow a client that does nothing else.
+        if (misfit.is_some() || self.uploads.contains_key(&image)) && shares.on_repeated(payer, cx.now.mono_us) {
+            cx.out.push(Effect::ClientRest { conn });
+        }
+        if let Some((refusal, text)) = misfit {
             return cx.reply(conn, ClientReply::Refused { image, refusal, text });
         }
         if let Some(known) = self.uploads.get_mut(&image) {

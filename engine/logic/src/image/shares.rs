@@ -14,7 +14,8 @@ use proto::grants::KeyId;
 use crate::image::rights::key_of;
 use crate::seam::io::{Caller, ConnId};
 use crate::seam::limits::{
-    ABANDONED_LEAK_US, QUESTIONS_PER_SECOND, RECORDS_PER_SECOND, REFUSALS_PER_SECOND, UNACCEPTED_BYTES_MAX,
+    ABANDONED_LEAK_US, QUESTIONS_PER_SECOND, RECORDS_PER_SECOND, REFUSALS_PER_SECOND, REPETITIONS_PER_SECOND,
+    UNACCEPTED_BYTES_MAX,
 };
 
 /// See `Allowance`.
@@ -48,6 +49,7 @@ struct Account {
     questions: Allowance,
     records: Allowance,
     refusals: Allowance,
+    repetitions: Allowance,
     unaccepted: u64, // bytes of images that are on their way
     abandoned: u64,  // bytes that were on their way when a connection ended; they are forgotten in time
 }
@@ -113,6 +115,11 @@ impl Shares {
         (!is_allowed).then(|| format!("more than {REFUSALS_PER_SECOND} refusals a second for one client; try again"))
     }
 
+    /// An image was announced again, or in vain. Returns whether the client should rest.
+    pub fn on_repeated(&mut self, payer: Payer, now_us: u64) -> bool {
+        !self.account(payer).repetitions.take(now_us, REPETITIONS_PER_SECOND)
+    }
+
     /// An image was not refused for good after all.
     pub fn on_good(&mut self, payer: Payer) {
         self.account(payer).refusals.give_back(REFUSALS_PER_SECOND);
@@ -137,8 +144,9 @@ impl Shares {
         self.accounts.retain(|payer, account| {
             account.unaccepted = under_way.get(payer).copied().unwrap_or_default();
             account.abandoned = account.abandoned.saturating_sub(leak);
-            let is_idle =
-                [&account.questions, &account.records, &account.refusals].iter().all(|spent| spent.due_us <= now_us);
+            let is_idle = [&account.questions, &account.records, &account.refusals, &account.repetitions]
+                .iter()
+                .all(|spent| spent.due_us <= now_us);
             !is_idle || account.unaccepted + account.abandoned > 0
         });
     }

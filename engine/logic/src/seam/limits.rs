@@ -96,6 +96,8 @@ pub const ABANDONED_LEAK_US: u64 = 3_600_000_000;
 pub const QUESTIONS_PER_SECOND: u64 = 500;
 /// What a core may have to refuse one client, on average.
 pub const REFUSALS_PER_SECOND: u64 = 1000;
+/// The same for announcing images that are under way. A client that reconnects resumes all of its uploads at once.
+pub const REPETITIONS_PER_SECOND: u64 = UPLOADS_A_CLIENT as u64 / 2;
 /// Changes that one client may ask for, beside images: each costs a record in every node's log.
 pub const RECORDS_PER_SECOND: u64 = 100;
 /// Image bytes that a core sends to all its receivers before they have taken some.
