@@ -71,7 +71,9 @@ fn check_descriptors(cores: u16, clients: u32) -> Option<Finding> {
     }
 }
 
-fn check_memlock(cores: u16) -> Option<Finding> {
+/// Warns if the limit of locked memory may be too low for so many cores.
+#[must_use]
+pub fn check_memlock(cores: u16) -> Option<Finding> {
     let limit = match memlock_limit() {
         Ok(limit) => limit,
         Err(error) => {

@@ -49,6 +49,19 @@ fn soft_limit_of_locked_memory_is_raised_and_a_hard_one_gets_its_remedy() {
 }
 
 #[test]
+fn node_adds_no_cores_that_its_locked_memory_could_not_start() {
+    let mut cluster = Cluster::start(Setup { nodes: 1, cores: 1, ..shaped() }).unwrap();
+    cluster.stop(1).unwrap();
+    let [mut node, _] = commands(&cluster, &format!("ulimit -l 512 && timeout {}", PATIENCE.as_secs()));
+    let (input, _open) = std::io::pipe().unwrap();
+    node.args(["--cores", "12"]).stdin(input);
+    let ran = run(node);
+    assert!(ran.code == 7 && ran.stderr.contains("no cores are added"), "{ran:?}");
+    cluster.start_node(1).unwrap();
+    cluster.wait_ready(PATIENCE).unwrap();
+}
+
+#[test]
 fn each_refusal_of_io_uring_gets_its_own_remedy() {
     let cluster = stopped_node();
     std::fs::write(cluster.folder().join("deny.c"), include_str!("deny.c")).unwrap();

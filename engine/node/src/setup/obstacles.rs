@@ -39,8 +39,20 @@ pub fn of_machine(config: &NodeConfig, cores: u16, bytes: u64) -> Vec<Finding> {
     if config.members.len() > 1 || !config.join.is_empty() {
         findings.extend(capacity.check_peers(cores, sizes.connections_max));
     }
+    findings.extend(of_growth(config, cores));
     findings.extend(of_drives(config));
     findings
+}
+
+/// Adding cores cannot be undone. So a limit that may keep them from starting is more than a warning then.
+fn of_growth(config: &NodeConfig, cores: u16) -> Option<Finding> {
+    let view = DataDirView::open(&config.data).ok()?;
+    if config.rejoin || !growth::can_grow(&view, cores) {
+        return None;
+    }
+    let memory = || config.capacity().check_memory(cores, config.sizes(cores).core_bytes);
+    let shortage = machine::check_memlock(cores).or_else(memory)?;
+    Some(refusal(format!("no cores are added, and `cores = {}` still starts: {}", view.cores(), shortage.text)))
 }
 
 /// Checks the filesystems of the further drives.
