@@ -288,7 +288,8 @@ pub struct RouteStatus {
     pub has_inbox: bool,
     /// The key may only send to it, and so sees neither rules nor figures.
     pub is_hidden: bool,
-    /// For each rule, the accepted images among `Choice::case_misses` since `revision`. Empty if there are none.
+    /// For each rule, the accepted images among `Choice::case_misses`, since a rule for one of its inboxes was added
+    /// or changed. It may be empty if there are none.
     #[wire(with = sparse)]
     pub case_misses: Vec<u64>,
 }

@@ -10,6 +10,7 @@ from urllib.parse import urlencode
 
 from ._door import Door
 from ._history import Filter, ask, filter_pairs
+from ._log import LOG
 
 #: In 1973. A smaller number is more likely a year, a date without dashes, or an age.
 _SECONDS_MIN = 100_000_000
@@ -76,6 +77,11 @@ class Eraser:
         answer = await ask(self._door, "POST", self._path + self._position, "remaining", what=self._what)
         self._position = f"&past={answer['next_past']}&before={answer['before']}"
         self._add(answer)
+        if self.progress.other_spelling:
+            LOG.warning(
+                '%d images are not erased, since a label has the other spelling: filter by the text, such as "True"',
+                self.progress.other_spelling,
+            )
         return self.progress
 
     def _add(self, answer: Mapping[str, Any]) -> None:

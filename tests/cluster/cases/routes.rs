@@ -282,6 +282,7 @@ fn truth_values_match_in_both_spellings_but_are_erased_apart() {
     assert_ne!(send("--label defect=true --label night=FALSE").code, 0);
     site.helio("send b.png --to line --label defect=true").ok();
     assert_eq!(site.finds("review --label defect=true"), ["a.jpg", "b.png"]);
+    site.helio("replay review --to gallery").ok();
     site.hears("erase review --label defect=True --dry-run", "1 image with the other spelling");
     let erased = site.json("erase --everywhere --label defect=true --yes");
     assert_eq!((&erased["images"], &erased["other_spelling"]), (&json!(1), &json!(1)));
@@ -296,6 +297,7 @@ fn status_names_a_rule_that_misses_by_letter_case_until_it_is_mended() {
     assert!(site.helio(send).stderr.contains("rule 1 differs only by letter case"));
     site.helio("route add line --default --to archive").ok();
     site.helio(send).ok();
+    site.helio("route add line --label line=2 --to gallery").ok();
     site.hears("status", "has missed 1 image only by letter case");
     assert_eq!(site.json("status")["case_misses"], json!([{ "route": "line", "rule": 1, "images": 1 }]));
     assert_eq!(site.json("route list line")["rules"][0]["case_misses"], 1);

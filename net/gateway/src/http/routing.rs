@@ -74,7 +74,7 @@ struct RouteRule {
     to: Vec<String>,
     /// Accepted images that matched it.
     matched: u64,
-    /// Those that it has missed only by letter case, since the route was last changed.
+    /// Those that it has missed only by letter case, since a rule for one of its inboxes was added or changed.
     case_misses: u64,
 }
 

@@ -115,8 +115,11 @@ impl RouteModel {
             let kept = |rule: &RouteRule| (rule.number, counts.matched.get(&rule.number).copied().unwrap_or(0));
             counts.matched = route.rules.iter().map(kept).collect();
             if self.revisions.get(&counts.revision) != Some(&route) {
+                let former = self.revisions.get(&counts.revision).map_or(&[][..], |former| &former.rules);
+                let changed = || route.rules.iter().filter(|rule| !former.contains(rule)).flat_map(|rule| &rule.to);
+                let keeps = |rule: &&RouteRule| !changed().any(|target| rule.to.contains(target));
+                counts.case_misses.retain(|number, _| route.rules.iter().filter(keeps).any(|it| it.number == *number));
                 counts.revision = self.revision;
-                counts.case_misses.clear();
             }
             self.revisions.insert(self.revision, route);
         }

@@ -191,14 +191,18 @@ pub(super) async fn find_to_erase(client: &mut AsyncClient, query: &Query) -> Re
 
 /// See `AsyncClient::count_other_spelling`.
 pub(super) async fn count_other_spelling(client: &mut AsyncClient, query: &Query) -> Result<u64, ClientError> {
-    let mut count = 0;
+    let mut originals = BTreeSet::new();
     let mut rest = query.details.has_booleans().then(|| query.clone());
     while let Some(query) = rest {
         let page = find_unerased(client, &query).await?;
-        count += page.images.iter().filter(|image| !is_exact(image, &query)).count() as u64;
+        let others = page.images.iter().filter(|image| !is_exact(image, &query));
+        originals.extend(others.map(|image| image.original_record));
+        if check_count(originals.len()).is_err() {
+            break;
+        }
         rest = query.after(&page);
     }
-    Ok(count)
+    Ok(originals.len() as u64)
 }
 
 fn is_exact(image: &FoundImage, query: &Query) -> bool {

@@ -203,7 +203,7 @@ impl AsyncClient {
     }
 
     /// How many images a search finds that an erasure leaves, since they have `True` for `true` or `False` for `false`,
-    /// or the reverse.
+    /// or the reverse. Those that share their bytes count once. It stops at more than one erasure can take.
     pub async fn count_other_spelling(&mut self, query: &Query) -> Result<u64, ClientError> {
         erasure::count_other_spelling(self, query).await
     }

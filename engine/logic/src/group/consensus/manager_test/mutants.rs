@@ -8,6 +8,7 @@ use crate::seam::mutant::Mutant;
 fn noticed(mutant: Mutant, seeds: u64) -> Option<(u64, String)> {
     (0..seeds).find_map(|seed| {
         let error = std::panic::catch_unwind(|| mutant.while_planted(|| run(seed))).err()?;
+        run(seed); // It must pass without the mutant.
         let text = error.downcast_ref::<String>().cloned();
         Some((seed, text.or(error.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()))
     })

@@ -1,12 +1,14 @@
 //! The routes, and what they have matched.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use proto::grants::{Grant, matches};
 use proto::ids::{InboxId, LogIndex};
-use proto::routes::{ROUTE_BYTES_MAX, ROUTE_SENDERS_MAX, Route, RoutePage, RouteSender, RouteStatus, Routed};
+use proto::routes::{
+    ROUTE_BYTES_MAX, ROUTE_SENDERS_MAX, Route, RoutePage, RouteRule, RouteSender, RouteStatus, Routed,
+};
 
 use crate::seam::mutant::{Mutant, sized};
 use crate::seam::view::Routes;
@@ -90,7 +92,7 @@ impl RouteTable {
         status.id = id.unwrap_or(InboxId(index.0));
         if status.route != route {
             status.revision = index;
-            status.case_misses.clear();
+            status.case_misses = unmended_misses(&status, &route);
         }
         status.route = route;
         status
@@ -128,6 +130,21 @@ impl RouteTable {
             known.last_ms = wall_ms;
         }
     }
+}
+
+/// A rule keeps its count of misses until a rule for one of its inboxes is added or changed, which is the remedy.
+fn unmended_misses(status: &RouteStatus, route: &Route) -> Vec<u64> {
+    if status.case_misses.is_empty() {
+        return Vec::new();
+    }
+    let position_of = |rule: &RouteRule| status.route.rules.iter().position(|former| former == rule);
+    let changed = route.rules.iter().filter(|rule| position_of(rule).is_none());
+    let mended: BTreeSet<&String> = changed.flat_map(|rule| &rule.to).collect();
+    let count_of = |rule: &RouteRule| match position_of(rule) {
+        Some(position) if !rule.to.iter().any(|target| mended.contains(target)) => status.case_misses_of(position),
+        _ => 0,
+    };
+    route.rules.iter().map(count_of).collect()
 }
 
 fn hidden(status: &RouteStatus) -> RouteStatus {
