@@ -116,6 +116,8 @@ pub enum Action {
     Member,
     /// A setting of the cluster changed.
     Setting,
+    /// A reviewer took a decision back.
+    Undo,
 }
 
 impl Action {
@@ -131,6 +133,7 @@ impl Action {
         Action::Key,
         Action::Member,
         Action::Setting,
+        Action::Undo,
     ];
 
     /// As in `AuditEvent::action`.
@@ -146,11 +149,12 @@ impl Action {
             Action::Key => "key",
             Action::Member => "member",
             Action::Setting => "setting",
+            Action::Undo => "undo",
         }
     }
 
     /// Whether its events count images.
     pub fn counts(self) -> bool {
-        matches!(self, Action::Erase | Action::Drop | Action::Replay | Action::Retry)
+        matches!(self, Action::Erase | Action::Drop | Action::Replay | Action::Retry | Action::Undo)
     }
 }

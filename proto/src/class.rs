@@ -61,8 +61,19 @@ pub enum Right<'a> {
     Forward(&'a Forwarding),
     /// To send under the first name to the second.
     SendAsTo(&'a str, &'a String),
-    /// To send to each of these, or to receive for it.
+    /// To send to each of these, or to read it.
     SendToOrReceive(&'a [String]),
+    /// To search, view and download the images of this name.
+    Read(&'a str),
+    /// To read the audit trail.
+    Audit,
+    /// To receive for the pool, and to have the reviewer's name or send under it.
+    Undo {
+        /// The pool.
+        pool: &'a str,
+        /// Whose decision it is.
+        reviewer: &'a str,
+    },
     /// To receive for this name.
     Receive(&'a str),
     /// To receive for this name, and to change its rules and public key or unregister it.
@@ -105,22 +116,25 @@ impl ClientRequest {
                 (Some(request), Query(Applied), Right::Any)
             }
             Self::Waiting { request, name, is_fresh, .. } => {
-                (Some(request), query(*is_fresh, CommittedIfAbsent), Right::Receive(name))
+                (Some(request), query(*is_fresh, CommittedIfAbsent), Right::Read(name))
             }
-            Self::Peek { request, name, .. } => (Some(request), Query(CommittedIfAbsent), Right::Receive(name)),
-            Self::Search { request, search } => (Some(request), Query(CommittedIfAbsent), Right::Receive(&search.name)),
+            Self::Peek { request, name, .. } => (Some(request), Query(CommittedIfAbsent), Right::Read(name)),
+            Self::Search { request, search } => (Some(request), Query(CommittedIfAbsent), Right::Read(&search.name)),
             Self::Query { request, query: asked, is_lenient: _ } => {
-                let right = if asked.name.is_empty() { Right::Any } else { Right::Receive(&asked.name) };
+                let right = if asked.name.is_empty() { Right::Any } else { Right::Read(&asked.name) };
                 (Some(request), query(asked.seen.0 == 0, CommittedIfAbsent), right)
             }
             Self::Histories { request, .. } => (Some(request), Query(Applied), Right::Any),
             Self::Routes { request, is_fresh, .. } => (Some(request), query(*is_fresh, Applied), Right::Any),
-            Self::Audit { request, .. } => (Some(request), Query(CommittedIfLed), Right::Administer),
+            Self::Audit { request, .. } => (Some(request), Query(CommittedIfLed), Right::Audit),
             Self::Timelines { request, is_whole } => (Some(request), query(*is_whole, Applied), Right::Any),
             Self::ChangeRoute { request, .. } => (Some(request), Leader, Right::Administer),
             Self::Forward { request, forwarding } => (Some(request), Leader, Right::Forward(forwarding)),
             Self::ChangeHistory { request, change } => match change.body {
                 _ if change.name.is_empty() => (Some(request), Leader, Right::Administer),
+                HistoryAction::Undo { ref reviewer, .. } => {
+                    (Some(request), Leader, Right::Undo { pool: &change.name, reviewer })
+                }
                 HistoryAction::DeleteWaiting { .. } => (Some(request), Leader, Right::Receive(&change.name)),
                 _ => (Some(request), Leader, Right::Manage(&change.name)),
             },

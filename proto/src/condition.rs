@@ -5,10 +5,13 @@ use wire_derive::Wire;
 use crate::capacity::Memory;
 use crate::copies::HolderSet;
 use crate::discards::Discards;
+use crate::error::Refusal;
 use crate::ids::NodeId;
 
 /// Items of `Condition::shortages`, and of `Condition::missing_files`.
 pub const FAULTS_MAX: usize = 8;
+/// See `Condition::refused_lately`.
+pub const LATELY_SECONDS: u64 = 300;
 
 /// See the top of this file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
@@ -66,6 +69,9 @@ pub struct Condition {
     pub holder_sets: Option<Vec<HolderSet>>,
     /// How far repairs are. `None` before `Version::REPAIR_RATE`.
     pub repair: Option<Repair>,
+    /// How often this node has refused senders within about `LATELY_SECONDS`, by reason.
+    #[wire(with = sparse)]
+    pub refused_lately: Vec<(Refusal, u64)>,
 }
 
 /// What is left to repair, and how fast that goes.

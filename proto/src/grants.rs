@@ -9,6 +9,12 @@ use crate::links::is_outbox;
 /// What others than administrators are told about a link that does not work.
 pub const TEXT_OF_HIDDEN_TROUBLE: &str = "images do not get through; `helio status` tells an administrator why";
 
+/// Begins an item of `Grant::receive` that only allows reading. No name begins with a slash, so for a node that does not
+/// know such items they allow nothing, and a program that does not know them passes them on.
+const READ_ONLY: &str = "/read/";
+/// The item that allows reading the audit trail.
+const AUDIT: &str = "/audit";
+
 /// The SHA-256 of a client's token, or of a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct KeyId(pub [u8; 32]);
@@ -44,7 +50,7 @@ pub struct Grant {
     pub send_as: Vec<String>,
     /// Patterns of names to which it may send.
     pub send_to: Vec<String>,
-    /// Patterns of names whose inboxes it may register and read.
+    /// Patterns of names whose inboxes it may register and read, and what `with_reading` has added.
     pub receive: Vec<String>,
     /// It may do everything.
     pub administer: bool,
@@ -71,7 +77,35 @@ impl Grant {
 
     /// Whether a key that is not an administrator's may see and read the inbox of `name`.
     pub fn may_read(&self, name: &str) -> bool {
-        !is_outbox(name) && self.receive.iter().any(|pattern| matches(pattern, name))
+        !is_outbox(name) && self.receiving().chain(self.reading()).any(|pattern| matches(pattern, name))
+    }
+
+    /// Whether it may also take images out of that inbox.
+    pub fn may_receive(&self, name: &str) -> bool {
+        !is_outbox(name) && self.receiving().any(|pattern| matches(pattern, name))
+    }
+
+    /// Whether it may read the audit trail.
+    pub fn may_audit(&self) -> bool {
+        self.receive.iter().any(|item| item == AUDIT)
+    }
+
+    /// Patterns of the names for which it may receive.
+    pub fn receiving(&self) -> impl Iterator<Item = &str> {
+        self.receive.iter().map(String::as_str).filter(|item| !item.starts_with(READ_ONLY) && *item != AUDIT)
+    }
+
+    /// Patterns of further names, whose images it may only search, view and download.
+    pub fn reading(&self) -> impl Iterator<Item = &str> {
+        self.receive.iter().filter_map(|item| item.strip_prefix(READ_ONLY))
+    }
+
+    /// With the right to read these inboxes, and perhaps the audit trail. Nodes before `Version::READERS` give neither.
+    #[must_use]
+    pub fn with_reading(mut self, patterns: &[String], may_audit: bool) -> Grant {
+        self.receive.extend(patterns.iter().map(|pattern| format!("{READ_ONLY}{pattern}")));
+        self.receive.extend(may_audit.then(|| AUDIT.to_owned()));
+        self
     }
 }
 

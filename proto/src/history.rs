@@ -182,6 +182,18 @@ pub enum HistoryAction {
         /// What the audit trail says that was asked for; at most `audit::DETAIL_BYTES_MAX`.
         order: String,
     },
+    /// Takes back the decision with which a reviewer finished an image of a pool. The image leaves the pool's history
+    /// and waits again, and its result is withdrawn; or nothing changes. Needs `Version::UNDO`.
+    Undo {
+        /// Where the pool retains the image.
+        place: InboxSeq,
+        /// Who has decided.
+        reviewer: String,
+        /// What the decision has sent on, if anything.
+        result: Option<ImageId>,
+        /// See `Witness::digest`; 0 for none.
+        witness: u64,
+    },
 }
 
 /// An image that has bytes of its own.

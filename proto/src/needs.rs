@@ -139,7 +139,11 @@ impl LeaderRequest {
 
 impl HistoryChange {
     fn needs(&self) -> Version {
-        if matches!(self.body, HistoryAction::EraseAll { .. }) { Version::FAMILIES } else { Version::HISTORY }
+        match self.body {
+            HistoryAction::Undo { .. } => Version::UNDO,
+            HistoryAction::EraseAll { .. } => Version::FAMILIES,
+            _ => Version::HISTORY,
+        }
     }
 }
 

@@ -66,6 +66,10 @@ impl Version {
     pub const REPAIR_RATE: Version = Version(11);
     /// `True` matches `true`, and routes count the images that a rule misses only by letter case.
     pub const BOOLEANS: Version = Version(11);
+    /// Keys that may only read.
+    pub const READERS: Version = Version(11);
+    /// Reviewers take their decisions back.
+    pub const UNDO: Version = Version(11);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

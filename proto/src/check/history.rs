@@ -26,6 +26,11 @@ impl HistoryChange {
             HistoryAction::RetainByDefault { for_ms } => of_cluster().and(range("for_ms", for_ms, 0, KEEP_MS_MAX)),
             HistoryAction::DeleteWaiting { .. } | HistoryAction::DeleteRetained { .. } => of_inbox(),
             HistoryAction::Erase { .. } => of_cluster().or_else(|_| of_inbox()),
+            HistoryAction::Undo { place, ref reviewer, result, witness: _ } => {
+                range("place", place.0, 1, SEQUENCE_MAX - 1)?;
+                result.map_or(Ok(()), image)?;
+                client_name("reviewer", reviewer).and(of_inbox())
+            }
             HistoryAction::Trim { .. } => of_cluster(),
             HistoryAction::EraseAll { ref originals, ref order, .. } => {
                 let is_of_cluster = self.name.is_empty();

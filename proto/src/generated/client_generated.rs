@@ -10264,6 +10264,7 @@ impl<'a> Condition<'a> {
   pub const VT_READS_ALL: ::flatbuffers::VOffsetT = 44;
   pub const VT_HOLDER_SETS: ::flatbuffers::VOffsetT = 46;
   pub const VT_REPAIR: ::flatbuffers::VOffsetT = 48;
+  pub const VT_REFUSED_LATELY: ::flatbuffers::VOffsetT = 50;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -10283,6 +10284,7 @@ impl<'a> Condition<'a> {
     builder.add_in_one_zone(args.in_one_zone);
     builder.add_stranded(args.stranded);
     builder.add_unreadable(args.unreadable);
+    if let Some(x) = args.refused_lately { builder.add_refused_lately(x); }
     if let Some(x) = args.repair { builder.add_repair(x); }
     if let Some(x) = args.holder_sets { builder.add_holder_sets(x); }
     if let Some(x) = args.missing_files { builder.add_missing_files(x); }
@@ -10463,6 +10465,13 @@ impl<'a> Condition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Repair>>(Condition::VT_REPAIR, None)}
   }
+  #[inline]
+  pub fn refused_lately(&self) -> Option<::flatbuffers::Vector<'a, RefusedCount>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, RefusedCount>>>(Condition::VT_REFUSED_LATELY, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Condition<'_> {
@@ -10494,6 +10503,7 @@ impl ::flatbuffers::Verifiable for Condition<'_> {
      .visit_field::<bool>("reads_all", Self::VT_READS_ALL, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<HolderSet>>>>("holder_sets", Self::VT_HOLDER_SETS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Repair>>("repair", Self::VT_REPAIR, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, RefusedCount>>>("refused_lately", Self::VT_REFUSED_LATELY, false)?
      .finish();
     Ok(())
   }
@@ -10522,6 +10532,7 @@ pub struct ConditionArgs<'a> {
     pub reads_all: Option<bool>,
     pub holder_sets: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<HolderSet<'a>>>>>,
     pub repair: Option<::flatbuffers::WIPOffset<Repair<'a>>>,
+    pub refused_lately: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, RefusedCount>>>,
 }
 impl<'a> Default for ConditionArgs<'a> {
   #[inline]
@@ -10550,6 +10561,7 @@ impl<'a> Default for ConditionArgs<'a> {
       reads_all: None,
       holder_sets: None,
       repair: None,
+      refused_lately: None,
     }
   }
 }
@@ -10652,6 +10664,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<Repair>>(Condition::VT_REPAIR, repair);
   }
   #[inline]
+  pub fn add_refused_lately(&mut self, refused_lately: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , RefusedCount>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_REFUSED_LATELY, refused_lately);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ConditionBuilder {
@@ -10696,6 +10712,7 @@ impl ::core::fmt::Debug for Condition<'_> {
       ds.field("reads_all", &self.reads_all());
       ds.field("holder_sets", &self.holder_sets());
       ds.field("repair", &self.repair());
+      ds.field("refused_lately", &self.refused_lately());
       ds.finish()
   }
 }

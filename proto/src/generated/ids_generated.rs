@@ -124,10 +124,10 @@ pub struct InboxActionUnionTableOffset {}
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_HISTORY_ACTION: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_HISTORY_ACTION: u8 = 7;
+pub const ENUM_MAX_HISTORY_ACTION: u8 = 8;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_HISTORY_ACTION: [HistoryAction; 8] = [
+pub const ENUM_VALUES_HISTORY_ACTION: [HistoryAction; 9] = [
   HistoryAction::NONE,
   HistoryAction::Retain,
   HistoryAction::RetainByDefault,
@@ -136,6 +136,7 @@ pub const ENUM_VALUES_HISTORY_ACTION: [HistoryAction; 8] = [
   HistoryAction::Erase,
   HistoryAction::Trim,
   HistoryAction::EraseAll,
+  HistoryAction::Undo,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -151,9 +152,10 @@ impl HistoryAction {
   pub const Erase: Self = Self(5);
   pub const Trim: Self = Self(6);
   pub const EraseAll: Self = Self(7);
+  pub const Undo: Self = Self(8);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 7;
+  pub const ENUM_MAX: u8 = 8;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Retain,
@@ -163,6 +165,7 @@ impl HistoryAction {
     Self::Erase,
     Self::Trim,
     Self::EraseAll,
+    Self::Undo,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -175,6 +178,7 @@ impl HistoryAction {
       Self::Erase => Some("Erase"),
       Self::Trim => Some("Trim"),
       Self::EraseAll => Some("EraseAll"),
+      Self::Undo => Some("Undo"),
       _ => None,
     }
   }
@@ -9583,6 +9587,154 @@ impl ::core::fmt::Debug for EraseAll<'_> {
       ds.finish()
   }
 }
+pub enum UndoOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Undo<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Undo<'a> {
+  type Inner = Undo<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Undo<'a> {
+  pub const VT_PLACE: ::flatbuffers::VOffsetT = 4;
+  pub const VT_REVIEWER: ::flatbuffers::VOffsetT = 6;
+  pub const VT_RESULT: ::flatbuffers::VOffsetT = 8;
+  pub const VT_WITNESS: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Undo { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args UndoArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Undo<'bldr>> {
+    let mut builder = UndoBuilder::new(_fbb);
+    builder.add_witness(args.witness);
+    builder.add_place(args.place);
+    if let Some(x) = args.result { builder.add_result(x); }
+    if let Some(x) = args.reviewer { builder.add_reviewer(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn place(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Undo::VT_PLACE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn reviewer(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Undo::VT_REVIEWER, None).unwrap()}
+  }
+  #[inline]
+  pub fn result(&self) -> Option<&'a ImageId> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<ImageId>(Undo::VT_RESULT, None)}
+  }
+  #[inline]
+  pub fn witness(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Undo::VT_WITNESS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Undo<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("place", Self::VT_PLACE, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("reviewer", Self::VT_REVIEWER, true)?
+     .visit_field::<ImageId>("result", Self::VT_RESULT, false)?
+     .visit_field::<u64>("witness", Self::VT_WITNESS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct UndoArgs<'a> {
+    pub place: u64,
+    pub reviewer: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub result: Option<&'a ImageId>,
+    pub witness: u64,
+}
+impl<'a> Default for UndoArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    UndoArgs {
+      place: 0,
+      reviewer: None, // required field
+      result: None,
+      witness: 0,
+    }
+  }
+}
+
+pub struct UndoBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> UndoBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_place(&mut self, place: u64) {
+    self.fbb_.push_slot::<u64>(Undo::VT_PLACE, place, 0);
+  }
+  #[inline]
+  pub fn add_reviewer(&mut self, reviewer: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Undo::VT_REVIEWER, reviewer);
+  }
+  #[inline]
+  pub fn add_result(&mut self, result: &ImageId) {
+    self.fbb_.push_slot_always::<&ImageId>(Undo::VT_RESULT, result);
+  }
+  #[inline]
+  pub fn add_witness(&mut self, witness: u64) {
+    self.fbb_.push_slot::<u64>(Undo::VT_WITNESS, witness, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> UndoBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    UndoBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Undo<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Undo::VT_REVIEWER,"reviewer");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Undo<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Undo");
+      ds.field("place", &self.place());
+      ds.field("reviewer", &self.reviewer());
+      ds.field("result", &self.result());
+      ds.field("witness", &self.witness());
+      ds.finish()
+  }
+}
 pub enum HistoryChangeOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -9748,6 +9900,20 @@ impl<'a> HistoryChange<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_undo(&self) -> Option<Undo<'a>> {
+    if self.body_type() == HistoryAction::Undo {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { Undo::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for HistoryChange<'_> {
@@ -9767,6 +9933,7 @@ impl ::flatbuffers::Verifiable for HistoryChange<'_> {
           HistoryAction::Erase => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Erase>>("HistoryAction::Erase", pos),
           HistoryAction::Trim => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Trim>>("HistoryAction::Trim", pos),
           HistoryAction::EraseAll => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<EraseAll>>("HistoryAction::EraseAll", pos),
+          HistoryAction::Undo => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Undo>>("HistoryAction::Undo", pos),
           _ => Ok(()),
         }
      })?
@@ -9881,6 +10048,13 @@ impl ::core::fmt::Debug for HistoryChange<'_> {
         },
         HistoryAction::EraseAll => {
           if let Some(x) = self.body_as_erase_all() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        HistoryAction::Undo => {
+          if let Some(x) = self.body_as_undo() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

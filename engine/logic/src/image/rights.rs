@@ -72,12 +72,25 @@ pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
             fault(grant, Right::SendTo(std::slice::from_ref(name))).or_else(|| fault(grant, Right::SendAs(sender)))
         }
         Right::SendToOrReceive(names) => {
-            names.iter().find(|name| !may(&grant.send_to, name) && !may(&grant.receive, name)).map(may_not_send_to)
+            names.iter().find(|name| !may(&grant.send_to, name) && !grant.may_read(name)).map(may_not_send_to)
         }
         Right::LookUp(wanted) if may(&grant.send_to, wanted) => None, // See `shown_inbox`.
-        Right::LookUp(wanted) | Right::Receive(wanted) | Right::Manage(wanted) => {
+        Right::LookUp(wanted) | Right::Read(wanted) => {
             (!grant.may_read(wanted)).then(|| text_of_unreadable(grant, wanted))
         }
+        Right::Receive(wanted) | Right::Manage(wanted) if grant.may_receive(wanted) => None,
+        Right::Receive(wanted) | Right::Manage(wanted) => fault(grant, Right::Read(wanted)).or_else(|| {
+            Some(format!(
+                "the key {name:?} may only read {wanted:?}: `helio find --out` saves copies, and changes nothing"
+            ))
+        }),
+        Right::Undo { pool, reviewer } if reviewer == name => fault(grant, Right::Receive(pool)),
+        Right::Undo { pool, reviewer } => {
+            fault(grant, Right::Receive(pool)).or_else(|| fault(grant, Right::SendAs(reviewer)))
+        }
+        Right::Audit => (!grant.may_audit()).then(|| {
+            format!("only administrators and keys with --audit may read the trail, and the key {name:?} is neither")
+        }),
         Right::Administer => Some(format!("only administrators may do that, and the key {name:?} is not theirs")),
     }
 }

@@ -359,6 +359,9 @@ impl Model {
             HistoryAction::Erase { original, .. } if change.name.is_empty() => {
                 is_erased && self.images[&owner].id == original
             }
+            HistoryAction::Undo { place: undone, result, .. } => {
+                place == (change.inbox, undone) || result == Some(self.image_at(place).id)
+            }
             _ if inbox != change.inbox => false,
             HistoryAction::Erase { record, .. } => self.stays[&place].record == record,
             HistoryAction::DeleteWaiting { upto } => is_waiting && seq <= upto,

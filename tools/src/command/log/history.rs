@@ -30,6 +30,10 @@ pub fn text_of(change: &HistoryChange) -> String {
         HistoryAction::EraseAll { ref originals, ref order, .. } => {
             format!("{} images are erased by the order {order:?}", originals.len())
         }
+        HistoryAction::Undo { place, ref reviewer, result, .. } => {
+            let withdrawn = result.map(|image| format!(", and withdraws {image}")).unwrap_or_default();
+            format!("{reviewer} undoes the decision at place {place}{withdrawn}")
+        }
         HistoryAction::Trim { bytes: 0 } => "history is trimmed to its limits".to_owned(),
         HistoryAction::Trim { bytes } => format!("history is trimmed, and gives up {bytes} bytes"),
     };
@@ -54,6 +58,10 @@ pub fn json_of(change: &HistoryChange) -> Value {
         HistoryAction::EraseAll { ref originals, takes_derived, ref order } => {
             let images = Vec::from_iter(originals.iter().map(|original| original.image.to_string()));
             json!({ "action": "erase-all", "images": images, "derived": takes_derived, "order": order })
+        }
+        HistoryAction::Undo { place, ref reviewer, result, .. } => {
+            let result = result.map(|image| image.to_string());
+            json!({ "action": "undo", "place": place.0, "reviewer": reviewer, "result": result })
         }
         HistoryAction::Trim { bytes } => json!({ "action": "trim", "bytes": bytes }),
     };

@@ -93,7 +93,9 @@ fn step_of_grant(state: &Before<'_>, grant: &Grant, is_restricted: bool) -> Opti
         grant.administer.then(|| "admin".to_owned()),
         list("send-as", &grant.send_as),
         list("send-to", &grant.send_to),
-        list("receive", &grant.receive),
+        list("receive", &Vec::from_iter(grant.receiving().map(str::to_owned))),
+        list("read", &Vec::from_iter(grant.reading().map(str::to_owned))),
+        grant.may_audit().then(|| "audit".to_owned()),
         (is_restricted || was_restricted).then(|| "no-manage".to_owned()),
         named("until-ms", (grant.until_ms > 0).then_some(grant.until_ms)),
     ]);
@@ -150,6 +152,10 @@ fn step_of_history(state: &Before<'_>, HistoryChange { name, inbox, body }: &His
         }
         HistoryAction::Erase { .. } => Some(step(Action::Erase, name, "")),
         HistoryAction::EraseAll { order, .. } => Some(step(Action::Erase, name, order)),
+        HistoryAction::Undo { place, reviewer, result, .. } => {
+            let detail = [named("place", Some(place)), named("reviewer", Some(reviewer)), named("withdrawn", *result)];
+            Some(step(Action::Undo, name, &joined(detail)))
+        }
         HistoryAction::Trim { .. } => None,
     }
 }

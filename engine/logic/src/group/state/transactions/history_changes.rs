@@ -10,9 +10,11 @@ use proto::error::Refusal;
 use proto::history::{HistoryAction, HistoryChange, Original};
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex};
 use proto::pools::InboxChanged;
+use proto::timelines::Witness;
 use proto::versions::Version;
 
 use super::configuring::text_of_pool;
+use super::undoing;
 use crate::group::state::State;
 use crate::group::state::inboxes::Deletion;
 use crate::group::state::shared::{Fault, Freed, Outcome, Place};
@@ -97,6 +99,13 @@ impl Removal<'_> {
                     }
                 }
             }
+            HistoryAction::Undo { place, .. } if undoing::has_returned(self.state, (inbox, place)) => {}
+            HistoryAction::Undo { place, witness: digest @ 1.., .. }
+                if self.state.contradicts(inbox, Witness { place, digest }) =>
+            {
+                return Err((Refusal::NotWaiting, "the cluster was restored, and has another image there".to_owned()));
+            }
+            HistoryAction::Undo { place, ref reviewer, result, .. } => self.undo((inbox, place), reviewer, result)?,
             HistoryAction::Trim { bytes } => {
                 while self.steps_left() > 0
                     && let Some(owner) = self.state.images.first_erasing()
@@ -108,6 +117,22 @@ impl Removal<'_> {
                 self.images += trimmed;
             }
         }
+        Ok(())
+    }
+
+    fn undo(&mut self, place: Place, reviewer: &str, result: Option<ImageId>) -> Result<(), Fault> {
+        let input = undoing::decided_by(self.state, place, reviewer)?;
+        let result = result.map(|id| undoing::untouched_result(self.state, input, id, reviewer)).transpose()?;
+        // First, so that the bytes are needed throughout.
+        undoing::put_back(self.state, place, input);
+        self.state.forget(place, &mut self.freed);
+        self.inboxes.insert(place.0);
+        if let Some(result) = result {
+            self.erase(result);
+        }
+        // It counts decisions, and is never unfinished.
+        self.images = 1;
+        self.steps = 0;
         Ok(())
     }
 

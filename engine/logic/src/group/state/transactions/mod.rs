@@ -5,6 +5,7 @@
 //! | `configuring` | names, rules, routes, links and settings |
 //! | `copying` | who gets, keeps or loses a copy of an image; when a member may go |
 //! | `removing` | what follows when an image leaves an inbox or the history |
+//! | `undoing` | whether a reviewer's decision can be taken back |
 //! | `history_changes` | deleting and erasing on request |
 //! | `leasing` | which image of a pool a worker gets, and when it is finished |
 //! | `accepting` | whether an image, a result or a forward is accepted |
@@ -15,6 +16,7 @@ mod copying;
 mod history_changes;
 mod leasing;
 mod removing;
+mod undoing;
 
 pub use self::accepting::Standing;
 pub use self::configuring::text_of_pool;

@@ -76,7 +76,7 @@ impl State {
     pub fn readable_after(&self, grant: &Grant, prefix: &str, after: &str) -> Option<(Vec<InboxStatus>, bool)> {
         let is_asked = |name: &str| name.starts_with(prefix) && (prefix.contains('@') || !name.contains('@'));
         let (mut found, mut looks_left) = (BTreeMap::new(), LIST_LOOKS_MAX);
-        for pattern in &grant.receive {
+        for pattern in grant.receiving().chain(grant.reading()) {
             let head = pattern.split('*').next().unwrap_or_default();
             let candidates = match (head.starts_with(prefix), prefix.starts_with(head)) {
                 (true, _) => self.inboxes.names_after(head, after),
