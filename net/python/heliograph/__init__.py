@@ -20,7 +20,8 @@ from ._calls import Receipt, Source
 from ._dispatch import Entry
 from ._door import Door
 from ._erasure import Eraser, Erasure, KeptPlace
-from ._errors import HeliographError, RejectedError, SupersededError
+from ._errors import HeliographError, RejectedError, SpoolFullError, SupersededError
+from ._frames import Encoded
 from ._history import Delivery, Filter, Retention, Trace
 from ._image import BaseImage
 from ._labels import Labels
@@ -30,6 +31,7 @@ from ._receive import Receiver
 from ._replay import MissingError, Order, Replay, Replayer
 from ._sending import Window
 from ._source import MEMORY_BYTES_MAX, PIECE_BYTES
+from ._spooling import SPOOL_BYTES, Spooler, opened_spool
 from ._upload import Uploader
 
 if TYPE_CHECKING:
@@ -53,6 +55,7 @@ __all__ = [
     "Result",
     "Retention",
     "SendStream",
+    "SpoolFullError",
     "SupersededError",
     "Trace",
 ]
@@ -87,7 +90,7 @@ class Image(BaseImage):
 class Pending:
     """An image that a stream has taken. Keep its source until it has a receipt."""
 
-    def __init__(self, window: Window, entry: Entry) -> None:
+    def __init__(self, window: Window | Spooler, entry: Entry) -> None:
         self._window = window
         self._entry = entry
 
@@ -103,12 +106,12 @@ class Pending:
 class SendStream:
     """Sends images in the order of the calls, many at a time. `Heliograph.sending` makes one."""
 
-    def __init__(self, window: Window) -> None:
+    def __init__(self, window: Window | Spooler) -> None:
         self._window = window
 
     def send(
         self,
-        image: Source,
+        image: Source | Encoded,
         *,
         sender: str,
         to: Union[str, Iterable[str]],
@@ -119,7 +122,10 @@ class SendStream:
         content_type: Optional[str] = None,
         labels: Optional[Labels] = None,
     ) -> Pending:
-        """As `Heliograph.send`, but it copies the image, and waits only while the window is full. It waits for one over 1 MiB."""
+        """As `Heliograph.send`, but it copies the image, and waits only while the window is full. It waits for one over 1 MiB.
+
+        With a spool, it waits only for the local disk.
+        """
         parcel = _calls.Parcel(sender, to, name, key, path, modified, content_type, labels)
         return Pending(self._window, run(self._window.send(image, parcel)))
 
@@ -212,7 +218,7 @@ class Heliograph:
 
     def send(
         self,
-        image: Source,
+        image: Source | Encoded,
         *,
         sender: str,
         to: Union[str, Iterable[str]],
@@ -223,7 +229,7 @@ class Heliograph:
         content_type: Optional[str] = None,
         labels: Optional[Labels] = None,
     ) -> Receipt:
-        """Sends a file, bytes or an open file, and returns once the image is accepted.
+        """Sends a file, bytes, an open file or what `cv2.imencode` returns, and returns once the image is accepted.
 
         A file that can seek is sent from its start. Repeated with the same `key`, also by another process, the image is sent once.
         `path` is relative, and ends with the name. A file gives its own time, and its extension the content type.
@@ -232,15 +238,26 @@ class Heliograph:
         return run(_calls.send(self._door.runtime, self._uploader, image, parcel))
 
     @contextlib.contextmanager
-    def sending(self) -> Iterator[SendStream]:
-        """A stream for many images. Leaving the block waits for all, and raises the first failure that no `result` has raised."""
-        window = Window(self._door, self._uploader)
-        try:
-            yield SendStream(window)
-        except BaseException as error:
-            run(window.close(error))
-            raise
-        run(window.close(None))
+    def sending(self, *, spool: str | os.PathLike[str] | None = None, spool_bytes: int = SPOOL_BYTES) -> Iterator[SendStream]:
+        """A stream for many images. Leaving the block waits for all, and raises the first failure that no `result` has raised.
+
+        With `spool`, `send` only writes to that folder, and raises `SpoolFullError` beyond `spool_bytes`. The frames are sent once
+        and in order, by this stream or the folder's next one. Leaving the block then waits until none has left for `patience`
+        seconds, and raises no frame's failure: `heliograph.spool` has the refused ones.
+        """
+        with contextlib.ExitStack() as stack:
+            window: Window | Spooler
+            if spool is None:
+                window = Window(self._door, self._uploader)
+            else:
+                folder = stack.enter_context(opened_spool(spool, spool_bytes))
+                window = Spooler(self._door, folder, contextlib.AsyncExitStack())
+            try:
+                yield SendStream(window)
+            except BaseException as error:
+                run(window.close(error))
+                raise
+            run(window.close(None))
 
     def waiting(self, name: str, after: Optional[Image] = None, *, labels: Optional[Labels] = None) -> list[Image]:
         """The first images that wait for a receiver, or those that follow an image. They stay.

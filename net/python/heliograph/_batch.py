@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+from ._frames import is_array, is_pair
 from ._handler import Handler
 from ._source import BYTES
 
@@ -84,12 +85,21 @@ async def collect_batch(handler: Handler, images: Sequence[object]) -> Sequence[
     returned = await handler.run(given, refuse)
     if returned is None:
         return [None] * len(images)
+    if is_pair(returned):
+        raise TypeError("the function returned one encoded image for its batch: return a list with one for each image")
     values = _by_image(returned, images) if isinstance(returned, Mapping) else _by_position(returned, given, len(images))
     owners = [memoryview(value).obj for value in values if isinstance(value, BYTES)]
+    owners += [_owner_of(value) for value in values if is_array(value) or is_pair(value)]
     buffers = [id(owner) for owner in owners if not isinstance(owner, bytes)]
     if len(set(buffers)) < len(buffers):
         raise ValueError("the function returned one buffer for several images: return bytes(buffer)")
     return values
+
+
+def _owner_of(encoded: Any) -> Any:
+    array = encoded[1] if is_pair(encoded) else encoded
+    base = getattr(array, "base", None)
+    return array if base is None else base
 
 
 def _by_image(returned: Mapping[object, object], images: Sequence[object]) -> Sequence[object]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
@@ -12,6 +13,7 @@ from urllib.parse import quote, urlencode
 
 from ._details import Details, ns_of, text_of, type_of
 from ._door import Door
+from ._frames import kind_of, unwrapped
 from ._image import AnyImage, BaseImage, ImageOf, proof_of
 from ._labels import Labels, label_pairs
 from ._reads import Reads, inbox_path
@@ -61,9 +63,28 @@ async def register_pool(door: Door, name: str, rules: Mapping[str, int | bool]) 
 
 
 async def send(runtime: Runtime, uploader: Uploader, image: object, parcel: Parcel) -> Receipt:
+    image, parcel = with_array_as_bytes(image, parcel)
     async with runtime.transfer(), picture_of(runtime, image) as picture:
         query, details = described(image, parcel, picture.modified_ns)
         return receipt_of(await uploader.send(picture, query, details, uploader.take_ticket(parcel.sender, parcel.key)))
+
+
+def with_array_as_bytes(image: object, parcel: Parcel) -> tuple[object, Parcel]:
+    """An encoded array becomes bytes, with a frame's defaults. Any other source keeps its own."""
+    data = unwrapped(image)
+    return (image, parcel) if data is image else (data, stamped(image, data, parcel, None))
+
+
+def stamped(image: object, data: bytes, parcel: Parcel, file_modified_ns: int | None) -> Parcel:
+    """Gives a frame what a file would have: a time, a content type, and a name with an extension."""
+    if parcel.modified is None and file_modified_ns is None:
+        parcel = parcel._replace(modified=time.time())
+    own_name = os.fsdecode(image) if isinstance(image, (str, os.PathLike)) else ""
+    kind = kind_of(data)
+    if kind and not own_name and parcel.name is None and parcel.path is None:
+        parcel = parcel._replace(name=f"image{kind.extension}")
+    shown = kind.content_type if kind else type_of(parcel.name or os.fsdecode(parcel.path or ""))
+    return parcel._replace(content_type=parcel.content_type or type_of(own_name) or shown)
 
 
 def described(image: object, parcel: Parcel, file_modified_ns: int | None) -> tuple[dict[str, str], Details]:

@@ -31,6 +31,14 @@ class Details:
         #: The picture must not be sent without them.
         self.is_demanded = path is not None or bool(labels)
 
+    @staticmethod
+    def of_query(query: str) -> Details:
+        """The details whose `query` that is."""
+        details = Details(None, None, None, None)
+        details.query = query
+        details.is_demanded = any(pair.startswith(("path=", "label=")) for pair in query.split("&"))
+        return details
+
 
 def text_of(name: str) -> str:
     """A name as UTF-8 can write it. Bytes of another encoding become U+FFFD, which the gateway reports."""

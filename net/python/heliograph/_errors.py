@@ -19,6 +19,10 @@ class SupersededError(HeliographError):
     """A newer receiver took over the inbox."""
 
 
+class SpoolFullError(HeliographError):
+    """A spool or its disk is full, so `send` did not take the frame. The stream goes on."""
+
+
 class ForeignError(HeliographError):
     """The answer is not from a gateway: a proxy wrote it, or another server."""
 

@@ -5,15 +5,17 @@ Outcomes copy all that they are given: the function may use it again for the nex
 
 from __future__ import annotations
 
+import contextlib
 import io
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from itertools import islice
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
 from ._calls import names_of
+from ._frames import unwrapped
 from ._handler import Handler
 from ._labels import Labels, label_pairs, removal_pairs
 from ._source import BYTES, IMAGE_BYTES_MAX
@@ -27,7 +29,8 @@ _QUERY_BYTES_MAX = 8 << 10
 class Output:
     """A further image that a worker makes, such as a crop. By default it is named STEM-N.EXT, and goes where the result goes."""
 
-    data: bytes | bytearray | memoryview
+    #: Also what `cv2.imencode` returns, which becomes bytes.
+    data: bytes | bytearray | memoryview | Any
     name: str | None = None
     labels: Labels | None = None
     content_type: str | None = None
@@ -47,7 +50,8 @@ class Output:
 class Result:
     """New bytes, with the input's path, time, origin and labels. `labels` replace those with the same key."""
 
-    data: bytes | bytearray | memoryview
+    #: Also what `cv2.imencode` returns, which becomes bytes.
+    data: bytes | bytearray | memoryview | Any
     name: str | None = None
     labels: Labels | None = None
     content_type: str | None = None
@@ -56,6 +60,9 @@ class Result:
     remove_labels: str | Iterable[str] = ()
 
     def __post_init__(self) -> None:
+        # Wrong data is refused later, where it fails only its own image of a batch.
+        with contextlib.suppress(TypeError):
+            self.data = unwrapped(self.data)
         self.data = bytes(self.data) if isinstance(self.data, BYTES) else self.data
         self.labels = _copy_of(self.labels)
         self.remove_labels = _keys_of(self.remove_labels)
@@ -100,6 +107,8 @@ async def collect(handler: Handler, image: object, has_receivers: bool) -> objec
 
     def add(piece: object) -> None:
         nonlocal has_yielded
+        if has_receivers:
+            piece = unwrapped(piece)
         if isinstance(piece, BYTES):
             has_yielded = True
             pieces.write(bytes(piece))
@@ -118,6 +127,7 @@ def parts_of(value: object) -> list[Part]:
     """The outputs, and then the result. Empty if there is no result."""
     if value is None:
         return []
+    value = unwrapped(value)
     if isinstance(value, BYTES):
         value = Result(value)
     if isinstance(value, Result):
@@ -162,6 +172,7 @@ def _list_of(outputs: Iterable[Output]) -> list[Output]:
 
 
 def _bytes_of(data: object, what: str) -> bytes:
+    data = unwrapped(data)
     if not isinstance(data, BYTES):
         raise TypeError(f"the data of {what} must be bytes, not {type(data).__name__}")
     if not (copy := bytes(data)):

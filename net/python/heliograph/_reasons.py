@@ -10,6 +10,8 @@ UNROUTED = "unrouted"
 NO_SUCH_ROUTE = "no_such_route"
 #: It is too old for the method, for a word after an inbox's name, or for `at_most`.
 NOT_UNDERSTOOD = "not_understood"
+#: The cluster does not know the idempotency key that a request continues.
+FORGOTTEN = "forgotten"
 
 
 def reason_of(failure: HeliographError) -> str | None:
@@ -21,4 +23,6 @@ def reason_of(failure: HeliographError) -> str | None:
         return NO_SUCH_ROUTE
     if text.startswith(("this resource does not know", "Invalid URL: Cannot parse", 'the query parameter "at_most"')):
         return NOT_UNDERSTOOD
+    if failure.status == 409 and "the sending session has expired" in text:
+        return FORGOTTEN
     return UNROUTED if "the image cannot be routed" in text else None

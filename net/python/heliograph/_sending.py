@@ -7,7 +7,7 @@ import threading
 from typing import Any
 
 from ._bundle import BUNDLE_BYTES_MAX, ITEM_BYTES_MAX, ITEMS_MAX
-from ._calls import Parcel, Receipt, described, receipt_of
+from ._calls import Parcel, Receipt, described, receipt_of, with_array_as_bytes
 from ._condition import Condition
 from ._dispatch import Dispatcher, Entry
 from ._door import Door
@@ -39,6 +39,7 @@ class Window:
 
     async def send(self, image: object, parcel: Parcel) -> Entry:
         """When this returns, the caller may change or delete its source."""
+        image, parcel = with_array_as_bytes(image, parcel)
         await self._changed.until(lambda: len(self._queue) < _WINDOW_IMAGES and self._bytes < _WINDOW_BYTES)
         if isinstance(image, BYTES) and memoryview(image).nbytes <= ITEM_BYTES_MAX:
             return self._add(Entry(bytes(image), *described(image, parcel, None), parcel.key))

@@ -107,6 +107,13 @@ async def offer_result(door: Door, picture: Picture | None, path: str) -> dict[s
     raise HeliographError(501, "the gateway is too old for a result's name, type, labels or outputs: upgrade it")
 
 
+async def offer_after(door: Door, picture: Picture, query: str, ticket: Ticket) -> dict[str, Any]:
+    """One attempt to send a picture that continues a key."""
+    path = f"/v1/images/after/{ticket.after}?{query}"
+    with await door.once("POST", path, headers=_headers(picture, ticket.key), body=picture.body(0, picture.length)) as answer:
+        return checked(picture, await answer.document("checksum"))
+
+
 def _body_headers(picture: Picture) -> dict[str, str]:
     checksum = b64encode(picture.checksum.to_bytes(8, "big")).decode()
     return {"Content-Type": "application/octet-stream", "x-amz-checksum-crc64nvme": checksum}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import inspect
 import os
@@ -19,6 +20,7 @@ from ._dispatch import Entry
 from ._door import Door
 from ._erasure import Eraser, Erasure
 from ._errors import HeliographError
+from ._frames import Encoded
 from ._history import Filter, Retention, Trace
 from ._image import BaseImage
 from ._labels import Labels
@@ -28,6 +30,7 @@ from ._replay import Order, Replay, Replayer
 from ._runtime import Runtime, entered
 from ._sending import Window
 from ._source import IMAGE_BYTES_MAX, MEMORY_BYTES_MAX, PIECE_BYTES, Picture, checked_piece
+from ._spooling import SPOOL_BYTES, Spooler, opened_spool
 from ._upload import Uploader
 
 if TYPE_CHECKING:
@@ -73,7 +76,7 @@ class AsyncImage(BaseImage):
 class AsyncPending:
     """An image that a stream has taken. Keep its source until it has a receipt."""
 
-    def __init__(self, window: Window, entry: Entry) -> None:
+    def __init__(self, window: Window | Spooler, entry: Entry) -> None:
         self._window = window
         self._entry = entry
 
@@ -89,13 +92,13 @@ class AsyncPending:
 class AsyncSendStream:
     """Sends images in the order of the calls, many at a time. `AsyncHeliograph.sending` makes one."""
 
-    def __init__(self, runtime: Runtime, window: Window) -> None:
+    def __init__(self, runtime: Runtime, window: Window | Spooler) -> None:
         self._runtime = runtime
         self._window = window
 
     async def send(
         self,
-        image: AsyncSource,
+        image: AsyncSource | Encoded,
         *,
         sender: str,
         to: str | Iterable[str],
@@ -106,7 +109,10 @@ class AsyncSendStream:
         content_type: str | None = None,
         labels: Labels | None = None,
     ) -> AsyncPending:
-        """As `AsyncHeliograph.send`, but it copies the image, and waits only while the window is full. It waits for one over 1 MiB."""
+        """As `AsyncHeliograph.send`, but it copies the image, and waits only while the window is full. It waits for one over 1 MiB.
+
+        With a spool, it waits only for the local disk.
+        """
         parcel = _calls.Parcel(sender, to, name, key, path, modified, content_type, labels)
         async with _gathered(self._runtime, image) as source:
             return AsyncPending(self._window, await self._window.send(source, parcel))
@@ -204,7 +210,7 @@ class AsyncHeliograph:
 
     async def send(
         self,
-        image: AsyncSource,
+        image: AsyncSource | Encoded,
         *,
         sender: str,
         to: str | Iterable[str],
@@ -224,15 +230,28 @@ class AsyncHeliograph:
             return await _calls.send(self._runtime, self._uploader, source, parcel)
 
     @contextlib.asynccontextmanager
-    async def sending(self) -> AsyncIterator[AsyncSendStream]:
-        """A stream for many images. Leaving the block waits for all, and raises the first failure that no `result` has raised."""
-        window = Window(self._door, self._uploader)
-        try:
-            yield AsyncSendStream(self._runtime, window)
-        except BaseException as error:
-            await window.close(error)
-            raise
-        await window.close(None)
+    async def sending(
+        self, *, spool: str | os.PathLike[str] | None = None, spool_bytes: int = SPOOL_BYTES
+    ) -> AsyncIterator[AsyncSendStream]:
+        """A stream for many images. Leaving the block waits for all, and raises the first failure that no `result` has raised.
+
+        With `spool`, `send` only writes to that folder, and raises `SpoolFullError` beyond `spool_bytes`. The frames are sent once
+        and in order, by this stream or the folder's next one. Leaving the block then waits until none has left for `patience`
+        seconds, and raises no frame's failure: `heliograph.spool` has the refused ones.
+        """
+        async with contextlib.AsyncExitStack() as stack:
+            window: Window | Spooler
+            if spool is None:
+                window = Window(self._door, self._uploader)
+            else:
+                folder = await stack.enter_async_context(entered(self._runtime, opened_spool(spool, spool_bytes)))
+                window = Spooler(self._door, folder, asyncio.Lock())
+            try:
+                yield AsyncSendStream(self._runtime, window)
+            except BaseException as error:
+                await window.close(error)
+                raise
+            await window.close(None)
 
     async def waiting(self, name: str, after: AsyncImage | None = None, *, labels: Labels | None = None) -> list[AsyncImage]:
         """The first images that wait for a receiver, or those that follow an image. They stay.

@@ -1,0 +1,92 @@
+"""Shows what a spool holds, and sends its refused frames again. A stream may use the spool meanwhile."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import parse_qsl
+
+from ._names import safe_name
+from ._saving import saving
+from ._spool_format import LOCK, REFUSED, RESEND, WAITING, DamagedError, names_in, note_path, read_frame, read_note
+
+__all__ = ["RefusedFrame", "refused", "waiting"]
+
+
+@dataclass(frozen=True)
+class RefusedFrame:
+    """A frame that a spool keeps, and does not send."""
+
+    file: Path
+    reason: str
+    #: If so, sending it again can make a duplicate.
+    may_have_arrived: bool
+
+    def read(self) -> bytes:
+        """The image. Raises `ValueError` if its file is damaged."""
+        return read_frame(self.file)[1]
+
+    def resend(self) -> None:
+        """Puts it at the end of the queue, for the running stream or the next one."""
+        target = self.file.parent.with_name(RESEND) / self.file.name
+        self.file.rename(target)
+        note_path(self.file).unlink(missing_ok=True)
+
+
+def waiting(folder: str | os.PathLike[str]) -> int:
+    """How many frames are still to be sent."""
+    return len(_files(folder, RESEND)) + len(_files(folder, WAITING))
+
+
+def refused(folder: str | os.PathLike[str]) -> list[RefusedFrame]:
+    """The frames that were set aside, oldest first."""
+    return [RefusedFrame(file, *read_note(file)) for file in _files(folder, REFUSED)]
+
+
+def _files(folder: str | os.PathLike[str], part: str) -> list[Path]:
+    if not Path(folder, LOCK).exists():
+        raise FileNotFoundError(f"{os.fspath(folder)} is no spool: name the folder that `sending` was given")
+    path = Path(folder, part).absolute()
+    return [path / str(name) for name in names_in(path)] if path.exists() else []
+
+
+def _handle(frame: RefusedFrame, options: argparse.Namespace) -> str:
+    """Does what the options ask, and returns the frame's line."""
+    try:
+        head, data = read_frame(frame.file)
+    except (DamagedError, OSError) as error:
+        return f"{frame.file}: {error}"
+    line = f"{dict(parse_qsl(head.details)).get('modified')} {head.name!r} to {head.to}: {frame.reason}"
+    if options.save:
+        name = safe_name(head.name or dict(parse_qsl(head.details)).get("path", ""))
+        with saving(os.path.join(options.save, f"{frame.file.stem.partition('_')[0]}-{name}"), None, overwrite=False) as (file, publish):
+            file.write(data)
+            publish()
+    if frame.may_have_arrived and not options.resend_all:
+        return f"{line} (may have arrived, so only --resend-all sends it)"
+    if options.resend or options.resend_all:
+        frame.resend()
+        return f"{line} (queued again)"
+    return line
+
+
+def _main() -> None:
+    parser = argparse.ArgumentParser(prog="python3 -m heliograph.spool", description=__doc__, allow_abbrev=False)
+    parser.add_argument("folder", help="the spool")
+    parser.add_argument("--resend", action="store_true", help="queue the refused frames again, except those that may have arrived")
+    parser.add_argument("--resend-all", action="store_true", help="queue those too, at the risk of duplicates")
+    parser.add_argument("--save", metavar="FOLDER", help="copy the refused frames there, as image files")
+    options = parser.parse_args()
+    try:
+        for frame in refused(options.folder):
+            print(_handle(frame, options))
+        print(f"{waiting(options.folder)} waiting, {len(refused(options.folder))} refused")
+    except OSError as error:
+        sys.exit(str(error))
+
+
+if __name__ == "__main__":
+    _main()
