@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Iterator
 from email.message import Message
 from typing import Any, cast
 
-from ._runtime import Body, Request, Response, Runtime
+from ._runtime import TICK_SECONDS, Body, Request, Response, Runtime
 
 try:
     import aiohttp  # type: ignore[import-not-found, unused-ignore]
@@ -44,11 +44,10 @@ class Sessions:
         upload = _Upload(self._runtime)
         asking = asyncio.create_task(self._ask(request, context, upload))
         try:
+            await asyncio.wait([asking], timeout=TICK_SECONDS)
             while not asking.done():
-                left = upload.moved_at + request.silence_seconds - time.monotonic()
-                if left <= 0:
-                    raise socket.timeout("timed out")
-                await asyncio.wait([asking], timeout=min(left, request.silence_seconds))
+                request.check_silence(upload.moved_at, request.silence_seconds)
+                await asyncio.wait([asking], timeout=TICK_SECONDS)
             if upload.failure:
                 raise upload.failure
             return asking.result()
@@ -70,7 +69,7 @@ class Sessions:
                 allow_redirects=False,
                 trace_request_ctx={"on_stream": request.on_stream},
             )
-        return _Response(response)
+        return _Response(request, response)
 
 
 class _Upload:
@@ -96,7 +95,8 @@ class _Upload:
 
 
 class _Response:
-    def __init__(self, response: aiohttp.ClientResponse) -> None:
+    def __init__(self, request: Request, response: aiohttp.ClientResponse) -> None:
+        self._request = request
         self._response = response
         self.status: int = response.status
         self.headers = Message()
@@ -112,7 +112,19 @@ class _Response:
             content.set_exception(failure)
             if rest:
                 return rest
-        timer = asyncio.get_running_loop().call_later(silence_seconds, content.set_exception, socket.timeout("timed out"))
+        loop = asyncio.get_running_loop()
+        since = time.monotonic()
+        timer: asyncio.TimerHandle
+
+        def on_tick() -> None:
+            nonlocal timer
+            try:
+                self._request.check_silence(since, silence_seconds)
+                timer = loop.call_later(TICK_SECONDS, on_tick)
+            except OSError as silence:
+                content.set_exception(silence)
+
+        timer = loop.call_later(TICK_SECONDS, on_tick)
         try:
             with _as_os_errors():
                 return bytes(await content.read(bytes_max))

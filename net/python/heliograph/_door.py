@@ -14,14 +14,16 @@ import socket
 import ssl
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Any, final
 from urllib.parse import quote, urlsplit
 
 from ._errors import ForeignError, HeliographError, SourceError, UntrustedError
 from ._keys import Keys, cluster_context, public_context
+from ._liveness import CHECK_SECONDS_MAX, Liveness, Other, Probing
 from ._runtime import Body, OnStream, Origin, Request, Response, Runtime
 
-#: A node that is silent for this long is left for the next one. A node itself waits 30 seconds for its cluster.
+#: A request that hears nothing for this long is repeated, even if its node answers probes. A node itself waits 30 seconds for its cluster.
 SILENCE_SECONDS = 35.0
 #: The same for a request that must not hold up its caller, as after Ctrl-C.
 _HURRIED_SECONDS = 3.0
@@ -31,6 +33,8 @@ _PAUSE_SECONDS_MAX = 1.0
 _TEXT_PIECE_BYTES = 64 << 10
 #: No JSON document of a gateway has more.
 _DOCUMENT_BYTES_MAX = 4 << 20
+#: With these, a proxy says that it does not reach its gateway.
+_UNREACHED = (502, 504)
 _BROKEN = (OSError, http.client.HTTPException)
 
 
@@ -48,6 +52,7 @@ class _Gateway:
         self.prefix = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=")
         #: Its last certificate was not from the cluster's authorities.
         self.is_public = False
+        self.liveness = Liveness()
 
 
 class _Gateways:
@@ -60,6 +65,10 @@ class _Gateways:
         # Clients with the same list must not all load one node, also if their programs seed `random` alike.
         local = [gateway for gateway in self.all if len(self.all) == 1 or _is_local(gateway.origin)]
         self.present = random.SystemRandom().choice(local or self.all)
+
+    def replace(self, silent: _Gateway, successor: _Gateway) -> None:
+        if self.present is silent:
+            self.present = successor
 
 
 def _is_local(origin: Origin) -> bool:
@@ -97,7 +106,7 @@ class Answer:
     async def piece(self, bytes_max: int) -> bytes:
         """The bytes that have arrived; none at the end."""
         with self._reading():
-            return await self._response.piece(bytes_max, self.silence_seconds)
+            return await self._piece(bytes_max)
 
     async def line(self) -> bytes:
         """The next line of a stream; empty if it ended, broke or fell silent."""
@@ -151,8 +160,13 @@ class Answer:
             pass
         return self._text
 
+    async def _piece(self, bytes_max: int) -> bytes:
+        piece = await self._response.piece(bytes_max, self.silence_seconds)
+        self._gateway.liveness.on_heard()
+        return piece
+
     async def _read_more(self) -> bool:
-        piece = await self._response.piece(_TEXT_PIECE_BYTES, self.silence_seconds)
+        piece = await self._piece(_TEXT_PIECE_BYTES)
         self._text += piece
         return bool(piece) and len(self._text) < _DOCUMENT_BYTES_MAX
 
@@ -238,7 +252,8 @@ class Door:
     ) -> Answer:
         """One attempt, which fails unless the status is 2xx. A key that is refused and was just replaced gets a second one."""
         gateway = self._gateways.present
-        request = Request(gateway.origin, method, gateway.prefix + path, headers or {}, body, self.silence_seconds, on_stream)
+        on_quiet = partial(self._on_quiet, gateway)
+        request = Request(gateway.origin, method, gateway.prefix + path, headers or {}, body, self.silence_seconds, on_stream, on_quiet)
         await self.keys.refresh(self.runtime)
         key = self.keys.key
         try:
@@ -264,6 +279,7 @@ class Door:
         except _BROKEN as error:
             self.leave(gateway)
             raise _unreachable(gateway.address, error) from error
+        gateway.liveness.on_heard()
         answer = Answer(self, gateway, response)
         if 200 <= answer.status < 300:
             return answer
@@ -272,6 +288,25 @@ class Door:
         if not is_final(failure):
             self.leave(gateway)
         raise failure
+
+    def _on_quiet(self, gateway: _Gateway, since: float) -> None:
+        others = [
+            Other(partial(self._probe, other), partial(self._gateways.replace, gateway, other))
+            for other in self._gateways.all
+            if other.address != gateway.address
+        ]
+        gateway.liveness.on_quiet(since, Probing(self.runtime, partial(self._probe, gateway), others))
+
+    async def _probe(self, gateway: _Gateway) -> bool:
+        """Whether it answers. A refusal counts, since a proxy may not pass this path on."""
+        request = Request(gateway.origin, "GET", f"{gateway.prefix}/livez", {"Host": gateway.authority}, None, CHECK_SECONDS_MAX, None)
+        # A client that was closed meanwhile raises `RuntimeError`.
+        with contextlib.suppress(*_BROKEN, RuntimeError), contextlib.closing(await self._exchange(gateway, request)) as response:
+            await response.piece(_TEXT_PIECE_BYTES, CHECK_SECONDS_MAX)
+            if response.status not in _UNREACHED:
+                gateway.liveness.on_heard()
+                return True
+        return False
 
     def _headers(self, gateway: _Gateway, request: Request) -> dict[str, str]:
         fields = {"Host": gateway.authority, "Accept-Encoding": "identity", **request.headers}

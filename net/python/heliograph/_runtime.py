@@ -7,7 +7,9 @@ coroutine, so it needs no event loop.
 from __future__ import annotations
 
 import contextlib
+import socket
 import ssl
+import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
 from email.message import Message
 from typing import Any, NamedTuple, Protocol, TypeVar
@@ -17,8 +19,15 @@ T = TypeVar("T")
 #: So many bytes in memory are copied and checked sooner than another thread wakes.
 LIGHT_BYTES_MAX = 64 << 10
 
+#: How often a request that waits for its gateway calls `check_silence`.
+TICK_SECONDS = 0.1
+
 #: Told when a stream's connection stands. It gets a function that wakes a thread which reads the stream.
 OnStream = Callable[[Callable[[], None]], None]
+
+
+class SilentError(OSError):
+    """A gateway answers no probe, while another one does."""
 
 
 class Body(NamedTuple):
@@ -47,6 +56,14 @@ class Request(NamedTuple):
     body: Body | None
     silence_seconds: float
     on_stream: OnStream | None
+    on_quiet: Callable[[float], None] | None = None  # told since when no byte has moved; may raise `SilentError`
+
+    def check_silence(self, since: float, seconds_max: float) -> None:
+        """Raises if a wait, in which no byte has moved since then, should end."""
+        if time.monotonic() - since >= seconds_max:
+            raise socket.timeout("timed out")
+        if self.on_quiet:
+            self.on_quiet(since)
 
 
 class Response(Protocol):
@@ -71,7 +88,7 @@ class Wakeup(Protocol):
 
 
 class Runtime(Protocol):
-    """A broken connection raises `OSError` or `HTTPException`, and a silent one `socket.timeout`."""
+    """A broken connection raises `OSError` or `HTTPException`, and a silent one what `Request.check_silence` raises."""
 
     async def exchange(self, request: Request, context: ssl.SSLContext | None) -> Response: ...
 

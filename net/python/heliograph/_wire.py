@@ -8,17 +8,20 @@ from __future__ import annotations
 
 import contextlib
 import http.client
+import io
 import os
 import re
 import selectors
 import socket
 import ssl
-from collections.abc import Iterable
+import time
+from collections.abc import Callable
 from email.message import Message
 from functools import partial
 from itertools import chain
+from typing import Any, cast
 
-from ._runtime import Origin, Request, Response
+from ._runtime import TICK_SECONDS, Origin, Request, Response, SilentError, T
 
 #: Connections that are kept for later requests, to each address.
 _IDLE_MAX = 64
@@ -49,36 +52,75 @@ class Connections:
             is_reused = link is not None
             link = link or _dial(request, context)
             try:
-                link.settimeout(request.silence_seconds)
                 if request.on_stream:
                     # The method of a TLS socket would change what the reading thread is using.
                     request.on_stream(partial(socket.socket.shutdown, link, socket.SHUT_RDWR))
-                response = _exchange(link, request.method, head, request.body.pieces() if request.body else ())
+                watched = _Watched(link, request)
+                response = _exchange(watched, request, head)
                 response.will_close |= request.on_stream is not None
-                return _Reading(link, response, idle)
+                return _Reading(watched, response, idle)
             except BaseException as error:
                 link.close()
                 # Servers close connections that were idle for a while.
                 is_broken = isinstance(error, (OSError, http.client.HTTPException))
-                if not is_reused or not is_broken or isinstance(error, (socket.timeout, TimeoutError)):
+                if not is_reused or not is_broken or isinstance(error, (socket.timeout, TimeoutError, SilentError)):
                     raise
                 link = None
+
+
+class _Watched(io.RawIOBase):
+    """A socket during one request. Its waits check for silence at each tick; a socket's own file is unusable after a timeout."""
+
+    def __init__(self, link: socket.socket, request: Request) -> None:
+        self.link = link
+        self.silence_seconds = request.silence_seconds
+        self._request = request
+
+    def makefile(self, _mode: str) -> io.BufferedReader:
+        """All that `http.client` asks of a socket."""
+        return io.BufferedReader(self)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        return self.complete(lambda: self.link.recv_into(buffer))
+
+    def complete(self, call: Callable[[], T]) -> T:
+        """Repeats a call of the socket, whose timeout is one tick."""
+        since = time.monotonic()
+        while True:
+            try:
+                return call()
+            except socket.timeout as error:
+                # The kernel has given the connection up.
+                if error.errno:
+                    raise
+            self._request.check_silence(since, self.silence_seconds)
+
+    def wait(self, events: int) -> int:
+        """Returns those that have occurred."""
+        since = time.monotonic()
+        with _Selector() as selector:
+            selector.register(self.link, events)
+            while not (ready := selector.select(TICK_SECONDS)):
+                self._request.check_silence(since, self.silence_seconds)
+        return int(ready[0][1])
 
 
 class _Reading:
     """A `Response`."""
 
-    def __init__(self, link: socket.socket, response: http.client.HTTPResponse, idle: list[tuple[int, socket.socket]]) -> None:
+    def __init__(self, watched: _Watched, response: http.client.HTTPResponse, idle: list[tuple[int, socket.socket]]) -> None:
         self.status = response.status
         self.headers: Message = response.headers
-        self._link = link
+        self._watched = watched
         self._response = response
         self._idle = idle
         self._has_ended = False
 
     async def piece(self, bytes_max: int, silence_seconds: float) -> bytes:
-        if self._link.gettimeout() != silence_seconds:
-            self._link.settimeout(silence_seconds)
+        self._watched.silence_seconds = silence_seconds
         piece = self._response.read1(bytes_max)
         self._has_ended = not piece
         return piece
@@ -87,9 +129,9 @@ class _Reading:
         is_read = self._response.length == 0 or (self._response.chunked and self._has_ended)
         self._response.close()
         if is_read and not self._response.will_close and len(self._idle) < _IDLE_MAX:
-            self._idle.append((os.getpid(), self._link))
+            self._idle.append((os.getpid(), self._watched.link))
         else:
-            self._link.close()
+            self._watched.link.close()
 
 
 class _Response(http.client.HTTPResponse):
@@ -122,21 +164,51 @@ def _take(idle: list[tuple[int, socket.socket]]) -> socket.socket | None:
 
 
 def _dial(request: Request, context: ssl.SSLContext | None) -> socket.socket:
-    link = socket.create_connection((request.origin.host, request.origin.port), request.silence_seconds)
-    link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return context.wrap_socket(link, server_hostname=request.origin.host) if context else link
-
-
-def _exchange(link: socket.socket, method: str, head: bytes, body: Iterable[bytes]) -> http.client.HTTPResponse:
-    """Sends a request, and reads the head of its answer. The socket's timeout bounds each silence, not the whole."""
-    answer = (http.client.HTTPResponse if method == "HEAD" else _Response)(link, method=method)
-    timeout = link.gettimeout()
+    link = _connect(request)
     try:
-        link.setblocking(False)
-        pieces = iter(body)
+        link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        link.settimeout(TICK_SECONDS)
+        if context:
+            link = context.wrap_socket(link, server_hostname=request.origin.host, do_handshake_on_connect=False)
+            _Watched(link, request).complete(link.do_handshake)
+    except BaseException:
+        link.close()
+        raise
+    return link
+
+
+def _connect(request: Request) -> socket.socket:
+    """Tries each address of the host. `socket.create_connection` could not be interrupted."""
+    failure = OSError("the host has no address")
+    for family, kind, protocol, _, address in socket.getaddrinfo(request.origin.host, request.origin.port, 0, socket.SOCK_STREAM):
+        try:
+            with contextlib.ExitStack() as closing:
+                link = closing.enter_context(socket.socket(family, kind, protocol))
+                link.setblocking(False)
+                with contextlib.suppress(BlockingIOError, InterruptedError):
+                    link.connect(address)
+                _Watched(link, request).wait(selectors.EVENT_WRITE)
+                if code := link.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                    raise OSError(code, os.strerror(code))
+                closing.pop_all()
+                return link
+        except SilentError:
+            raise
+        except OSError as error:
+            failure = error
+    raise failure
+
+
+def _exchange(watched: _Watched, request: Request, head: bytes) -> http.client.HTTPResponse:
+    """Sends a request, and reads the head of its answer. Each silence is bounded, not the whole."""
+    kind = http.client.HTTPResponse if request.method == "HEAD" else _Response
+    answer = kind(cast(socket.socket, watched), method=request.method)
+    try:
+        watched.link.setblocking(False)
+        pieces = iter(request.body.pieces() if request.body else ())
         # Together, so that the server wakes once.
-        is_sent = all(_send(link, answer, piece, timeout) for piece in chain([head + next(pieces, b"")], pieces))
-        link.settimeout(timeout)
+        is_sent = all(_send(watched, answer, piece) for piece in chain([head + next(pieces, b"")], pieces))
+        watched.link.settimeout(TICK_SECONDS)
         answer.begin()
     except BaseException:
         answer.close()
@@ -145,23 +217,18 @@ def _exchange(link: socket.socket, method: str, head: bytes, body: Iterable[byte
     return answer
 
 
-def _send(link: socket.socket, answer: http.client.HTTPResponse, piece: bytes, timeout: float | None) -> bool:
+def _send(watched: _Watched, answer: http.client.HTTPResponse, piece: bytes) -> bool:
     """False if the server has answered or left before it took the piece."""
     rest, awaited = memoryview(piece), selectors.EVENT_READ | selectors.EVENT_WRITE
     while rest:
         try:
-            rest = rest[link.send(rest) :]
+            rest = rest[watched.link.send(rest) :]
             continue
         except _WOULD_BLOCK:
             pass
         except OSError:
             return False
-        with _Selector() as selector:
-            selector.register(link, awaited)
-            ready = selector.select(timeout)
-        if not ready:
-            raise TimeoutError("timed out")
-        if ready[0][1] & selectors.EVENT_READ:
+        if watched.wait(awaited) & selectors.EVENT_READ:
             # TLS has messages of its own, which make a socket readable, too.
             with contextlib.suppress(*_WOULD_BLOCK):
                 start = answer.fp.peek(1)
