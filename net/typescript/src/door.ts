@@ -2,11 +2,12 @@
 
 import { ForeignError, HeliographError, SilenceError, UntrustedError, ours } from "./errors.js";
 import { type Key, KeyFile } from "./keys.js";
+import { Liveness } from "./liveness.js";
 import { type Outgoing, UNASKED_BYTES_MAX, fetchInSlices, isNode, ownAddresses, request } from "./node.js";
 import { withCode } from "./refusals.js";
 import { TIMER_MS_MAX, pause } from "./time.js";
 
-/** A node that is silent for this long is left for the next one. A node itself waits 30 seconds for its cluster. */
+/** A request that hears nothing for this long is repeated, even if its node answers probes. A node itself waits 30 seconds for its cluster. */
 export const SILENCE_MS = 35_000;
 /** `fetch` does not tell how an upload goes, so an image gets the time that it needs at this rate. */
 const UPLOAD_BYTES_PER_MS = 16;
@@ -16,6 +17,9 @@ const PAUSE_MS_MIN = 50;
 const PAUSE_MS_MAX = 2000;
 /** Shorter, so that a worker is back before its lease runs out. */
 const OUTAGE_PAUSE_MS_MAX = 1000;
+/** With these, a proxy says that it does not reach its gateway. */
+const UNREACHED = [502, 504];
+const TIMED_OUT = "timed out";
 const CHECK = "check the address, and any proxy in between";
 
 /** What a request has beside its method and path. */
@@ -45,13 +49,15 @@ export class Answer {
   readonly headers: Headers;
   readonly #reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
   readonly #address: string;
+  readonly #liveness: Liveness;
   readonly #leave: () => void;
 
-  constructor(response: Response, address: string, leave: () => void) {
+  constructor(response: Response, address: string, liveness: Liveness, leave: () => void) {
     this.status = response.status;
     this.headers = response.headers;
     this.#reader = response.body?.getReader();
     this.#address = address;
+    this.#liveness = liveness;
     this.#leave = leave;
   }
 
@@ -61,8 +67,11 @@ export class Answer {
       this.#leave();
       this.close();
     });
+    const unwatch = this.#liveness.watch(() => this.close());
     const next = await this.#reader?.read().catch(() => undefined);
     stop();
+    unwatch();
+    if (next?.value) this.#liveness.onHeard();
     return next?.value;
   }
 
@@ -128,12 +137,14 @@ export class Door {
   #keyFile: KeyFile | undefined;
   /** Addresses whose last certificate was not from the cluster's authorities. */
   #public = new Set<string>();
+  #liveness: Map<string, Liveness>;
 
   constructor(addresses: string[], patience: number, token?: string, keyFile?: string) {
     this.addresses = spread(addresses).map((address) => address.replace(/\/+$/, ""));
     this.patience = patience;
     this.#token = token;
     this.#keyFile = keyFile === undefined ? undefined : new KeyFile(keyFile);
+    this.#liveness = new Map(this.addresses.map((address) => [address, this.#newLiveness(address)]));
   }
 
   get canReplaceKey(): boolean {
@@ -147,6 +158,7 @@ export class Door {
     view.observer = observer;
     view.#keyFile = this.#keyFile;
     view.#public = this.#public;
+    view.#liveness = this.#liveness;
     return view;
   }
 
@@ -200,8 +212,10 @@ export class Door {
     const address = this.addresses[0]!;
     const bytes = body instanceof Blob ? body.size : (body?.length ?? 0);
     const stop = new AbortController();
-    const end = (): void => stop.abort("timed out");
+    const end = (): void => stop.abort(TIMED_OUT);
     const heard = afterSilence(silenceMs + bytes / UPLOAD_BYTES_PER_MS, end);
+    const liveness = this.#liveness.get(address)!;
+    const unwatch = liveness.watch(() => stop.abort("it fell silent, while another node answers"));
     asking.signal?.addEventListener("abort", end);
     let response: Response;
     try {
@@ -212,16 +226,40 @@ export class Door {
       // A file that has changed cannot be read any more, and another attempt would not help.
       if (body instanceof Blob) await body.slice(0, 1).arrayBuffer();
       this.leave(address);
-      throw unreachable(address, error, stop.signal.aborted);
+      throw unreachable(address, error, stop.signal.reason === TIMED_OUT);
     } finally {
       heard();
+      unwatch();
       asking.signal?.removeEventListener("abort", end);
     }
-    const answer = new Answer(response, address, () => this.leave(address));
+    liveness.onHeard();
+    const answer = new Answer(response, address, liveness, () => this.leave(address));
     if (response.ok) return answer;
     const failure = await answer.refusal();
     if (!isFinal(failure)) this.leave(address);
     throw failure;
+  }
+
+  #newLiveness(address: string): Liveness {
+    return new Liveness(address, {
+      others: this.addresses.filter((other) => other !== address),
+      probe: (target, signal) => this.#probe(target, signal).catch(() => false),
+      moveTo: (successor): void => {
+        if (this.addresses[0] !== address) return;
+        while (this.addresses[0] !== successor) this.leave();
+      },
+    });
+  }
+
+  /** Whether it answers. A refusal counts, since a proxy may not pass this path on. */
+  async #probe(address: string, signal: AbortSignal): Promise<boolean> {
+    const outgoing: Outgoing = { method: "GET", headers: {}, body: undefined, signal, cache: "no-store", redirect: "manual" };
+    const response = await this.#send(address, "/livez", outgoing, await this.#keyFile?.key());
+    // Read to its end, so that the connection is kept.
+    await response.body?.pipeTo(new WritableStream());
+    if (UNREACHED.includes(response.status)) return false;
+    this.#liveness.get(address)!.onHeard();
+    return true;
   }
 
   async #send(address: string, path: string, outgoing: Outgoing, key?: Key): Promise<Response> {

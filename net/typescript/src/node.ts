@@ -24,6 +24,8 @@ export interface Outgoing {
   headers: Record<string, string>;
   body: Blob | Uint8Array | undefined;
   signal: AbortSignal;
+  cache?: "reload" | "no-store";
+  redirect?: "manual";
 }
 
 /** The IP addresses of this machine. None in a browser, in a sandbox, or before Node.js 20.16. */
