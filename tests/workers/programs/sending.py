@@ -8,7 +8,7 @@ import sys
 from heliograph import Heliograph
 from heliograph.aio import AsyncHeliograph
 
-CLIENT = {"addresses": os.environ["ADDRESS"], "key_file": os.environ.get("HELIO_KEY")}
+CLIENT = {"addresses": os.environ["ADDRESS"].split(","), "key_file": os.environ.get("HELIO_KEY")}
 ROUTE = {"sender": os.environ["SENDER"], "to": os.environ["RESULTS"]}
 NAMES = map(str, itertools.takewhile(lambda _: not os.path.exists("go-end"), itertools.count()))
 
