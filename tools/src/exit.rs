@@ -52,7 +52,7 @@ pub enum Cause {
     Unreceived = 17,
     /// `inbox`, `find`: a sealed image cannot be opened with the keys that are here.
     Sealed = 18,
-    /// `inbox` without `--follow`: interrupted before the inbox was empty.
+    /// `inbox` without `--follow`: interrupted before the inbox was empty. `send --frames`: before the stream ended.
     Interrupted = 130,
 }
 
@@ -85,7 +85,7 @@ Exit codes:
 `inbox`:
   16  some of the received images are lost: no node has their bytes any more
   18  a sealed image cannot be opened with the keys on this machine
- 130  interrupted before the inbox was empty
+ 130  interrupted before the inbox was empty; for `send --frames`, before the stream ended
 `migrate`, `salvage`:
   12  the directories are too few or too damaged to know every accepted image
   16  some images are in none of the directories; all others are migrated or saved

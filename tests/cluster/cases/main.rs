@@ -17,6 +17,7 @@ mod cores;
 mod crowd;
 mod definitions;
 mod errors;
+mod frames;
 mod garbage;
 mod handlers;
 mod healing;

@@ -1,10 +1,12 @@
 //! `helio send`: sends images with their paths, times and labels, many at once, and perhaps each under its idempotency key.
 
 mod arguments;
+mod frames;
 mod image;
 mod keyed;
 mod receipts;
 mod selection;
+mod splitter;
 mod tally;
 mod watching;
 mod writing;
@@ -44,6 +46,9 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
     let options = connect::options(&arguments.nodes)?;
     if arguments.watching.watch {
         return watching::run(arguments, given);
+    }
+    if arguments.frames {
+        return frames::run(arguments, given, options);
     }
     let mut tally = Tally::new(arguments);
     // Files that cannot be read are reported before anything is sent. The others are sent all the same.
@@ -182,16 +187,8 @@ impl Sending<'_, '_> {
     /// What of a description is sent to this cluster.
     fn for_cluster(&self, description: Description) -> Result<Description, Failure> {
         if self.keeps_details.get().is_none() {
-            // What the user asked for is sent in any case, so that the cluster says why it cannot keep it.
-            let keeps = !self.given.is_empty()
-                || self.arguments.labels_from_path.is_some()
-                || self.arguments.sidecar.is_some()
-                || self.sender.keeps_details(&self.arguments.to).map_err(|error| send_failure(&error))?;
-            self.keeps_details.set(Some(keeps));
-            if !keeps {
-                let text = "paths, times and content types are not sent until every node of the cluster is upgraded";
-                self.tally.bar.suspend(|| note!("helio: {text}"));
-            }
+            let warn = |text: &str| self.tally.bar.suspend(|| note!("helio: {text}"));
+            self.keeps_details.set(Some(self.arguments.sends_details(&self.given, self.sender, warn)?));
         }
         Ok(if self.keeps_details.get() == Some(false) { Description::named(description.name()) } else { description })
     }

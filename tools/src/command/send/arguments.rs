@@ -7,11 +7,12 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use client::limits::RATE_MIN;
 use client::sidecar::Fields;
-use client::{ClientError, Options, Sender};
+use client::{ClientError, Details, Options, Sender};
 use watch::{PathLabels, Settings};
 
 use crate::connect::Nodes;
 use crate::details::SidecarFormat;
+use crate::exit::{Failure, send_failure};
 
 /// What `helio send` waits for.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,12 +42,16 @@ exactly once, when it has been unchanged for --settle and no program has it open
 sent, and where to: a file is removed only if this cluster accepted its bytes for these receivers. While the cluster is away \
 or full, files wait in the directory. Temporary files and symbolic links are left out.
 
+With --frames standard input is a stream of JPEG or PNG images, and each is sent as soon as it is whole. A frame that is \
+damaged or finds no room is reported and skipped. An outage of more than --timeout ends the command.
+
 Examples:
   helio send cat.png dog.png --to gallery,archive
   helio send pictures --from camera --to gallery
   helio send -r card --label line=3 --to gallery
   helio send /srv/camera -r --watch --remove --to archive,detect
   helio send /srv/camera -r --to line --labels-from-path '{day}/{serial}.jpg' --sidecar json
+  ffmpeg -i /dev/video0 -f image2pipe -c:v mjpeg - | helio send - --frames --to detect
   convert cat.png webp:- | helio send - --name cat.webp --to gallery")]
 pub struct SendArguments {
     /// What to send, in this order. A directory stands for its files, sorted by name, without hidden ones; - is standard input.
@@ -61,6 +66,9 @@ pub struct SendArguments {
     /// File name that receivers see, for a single image [default: that of the file; for standard input `image`]
     #[arg(long, value_name = "FILE_NAME")]
     pub name: Option<String>,
+    /// Split standard input into JPEG or PNG frames, named frame-000000001.jpg and so on. --name replaces `frame`.
+    #[arg(long, conflicts_with_all = ["watch", "wait", "sidecar", "labels_from_path", "recursive", "hidden", "include", "exclude"])]
+    pub frames: bool,
     /// Also send the files in subdirectories.
     #[arg(long, short)]
     pub recursive: bool,
@@ -164,6 +172,19 @@ impl SendArguments {
         let sender = Sender::connect(options, &name)?;
         self.limit_rate.into_iter().for_each(|rate| sender.limit_rate(rate));
         Ok(sender)
+    }
+
+    /// Whether images go to this cluster with their details. If not, `warn` is told why.
+    pub fn sends_details(&self, given: &Details, sender: &Sender, warn: impl Fn(&str)) -> Result<bool, Failure> {
+        // What the user asked for is sent in any case, so that the cluster says why it cannot keep it.
+        let sends = !given.is_empty()
+            || self.labels_from_path.is_some()
+            || self.sidecar.is_some()
+            || sender.keeps_details(&self.to).map_err(|error| send_failure(&error))?;
+        if !sends {
+            warn("paths, times and content types are not sent until every node of the cluster is upgraded");
+        }
+        Ok(sends)
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::fs::{self, DirEntry};
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, BufRead, IsTerminal, Read};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use watch::Patterns;
 
 use super::arguments::SendArguments;
 use super::image::{Image, Origin, Subject};
+use super::splitter::{Piece, Splitter};
 use super::writing::Stamp;
 use crate::exit::{Cause, Failure, watch_failure};
 use crate::table::counted;
@@ -24,6 +25,8 @@ use crate::table::counted;
 /// The argument that means standard input, as everywhere.
 const STDIN: &str = "-";
 const EMPTY: &str = "is empty; an image has at least one byte";
+/// So much of standard input is searched for a second frame.
+const HINT_BYTES_MAX: usize = 64 << 20;
 
 /// An image, or what cannot be sent and why.
 pub type Choice = Result<Image, (Subject, Failure)>;
@@ -259,7 +262,7 @@ fn read_stdin() -> Result<Image, Failure> {
         note!("helio: reading the image from standard input; `program | helio send -` sends what a program writes");
     }
     let mut bytes = Vec::new();
-    let read = stdin.lock().take(IMAGE_BYTES_MAX + 1).read_to_end(&mut bytes);
+    let read = read_with_hint(stdin.lock().take(IMAGE_BYTES_MAX + 1), &mut bytes);
     read.map_err(|error| file_failure(format!("cannot be read: {error}")))?;
     if bytes.is_empty() {
         return Err(file_failure(EMPTY));
@@ -272,6 +275,31 @@ fn read_stdin() -> Result<Image, Failure> {
         subject: Subject { name, path: None, is_name_clear: true },
         origin: Origin::Memory(Arc::new(bytes)),
     })
+}
+
+/// Reads to the end. A stream of frames may have none, so it gets its hint as soon as two have come.
+fn read_with_hint(mut input: impl BufRead, bytes: &mut Vec<u8>) -> io::Result<()> {
+    let mut splitter = Splitter::default();
+    let mut frames = 0;
+    'search: while bytes.len() < HINT_BYTES_MAX {
+        let next = input.fill_buf()?;
+        let count = next.len();
+        if count == 0 {
+            return Ok(());
+        }
+        splitter.push(next);
+        bytes.extend_from_slice(next);
+        input.consume(count);
+        while let Some(piece) = splitter.take_piece() {
+            let Piece::Frame(..) = piece else { break 'search };
+            frames += 1;
+            if frames == 2 {
+                note!("helio: standard input has several frames, which become one image; add --frames to send each");
+                break 'search;
+            }
+        }
+    }
+    input.read_to_end(bytes).map(drop)
 }
 
 fn refuse(path: &Path, why: impl Display) -> Choice {

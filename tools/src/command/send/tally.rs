@@ -35,7 +35,8 @@ pub struct Tally<'a> {
 impl Tally<'_> {
     /// No results yet.
     pub fn new(arguments: &SendArguments) -> Tally<'_> {
-        let is_shown = !arguments.json && !arguments.watching.watch && std::io::stderr().is_terminal();
+        let is_endless = arguments.watching.watch || arguments.frames;
+        let is_shown = !arguments.json && !is_endless && std::io::stderr().is_terminal();
         let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
         let style = ProgressStyle::with_template(
             "{bar:30} {binary_bytes} of {binary_total_bytes}  {binary_bytes_per_sec}  {msg}",

@@ -1,0 +1,246 @@
+//! `helio send - --frames`: sends each frame of standard input as soon as it is whole.
+//!
+//! While too much is under way nothing is read, so the writer waits. Every frame that was read gets a result.
+
+use std::collections::VecDeque;
+use std::io::{self, IsTerminal};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant, SystemTime};
+
+use client::{Description, Details, Image, Options, PendingImage, Receipt, SendError, Sender};
+use proto::error::Refusal;
+use proto::name::check_file_name;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
+
+use super::arguments::SendArguments;
+use super::image::Subject;
+use super::splitter::{Format, Piece, Splitter};
+use super::tally::Tally;
+use crate::connect::Watch;
+use crate::exit::{Cause, Failure, send_failure};
+use crate::signals::{self, Second};
+
+/// A frame that has not ended after so many bytes ends the command.
+const FRAME_BYTES_MAX: usize = 256 << 20;
+/// The frames under way have at most so many bytes, unless it is only one.
+const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
+const READ_BYTES: usize = 64 << 10;
+/// How often results and signals are checked while no bytes come.
+const LOOK: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
+/// Ctrl-C also reaches the writer, which gets this long for its last frames.
+const GRACE: Duration = Duration::from_secs(2);
+const REMEDY: &str = "--frames takes JPEG or PNG images, as from `ffmpeg -i INPUT -f image2pipe -c:v mjpeg -`";
+
+/// Sends until the stream ends, or a failure shows that later frames would fail, too.
+pub fn run(arguments: &SendArguments, given: Details, options: Options) -> Result<(), Failure> {
+    if !matches!(&arguments.files[..], [only] if only.as_os_str() == "-") || io::stdin().is_terminal() {
+        let text = "--frames reads only standard input: use `PROGRAM | helio send - --frames`, or add `< FILE`";
+        return Err(Failure::new(Cause::Usage, text));
+    }
+    check_file_name(&name_of(arguments, u64::MAX, Format::Jpeg))
+        .map_err(|reason| Failure::new(Cause::Usage, format!("--name, with the number of a frame: {reason}")))?;
+    let watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
+    let sender = arguments.connect(options)?;
+    watch.follow(&sender);
+    let keeps_details = arguments.sends_details(&given, &sender, |text| note!("helio: {text}"))?;
+    let stop = signals::on_stop(Arc::default(), Second::Exits)?;
+    let mut stream = Stream {
+        arguments,
+        given: keeps_details.then_some(given),
+        sender,
+        watch,
+        tally: Tally::new(arguments),
+        in_flight: VecDeque::new(),
+        frames: 0,
+        halted_by: None,
+    };
+    let read = stream.read_all(&stop);
+    while stream.settle_oldest() {}
+    match (stream.tally.finish(), read) {
+        (Err(first), Err(last)) => {
+            note!("helio: {last}");
+            Err(first)
+        }
+        (sent, read) => sent.and(read),
+    }
+}
+
+struct Stream<'a> {
+    arguments: &'a SendArguments,
+    given: Option<Details>, // none if the cluster keeps no details
+    sender: Sender,
+    watch: Watch,
+    tally: Tally<'a>,
+    in_flight: VecDeque<Flight>,
+    frames: u64, // so far, with the broken ones
+    halted_by: Option<Cause>,
+}
+
+/// A frame that was handed to the client.
+struct Flight {
+    description: Description,
+    bytes: usize,
+    pending: PendingImage,
+}
+
+impl Stream<'_> {
+    fn read_all(&mut self, stop: &AtomicBool) -> Result<(), Failure> {
+        let mut splitter = Splitter::default();
+        let mut buffer = vec![0; READ_BYTES];
+        let mut stopped_at = None;
+        loop {
+            self.settle_finished();
+            if let Some(cause) = self.halted_by {
+                return Err(self.ended_early(cause, "stopped"));
+            }
+            if stop.load(Ordering::Acquire) && stopped_at.get_or_insert_with(Instant::now).elapsed() >= GRACE {
+                return Err(self.ended_early(Cause::Interrupted, "interrupted"));
+            }
+            match read_briefly(&mut buffer) {
+                Ok(0) => break,
+                Ok(count) => splitter.push(&buffer[..count]),
+                Err(Errno::AGAIN | Errno::INTR) => continue,
+                Err(error) => return Err(self.ended_early(Cause::File, &format!("cannot read: {error}"))),
+            }
+            while let Some(piece) = splitter.take_piece() {
+                self.on_piece(piece)?;
+            }
+            if splitter.held_bytes() > FRAME_BYTES_MAX {
+                let why = format!("a frame has over {} MiB, so it must be sent as a file", FRAME_BYTES_MAX >> 20);
+                return Err(self.ended_early(Cause::File, &why));
+            }
+        }
+        match splitter.finish() {
+            Some(piece) => self.on_piece(piece),
+            None if self.frames == 0 => Err(no_frames()),
+            None => Ok(()),
+        }
+    }
+
+    fn ended_early(&self, cause: Cause, why: &str) -> Failure {
+        Failure::new(cause, format!("{why}; the stream was not sent from frame {} on", self.frames + 1))
+    }
+
+    fn on_piece(&mut self, piece: Piece) -> Result<(), Failure> {
+        match piece {
+            Piece::Frame(format, bytes) => return self.begin(format, bytes),
+            Piece::Broken(format) => {
+                self.frames += 1;
+                let name = name_of(self.arguments, self.frames, format);
+                self.skip(&name, "is cut or damaged; nothing is sent up to the next whole frame");
+            }
+            Piece::Garbage(_) if self.frames == 0 => return Err(no_frames()),
+            Piece::Garbage(offset) => {
+                let text = format!("byte {offset} begins no JPEG or PNG; nothing is sent up to the next whole frame");
+                self.skip("standard input", &text);
+            }
+        }
+        Ok(())
+    }
+
+    fn skip(&mut self, name: &str, why: &str) {
+        while self.settle_oldest() {} // Results are printed in the order of the stream.
+        self.tally.failed(&subject_of(name), &Failure::new(Cause::File, why));
+    }
+
+    fn begin(&mut self, format: Format, frame: Vec<u8>) -> Result<(), Failure> {
+        let time = SystemTime::now();
+        let bytes = frame.len();
+        while !self.has_room(bytes) && self.settle_oldest() {}
+        if let Some(cause) = self.halted_by {
+            return Err(self.ended_early(cause, "stopped"));
+        }
+        self.frames += 1;
+        let name = name_of(self.arguments, self.frames, format);
+        let warn = |text: &str| self.tally.warn(&subject_of(&name), text);
+        let description = match &self.given {
+            Some(given) => watch::describe(&name, Some(&name), Some(time), given, warn)
+                .map_err(|error| Failure::new(Cause::Usage, error))?,
+            None => Description::named(&name),
+        };
+        let mut image = Image::from_bytes(frame, &name).description(description.clone()).to(&self.arguments.to);
+        if let Some(key) = &self.arguments.idempotency_key {
+            image = image.idempotency_key(format!("{key}/frame/{}", self.frames));
+        }
+        match self.sender.start(image) {
+            Ok(pending) => self.in_flight.push_back(Flight { description, bytes, pending }),
+            Err(error) => {
+                while self.settle_oldest() {}
+                self.report(&description, Err(error));
+            }
+        }
+        Ok(())
+    }
+
+    fn has_room(&self, bytes: usize) -> bool {
+        let held: usize = self.in_flight.iter().map(|flight| flight.bytes).sum();
+        self.in_flight.len() < self.arguments.in_flight && held + bytes <= IN_FLIGHT_BYTES_MAX
+    }
+
+    /// Reports the results that have come, without waiting.
+    fn settle_finished(&mut self) {
+        while let Some(outcome) = self.in_flight.front().and_then(|flight| flight.pending.outcome()) {
+            let flight = self.in_flight.pop_front().expect("it has an outcome");
+            self.report(&flight.description, outcome);
+        }
+        if self.in_flight.is_empty() {
+            self.watch.on_news(); // A quiet camera is no reason to check the cluster.
+        }
+    }
+
+    /// Waits for the oldest frame under way. Returns whether there was one.
+    fn settle_oldest(&mut self) -> bool {
+        let Some(flight) = self.in_flight.pop_front() else { return false };
+        let outcome = flight.pending.wait_with(|_, _| self.watch.on_news());
+        self.report(&flight.description, outcome);
+        true
+    }
+
+    fn report(&mut self, description: &Description, outcome: Result<Receipt, SendError>) {
+        self.watch.on_news();
+        let subject = subject_of(description.name());
+        let error = match outcome {
+            Ok(receipt) => return self.tally.accepted(&subject, description.details(), receipt),
+            Err(error) => error,
+        };
+        let failure = send_failure(&error);
+        let is_too_large = matches!(error, SendError::Refused { refusal: Refusal::ImageTooLarge, .. });
+        if failure.cause != Cause::NoRoom && !is_too_large {
+            self.halted_by.get_or_insert(failure.cause);
+        }
+        self.tally.failed(&subject, &failure);
+    }
+}
+
+/// Reads standard input, without the buffer of `Stdin`, which `poll` cannot see. `AGAIN` if nothing comes within `LOOK`.
+fn read_briefly(buffer: &mut [u8]) -> Result<usize, Errno> {
+    let stdin = io::stdin();
+    if poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&LOOK))? == 0 {
+        return Err(Errno::AGAIN);
+    }
+    rustix::io::read(&stdin, buffer)
+}
+
+/// Nine digits keep a year of 30 frames a second in order.
+fn name_of(arguments: &SendArguments, number: u64, format: Format) -> String {
+    let given = arguments.name.as_deref().unwrap_or("frame");
+    let stem = match given.rsplit_once('.') {
+        Some((stem, extension)) if matches!(&*extension.to_ascii_lowercase(), "jpg" | "jpeg" | "png") => stem,
+        _ => given,
+    };
+    let extension = match format {
+        Format::Jpeg => "jpg",
+        Format::Png => "png",
+    };
+    format!("{stem}-{number:09}.{extension}")
+}
+
+fn subject_of(name: &str) -> Subject {
+    Subject { name: name.to_owned(), path: None, is_name_clear: true }
+}
+
+fn no_frames() -> Failure {
+    Failure::new(Cause::File, format!("standard input does not begin with a frame; {REMEDY}"))
+}
