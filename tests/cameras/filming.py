@@ -1,0 +1,192 @@
+"""Real ffmpeg and OpenCV: their frames at every entrance, through faults, and on the page about cameras."""
+
+import asyncio
+import json
+import re
+import signal
+import subprocess
+import sys
+import zlib
+from pathlib import Path
+
+import cv2
+import numpy
+from cluster import TIMEOUT, equal, until
+from heliograph import Heliograph, Output, Result, spool
+from heliograph.aio import AsyncHeliograph
+from studio import raises
+
+ROOT = Path(__file__).resolve().parents[2]
+TESTS = []
+test = TESTS.append
+PIXELS = numpy.arange(64 * 64 * 3, dtype=numpy.uint8).reshape(64, 64, 3)
+FFMPEG = "ffmpeg -loglevel error"
+PATTERN = "-f lavfi -i testsrc=size=320x240:rate=10"
+
+#: Prints the checksum of each frame before `send`, and ends the line when that has returned.
+LOOP = r"""
+import os, sys, time, zlib
+import cv2, numpy
+from heliograph import Heliograph
+name, *urls = sys.argv[1:]
+with Heliograph(urls, key_file="key.pem").sending(spool="spool") as stream:
+    while not os.path.exists("stop"):
+        encoded = cv2.imencode(".jpg", numpy.random.randint(0, 256, (120, 160, 3), numpy.uint8))
+        os.write(1, b"%d" % zlib.crc32(encoded[1]))
+        stream.send(encoded, sender=name, to=name)
+        os.write(1, b"\n")
+        time.sleep(0.04)
+"""
+
+
+@test
+def encoded_arrays_are_sent_and_raw_pixels_are_refused(studio):
+    helio = studio.client()
+    extensions = (".jpg", ".png", ".webp", ".tif", ".bmp", ".jp2", ".ppm", ".pam", ".pfm", ".hdr", ".ras")
+    pairs = [cv2.imencode(extension, PIXELS) for extension in extensions]
+    jpeg = pairs[0][1]
+    with helio.sending() as stream, studio.sending() as spooled:
+        for way in (helio, stream, spooled):
+            for raw in (PIXELS, PIXELS[:, :, 0], PIXELS.ravel(), PIXELS / 2, (True, PIXELS), (False, None)):
+                with raises(TypeError, "cv2.imencode"):
+                    way.send(raw, **studio.names)
+            sent = [way.send(encoded, **studio.names) for encoded in (*pairs, jpeg, jpeg.reshape(-1, 1))]
+            if way is not helio:
+                sent[-1].result()
+    equal(studio.arrived(), ([array.tobytes() for _, array in pairs] + [jpeg.tobytes()] * 2) * 3)
+    assert all(image["modified"] and image["content_type"].startswith("image/") for image in studio.cluster.images(studio.name))
+    for as_they_are in (PIXELS.data, PIXELS.tobytes(), numpy.bytes_(PIXELS.tobytes())):
+        equal(helio.send(as_they_are, **studio.names).bytes, PIXELS.size)
+
+
+@test
+def workers_return_encoded_arrays(studio):
+    helio = Heliograph(studio.cluster.urls, key_file=studio.cluster.folder / "tester.pem")
+    pair = cv2.imencode(".png", PIXELS)
+    helio.register_pool("arrays", attempts=1)
+
+    def work(handle, **options):
+        helio.send(pair, sender="camera", to="arrays")
+        return helio.work("arrays", handle, result_to=studio.name, forever=False, **options)
+
+    for handle in (lambda _: pair, lambda _: pair[1], lambda _: Result(pair, outputs=[Output(pair[1])])):
+        equal(work(handle), 1)
+    equal(work(lambda _: [pair], batch=2), 1)
+    equal(work(lambda _: PIXELS), 0)
+    assert "encode it first" in json.dumps(studio.cluster.images("arrays"))
+    helio.send(pair, sender="camera", to="arrays")
+    equal(work(lambda _: pair, batch=2), 0)
+    equal(studio.arrived(), [pair[1].tobytes()] * 5)
+
+
+@test
+def asyncio_spools_in_order_and_a_cancellation_loses_nothing(studio):
+    frames = [cv2.imencode(".png", PIXELS + number)[1] for number in range(50)]
+
+    async def film(helio):
+        async with helio.sending(spool=studio.spool) as stream:
+            await asyncio.gather(*(stream.send(frame, **studio.names) for frame in frames[:-2]))
+            asyncio.current_task().cancel()
+
+    async def main():
+        async with studio.client(kind=AsyncHeliograph) as helio:
+            for line in studio.lines:
+                line.state = "cut"
+            await asyncio.wait([asyncio.create_task(film(helio))])
+            equal(spool.waiting(studio.spool), 48)
+            for line in studio.lines:
+                line.mend()
+            async with helio.sending(spool=studio.spool) as stream:
+                await (await stream.send(frames[-2], **studio.names)).result()
+            await helio.send(frames[-1], **studio.names)
+
+    asyncio.run(main())
+    equal(studio.arrived(), [frame.tobytes() for frame in frames])
+
+
+@test
+def frames_arrive_once_through_frozen_nodes_a_cut_line_and_kills(studio):
+    cluster = studio.cluster
+    piped = f"{studio.name}-ffmpeg"
+    cluster.run("register", piped)
+    script = f"{FFMPEG} -re {PATTERN} -f image2pipe -c:v mjpeg - | tee filmed | helio send - --frames --to {piped}"
+    ffmpeg = studio.spawn("bash", "-o", "pipefail", "-c", script, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
+    observer = Heliograph(cluster.urls, key_file=cluster.folder / "tester.pem")
+    logs = []
+
+    def start_loop():
+        logs.append(studio.folder / f"loop-{len(logs)}")
+        with open(logs[-1], "w") as log:
+            return studio.spawn(sys.executable, "-c", LOOP, studio.name, *(f"https://{line.address}" for line in studio.lines), stdout=log)
+
+    def until_grown(what, count):
+        before = count()
+        until(what, lambda: count() >= before + 20)
+
+    def until_arriving(name):
+        until_grown(f"frames for {name}", lambda: next((image.place for image in observer.find(name, newest_first=True)), 0))
+
+    def restart(loop):
+        loop.kill()
+        equal(loop.wait(), -signal.SIGKILL)
+        return start_loop()
+
+    loop = start_loop()
+    until_arriving(studio.name)
+    # Each camera's node is among these, and so is the leader.
+    for node in cluster.nodes:
+        node.send_signal(signal.SIGSTOP)
+        try:
+            until_arriving(studio.name)
+            until_arriving(piped)
+        finally:
+            node.send_signal(signal.SIGCONT)
+        until("a healthy cluster", lambda: json.loads(cluster.request("GET", "cluster"))["health"]["state"] == "healthy")
+    for state in ("deaf", "cut"):
+        for line in studio.lines:
+            line.state = state
+        until_grown("spooled frames", lambda: spool.waiting(studio.spool))
+        loop = restart(loop)
+        until_grown("spooled frames", lambda: spool.waiting(studio.spool))
+        for line in studio.lines:
+            line.mend()
+        until_arriving(studio.name)
+        loop = restart(loop)
+        until_arriving(studio.name)
+    (studio.folder / "stop").touch()
+    ffmpeg.communicate("q", timeout=TIMEOUT)
+    equal((loop.wait(TIMEOUT), ffmpeg.returncode, spool.waiting(studio.spool), spool.refused(studio.spool)), (0, 0, 0, []))
+
+    arrived = [zlib.crc32(frame) for frame in studio.arrived()]
+    begun = [line for log in logs for line in log.read_text().splitlines(keepends=True)]
+    equal(arrived, [int(line) for line in begun if line.endswith("\n") or int(line) in arrived])
+    frames = studio.arrived(piped)
+    assert b"".join(frames) == (studio.folder / "filmed").read_bytes()
+    assert all(frame.count(b"\xff\xd8\xff") == 1 for frame in frames)
+    print(f"{len(arrived)} frames of OpenCV, {len(frames)} of ffmpeg")
+
+
+@test
+def page_about_cameras_works(studio):
+    """Runs all its blocks in order. A clip stands in for the camera, and the addresses are this cluster's."""
+    studio.run(*f"{FFMPEG} {PATTERN} -t 2 clip.avi".split())
+    studio.environment["HELIO_KEY"] = str(studio.cluster.folder / "heliograph-keys/admin.pem")
+    page = (ROOT / "docs/cameras.md").read_text().replace("rtsp://camera.example/stream", "clip.avi")
+    for number, host in enumerate(studio.cluster.hosts, 1):
+        page = page.replace(f"//10.0.0.{number}:", f"//{host}:")
+    blocks = re.findall(r"^```(\w*)\n(.*?)^```$", page, re.M | re.S)
+    equal(2 * len(blocks), page.count("```"))
+    programs = {"sh": ("bash", "-eo", "pipefail"), "python": (sys.executable,)}
+    output = "".join(studio.run(*programs[language], "-c", code) for language, code in blocks)
+    assert "0 waiting, 0 refused" in output, output
+    files = list(studio.folder.glob("frames/2*/*.jpg"))
+    equal(len(files), 10 + 20)
+    for file in files:
+        equal(cv2.imread(str(file)).shape, (240, 320, 3))
+        sidecar = json.loads(Path(f"{file}.json").read_text())
+        assert sidecar["modified"] and sidecar["accepted"] and sidecar["content_type"] == "image/jpeg", sidecar
+
+
+@test
+def benchmark_runs(studio):
+    assert "p99" in studio.run(sys.executable, ROOT / "bench/spool.py", "--seconds", "1")

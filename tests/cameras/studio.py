@@ -1,0 +1,126 @@
+"""What one test has: a folder, an inbox, a camera's key, and lines to the nodes that it can cut."""
+
+import contextlib
+import os
+import secrets
+import signal
+import socket
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+from cluster import TIMEOUT
+from heliograph import Heliograph
+
+
+class Line:
+    """Passes connections on to a gateway. While `cut` it swallows all bytes, and while `deaf` the answers."""
+
+    def __init__(self, host):
+        self.state = "open"
+        self._host = host
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self._sockets = []
+        self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def mend(self):
+        broken, self._sockets = self._sockets, []
+        for end in broken:
+            hang_up(end)
+        self.state = "open"
+
+    def close(self):
+        hang_up(self._listener)
+        self.mend()
+
+    def _accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                near, _ = self._listener.accept()
+                far = socket.create_connection((self._host, 7480))
+                self._sockets += [near, far]
+                threading.Thread(target=self._carry, args=(near, far, ("open", "deaf")), daemon=True).start()
+                threading.Thread(target=self._carry, args=(far, near, ("open",)), daemon=True).start()
+
+    def _carry(self, source, target, states):
+        with contextlib.suppress(OSError):
+            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while data := source.recv(1 << 16):
+                if self.state in states:
+                    target.sendall(data)
+        hang_up(target)
+
+
+def hang_up(end):
+    with contextlib.suppress(OSError):
+        end.shutdown(socket.SHUT_RDWR)
+
+
+class Studio(contextlib.ExitStack):
+    def __init__(self, cluster, folder):
+        super().__init__()
+        folder.mkdir()
+        self.cluster = cluster
+        self.folder = folder
+        self.spool = folder / "spool"
+        self.name = f"n{secrets.token_hex(4)}"
+        self.names = {"sender": self.name, "to": self.name}
+        self.key = folder / "key.pem"
+        self.lines = [self.enter_context(contextlib.closing(Line(host))) for host in cluster.hosts]
+        self.environment = {
+            **cluster.environment,
+            "PATH": os.pathsep.join([str(cluster.helio.parent), str(Path(sys.executable).parent), os.environ["PATH"]]),
+            "PYTHONPATH": os.pathsep.join(sys.path),
+            "PYTHONPYCACHEPREFIX": str(folder.parent / "bytecode"),
+            "HELIO_KEY": str(self.key),
+        }
+        cluster.run("register", self.name)
+        self.issue_key()
+
+    def issue_key(self):
+        self.cluster.run("keys", "client", self.name, "--send-to", f"{self.name}*", "--out", self.folder / "new.pem")
+        (self.folder / "new.pem").replace(self.key)
+
+    def client(self, patience=TIMEOUT, kind=Heliograph):
+        return kind([f"http://{line.address}" for line in self.lines], key_file=self.key, patience=patience)
+
+    def sending(self, patience=TIMEOUT, **options):
+        return self.client(patience).sending(spool=self.spool, **options)
+
+    def drain(self):
+        with self.sending():
+            pass
+
+    def arrived(self, name=None):
+        name = name or self.name
+        return [self.cluster.request("GET", f"inboxes/{name}/{image['place']}") for image in self.cluster.images(name)]
+
+    def spawn(self, *command, **options):
+        options = {"stdout": subprocess.PIPE, "stdin": subprocess.DEVNULL, **options}
+        process = subprocess.Popen(command, cwd=self.folder, env=self.environment, text=True, start_new_session=True, **options)
+        self.callback(end_group, process)
+        return process
+
+    def run(self, *command):
+        process = self.spawn(*command)
+        output, _ = process.communicate(timeout=TIMEOUT)
+        assert process.returncode == 0, f"{command} ended with {process.returncode}: {output}"
+        return output
+
+
+def end_group(process):
+    if process.poll() is None:
+        os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+@contextlib.contextmanager
+def raises(kind, text):
+    try:
+        yield
+    except kind as error:
+        assert text in str(error), error
+    else:
+        raise AssertionError(f"no {kind.__name__} with {text!r}")
