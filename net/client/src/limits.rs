@@ -15,6 +15,8 @@ pub const INBOX_UNSTORED_MAX: usize = 256;
 pub const INBOX_RECORD_PLACES: u64 = 1024;
 /// Names that are tried for the file of one image while other files have them.
 pub const FILE_NAMES_TRIED_MAX: u32 = 100;
+/// How long a receiver waits to hear when an image was accepted. Then it fetches the image again.
+pub(crate) const ACCEPTANCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Images whose files are synced together. Each is an open file until then. A node delivers three times as many ahead.
 pub(crate) const BATCH_IMAGES_MAX: usize = 128;
 /// No further image joins them once they have this many bytes.

@@ -4,6 +4,8 @@
 //! {"heliograph":1,"name":"a.jpg","path":"day/a.jpg","modified":"2026-01-02T03:04:05Z","content_type":"image/jpeg",
 //!  "labels":{"line":"3"},"origin":null,"sender":"camera","image":"ID","place":7,"bytes":1234,"checksum":"CRC-64"}
 //! ```
+//! It may end with `"accepted"`, the time of acceptance.
+//!
 //! A sidecar is taken whole or refused, unless its user has named the fields that count. So whoever has sent its
 //! details may delete it.
 
@@ -49,7 +51,7 @@ pub struct Sidecar {
 pub struct SidecarError(String);
 
 /// See the top of this file.
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Archived<Labels> {
     heliograph: u32,
@@ -64,6 +66,8 @@ struct Archived<Labels> {
     place: u64,
     bytes: u64,
     checksum: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    accepted: Option<String>,
 }
 
 impl Sidecar {
@@ -176,7 +180,7 @@ pub fn labels_of_json(text: &str) -> Result<Vec<(String, String)>, SidecarError>
 }
 
 /// The sidecar for an image whose file has this content. It is the same each time that the image is delivered.
-pub(crate) fn text_of(head: &ImageHead, content: Fingerprint) -> String {
+pub(crate) fn text_of(head: &ImageHead, accepted: Option<OffsetDateTime>, content: Fingerprint) -> String {
     let details = &head.details;
     let archived = Archived {
         heliograph: FORMAT,
@@ -192,8 +196,18 @@ pub(crate) fn text_of(head: &ImageHead, content: Fingerprint) -> String {
         place: head.seq.0,
         bytes: content.length,
         checksum: format!("{:016x}", content.checksum),
+        accepted: accepted.and_then(|time| time.format(&Rfc3339).ok()),
     };
     format!("{}\n", printable(&serde_json::to_string(&archived).expect("all keys are text")))
+}
+
+/// Whether two sidecars of archives describe one image. Its place differs between inboxes, and one may lack `accepted`.
+pub(crate) fn is_same_image(one: &str, other: &str) -> bool {
+    let parse = |text: &str| {
+        let archived: Archived<BTreeMap<String, String>> = serde_json::from_str(text).ok()?;
+        Some(Archived { place: 0, accepted: None, ..archived })
+    };
+    parse(one).is_some_and(|one| Some(one) == parse(other))
 }
 
 /// The modification time in UTC.

@@ -120,3 +120,60 @@ fn killed_receiver_stores_each_picture_once_with_its_sidecar() {
     };
     assert_eq!(BTreeSet::<usize>::from_iter(left[1..].chunks(2).map(number_of)), (0..count).collect());
 }
+
+fn sidecar_of(ground: &Ground, file: &str) -> Value {
+    serde_json::from_slice(&fs::read(ground.path(&format!("{file}.json"))).unwrap()).unwrap()
+}
+
+#[test]
+fn receivers_and_exports_agree_on_the_time_of_acceptance() {
+    let ground = Ground::new(&[]);
+    ground.helio("register pool --pool --seal").ok();
+    let layout = "--layout {date}/{accepted.date}/{accepted}_{place}";
+    for (inbox, count) in [("archive", proto::limits::WAITING_PAGE + 1), ("pool", 2)] {
+        send(&ground, inbox, vec![Details::default(); count]);
+        ground.helio(&format!("find {inbox} --out found/{inbox} {layout} --sidecar json")).ok();
+        let images = receive(&ground, &format!("{inbox} --out {inbox} {layout}"));
+        assert_eq!(images.len(), count);
+        for file in images.iter().map(|image| image["path"].as_str().unwrap()) {
+            let sidecar = sidecar_of(&ground, file);
+            let time = sidecar["accepted"].as_str().unwrap().replace(':', "-");
+            assert!(file.starts_with(&format!("{inbox}/unknown/{}/{time}_", &time[..10])), "{file}");
+            assert_eq!(sidecar, sidecar_of(&ground, &format!("found/{file}")));
+        }
+    }
+    // Released programs refuse a sidecar with the field, so an image with a time of its own does not get it unasked.
+    send(&ground, "archive", [labelled("frame", ""), labelled("file", "").with_modified_ns(0)]);
+    receive(&ground, "archive --out archive --keep-paths");
+    assert!(sidecar_of(&ground, "archive/frame")["accepted"].is_string());
+    assert_eq!(sidecar_of(&ground, "archive/file").get("accepted"), None);
+}
+
+#[test]
+fn export_has_each_image_once_where_its_layout_says() {
+    let ground = Ground::new(&[]);
+    ground.helio("register a b c d").ok();
+    for inbox in ["a", "b", "c", "d"] {
+        send(&ground, inbox, [labelled("a.jpg", "dent")]);
+    }
+    send(&ground, "a", [labelled("erased.jpg", "scratch")]);
+    ground.helio("erase a --place 2 --yes").ok();
+    ground.write("both.jpg", "both", 1);
+    ground.helio("send in/both.jpg --to a,b --label k=dent").ok();
+    let export = |from: &str| {
+        ground.helio(&format!("find {from} --out set --layout {{label.k}}/{{name}} --sidecar json")).ok();
+        assert_eq!(ground.left("set"), ["dent"]);
+        ground.left("set/dent")
+    };
+    let files = export("--everywhere");
+    assert_eq!(files.len(), 2 * 5, "{files:?}");
+    // As version 0.3.0 wrote it.
+    let mut sidecar = sidecar_of(&ground, "set/dent/a.jpg");
+    sidecar.as_object_mut().unwrap().remove("accepted").unwrap();
+    fs::write(ground.path("set/dent/a.jpg.json"), sidecar.to_string()).unwrap();
+    for from in ["--everywhere", "--everywhere --newest", "a", "b"] {
+        assert_eq!(export(from), files, "{from}");
+    }
+    files[..2].iter().for_each(|file| fs::remove_file(ground.path("set/dent").join(file)).unwrap());
+    assert_eq!(export("d"), files[2..]);
+}

@@ -70,7 +70,8 @@ pub struct InboxArguments {
     #[arg(long)]
     pub keep_paths: bool,
     /// As --keep-paths, with paths like '{sender}/{date}/{name}'. Fields: sender, origin, path, name, stem, ext, place, label.KEY,
-    /// and of the modification time in UTC: date, year, month, day, hour. A missing value becomes `unknown`.
+    /// and of the modification time in UTC: date, year, month, day, hour. The time of acceptance is accepted, with
+    /// accepted.date and so on. A missing value becomes `unknown`.
     #[arg(long, value_name = "TEMPLATE", conflicts_with = "keep_paths")]
     pub layout: Option<Layout>,
     /// Write each image's sender, path, time, type and labels beside it, to FILE.json. `helio send --sidecar json` reads them.

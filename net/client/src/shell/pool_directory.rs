@@ -13,6 +13,7 @@ use proto::error::Refusal;
 
 use crate::error::ClientError;
 use crate::limits::BATCH_IMAGES_MAX;
+use crate::shell::receiving::acceptance::Acceptances;
 use crate::shell::receiving::inbox::ImageSink;
 use crate::shell::receiving::layout::Layout;
 use crate::shell::receiving::naming::Naming;
@@ -124,6 +125,7 @@ impl PoolDirectory {
         if jobs.is_empty() {
             return Ok(Vec::new());
         }
+        self.store.acceptances = Acceptances::of_batch(jobs.iter().map(|job| (&job.head, job.accepted_ms())));
         let began = Instant::now();
         let mut done = Vec::new();
         let mut stored = Vec::new();

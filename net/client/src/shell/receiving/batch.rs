@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime};
 
 use proto::client::ImageHead;
 use proto::ids::Fingerprint;
+use time::OffsetDateTime;
 
 use crate::error::ClientError;
 use crate::limits::FILE_NAMES_TRIED_MAX;
@@ -47,6 +48,7 @@ pub struct StoredFile {
 #[derive(Debug)]
 pub(super) struct Whole {
     pub head: ImageHead,
+    pub accepted: Option<OffsetDateTime>, // if it is wanted
     pub partial: String,
     pub content: Fingerprint, // of the file
     pub ending: &'static str, // follows its name
@@ -157,14 +159,16 @@ impl Batch {
         })?;
         // The syncs may have taken long. The files stay, and count if their folder comes back.
         self.directory.check_path()?;
-        stored.extend(images.iter().zip(&names).map(|(Whole { head, content, ending, .. }, name)| StoredFile {
-            is_renamed: match &self.layout {
-                Some(layout) => !layout.is_kept(head, name, ending),
-                None => naming::is_renamed(head, name, ending, self.naming),
-            },
-            path: self.directory.path_of(name),
-            head: head.clone(),
-            content: *content,
+        stored.extend(images.iter().zip(&names).map(|(Whole { head, accepted, content, ending, .. }, name)| {
+            StoredFile {
+                is_renamed: match &self.layout {
+                    Some(layout) => !layout.is_kept(head, *accepted, name, ending),
+                    None => naming::is_renamed(head, name, ending, self.naming),
+                },
+                path: self.directory.path_of(name),
+                head: head.clone(),
+                content: *content,
+            }
         }));
         renamed.map(|()| names.len())
     }
@@ -175,7 +179,7 @@ impl Batch {
         let (mut planned, mut reserved) = (Vec::new(), Reserved::new());
         for image in images {
             // A new folder might take a name that is reserved.
-            let lacks_folder = || self.directory.has(&self.wanted_path(&image.head)).is_err();
+            let lacks_folder = || self.directory.has(&self.wanted_path(image)).is_err();
             if self.naming == Naming::Paths && !planned.is_empty() && lacks_folder() {
                 break;
             }
@@ -245,8 +249,8 @@ impl Batch {
         }
     }
 
-    fn wanted_path(&self, head: &ImageHead) -> String {
-        self.layout.as_ref().map_or_else(|| naming::own_path(head), |layout| layout.path_of(head))
+    fn wanted_path(&self, Whole { head, accepted, .. }: &Whole) -> String {
+        self.layout.as_ref().map_or_else(|| naming::own_path(head), |layout| layout.path_of(head, *accepted))
     }
 
     fn enter(&self, Whole { head, content, .. }: &Whole, name: &str) -> Result<(), ClientError> {
@@ -256,17 +260,17 @@ impl Batch {
     }
 
     /// All names that the file may get, the best one first.
-    fn names(&self, Whole { head, ending, .. }: &Whole) -> Result<impl Iterator<Item = String>, ClientError> {
-        Ok(self.own_names(head, ending)?.into_iter().chain(naming::place_names(head, ending, self.naming)))
+    fn names(&self, image: &Whole) -> Result<impl Iterator<Item = String>, ClientError> {
+        Ok(self.own_names(image)?.into_iter().chain(naming::place_names(&image.head, image.ending, self.naming)))
     }
 
     /// The paths that are closest to the image's own, if that is wanted. Creates their folder; none if that cannot be done.
-    fn own_names(&self, head: &ImageHead, ending: &str) -> Result<Vec<String>, ClientError> {
+    fn own_names(&self, image: &Whole) -> Result<Vec<String>, ClientError> {
         if self.naming == Naming::Places {
             return Ok(Vec::new());
         }
-        let path = self.wanted_path(head);
-        let names = self.directory.names_for(&format!("{path}{ending}"), head.seq.0);
+        let path = self.wanted_path(image);
+        let names = self.directory.names_for(&format!("{path}{}", image.ending), &image.head);
         let files = names.map_err(|error| self.directory.at(&path, error))?.into_iter();
         Ok(files.filter(|file| file.len() <= FILE_BYTES_MAX).collect())
     }

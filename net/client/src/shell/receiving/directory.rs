@@ -11,6 +11,7 @@ use std::ops::Deref;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use proto::client::ImageHead;
 use rustix::fs::{
     AtFlags, Dir, Mode, OFlags, RenameFlags, linkat, mkdirat, openat, renameat, renameat_with, statat, unlinkat,
 };
@@ -166,11 +167,11 @@ impl Directory {
 
     /// The names that are closest to this path, for the image at `place`. Creates their folder; none if that cannot be
     /// done.
-    pub fn names_for(&self, path: &str, place: u64) -> io::Result<Vec<String>> {
+    pub fn names_for(&self, path: &str, head: &ImageHead) -> io::Result<Vec<String>> {
         let mut parts = path.split('/');
         let name = parts.next_back().unwrap_or_default();
         match self.make_folders(parts.map(naming::folder_names)) {
-            Ok(folder) => Ok(naming::file_names(name, place).map(|name| format!("{folder}{name}")).collect()),
+            Ok(folder) => Ok(naming::file_names(name, head).map(|name| format!("{folder}{name}")).collect()),
             Err(error) if may_be_of_name(&error) => Ok(Vec::new()),
             Err(error) => Err(error),
         }

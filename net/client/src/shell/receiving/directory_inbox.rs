@@ -10,6 +10,7 @@ use proto::name::check_name;
 
 use crate::error::ClientError;
 use crate::limits::{BATCH_PATIENCE, BATCHES_TIME_MAX, INBOX_RECORD_PLACES};
+use crate::shell::receiving::acceptance::Acceptances;
 use crate::shell::receiving::inbox::Inbox;
 use crate::shell::receiving::layout::Layout;
 use crate::shell::receiving::naming::Naming;
@@ -53,9 +54,10 @@ impl DirectoryInbox {
             }
             options.cluster = cluster;
         }
-        let opened = Inbox::open_as(options, name, expected.map(|(_, inbox)| inbox));
+        let opened = Inbox::open_as(options.clone(), name, expected.map(|(_, inbox)| inbox));
         let mut inbox = opened.map_err(|error| store.explain(error))?;
         store.bind(Owner { cluster: inbox.cluster(), inbox: inbox.inbox(), receiver: name.to_owned() })?;
+        store.acceptances = Acceptances::of_inbox(Options { cluster: inbox.cluster(), ..options }, name)?;
         let acked_upto = inbox.acked_upto();
         let last = store.resume_after(acked_upto)?;
         // A new directory begins wherever the inbox is.
@@ -144,11 +146,13 @@ impl DirectoryInbox {
     /// acknowledged yet.
     fn take(&mut self, left: &mut u64, mut taken: u64, timeout: Duration) -> Result<(), ClientError> {
         let mut patience = timeout;
-        while *left > 0
-            && self.inbox.0.unconfirmed() + taken < INBOX_RECORD_PLACES
-            && self.store.has_room()
-            && self.inbox.take_into(&mut self.store, patience)?.is_some()
-        {
+        while *left > 0 && self.inbox.0.unconfirmed() + taken < INBOX_RECORD_PLACES && self.store.has_room() {
+            match self.inbox.take_into(&mut self.store, patience) {
+                Ok(Some(_)) => {}
+                // If no node says when the image was accepted, it comes again. An outage is no error of this call.
+                Ok(None) | Err(ClientError::TimedOut { .. }) => break,
+                Err(error) => return Err(error),
+            }
             (*left, taken, patience) = (*left - 1, taken + 1, BATCH_PATIENCE);
         }
         Ok(())

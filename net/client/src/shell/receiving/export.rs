@@ -9,8 +9,10 @@ use proto::client::ImageHead;
 use proto::finding::FoundImage;
 use proto::ids::Fingerprint;
 use rustix::fs::OFlags;
+use time::OffsetDateTime;
 
 use crate::error::ClientError;
+use crate::shell::receiving::acceptance;
 use crate::shell::receiving::directory::{Directory, may_be_of_name};
 use crate::shell::receiving::layout::Layout;
 use crate::shell::receiving::naming::{self, Naming};
@@ -37,8 +39,11 @@ impl Export {
     /// Copies `picture`, and returns its durable file.
     pub fn keep(&self, image: &FoundImage, picture: &mut File) -> Result<PathBuf, ClientError> {
         let head = head_of(image);
-        let kept =
-            self.draft(&head, picture).and_then(|(content, sidecar)| self.name(&head, content, sidecar.as_ref()));
+        let is_wanted = acceptance::is_wanted(&head, self.layout.as_ref(), self.has_sidecars);
+        let accepted = if is_wanted { acceptance::time_of(image.accepted_ms) } else { None };
+        let kept = self
+            .draft(&head, accepted, picture)
+            .and_then(|(content, sidecar)| self.name(image, accepted, content, sidecar.as_ref()));
         for partial in [PARTIAL, &format!("{PARTIAL}-0")] {
             let _ = self.directory.remove(partial);
         }
@@ -46,7 +51,12 @@ impl Export {
         name.map(|name| self.directory.path_of(&name)).map_err(|error| self.directory.at("", error))
     }
 
-    fn draft(&self, head: &ImageHead, picture: &mut File) -> io::Result<(Fingerprint, Option<SidecarFile>)> {
+    fn draft(
+        &self,
+        head: &ImageHead,
+        accepted: Option<OffsetDateTime>,
+        picture: &mut File,
+    ) -> io::Result<(Fingerprint, Option<SidecarFile>)> {
         let mut file = self.directory.create(PARTIAL)?;
         picture.rewind().and_then(|()| io::copy(picture, &mut file))?;
         if let Some(time) = head.details.modified() {
@@ -54,44 +64,67 @@ impl Export {
         }
         self.directory.finish(&file).and_then(|()| file.sync_all())?;
         let content = picture.rewind().and_then(|()| fingerprint_of(picture))?;
-        let sidecar = self.has_sidecars.then(|| SidecarFile::new(head, content, PARTIAL));
+        let sidecar = self.has_sidecars.then(|| SidecarFile::new(head, accepted, content, PARTIAL));
         sidecar.iter().try_for_each(|sidecar| sidecar.write(&self.directory)?.sync_all())?;
         Ok((content, sidecar))
     }
 
-    /// Gives the draft the first name that is free, unless an earlier one has the image.
-    fn name(&self, head: &ImageHead, content: Fingerprint, sidecar: Option<&SidecarFile>) -> io::Result<String> {
-        let directory = &self.directory;
-        for name in self.names(head)? {
-            let has_it = |mut file: File| fingerprint_of(&mut file).is_ok_and(|found| found == content);
-            if directory.open_file(&name, OFlags::RDONLY).ok().flatten().is_some_and(has_it) {
-                // An earlier export may have had no sidecars.
-                let add =
-                    |sidecar: &SidecarFile| directory.rename_new(&sidecar.partial, &name_for(&name)).unwrap_or(false);
-                if sidecar.is_none_or(|sidecar| sidecar.is_beside(directory, &name) || add(sidecar)) {
+    /// Gives the draft a name, unless a file has the image already.
+    fn name(
+        &self,
+        image: &FoundImage,
+        accepted: Option<OffsetDateTime>,
+        content: Fingerprint,
+        sidecar: Option<&SidecarFile>,
+    ) -> io::Result<String> {
+        let head = head_of(image);
+        let mut naming = Naming::Places;
+        if let Some(layout) = &self.layout {
+            let path = layout.path_of(&head, accepted);
+            let names = self.directory.names_for(&path, &head)?;
+            // An earlier export may have found the image in another inbox, and a better name may be free by now.
+            let mut earlier = names.clone();
+            for at in image.receivers.iter().filter(|at| at.place != head.seq) {
+                let more = self.directory.names_for(&path, &ImageHead { seq: at.place, ..head.clone() })?;
+                earlier.extend(more.into_iter().filter(|name| !names.contains(name)));
+            }
+            if let Some(name) = earlier.into_iter().find(|name| self.holds(name, content, sidecar)) {
+                return Ok(name);
+            }
+            for name in names {
+                if self.rename(&name, sidecar)? {
                     return Ok(name);
                 }
             }
-            let renamed = match sidecar {
-                _ if directory.has(&name).unwrap_or(true) => continue,
-                Some(sidecar) => sidecar.rename_with(directory, PARTIAL, &name),
-                None => directory.rename_new(PARTIAL, &name),
-            };
-            match renamed {
-                Ok(true) => return Ok(name),
-                Err(error) if !may_be_of_name(&error) => return Err(error),
-                Ok(false) | Err(_) => {}
+            tracing::warn!(?path, "this path cannot be used, so the image is saved at the top of the directory");
+            naming = Naming::Paths;
+        }
+        let by_id = naming::place_names(&head, "", naming).next().map(|name| naming::with_id(&name, &head));
+        for name in naming::place_names(&head, "", naming).chain(by_id) {
+            if self.holds(&name, content, sidecar) || self.rename(&name, sidecar)? {
+                return Ok(name);
             }
         }
         Err(io::Error::other("too many files have such names already: name another directory"))
     }
 
-    fn names(&self, head: &ImageHead) -> io::Result<Vec<String>> {
-        let (naming, own) = match &self.layout {
-            Some(layout) => (Naming::Paths, self.directory.names_for(&layout.path_of(head), head.seq.0)?),
-            None => (Naming::Places, Vec::new()),
+    /// Whether this file has the image. It gets the sidecar if an earlier export wrote none.
+    fn holds(&self, name: &str, content: Fingerprint, sidecar: Option<&SidecarFile>) -> bool {
+        let directory = &self.directory;
+        let has_it = |mut file: File| fingerprint_of(&mut file).is_ok_and(|found| found == content);
+        let add = |sidecar: &SidecarFile| directory.rename_new(&sidecar.partial, &name_for(name)).unwrap_or(false);
+        directory.open_file(name, OFlags::RDONLY).ok().flatten().is_some_and(has_it)
+            && sidecar.is_none_or(|sidecar| sidecar.is_beside(directory, name) || add(sidecar))
+    }
+
+    /// Returns whether the draft got this name.
+    fn rename(&self, name: &str, sidecar: Option<&SidecarFile>) -> io::Result<bool> {
+        let renamed = match sidecar {
+            _ if self.directory.has(name).unwrap_or(true) => Ok(false),
+            Some(sidecar) => sidecar.rename_with(&self.directory, PARTIAL, name),
+            None => self.directory.rename_new(PARTIAL, name),
         };
-        Ok(own.into_iter().chain(naming::place_names(head, "", naming)).collect())
+        renamed.or_else(|error| if may_be_of_name(&error) { Ok(false) } else { Err(error) })
     }
 }
 

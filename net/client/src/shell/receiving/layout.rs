@@ -16,20 +16,25 @@ use crate::sidecar::modified_of;
 const UNKNOWN: &str = "unknown";
 
 type Value = fn(&ImageHead) -> Option<String>;
+type TimeFormat = fn(OffsetDateTime) -> String;
 
-/// All fields but the path and labels.
-const FIELDS: [(&str, Value); 11] = [
+/// All fields but the path, times and labels.
+const FIELDS: [(&str, Value); 6] = [
     ("sender", |head| Some(head.sender.clone())),
     ("origin", |head| Some(head.details.origin().unwrap_or(&head.sender).to_owned())),
     ("name", |head| Some(head.name.clone())),
     ("stem", |head| Some(head.name.rsplit_once('.').map_or(&*head.name, |(stem, _)| stem).to_owned())),
     ("ext", |head| Some(head.name.rsplit_once('.')?.1.to_owned())),
     ("place", |head| Some(format!("{:012}", head.seq.0))),
-    ("date", |head| Some(time_of(head)?.date().to_string())),
-    ("year", |head| Some(time_of(head)?.year().to_string())),
-    ("month", |head| Some(format!("{:02}", u8::from(time_of(head)?.month())))),
-    ("day", |head| Some(format!("{:02}", time_of(head)?.day()))),
-    ("hour", |head| Some(format!("{:02}", time_of(head)?.hour()))),
+];
+
+/// Of the modification time, or after `accepted.` of the time of acceptance.
+const TIME_FIELDS: [(&str, TimeFormat); 5] = [
+    ("date", |time| time.date().to_string()),
+    ("year", |time| time.year().to_string()),
+    ("month", |time| format!("{:02}", u8::from(time.month()))),
+    ("day", |time| format!("{:02}", time.day())),
+    ("hour", |time| format!("{:02}", time.hour())),
 ];
 
 /// Where in a directory the file of an image goes. No value leads out of it. docs/receiving.md lists the fields.
@@ -52,6 +57,8 @@ enum Piece {
     Path,
     Label(String, Arc<Once>), // with the warning that an image lacks it
     Field(Value),
+    Modified(TimeFormat),
+    Accepted(TimeFormat),
 }
 
 impl FromStr for Layout {
@@ -74,7 +81,8 @@ impl FromStr for Layout {
             rest = after;
         }
         pieces.push(Piece::Text(rest.to_owned()));
-        if !["{path}", "{name}", "{stem}", "{place}", "{label."].iter().any(|field| text.contains(field)) {
+        if !["{path}", "{name}", "{stem}", "{place}", "{accepted}", "{label."].iter().any(|field| text.contains(field))
+        {
             return Err(LayoutError("it does not name the files; end it with /{path} or /{name}".to_owned()));
         }
         Ok(Layout(pieces))
@@ -82,9 +90,14 @@ impl FromStr for Layout {
 }
 
 impl Layout {
+    /// Whether it needs the time of acceptance.
+    pub(super) fn has_acceptance(&self) -> bool {
+        self.0.iter().any(|piece| matches!(piece, Piece::Accepted(_)))
+    }
+
     /// The path for an image. Each part is a valid file name.
-    pub(super) fn path_of(&self, head: &ImageHead) -> String {
-        let path = self.fill(head, |value| {
+    pub(super) fn path_of(&self, head: &ImageHead, accepted: Option<OffsetDateTime>) -> String {
+        let path = self.fill(head, accepted, |value| {
             let value = value.replace(|letter: char| matches!(letter, '/' | '\\') || letter.is_control(), "_");
             value.strip_prefix('.').map(|rest| format!("_{rest}")).unwrap_or(value)
         });
@@ -92,11 +105,11 @@ impl Layout {
     }
 
     /// Whether a file's path has every value unchanged.
-    pub(super) fn is_kept(&self, head: &ImageHead, path: &str, ending: &str) -> bool {
-        path == self.fill(head, |value| value) + ending
+    pub(super) fn is_kept(&self, head: &ImageHead, accepted: Option<OffsetDateTime>, path: &str, ending: &str) -> bool {
+        path == self.fill(head, accepted, |value| value) + ending
     }
 
-    fn fill(&self, head: &ImageHead, clean: fn(String) -> String) -> String {
+    fn fill(&self, head: &ImageHead, accepted: Option<OffsetDateTime>, clean: fn(String) -> String) -> String {
         let or_unknown =
             |value: Option<String>| value.filter(|value| !value.is_empty()).map_or(UNKNOWN.to_owned(), clean);
         let texts = self.0.iter().map(|piece| match piece {
@@ -112,6 +125,8 @@ impl Layout {
                 or_unknown(value.map(str::to_owned))
             }
             Piece::Field(value) => or_unknown(value(head)),
+            Piece::Modified(format) => or_unknown(modified_of(&head.details).map(format)),
+            Piece::Accepted(format) => or_unknown(accepted.map(format)),
         });
         texts.collect()
     }
@@ -125,13 +140,25 @@ impl Piece {
         if let Some(key) = field.strip_prefix("label.").filter(|key| check_name(key).is_ok()) {
             return Ok(Piece::Label(key.to_owned(), Arc::new(Once::new())));
         }
+        if field == "accepted" {
+            return Ok(Piece::Accepted(to_the_second));
+        }
+        let of_acceptance = field.strip_prefix("accepted.");
+        if let Some(&(_, format)) = TIME_FIELDS.iter().find(|(name, _)| *name == of_acceptance.unwrap_or(field)) {
+            return Ok(if of_acceptance.is_some() { Piece::Accepted(format) } else { Piece::Modified(format) });
+        }
         FIELDS.iter().find(|(name, _)| *name == field).map(|(_, value)| Piece::Field(*value)).ok_or_else(|| {
             let known = FIELDS.map(|(name, _)| name).join(", ");
-            LayoutError(format!("there is no field {field:?}; use path, {known}, or label.KEY for a label"))
+            let times = TIME_FIELDS.map(|(name, _)| name).join(", ");
+            LayoutError(format!(
+                "there is no field {field:?}; use path, {known}, {times}, accepted, accepted.date and so on, \
+                 or label.KEY for a label"
+            ))
         })
     }
 }
 
-fn time_of(head: &ImageHead) -> Option<OffsetDateTime> {
-    modified_of(&head.details)
+/// Without colons, which some filesystems refuse.
+fn to_the_second(time: OffsetDateTime) -> String {
+    format!("{}T{:02}-{:02}-{:02}Z", time.date(), time.hour(), time.minute(), time.second())
 }

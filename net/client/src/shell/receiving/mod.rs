@@ -5,10 +5,12 @@
 //! | `inbox`, `claim` | the receiver; holding an inbox without receiving |
 //! | `directory_inbox`, `store` | the receiver that writes files; when one is safely stored |
 //! | `naming`, `layout`, `sidecar_file` | an image's path, and the file with its labels |
+//! | `acceptance` | when an image was accepted, for its path and sidecar |
 //! | `batch`, `syncing`, `directory` | many files share their syncs, in a directory that stays the same |
 //! | `export` | files of images that were found, and stay in the cluster |
 //! | `record` | what a directory has received |
 
+pub(crate) mod acceptance;
 pub(crate) mod batch;
 pub mod claim;
 pub(crate) mod directory;

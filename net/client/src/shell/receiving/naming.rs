@@ -4,6 +4,7 @@
 //! ```text
 //! Naming::Paths   DCIM/a:b.jpg              the image's own path
 //!                 DCIM/a:b~42.jpg           that is taken; 42 is the image's place in the inbox
+//!                 DCIM/a:b~17-5.jpg         that is taken, too; 17 and 5 are the numbers of the image's id
 //!                 DCIM/a_b.jpg              the filesystem refuses the name
 //!                 DCIM~2/a:b.jpg            DCIM is a file or a symbolic link
 //! both            000000000042-a_b.jpg      by place; with paths, only if none of the above works
@@ -50,12 +51,18 @@ pub(super) fn folder_names(name: &str) -> impl Iterator<Item = String> {
     first.into_iter().chain((2..=FILE_NAMES_TRIED_MAX).map(move |number| format!("{portable}~{number}")))
 }
 
-/// The names for the file of the image at `place`, in its folder.
-pub(super) fn file_names(name: &str, place: u64) -> impl Iterator<Item = String> {
+/// The names for the file of an image, in its folder. Images of several inboxes may share both name and place.
+pub(super) fn file_names(name: &str, head: &ImageHead) -> impl Iterator<Item = String> {
     forms_of(name).into_iter().flat_map(move |form| {
-        let marked = with_mark(&form, &format!("~{place}"), FILE_NAME_BYTES_MAX);
-        [form, marked]
+        let by_place = with_mark(&form, &format!("~{}", head.seq.0), FILE_NAME_BYTES_MAX);
+        let by_id = with_id(&form, head);
+        [form, by_place, by_id]
     })
+}
+
+/// A form of the name that no other image of the cluster gets.
+pub(super) fn with_id(name: &str, head: &ImageHead) -> String {
+    with_mark(name, &format!("~{}-{}", head.image.session.0, head.image.sequence.0), FILE_NAME_BYTES_MAX)
 }
 
 /// The names that begin with the image's place.

@@ -8,6 +8,7 @@ use std::io::{self, Read, Write};
 use proto::client::ImageHead;
 use proto::ids::Fingerprint;
 use rustix::fs::OFlags;
+use time::OffsetDateTime;
 
 use crate::shell::receiving::directory::Directory;
 use crate::sidecar::{self, Sidecar};
@@ -20,8 +21,8 @@ pub(super) struct SidecarFile {
 
 impl SidecarFile {
     /// For the image that is whole under the name `partial`. Nothing is written yet.
-    pub fn new(head: &ImageHead, content: Fingerprint, partial: &str) -> SidecarFile {
-        SidecarFile { partial: format!("{partial}-0"), text: sidecar::text_of(head, content) }
+    pub fn new(head: &ImageHead, accepted: Option<OffsetDateTime>, content: Fingerprint, partial: &str) -> SidecarFile {
+        SidecarFile { partial: format!("{partial}-0"), text: sidecar::text_of(head, accepted, content) }
     }
 
     /// Writes it under its partial name, without a sync.
@@ -56,7 +57,7 @@ impl SidecarFile {
 
     pub fn is_beside(&self, directory: &Directory, picture: &str) -> bool {
         let text = open(directory, picture).and_then(|file| io::read_to_string(file.take(sidecar::BYTES_MAX)).ok());
-        text.as_ref() == Some(&self.text)
+        text.is_some_and(|text| sidecar::is_same_image(&text, &self.text))
     }
 }
 

@@ -31,6 +31,7 @@ use crate::credentials::warn_if_public;
 use crate::error::ClientError;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_IMAGES_MAX, READ_BUFFER_BYTES};
 use crate::session::SessionFailure;
+use crate::shell::receiving::acceptance::{self, Acceptances};
 pub use crate::shell::receiving::batch::StoredFile;
 use crate::shell::receiving::batch::{Batch, Whole};
 use crate::shell::receiving::directory::Directory;
@@ -54,6 +55,7 @@ pub(in crate::shell) struct Store {
     pub naming: Naming,
     pub layout: Option<Layout>, // only with `Naming::Paths`
     pub has_sidecars: bool,
+    pub acceptances: Acceptances,
     record: Option<Arc<Record>>, // none before `bind`
     current: Option<(ImageHead, File)>,
     partial: String,           // the name of the current file, if there is one
@@ -86,6 +88,7 @@ impl Store {
             naming: Naming::Places,
             layout: None,
             has_sidecars: false,
+            acceptances: Acceptances::default(),
             record: record.map(Arc::new),
             run,
             number: 0,
@@ -182,11 +185,16 @@ impl Store {
     }
 
     /// The current image is whole. `content` is the fingerprint of its file.
-    fn set_aside(&mut self, content: Fingerprint, ending: &'static str) {
+    fn set_aside(&mut self, content: Fingerprint, ending: &'static str) -> Result<(), ClientError> {
         let (head, file) = self.current.take().expect("`begin` was first");
-        let sidecar = (self.has_sidecars && ending.is_empty()).then(|| SidecarFile::new(&head, content, &self.partial));
-        self.whole.push((Whole { head, partial: std::mem::take(&mut self.partial), content, ending, sidecar }, file));
+        let has_sidecar = self.has_sidecars && ending.is_empty();
+        let is_wanted = acceptance::is_wanted(&head, self.layout.as_ref(), has_sidecar);
+        let accepted = if is_wanted { self.acceptances.look_up(&head)? } else { None };
+        let partial = std::mem::take(&mut self.partial);
+        let sidecar = has_sidecar.then(|| SidecarFile::new(&head, accepted, content, &partial));
+        self.whole.push((Whole { head, accepted, partial, content, ending, sidecar }, file));
         self.number = (self.number + 1) % PARTIALS;
+        Ok(())
     }
 
     /// Replaces the received file by the picture in it, if it is a sealed image. Returns the fingerprint of what is there then.
@@ -296,16 +304,14 @@ impl ImageSink for Store {
 
     fn finish(&mut self) -> Result<(), ClientError> {
         let content = self.unseal()?;
-        self.set_aside(content, "");
-        Ok(())
+        self.set_aside(content, "")
     }
 
     fn damaged(&mut self, head: &ImageHead) -> Result<(), ClientError> {
         let text = notice(head);
         self.begin(head)?;
         self.write(text.as_bytes())?;
-        self.set_aside(fingerprint_of_text(&text), ".damaged");
-        Ok(())
+        self.set_aside(fingerprint_of_text(&text), ".damaged")
     }
 
     fn abort(&mut self) {
