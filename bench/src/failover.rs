@@ -1,9 +1,10 @@
 //! `bench failover`: how long no image is accepted after a node is killed under load: the leader, or the home of the receiver.
 //! With `--slow`, nodes are slowed instead (`slow`).
 
+mod python;
 mod slow;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -14,8 +15,9 @@ use client::{Client, Routing};
 use cluster::{Cluster, Shape};
 use serde_json::json;
 
+use crate::http::sending::check_python;
 use crate::stream::{self, Audit, Plan};
-use crate::{node, progress, shape};
+use crate::{node, output, progress, shape};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long images flow before a kill.
@@ -36,6 +38,12 @@ pub struct FailoverArguments {
     /// Freeze each node instead, like a machine that loses power: its connections stay open, and nothing answers.
     #[arg(long, conflicts_with = "slow")]
     silent: bool,
+    /// With --silent: a Python that can import the module `heliograph`. Without one, its row is not measured.
+    #[arg(long, default_value = "python3", value_name = "PROGRAM", requires = "silent")]
+    python: PathBuf,
+    /// With --silent: the program `helio`, for the row of Python; by default the one beside this program.
+    #[arg(long, value_name = "FILE", requires = "silent")]
+    helio: Option<PathBuf>,
     /// Instead of killing nodes, slow a follower and then the leader, and compare latencies with the healthy ones.
     #[arg(long, value_name = "WAYS", value_delimiter = ',', num_args = 0..=1, default_missing_value = "pauses,disk", conflicts_with = "kills")]
     slow: Vec<slow::Way>,
@@ -102,8 +110,32 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
         gaps.sort_unstable();
         series.push(Series { name, gaps, bar: Duration::from_millis(bar) });
     }
-    print(arguments, started.shape, &series, audit);
+    let shape = started.shape;
+    drop(started);
+    let mut python = None;
+    if arguments.silent {
+        match check_python(&arguments.python).and_then(|()| node::helio(arguments.helio.as_deref())) {
+            Ok(helio) => python = Some(python_series(arguments, &helio, &mut audit)?),
+            Err(reason) => output::note(&format!("Python is not measured: {reason}")),
+        }
+    }
+    print(arguments, shape, &series, python.as_ref(), audit);
     if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
+}
+
+fn python_series(arguments: &FailoverArguments, helio: &Path, audit: &mut Audit) -> Result<Series, String> {
+    let mut site = python::Site::start(node::setup(&arguments.dir, arguments.cores)?, helio, arguments.as_deployed)?;
+    let image = cluster::ledger::bytes_of(1, arguments.size.max(1));
+    let rounds = arguments.kills.max(1);
+    let mut gaps = Vec::new();
+    for round in 0..rounds {
+        progress::stage(format!("the node of a Python sender, failure {} of {rounds}", round + 1));
+        let (gap, found) = site.freeze(round, &arguments.python, &image)?;
+        gaps.push(gap);
+        audit.add(found);
+    }
+    gaps.sort_unstable();
+    Ok(Series { name: "node of a Python sender (1 in flight)", gaps, bar: Duration::from_secs(4) })
 }
 
 /// Kills or freezes a node while images flow, and returns the longest time in which none was accepted.
@@ -148,21 +180,22 @@ fn kill(cluster: &mut Cluster, arguments: &FailoverArguments, victim: Victim) ->
     Ok((gap, outcome.audit))
 }
 
-fn print(arguments: &FailoverArguments, shape: Shape, series: &[Series], audit: Audit) {
+fn print(arguments: &FailoverArguments, shape: Shape, series: &[Series], python: Option<&Series>, audit: Audit) {
     let ms = |gap: Duration| (gap.as_secs_f64() * 1e4).round() / 10.0;
     let median = |series: &Series| series.gaps[series.gaps.len() / 2];
     if arguments.json {
-        let series = series.iter().map(|series| {
+        let row = |series: &Series| {
             json!({ "killed": series.name, "kills": series.gaps.len(), "median_ms": ms(median(series)),
                 "max_ms": ms(series.gaps[series.gaps.len() - 1]), "bar_ms": ms(series.bar),
                 "gaps_ms": series.gaps.iter().map(|gap| ms(*gap)).collect::<Vec<_>>() })
-        });
+        };
+        let series = Vec::from_iter(series.iter().map(row));
         let audit = json!({ "good": audit.is_good(), "text": audit.to_string() });
-        return shape::print_json(shape, json!({ "series": series.collect::<Vec<_>>(), "audit": audit }));
+        return shape::print_json(shape, json!({ "series": series, "python": python.map(row), "audit": audit }));
     }
     shape::print(shape);
     say!("longest time without an accepted image, at {} in flight, in milliseconds", arguments.in_flight);
-    for series in series {
+    for series in series.iter().chain(python) {
         let (found, most) = (median(series), series.gaps[series.gaps.len() - 1]);
         say!(
             "{} {}: median {}, maximum {} of {} failures",

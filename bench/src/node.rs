@@ -51,14 +51,18 @@ pub fn start(setup: Setup) -> Result<Cluster, String> {
     Cluster::start(setup).map_err(|problem| problem.0)
 }
 
-/// Like `start`. With `is_as_deployed`, the cluster has new keys, its default history, and the cores that its nodes choose.
+/// Gives a cluster new keys, its default history, and the cores that its nodes choose. Returns the folder of the keys.
+pub fn deploy(setup: &mut Setup) -> Result<TempDir, String> {
+    let keys = keys::make(setup.nodes)?;
+    setup.keys = Some(keys.path().to_owned());
+    setup.has_history = true;
+    setup.cores = 0;
+    Ok(keys)
+}
+
+/// Like `start`, after `deploy` if `is_as_deployed`.
 pub fn start_as(mut setup: Setup, is_as_deployed: bool) -> Result<Started, String> {
-    let keys = is_as_deployed.then(|| keys::make(setup.nodes)).transpose()?;
-    if let Some(keys) = &keys {
-        setup.keys = Some(keys.path().to_owned());
-        setup.has_history = true;
-        setup.cores = 0;
-    }
+    let keys = is_as_deployed.then(|| deploy(&mut setup)).transpose()?;
     let has_history = setup.has_history;
     let cluster = start(setup)?;
     let found =

@@ -6,8 +6,9 @@ use serde_json::Value;
 
 fn bench(words: &str) -> Value {
     let dir = tempfile::tempdir().unwrap();
-    let output =
-        cluster::command(env!("CARGO_BIN_EXE_bench")).args(words.split(' ')).current_dir(&dir).output().unwrap();
+    let mut command = cluster::command(env!("CARGO_BIN_EXE_bench"));
+    command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/../net/python"));
+    let output = command.args(words.split(' ')).current_dir(&dir).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 0);
     serde_json::from_slice(&output.stdout).unwrap()
@@ -20,6 +21,12 @@ fn full_store_turns_over_through_a_restart_and_a_lost_node() {
     assert_eq!(Vec::from_iter(turnovers.iter().map(|turnover| &turnover["fault"])), ["", "restart", "lost node"]);
     assert!(turnovers[1]["stored_percent"].as_f64() > Some(70.0), "{result}");
     assert_eq!(result["refused_with_room"], 0, "{result}");
+}
+
+#[test]
+fn python_sends_each_image_once_while_its_node_is_frozen() {
+    let result = bench("failover --silent --kills 1 --size 1000 --in-flight 1 --json");
+    assert_eq!(result["python"]["kills"], 1, "{result}");
 }
 
 #[test]
