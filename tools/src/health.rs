@@ -1,7 +1,8 @@
 //! The health of a cluster in JSON, for `helio status`, `/v1/cluster` and the console. `client::health` judges it.
 
-use client::health::{Obstacle, Trouble};
+use client::health::{Obstacle, Refused, Trouble};
 use client::{Histories, Options};
+use proto::error::Refusal;
 use serde_json::{Value, json};
 
 use crate::history;
@@ -29,6 +30,7 @@ pub fn json_of(survey: &Survey, histories: Option<&Histories>) -> Value {
     report["health"] = json!({
         "state": health.state.word(),
         "troubles": health.troubles.iter().map(json_of_trouble).collect::<Vec<_>>(),
+        "refused": health.refused.iter().map(json_of_refused).collect::<Vec<_>>(),
         "survives": { "nodes": health.survives.nodes, "zone": health.survives.zone, "text": health.survives.to_string() },
     });
     let found = survey.findings();
@@ -58,4 +60,25 @@ fn json_of_trouble(trouble: &Trouble) -> Value {
         "reason": trouble.reason(),
         "remedy": trouble.remedy(),
     })
+}
+
+fn json_of_refused(refused: &Refused) -> Value {
+    json!({
+        "kind": word_of(refused.refusal),
+        "times": refused.times,
+        "reason": refused.reason(),
+        "remedy": refused.remedy(),
+    })
+}
+
+/// `NoSpace` as "no_space", in JSON and in the metrics.
+pub fn word_of(refusal: Refusal) -> String {
+    let mut word = String::new();
+    for letter in format!("{refusal:?}").chars() {
+        if letter.is_uppercase() && !word.is_empty() {
+            word.push('_');
+        }
+        word.extend(letter.to_lowercase());
+    }
+    word
 }

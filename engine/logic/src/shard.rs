@@ -329,6 +329,7 @@ impl Stages {
             }
             Input::FullThere { .. } => {}
             Input::Discarded(discards) => self.shell_discards = discards,
+            Input::Refused { refusal, times } => self.clients.refusals.add(cx.now.mono_us, refusal, times),
             Input::MachineFaults(faults) => self.group.as_mut().expect("only core 0 is told").faults = faults,
             Input::End => self.group.as_mut().expect("only core 0 is asked").on_end(cx),
             Input::Tick => self.on_tick(cx),
@@ -565,6 +566,9 @@ impl Stages {
         let Stages { clients, ingest, holder, delivery, group, .. } = self;
         let Some((purpose, asked, asked_us)) = cx.requests.take(request) else { return cx.discard(Discard::Outdated) };
         count(cx.counts, (&asked, &body), cx.now.mono_us - asked_us);
+        if let (LeaderRequest::OpenSession { .. }, LeaderAnswer::Refused { refusal, .. }) = (&asked, &body) {
+            clients.refusals.on_answer(cx.now.mono_us, *refusal);
+        }
         match (purpose, Answer::of(purpose, &asked, body)) {
             (Purpose::Client { conn, request }, answer) => clients.on_answer(cx, conn, request, answer),
             (Purpose::Image(object), answer) => ingest.on_decided(cx, object, answer, &mut clients.shares),
@@ -808,6 +812,8 @@ impl Stages {
         let idle = relays.iter().filter(|relay| relay.text.is_empty() && !self.delivery.is_busy(&relay.outbox));
         let mut discards = self.shell_discards;
         discards.merge(cx.discards);
+        let mut refused_lately = self.clients.refusals.lately(cx.now.mono_us);
+        refused_lately.extend(self.ingest.refusals.lately(cx.now.mono_us));
         let report = CoreReport {
             status,
             store: self.holder.store_status(),
@@ -815,6 +821,7 @@ impl Stages {
             relays,
             counts: cx.counts.clone(),
             discards,
+            refused_lately,
             frames: self.frames,
             stalled_uploads: self.ingest.stalled(),
             stalled_deliveries: self.delivery.stalled(),

@@ -44,16 +44,27 @@ use crate::core::dealer::Assignment;
 use crate::core::voucher::Voucher;
 use crate::core::{Core, MeshItem, NewClient};
 use crate::keys::{caller, key_id, until_distrusted};
-use crate::limits::{CLIENT_REST, SLOW_PULSE_BYTES};
+use crate::limits::{CLIENT_REST, REFUSALS_LOOK, SLOW_PULSE_BYTES};
 
 /// On core 0: takes the connections that the gateway in this process makes to `addresses`, as socket pairs.
 pub(crate) async fn accept_gateway(core: Rc<Core>, listener: Rc<Listener>, addresses: Vec<String>) {
     match Pairs::new() {
         Ok((pairs, dialer)) => {
-            let _announced = OwnNode::announce(addresses, move || dialer.dial());
-            listener.run_pairs(pairs, move |accepted| place(core.clone(), None, accepted)).await;
+            let announced = OwnNode::announce(addresses, move || dialer.dial());
+            let counting = count_refusals(core.clone(), || announced.take_refusals());
+            or(listener.run_pairs(pairs, move |accepted| place(core.clone(), None, accepted)), counting).await;
         }
         Err(error) => tracing::warn!(%error, "cannot make a socket pair, so the gateway reaches this node by TCP"),
+    }
+}
+
+/// Tells logic of the refusals that `take` returns. Never ends.
+pub(crate) async fn count_refusals(core: Rc<Core>, take: impl Fn() -> Vec<(Refusal, u64)>) {
+    loop {
+        sleep(REFUSALS_LOOK).await;
+        for (refusal, times) in take() {
+            core.inputs.push(Input::Refused { refusal, times });
+        }
     }
 }
 
@@ -102,6 +113,7 @@ async fn hand(core: Rc<Core>, accepted: Accepted, hello: ClientRequest, voucher:
 async fn refuse(core: Rc<Core>, accepted: Accepted, refusal: Refusal, text: &str) {
     let peer = accepted.peer;
     tracing::debug!(%peer, ?refusal, text, "refused a client");
+    core.inputs.push(Input::Refused { refusal, times: 1 });
     let Ok(connection) = accepted.into_connection() else { return };
     let outbox = Outbox::new(OutboxLimits::CLIENT);
     // Cannot fail: the queue is empty.

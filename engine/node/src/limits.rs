@@ -76,6 +76,8 @@ pub const BIND_PAUSE: Duration = Duration::from_millis(20);
 pub const PEER_CONNECTIONS_MAX: u64 = 1 << 18;
 /// Maximum nodes whose refused connections are reported as warnings. Others appear only in the debug log.
 pub const REFUSALS_TOLD_MAX: usize = 64;
+/// How often logic hears of the clients that the listener and the gateway have refused.
+pub const REFUSALS_LOOK: Duration = Duration::from_secs(1);
 /// Time between two looks at a disk that hangs.
 pub const HANG_LOOK: Duration = Duration::from_millis(20);
 /// A node that is asked to end does so by itself within this time, unless its core 0 is not up to it.

@@ -5,6 +5,7 @@
 
 mod findings;
 mod margin;
+mod refused;
 mod trouble;
 mod verdict;
 mod words;
@@ -14,6 +15,7 @@ use proto::condition::Condition;
 
 pub use self::findings::Findings;
 pub use self::margin::{Obstacle, Survives};
+pub use self::refused::Refused;
 pub use self::trouble::{State, Trouble};
 pub use self::verdict::AUTHORITY_DAYS;
 
@@ -27,6 +29,9 @@ pub struct Health {
     pub troubles: Vec<Trouble>,
     /// Which further losses it would survive.
     pub survives: Survives,
+    /// Why senders were refused lately, the most frequent reason first. It has no part in `state`: any client can
+    /// cause it, and must not hold up those who wait for a healthy cluster.
+    pub refused: Vec<Refused>,
 }
 
 impl Health {
@@ -39,7 +44,7 @@ impl Health {
     pub fn judge(findings: &Findings<'_>) -> Health {
         let troubles = verdict::troubles(findings);
         let state = troubles.first().map_or(State::Healthy, Trouble::state);
-        Health { state, troubles, survives: Survives::of(findings) }
+        Health { state, troubles, survives: Survives::of(findings), refused: Refused::all_of(findings) }
     }
 }
 

@@ -16,6 +16,7 @@ pub mod openapi;
 pub mod problem;
 pub mod proof;
 pub mod reader;
+pub mod refusals;
 pub mod relay;
 pub mod room;
 pub mod sizes;

@@ -11,7 +11,7 @@
 //! does not set it. glommio's `PollableFd` is enough to wait for readiness, so this crate needs no unsafe code to adopt
 //! descriptors by number.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -23,6 +23,8 @@ use std::time::{Duration, Instant};
 
 use glommio::io::PollableFd;
 use glommio::timer::sleep;
+use proto::counts::Counts;
+use proto::error::Refusal;
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use proto::tunnel::Tunnel;
 use rustls::pki_types::CertificateDer;
@@ -115,6 +117,7 @@ impl Bound {
             slots,
             keys,
             greeting: Rc::default(),
+            counts: Rc::default(),
             tasks: Tasks::new(),
             warned: Cell::default(),
         })
@@ -137,7 +140,8 @@ pub struct Listener {
     address: SocketAddr,
     slots: Arc<Slots>,
     keys: Option<Keys>,
-    greeting: Rc<Cell<usize>>, // connections whose first frame is not complete
+    greeting: Rc<Cell<usize>>,   // connections whose first frame is not complete
+    counts: Rc<RefCell<Counts>>, // only of refusals
     tasks: Tasks,
     warned: Cell<(Option<Instant>, u64)>, // time of the last warning, and the number suppressed since
 }
@@ -151,6 +155,11 @@ impl Listener {
     /// The number of open connections, on all cores.
     pub fn connections(&self) -> usize {
         self.slots.taken.load(Ordering::Relaxed)
+    }
+
+    /// The connections that were closed since the last call, because there were too many or TLS failed.
+    pub fn take_refusals(&self) -> Vec<(Refusal, u64)> {
+        self.counts.take().refused
     }
 
     /// Accepts connections until the returned future is dropped. Each one whose first frame is complete in time is
@@ -198,6 +207,7 @@ impl Listener {
                 }
             };
             let Some(slot) = self.slots.take() else {
+                self.counts.borrow_mut().refuse(Refusal::Busy, 1);
                 let max = self.slots.max;
                 self.warn(|missed| {
                     tracing::warn!(address = %self.address, %peer, max, missed, "too many connections: closed one");
@@ -207,9 +217,14 @@ impl Listener {
             let (handle, keys) = (Rc::clone(&handle), self.keys.clone());
             let greeting = Greeting::begin(&self.greeting);
             let patience = if greeting.count() > self.slots.max / 4 { HASTY_TIMEOUT } else { HANDSHAKE_TIMEOUT };
+            let counts = Rc::clone(&self.counts);
             self.tasks.spawn("connection", async move {
                 let begun = Accepted::begin(stream, peer, slot, keys, patience).await;
                 drop(greeting);
+                // One end distrusts the other's key. Probes of the port, and other protocols, fail otherwise.
+                if matches!(&begun, Err(ReadError::Io(error)) if error.kind() == io::ErrorKind::InvalidData) {
+                    counts.borrow_mut().refuse(Refusal::NotPermitted, 1);
+                }
                 match begun {
                     Ok(accepted) => handle(Accepted { is_pair, ..accepted }).await,
                     Err(error) => tracing::debug!(%peer, %error, "closed a connection: its first frame is not valid"),

@@ -77,7 +77,7 @@ pub fn making_way(folder: &Path) {
     cluster.kill(1).unwrap();
     cluster.start_node_with(1, &["--drives-only"]).unwrap();
     receive_and_check(&cluster, &ledger, "kept");
-    assert!(helio_words(&cluster.address(1).client, "status").stdout.trim_end().ends_with("healthy"));
+    assert!(helio_words(&cluster.address(1).client, "status").stdout.contains("\nhealthy"));
 }
 
 pub fn shown_room(folder: &Path) {

@@ -25,6 +25,7 @@ use proto::links::link_of;
 use self::gauges::{gauge, signed};
 use self::inboxes::Inboxes;
 use self::routes::Routes;
+use crate::health::word_of;
 use crate::moment::now_ms;
 use crate::repair::Progress;
 use crate::{history, survey};
@@ -120,7 +121,7 @@ fn counts(page: &mut DescriptorEncoder<'_>, counts: &Counts) -> fmt::Result {
     // Prometheus sees no increase in a series that begins above 0.
     for refusal in Refusal::ALL {
         let times = &counts.refused.iter().find(|(other, _)| *other == refusal).map_or(0, |(_, times)| *times);
-        let labels = [("reason", snake(&format!("{refusal:?}")))];
+        let labels = [("reason", word_of(refusal))];
         refused.encode_family(&labels)?.encode_counter::<NoLabelSet, u64, u64>(times, None)?;
     }
     times(page, "acceptance_seconds", "From the first message about an image to its acceptance.", &counts.acceptance)?;
@@ -215,21 +216,9 @@ fn times(page: &mut DescriptorEncoder<'_>, name: &str, help: &str, of: &Histogra
     histogram.encode_histogram::<NoLabelSet>(of.sum_us as f64 / 1e6, of.buckets.iter().sum(), &buckets, None)
 }
 
-/// "NoSpace" as "no_space".
-fn snake(name: &str) -> String {
-    let mut snake = String::new();
-    for letter in name.chars() {
-        if letter.is_uppercase() && !snake.is_empty() {
-            snake.push('_');
-        }
-        snake.extend(letter.to_lowercase());
-    }
-    snake
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Health, Reading, snake};
+    use super::{Health, Reading};
     use proto::client::{DriveStatus, NodeStatus};
     use proto::condition::Condition;
     use proto::discards::Discard;
@@ -280,6 +269,5 @@ mod tests {
             assert!(page.contains(line), "{line} in {page}");
         }
         assert!(!page.contains("survives"), "one node cannot know that");
-        assert_eq!(snake("Busy"), "busy");
     }
 }

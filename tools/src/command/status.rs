@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use client::health::Trouble;
+use client::health::{Health, Trouble};
 use client::{Histories, Options, Retention, RouteStatus};
 use proto::ids::NodeId;
 use proto::versions::Version;
@@ -174,14 +174,23 @@ fn print(survey: &Survey, histories: Option<&Histories>, misses: &[CaseMiss<'_>]
         }
     }
     if !survey.nodes.is_empty() {
-        let health = survey.health();
-        for trouble in health.troubles.iter().skip(1).rev().filter(|trouble| !is_remarked(trouble)) {
-            say!("{}; {}", trouble.reason(), trouble.remedy());
-        }
-        say!("the cluster {}", health.survives);
-        let worst = health.troubles.first().map(|worst| format!(": {}; {}", worst.reason(), worst.remedy()));
-        say!("{}{}", health.state.word(), worst.unwrap_or_default());
+        print_verdict(&survey.health());
     }
+}
+
+/// The last line begins with the state, and has the worst problem.
+fn print_verdict(health: &Health) {
+    let mut refused = health.refused.iter().map(|refused| format!("{}; {}", refused.reason(), refused.remedy()));
+    let worst = match health.troubles.first() {
+        Some(worst) => Some(format!(": {}; {}", worst.reason(), worst.remedy())),
+        None => refused.next().map(|text| format!(", but {text}")),
+    };
+    refused.rev().for_each(|text| say!("{text}"));
+    for trouble in health.troubles.iter().skip(1).rev().filter(|trouble| !is_remarked(trouble)) {
+        say!("{}; {}", trouble.reason(), trouble.remedy());
+    }
+    say!("the cluster {}", health.survives);
+    say!("{}{}", health.state.word(), worst.unwrap_or_default());
 }
 
 /// Whether a line of its own has said it already, with more detail.

@@ -18,6 +18,7 @@ use proto::terms::{Secret, SignIn, SignInStep, Terms};
 use proto::versions::Report;
 
 use crate::image::ingest::NO_LEADER;
+use crate::image::refusals::Refusals;
 use crate::image::rights::{fault, fault_of_terms, grant_of, key_of, shown_inbox, trim_status};
 use crate::image::shares::{Payer, Shares};
 use crate::image::strangers::Strangers;
@@ -37,6 +38,7 @@ pub(crate) struct Clients {
     conns: BTreeMap<ConnId, Guest>,
     strangers: Strangers,
     pub shares: Shares,
+    pub refusals: Refusals,
 }
 
 /// A client.
@@ -80,7 +82,7 @@ impl Clients {
                 "this node speaks protocol versions {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION_MAX}, the client \
                  {version_min} to {version_max}; use matching releases"
             );
-            return cx.dismiss(conn, Refusal::VersionUnsupported, &text);
+            return self.turn_away(cx, conn, Refusal::VersionUnsupported, &text);
         }
         if let Some(why) = cx.view.not_ready() {
             return cx.dismiss(conn, Refusal::NotReady, why);
@@ -97,7 +99,7 @@ impl Clients {
             Err(_) if is_revoked && terms.parent.is_some() => {
                 return cx.dismiss(conn, Refusal::NotPermitted, "this sign-in was revoked: sign in again");
             }
-            Err(why) if is_revoked => return cx.dismiss(conn, Refusal::NotPermitted, why),
+            Err(why) if is_revoked => return self.turn_away(cx, conn, Refusal::NotPermitted, why),
             Err(_) if !cx.view.contact || !self.strangers.has_room() => {
                 return cx.dismiss(conn, Refusal::NotReady, TEXT_OF_UNSURE);
             }
@@ -108,10 +110,10 @@ impl Clients {
         };
         if *cluster != ClusterId::UNKNOWN && *cluster != cx.view.cluster {
             let text = format!("this node is of cluster {}, the client asked for {cluster}", cx.view.cluster);
-            return cx.dismiss(conn, Refusal::WrongCluster, &text);
+            return self.turn_away(cx, conn, Refusal::WrongCluster, &text);
         }
         if self.conns.len() >= CONNECTIONS_MAX {
-            return cx.dismiss(conn, Refusal::Busy, "this core has too many connections; try again");
+            return self.turn_away(cx, conn, Refusal::Busy, "this core has too many connections; try again");
         }
         let guide = cx.view.guide(if let Target::Client(name) = target { name } else { "" });
         self.conns.insert(
@@ -140,6 +142,12 @@ impl Clients {
         cx.reply(conn, welcome);
     }
 
+    /// Refuses a hello. It does not tell whether the client would have sent, so each one counts.
+    fn turn_away(&mut self, cx: &mut Context<'_>, conn: ConnId, refusal: Refusal, text: &str) {
+        self.refusals.add(cx.now.mono_us, refusal, 1);
+        cx.dismiss(conn, refusal, text);
+    }
+
     /// The cluster has noticed a restore, so what the welcomes said is outdated.
     pub fn dismiss_all(&self, cx: &mut Context<'_>) {
         for &conn in self.conns.keys() {
@@ -159,7 +167,7 @@ impl Clients {
         let why = |caller| grant_of(grants, caller, now).err();
         let refused = self.strangers.take(|stranger| stranger.is_answered_by(round) && why(stranger.caller).is_some());
         for (conn, stranger) in refused {
-            cx.dismiss(conn, Refusal::NotPermitted, why(stranger.caller).expect("it was taken for that"));
+            self.turn_away(cx, conn, Refusal::NotPermitted, why(stranger.caller).expect("it was taken for that"));
         }
     }
 
@@ -263,6 +271,10 @@ impl Clients {
         message: &ClientRequest,
         (refusal, why): (Refusal, &str),
     ) {
+        // A sender asks for these before its first image.
+        if matches!(message, ClientRequest::OpenSession { .. } | ClientRequest::Seals { .. }) {
+            self.refusals.on_answer(cx.now.mono_us, refusal);
+        }
         match (message, message.request()) {
             (ClientRequest::Begin(begin), _) => {
                 cx.reply(conn, ClientReply::Refused { image: begin.image, refusal, text: why.to_owned() });

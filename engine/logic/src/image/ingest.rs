@@ -28,6 +28,7 @@ use proto::versions::Version;
 use crate::image::batching::Batching;
 use crate::image::crowding::Crowding;
 use crate::image::detours::Detours;
+use crate::image::refusals::Refusals;
 use crate::image::rivals::Rivals;
 use crate::image::shares::{Payer, Shares};
 use crate::image::store::layout::chunk_length;
@@ -53,6 +54,7 @@ pub(crate) struct Ingest {
     crowding: Crowding,
     detours: Detours,
     stalls: Stalls<ImageId>,
+    pub refusals: Refusals,
 }
 
 /// One image on its way.
@@ -128,6 +130,7 @@ impl Ingest {
             cx.out.push(Effect::ClientRest { conn });
         }
         if let Some((refusal, text)) = misfit {
+            self.count_refusal(cx, &begin, refusal);
             return cx.reply(conn, ClientReply::Refused { image, refusal, text });
         }
         if let Some(known) = self.uploads.get_mut(&image) {
@@ -499,9 +502,17 @@ impl Ingest {
             .filter(|passing| passing.begin.fingerprint == object.fingerprint)
     }
 
+    /// Results do not count: workers try what may be refused, and their inputs stay in the pool.
+    fn count_refusal(&mut self, cx: &Context<'_>, begin: &Begin, refusal: Refusal) {
+        if begin.input.is_none() {
+            self.refusals.on_answer(cx.now.mono_us, refusal);
+        }
+    }
+
     fn end(&mut self, cx: &mut Context<'_>, image: ImageId, refusal: Refusal, text: String) {
         let passing = self.uploads.remove(&image).expect("the caller found it");
         cx.requests.forget(passing.request);
+        self.count_refusal(cx, &passing.begin, refusal);
         passing.finish(cx, ClientReply::Refused { image, refusal, text });
     }
 }

@@ -409,6 +409,13 @@ pub enum Input {
     },
     /// The messages that the shell of this core has discarded since the start.
     Discarded(Discards),
+    /// The shell, or the gateway beside it, has refused clients without asking logic.
+    Refused {
+        /// Why.
+        refusal: Refusal,
+        /// How often.
+        times: u64,
+    },
     /// On core 0: what is wrong with the machine has changed.
     MachineFaults(MachineFaults),
     /// To core 0: the operator wants this node to end. A leader hands leadership over first. Answered by `Effect::End`.
@@ -879,6 +886,8 @@ pub struct CoreReport {
     pub counts: Counts,
     /// What it has discarded.
     pub discards: Discards,
+    /// Its part of `Condition::refused_lately`. A reason may occur several times.
+    pub refused_lately: Vec<(Refusal, u64)>,
     /// Frames to and from other nodes.
     pub frames: u64,
     /// Uploads that make no progress (`stalls`).

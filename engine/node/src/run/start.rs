@@ -378,6 +378,8 @@ fn listen(core: &Rc<Core>, listeners: CoreListeners) -> Result<Listening, NodeEr
     if listeners.guests.is_some() {
         core.attend("gateway listener", clients::accept_gateway(core.clone(), client.clone(), listeners.own_addresses));
     }
+    let refusing = client.clone();
+    core.attend("refusal counter", clients::count_refusals(core.clone(), move || refusing.take_refusals()));
     let (accepting, own) = (client.clone(), core.clone());
     let guests = listeners.guests;
     core.attend("client listener", async move {

@@ -60,7 +60,7 @@ fn findings(answers: &[Answer]) -> Findings<'_> {
 /// `expected` has the state and the troubles, what is survived, and the nodes that may be stopped.
 #[track_caller]
 fn check(answers: &[Answer], expected: &str) {
-    let Health { state, troubles, survives } = Health::of(answers);
+    let Health { state, troubles, survives, .. } = Health::of(answers);
     let mut text = state.word().to_owned();
     for trouble in troubles {
         text += &format!(" {}{}", trouble.kind(), trouble.node().map_or(String::new(), |node| format!(":{}", node.0)));

@@ -24,6 +24,7 @@ use crate::shared::door::{Door, Shared};
 use crate::shared::limits::BUNDLE_PATIENCE;
 use crate::shared::openapi::{Binary, Name};
 use crate::shared::problem::{Notes, Problem, Query};
+use crate::shared::refusals::Purpose;
 use crate::shared::spool::Spooled;
 use crate::shared::way::{Sending, Way, check_from};
 
@@ -162,6 +163,9 @@ async fn collect(mut started: mpsc::Receiver<Result<Started, Problem>>) -> Vec<A
             break;
         }
         let is_full = outcome.as_ref().is_err_and(|problem| problem.status == StatusCode::INSUFFICIENT_STORAGE);
+        if let Err(problem) = &outcome {
+            Purpose::Sending.on_error(problem.cause());
+        }
         answers.push(outcome.into());
         if is_full {
             break;

@@ -1,11 +1,13 @@
 //! Errors as S3 tools expect them. They decide by the code whether to try again.
 
+use axum::Extension;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::Value;
 
 use super::xml::Xml;
 use crate::shared::problem::Problem;
+use crate::shared::refusals::{Cause, Counting};
 
 /// A problem document of this gateway has less.
 const PROBLEM_BYTES_MAX: usize = 64 << 10;
@@ -15,12 +17,21 @@ pub struct Fault {
     pub status: StatusCode,
     pub code: &'static str,
     pub message: String,
+    cause: Cause,
 }
 
 impl Fault {
     /// The message names the remedy.
     pub fn new(status: StatusCode, code: &'static str, message: impl ToString) -> Fault {
-        Fault { status, code, message: message.to_string() }
+        let cause = match code {
+            "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "RequestTimeTooSkewed" => {
+                Cause { status, counting: Counting::Always }
+            }
+            "EntityTooLarge" => Cause { status: StatusCode::PAYLOAD_TOO_LARGE, counting: Counting::IfSending },
+            "NoSuchUpload" => Cause { status: StatusCode::BAD_REQUEST, counting: Counting::IfSending },
+            _ => Cause { status, counting: Counting::IfSending },
+        };
+        Fault { status, code, message: message.to_string(), cause }
     }
 
     pub fn bad(code: &'static str, message: impl ToString) -> Fault {
@@ -67,7 +78,7 @@ impl Fault {
 
 impl From<Problem> for Fault {
     fn from(problem: Problem) -> Fault {
-        Fault::of(problem.status, problem.detail())
+        Fault { cause: problem.cause(), ..Fault::of(problem.status, problem.detail()) }
     }
 }
 
@@ -79,7 +90,8 @@ impl From<client::ClientError> for Fault {
 
 impl IntoResponse for Fault {
     fn into_response(self) -> Response {
-        (self.status, Xml::new("Error").add("Code", self.code).add("Message", self.message).finish()).into_response()
+        let document = Xml::new("Error").add("Code", self.code).add("Message", self.message).finish();
+        (self.status, Extension(self.cause), document).into_response()
     }
 }
 

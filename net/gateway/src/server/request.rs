@@ -17,6 +17,7 @@ use tower::ServiceExt;
 use super::line::Line;
 use crate::server::probes;
 use crate::shared::problem::Problem;
+use crate::shared::refusals::Purpose;
 use crate::shared::relay;
 
 const TUS_RESUMABLE: HeaderName = HeaderName::from_static("tus-resumable");
@@ -72,10 +73,12 @@ pub async fn answer(
     }
     let routes = if arrival.is_s3 { doors.s3 } else { doors.http };
     probes::translate(&mut request);
+    let purpose = Purpose::of(&request, arrival.is_s3);
     let mut response = match arrival.refusal(&request) {
         Some(problem) => problem.into_response(),
         None => routes.oneshot(request).await?,
     };
+    purpose.on_answer(&response);
     if let Some(silence) = line.timed_out().filter(|_| !response.status().is_success()) {
         let text = format!("no byte of the body came for {} s; send it again", silence.as_secs());
         let (head, body) = Problem::new(StatusCode::REQUEST_TIMEOUT, text).into_response().into_parts();

@@ -15,6 +15,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 pub use self::notes::{Notes, quoted};
+use crate::shared::refusals::{Cause, Counting};
 
 /// The member that tells a route's refusal from the other reasons for 422.
 const UNROUTED: &str = "is_unrouted";
@@ -26,12 +27,19 @@ pub struct Problem {
     detail: String,
     members: Vec<(&'static str, Value)>,
     headers: Vec<(HeaderName, &'static str)>,
+    counting: Counting,
 }
 
 impl Problem {
     /// `detail` names the remedy.
     pub fn new(status: StatusCode, detail: impl ToString) -> Problem {
-        Problem { status, detail: detail.to_string(), members: Vec::new(), headers: Vec::new() }
+        Problem {
+            status,
+            detail: detail.to_string(),
+            members: Vec::new(),
+            headers: Vec::new(),
+            counting: Counting::IfSending,
+        }
     }
 
     /// The request makes no sense.
@@ -51,6 +59,10 @@ impl Problem {
 
     pub fn detail(&self) -> &str {
         &self.detail
+    }
+
+    pub fn cause(&self) -> Cause {
+        Cause { status: self.status, counting: self.counting }
     }
 
     /// Whether a route has refused the image.
@@ -118,12 +130,14 @@ impl From<QueryRejection> for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
+        let cause = self.cause();
         let title = self.status.canonical_reason().unwrap_or("error");
         let mut body = json!({ "title": title, "status": self.status.as_u16(), "detail": self.detail });
         for (name, value) in self.members {
             body[name] = value;
         }
         let mut response = (self.status, body.to_string()).into_response();
+        response.extensions_mut().insert(cause);
         let headers = response.headers_mut();
         headers.extend(self.headers.into_iter().map(|(name, value)| (name, HeaderValue::from_static(value))));
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
@@ -161,7 +175,12 @@ impl From<SendError> for Problem {
                     .with_member(UNROUTED, true)
                     .with_member("reason", "unrouted")
             }
-            SendError::Refused { refusal, .. } => Problem::new(status_of(refusal), error),
+            SendError::Refused { refusal, .. } => {
+                // The client library finds these without asking a node.
+                let is_local = matches!(refusal, Refusal::ImageTooLarge | Refusal::ImageEmpty | Refusal::NameInvalid);
+                let counting = if is_local { Counting::IfSending } else { Counting::Done };
+                Problem { counting, ..Problem::new(status_of(refusal), error) }
+            }
             // It may still become accepted.
             SendError::Unconfirmed { begun: true, .. } => Problem::new(
                 StatusCode::GATEWAY_TIMEOUT,

@@ -7,8 +7,10 @@ use client::health::{Health, State};
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use proto::condition::Condition;
+use proto::error::Refusal;
 
 use super::gauges::{gauge, signed};
+use crate::health::word_of;
 
 /// With `is_partial`, only this node was asked.
 pub(super) fn verdict(page: &mut DescriptorEncoder<'_>, health: &Health, is_partial: bool) -> fmt::Result {
@@ -48,6 +50,7 @@ pub(super) fn faults(page: &mut DescriptorEncoder<'_>, condition: &Condition) ->
     });
     all.into_iter().chain(memory).try_for_each(|(name, help, value)| gauge(page, name, help, value))?;
     stalls(page, condition)?;
+    refusals(page, condition)?;
     discards(page, condition)
 }
 
@@ -62,6 +65,16 @@ fn stalls(page: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt::Resul
     stages
         .into_iter()
         .try_for_each(|(stage, count)| gauges.encode_family(&[("stage", stage)])?.encode_gauge(&signed(count)))
+}
+
+fn refusals(page: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt::Result {
+    let help = "How often the node and its gateway have refused senders in the last five minutes, by reason.";
+    let mut gauges = page.encode_descriptor("recent_refusals", help, None, MetricType::Gauge)?;
+    for refusal in Refusal::ALL {
+        let times = condition.refused_lately.iter().find(|(other, _)| *other == refusal).map_or(0, |(_, times)| *times);
+        gauges.encode_family(&[("reason", word_of(refusal))])?.encode_gauge(&signed(times))?;
+    }
+    Ok(())
 }
 
 fn discards(page: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt::Result {

@@ -100,6 +100,11 @@ impl Reports {
             condition.reads_all = Some(unchecked == 0 && state.is_some_and(|state| self.reads_all(state, cx.me.node)));
             condition.repair = state.map(|state| self.repair(state));
             condition.stalled_relays = self.outboxes.count();
+            let mut lately = Counts::default();
+            for &(refusal, times) in self.last.values().flat_map(|report| &report.refused_lately) {
+                lately.refuse(refusal, times);
+            }
+            condition.refused_lately = lately.refused;
             cx.tell(core, CoreNote::StatusTold { conn, request, status, condition: Box::new(condition) });
         }
     }

@@ -6,13 +6,17 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use proto::counts::Counts;
+use proto::error::Refusal;
+
 static OWN: Mutex<Weak<OwnNode>> = Mutex::new(Weak::new());
 
-/// A node in this process. Only for the crate `node`: no part of the library's interface.
+/// A node in this process. Only for the crates `node` and `gateway`: no part of the library's interface.
 #[doc(hidden)]
 pub struct OwnNode {
     addresses: Vec<String>,
     dial: Box<dyn Fn() -> io::Result<UnixStream> + Send + Sync>,
+    counts: Mutex<Counts>, // only of refusals
 }
 
 impl OwnNode {
@@ -21,9 +25,20 @@ impl OwnNode {
         addresses: Vec<String>,
         dial: impl Fn() -> io::Result<UnixStream> + Send + Sync + 'static,
     ) -> Arc<OwnNode> {
-        let node = Arc::new(OwnNode { addresses, dial: Box::new(dial) });
+        let node = Arc::new(OwnNode { addresses, dial: Box::new(dial), counts: Mutex::default() });
         *OWN.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&node);
         node
+    }
+
+    /// The gateway has refused a sender. The node in this process, if there is one, reports that with its own refusals.
+    pub fn count_refusal(refusal: Refusal) {
+        let Some(node) = OWN.lock().unwrap_or_else(PoisonError::into_inner).upgrade() else { return };
+        node.counts.lock().unwrap_or_else(PoisonError::into_inner).refuse(refusal, 1);
+    }
+
+    /// Those since the last call.
+    pub fn take_refusals(&self) -> Vec<(Refusal, u64)> {
+        std::mem::take(&mut self.counts.lock().unwrap_or_else(PoisonError::into_inner).refused)
     }
 
     /// `None` if that is not the address of such a node, or this way to it fails.
