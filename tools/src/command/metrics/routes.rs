@@ -31,6 +31,7 @@ struct Rule {
     matches: String,
     to: String,
     images: u64,
+    case_misses: u64,
 }
 
 impl Routes {
@@ -62,6 +63,13 @@ impl Routes {
             let labels = [("route", &*rule.route), ("rule", &rule.number)];
             family.encode_family(&labels)?.encode_counter::<NoLabelSet, u64, u64>(&rule.images, None)?;
         }
+        // A gauge, since a rule with the other spelling sets it to 0.
+        let help = "Accepted images that missed it only by letter case.";
+        let mut family = page.encode_descriptor("route_case_misses", help, None, MetricType::Gauge)?;
+        for rule in &self.rules {
+            let labels = [("route", &*rule.route), ("rule", &rule.number)];
+            family.encode_family(&labels)?.encode_gauge(&signed(rule.case_misses))?;
+        }
         let help = "Images that a route has accepted from a sender.";
         let mut family = page.encode_descriptor("route_sender_images", help, None, MetricType::Counter)?;
         for (route, sender) in &self.senders {
@@ -87,11 +95,15 @@ fn rules_of(status: &RouteStatus) -> impl Iterator<Item = Rule> {
         matches: matches.chars().take(TEXT_CHARS_MAX).collect(),
         to: to.join(",").chars().take(TEXT_CHARS_MAX).collect(),
         images,
+        case_misses: 0,
     };
     let default =
         (!route.default.is_empty()).then(|| shown("default".into(), "the rest", &route.default, status.defaulted));
-    let rules = route.rules.iter().zip(&status.matched);
-    rules.map(move |(rule, images)| shown(rule.number.to_string(), &conditions(rule), &rule.to, *images)).chain(default)
+    let rules = route.rules.iter().zip(&status.matched).enumerate().map(move |(position, (rule, images))| Rule {
+        case_misses: status.case_misses_of(position),
+        ..shown(rule.number.to_string(), &conditions(rule), &rule.to, *images)
+    });
+    rules.chain(default)
 }
 
 #[cfg(test)]
