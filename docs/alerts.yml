@@ -70,6 +70,18 @@ groups:
         for: 1m
         annotations:
           summary: Images do not get through ({{ $labels.stage }}), although the nodes are up. `helio status` says where.
+      - alert: HeliographSendersRefused
+        # A refusal shows for five minutes, so a typo fires nothing.
+        expr: sum by (reason) (heliograph_recent_refusals) > 0
+        for: 15m
+        annotations:
+          summary: Senders keep being refused ({{ $labels.reason }}). `helio status` has the remedy.
+      - alert: HeliographSendersRefusedForHours
+        # For senders that try only once an hour.
+        expr: sum by (reason) (max_over_time(heliograph_recent_refusals[1h])) > 0
+        for: 6h
+        annotations:
+          summary: Senders were refused in each of the last six hours ({{ $labels.reason }}). Check their logs.
       - alert: HeliographKeyExpires
         expr: heliograph_key_expires_seconds - time() < 30 * 86400
         annotations:
@@ -88,7 +100,12 @@ groups:
   - name: heliograph-inboxes
     rules:
       - alert: HeliographInboxStuck
-        expr: max by (inbox) (heliograph_inbox_oldest_seconds) > 3600
+        # The oldest image may be one that a reviewer has rejected. Such a pool is stuck if others wait, and it never shrinks.
+        expr: >-
+          max by (inbox) (heliograph_inbox_oldest_seconds) > 3600
+          unless on (inbox) (heliograph_inbox_rejected > 0 and (
+          min_over_time(heliograph_inbox_images[1h]) <= heliograph_inbox_rejected
+          or resets(heliograph_inbox_bytes[1h]) > 0))
         for: 5m
         annotations:
           summary: An image has waited in {{ $labels.inbox }} for more than an hour.
@@ -114,7 +131,10 @@ groups:
           summary: Images of {{ $labels.inbox }} were deleted without being received.
       - alert: HeliographSenderSilent
         # After a week the sender counts as retired. For those that pause at night, narrow it: {sender=~"camera-.*"}.
-        expr: (time() - max by (route, sender) (heliograph_route_sender_last_seconds) > 3600) < 7 * 86400
+        # Whoever has sent fewer than ten images was only trying the route.
+        expr: >-
+          (time() - max by (route, sender) (heliograph_route_sender_last_seconds) > 3600) < 7 * 86400
+          unless max by (route, sender) (heliograph_route_sender_images_total) < 10
         for: 5m
         annotations:
           summary: The route {{ $labels.route }} has accepted nothing from {{ $labels.sender }} for an hour. Check that sender's log.

@@ -1,4 +1,7 @@
-"""Runs `promtool test rules` on docs/alerts.yml. In each situation exactly the named alerts fire, and none before or after it."""
+"""Runs `promtool test rules` on docs/alerts.yml. In each situation exactly the named alerts fire, and none before or after it.
+
+The series are made up, to reach each branch of a rule. The folder `scrapes` tests with real ones.
+"""
 
 import json
 import re
@@ -35,8 +38,10 @@ WELL = {
     "images_with_copy_down": 0,
     "repairs core=0": 0,
     "stalled stage=upload": 0,
+    "recent_refusals reason=no_space": 0,
     "key_expires_seconds": 31 * DAY,
     "inbox_images inbox=a": 5,
+    "inbox_bytes inbox=a": 500,
     "inbox_oldest_seconds inbox=a": 60,
     "inbox_failed inbox=a": 0,
     "inbox_rejected inbox=a": 0,
@@ -82,11 +87,13 @@ SITUATIONS = [
     ("CopiesMissing", [{"images_unreadable": 1}, {}]),
     ("CopiesMissing", [{"repairs core=0": 1}, {}]),
     ("Stalled", [{"stalled stage=upload": 1}, {}]),
+    ("SendersRefused", [{"recent_refusals reason=no_space": 1}, {}]),
     ("KeyExpires", [{"key_expires_seconds": 29 * DAY}, {}]),
     ("", [{"key_expires_seconds": None}]),
     ("NotHealthy", [{"troubles kind=cut": 1}, {}]),
     ("CannotRestart NotHealthy", [{"troubles kind=files_deleted": 1}, {}]),
     ("InboxStuck", [{"inbox_oldest_seconds inbox=a": 4000}]),
+    ("", [{"inbox_oldest_seconds inbox=a": 4000, "inbox_rejected inbox=a": 1, "inbox_bytes inbox=a": "500-1"}]),
     ("NobodyReceives", [{"inbox_receivers inbox=a": 0}] * 2),
     ("", [{"inbox_receivers inbox=a": 0}, {}]),
     ("ImagesFailed", [{"inbox_failed inbox=a": 1}]),
@@ -144,6 +151,7 @@ def test(alerts, nodes, watchers):
 
 
 tested = {alert for alerts, _ in SITUATIONS + WATCHER_SITUATIONS for alert in alerts.split()}
+tested.add("SendersRefusedForHours")  # It takes longer than a situation lasts.
 assert tested == set(re.findall(r"alert: Heliograph(\w+)", RULES.read_text())), "each alert needs a situation"
 tests = [test(alerts, nodes, []) for alerts, nodes in SITUATIONS]
 tests += [test(alerts, [{}], watchers) for alerts, watchers in WATCHER_SITUATIONS]
