@@ -100,7 +100,7 @@ class SpoolSender:
                 if batch and loaded.head.sender != batch[0].head.sender:
                     break
                 batch.append(loaded)
-                # Its key is from an earlier attempt. If the cluster has forgotten that, the next frame could overtake it.
+                # Its key is from an earlier attempt. If an older cluster has forgotten that, the next frame could overtake it.
                 if frame.name.after:
                     break
         return batch[: max(1, self._uploader.bundles.fitting((one.item_query() + one.head.key, one.data) for one in batch))]

@@ -281,3 +281,23 @@ fn no_image_of_a_request_overtakes_one_whose_receiver_is_full() {
     assert_eq!(column(&again, "status"), json!([201, 201]));
     assert!(again[0]["record"].as_u64() < again[1]["record"].as_u64(), "{again}");
 }
+
+#[test]
+fn no_image_of_a_request_overtakes_one_whose_key_is_forgotten() {
+    let cluster = cluster();
+    let gateway = gateway(&cluster, 1);
+    let any = |line: &str, body: &[u8]| ask(&gateway, line, &[], body).json();
+    any("PUT /v1/pools/detect", b"");
+    let send = |items: &[Value]| {
+        let items = Vec::from_iter(items.iter().map(|item| (item.clone(), &b"cat"[..])));
+        any("POST /v1/batch/images?from=camera", &bundle(&items))["answers"].clone()
+    };
+    let mut items = ["old", "fresh"].map(|key| json!({ "key": key, "query": "to=detect" }));
+    items[0]["after"] = json!("s1.1");
+    items[1]["after"] = send(&items[1..])[0]["image"].clone();
+    assert_eq!(column(&send(&items), "status"), json!([409]));
+    items[0] = json!({ "key": "new", "query": "to=detect" });
+    let again = send(&items);
+    assert_eq!(column(&again, "status"), json!([201, 201]));
+    assert!(again[0]["record"].as_u64() < again[1]["record"].as_u64(), "{again}");
+}

@@ -404,6 +404,10 @@ impl LeaderDesk<'_> {
             let text = "only images that come over a link name another cluster's image";
             return refuse(self.out, asker, Refusal::BadRequest, text);
         }
+        // That one may never have been accepted. Its sender learns so, and then decides about this one.
+        if intent.after.is_some_and(|after| !self.lags_behind(after) && state.sessions().get(after.session).is_none()) {
+            return refuse(self.out, asker, Refusal::Busy, "the key of the image before it has expired; try again");
+        }
         let choice = addressed.into_choice();
         if !self.admission.undecided.want(state, asker, intent, choice, self.now.mono_us) {
             return refuse(self.out, asker, Refusal::Busy, TEXT_OF_CROWDED);

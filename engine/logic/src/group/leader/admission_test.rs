@@ -127,7 +127,7 @@ fn no_version_is_enabled_while_a_node_is_being_admitted() {
 }
 
 #[test]
-fn image_in_the_session_of_somebody_else_is_refused() {
+fn image_is_refused_in_the_session_of_somebody_else_or_after_one_of_a_forgotten_session() {
     let intent = |key: u128| Intent {
         key,
         image: ImageId { session: cluster().1, sequence: Sequence(1) },
@@ -145,6 +145,8 @@ fn image_in_the_session_of_somebody_else_is_refused() {
     };
     let is_refused = |key: u128| admit(LeaderRequest::Intent(intent(key))) == (Vec::new(), 1);
     assert!(!is_refused(1) && is_refused(2));
+    let after = Some(ImageId { session: SessionId(1), sequence: Sequence(5) });
+    assert_eq!(admit(LeaderRequest::Intent(Intent { after, ..intent(1) })), (Vec::new(), 1));
 }
 
 /// A leader gets these changes one turn after the other, and then applies its records. Returns how many it refused.
