@@ -102,10 +102,12 @@ fn upgrade_each(cluster: &mut Cluster, released: &Released) -> Result<(), Proble
     numbers.swap(0, 1);
     // Just after a release, today's build still has its version.
     let is_older = cluster.status(leader)?.version < Version::OWN;
+    output_of(released.command_of(Path::new(TODAY), &["keys", "client", "auditor", "--read", "*", "--audit"]))?;
     for number in numbers {
         if is_older && check_upgraded(released).is_ok() {
             return Err(Problem(format!("the cluster counts as upgraded before node {number} is")));
         }
+        check_auditor_takes_nothing(released, &cluster.address(number).client)?;
         let ended = cluster.stop(number)?;
         if !ended.success() {
             return Err(Problem(format!("node {number} ended with {ended}")));
@@ -116,7 +118,20 @@ fn upgrade_each(cluster: &mut Cluster, released: &Released) -> Result<(), Proble
         released.wait_for_load(cluster)?;
         released.ask(&["status", "--json"])?;
     }
-    cluster.wait_for("the cluster uses today's version", PATIENCE, |_| check_upgraded(released))
+    cluster.wait_for("the cluster uses today's version", PATIENCE, |_| check_upgraded(released))?;
+    released.ask(&["peek", "archive", "--key", "auditor.pem"]).map(drop)
+}
+
+/// A node that does not know keys for reading must give them no other right.
+fn check_auditor_takes_nothing(released: &Released, node: &str) -> Result<(), Problem> {
+    for words in ["drop archive 2 --yes", "unregister archive --yes", "inbox archive --out taken", "register new"] {
+        let words: Vec<&str> = words.split(' ').chain(["--key", "auditor.pem", "--nodes", node]).collect();
+        match output_of(released.command_of(Path::new(TODAY), &words)) {
+            Err(Problem(text)) if text.contains("the key \"auditor\" may") => {}
+            other => return Err(Problem(format!("{words:?} is not refused for its key: {other:?}"))),
+        }
+    }
+    Ok(())
 }
 
 /// Asks today's program whether the version gate is open.

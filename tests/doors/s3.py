@@ -570,7 +570,22 @@ def routes() -> None:
     assert tree("routed") == expected
 
 
-PARTS = [tools, kills, refusals, objects, keyless, javascript, s3cmd, cameras, forms, model, routes]
+def auditor() -> None:
+    door = client(PROXY, user)
+    door.create_bucket(Bucket="audited")
+    image = {"Bucket": "audited", "Key": "a.jpg"}
+    door.put_object(**image, Body=b"cat")
+    reader = client(PROXY, make_key("auditor", "--read", "audited"))
+    assert [bucket["Name"] for bucket in reader.list_buckets()["Buckets"]] == ["audited"]
+    assert [found["Key"] for found in reader.list_objects_v2(Bucket="audited")["Contents"]] == ["a.jpg"]
+    assert reader.get_object(**image)["Body"].read() == b"cat"
+    refused("AccessDenied", reader.delete_object, **image)
+    refused("AccessDenied", reader.put_object, **image, Body=b"dog")
+    refused("AccessDenied", reader.create_multipart_upload, **image)
+    assert waiting("audited") == 1
+
+
+PARTS = [tools, kills, refusals, objects, keyless, javascript, s3cmd, cameras, forms, model, routes, auditor]
 if not set(sys.argv[2:]) <= {part.__name__ for part in PARTS}:
     sys.exit(f"no such part: the parts are {', '.join(part.__name__ for part in PARTS)}")
 HAPROXY = f"""defaults

@@ -17,12 +17,14 @@ mod ground;
 mod history;
 mod lagging;
 mod outages;
+mod reading;
 mod restricted;
 mod revocation;
 mod rights;
 mod rotation;
 mod routes;
 mod signing_in;
+mod undoing;
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -32,13 +34,15 @@ use cluster::selection::Selection;
 
 fn main() -> ExitCode {
     type Part = fn(bool) -> Result<String, Problem>;
-    let parts: [(&str, Part, bool); 15] = [
+    let parts: [(&str, Part, bool); 17] = [
         ("admission", admission::run, false),
         ("rights", rights::run, false),
         ("restricted", restricted::run, false),
+        ("reading", reading::run, false),
         ("history", history::run, false),
         ("routes", routes::run, false),
         ("signing_in", signing_in::run, false),
+        ("undoing", undoing::run, false),
         ("outages", outages::run, false),
         ("confined", confined::run, false),
         ("revocation", revocation::run, false),

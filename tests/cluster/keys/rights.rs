@@ -15,12 +15,13 @@ use crate::ground::{Ground, ensure};
 /// Each has one image, from `scanner`.
 const INBOXES: [&str; 4] = ["cam", "camera-1", "camera-2", "secret"];
 /// The keys, in the order of the columns below.
-const KEYS: [(&str, &[&str]); 5] = [
+const KEYS: [(&str, &[&str]); 6] = [
     ("cam", &["--receive", "cam"]),
     ("cameras", &["--receive", "camera-*"]),
     ("scanner", &["--send-to", "cam*"]),
     ("west", &["--link"]),
     ("boss", &["--admin"]),
+    ("auditor", &["--read", "camera-*,other", "--audit"]),
 ];
 /// An answer is the names that it shows, or its figures, or this.
 const NO: &str = "refused";
@@ -79,36 +80,45 @@ fn native(keys: &[Options], record: LogIndex) -> Result<usize, Problem> {
         let page = client.inboxes(prefix, after);
         shown(page.map(|page| page.inboxes.into_iter().map(|inbox| inbox.name).collect::<Vec<_>>()))
     };
-    let cases: [(&str, Ask<'_>, Answers); 16] = [
-        ("list", &|c, _| list(c, "", ""), ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2 secret"]),
-        ("prefix", &|c, _| list(c, "cam", ""), ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2"]),
-        ("after", &|c, _| list(c, "cam", "camera-1"), ["", "camera-2", "", "", "camera-2"]),
-        ("inbox", &|c, _| shown(c.inbox("camera-1").map(|inbox| inbox.bytes)), [NO, "3000", NO, "0", "3000"]),
+    let cases: [(&str, Ask<'_>, Answers); 17] = [
+        (
+            "list",
+            &|c, _| list(c, "", ""),
+            ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2 secret", "camera-1 camera-2"],
+        ),
+        (
+            "prefix",
+            &|c, _| list(c, "cam", ""),
+            ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2", "camera-1 camera-2"],
+        ),
+        ("after", &|c, _| list(c, "cam", "camera-1"), ["", "camera-2", "", "", "camera-2", "camera-2"]),
+        ("inbox", &|c, _| shown(c.inbox("camera-1").map(|inbox| inbox.bytes)), [NO, "3000", NO, "0", "3000", "3000"]),
         (
             "waiting",
             &|c, _| shown(c.waiting("camera-1", InboxSeq(0), true).map(|page| page.images.len())),
-            [NO, "1", NO, NO, "1"],
+            [NO, "1", NO, NO, "1", "1"],
         ),
         (
             "peek",
             &|c, _| shown(c.peek("camera-1", InboxSeq(1), 0).map(|bytes| bytes.len())),
-            [NO, "3000", NO, NO, "3000"],
+            [NO, "3000", NO, NO, "3000", "3000"],
         ),
-        ("open", &|_, key| shown(Inbox::open(key.clone(), "camera-1").map(drop)), [NO, "()", NO, NO, "()"]),
-        ("register", &|c, _| shown(c.register("camera-1").map(drop)), [NO, "()", NO, NO, "()"]),
+        ("open", &|_, key| shown(Inbox::open(key.clone(), "camera-1").map(drop)), [NO, "()", NO, NO, "()", NO]),
+        ("register", &|c, _| shown(c.register("camera-1").map(drop)), [NO, "()", NO, NO, "()", NO]),
         (
             "rules",
             &|c, _| shown(c.configure("camera-1", false, Rules::default(), "").map(drop)),
-            [NO, "()", NO, NO, "()"],
+            [NO, "()", NO, NO, "()", NO],
         ),
-        ("result", &|_, key| result_for_secret(key), [NO, NO, NO, NO, "NotWaiting"]),
-        ("receipt", &|c, _| shown(c.wait_received(&[record], Duration::ZERO)), [NO, "1", "1", NO, "1"]),
-        ("public key", &|c, _| shown(c.seals(&["camera-1".to_owned()]).map(drop)), [NO, "()", "()", "()", "()"]),
+        ("result", &|_, key| result_for_secret(key), [NO, NO, NO, NO, "NotWaiting", NO]),
+        ("receipt", &|c, _| shown(c.wait_received(&[record], Duration::ZERO)), [NO, "1", "1", NO, "1", "1"]),
+        ("public key", &|c, _| shown(c.seals(&["camera-1".to_owned()]).map(drop)), [NO, "()", "()", "()", "()", "()"]),
         // The refusal is the same for a name that nobody has.
-        ("nobody", &|c, _| shown(c.seals(&["nobody".to_owned()]).map(drop)), [NO, NO, NO, "()", "()"]),
-        ("keys", &|c, _| shown(c.grants().map(|grants| grants.len())), [NO, NO, NO, NO, "5"]),
-        ("links", &|c, _| shown(c.links().map(drop)), [NO, NO, NO, NO, "()"]),
-        ("status", &|c, _| shown(c.status().map(|status| format!("{status:?}").contains("secret"))), ["false"; 5]),
+        ("nobody", &|c, _| shown(c.seals(&["nobody".to_owned()]).map(drop)), [NO, NO, NO, "()", "()", NO]),
+        ("keys", &|c, _| shown(c.grants().map(|grants| grants.len())), [NO, NO, NO, NO, "6", NO]),
+        ("audit", &|c, _| shown(c.audit().map(drop)), [NO, NO, NO, NO, "()", "()"]),
+        ("links", &|c, _| shown(c.links().map(drop)), [NO, NO, NO, NO, "()", NO]),
+        ("status", &|c, _| shown(c.status().map(|status| format!("{status:?}").contains("secret"))), ["false"; 6]),
     ];
     for (what, ask, expected) in cases {
         for ((key, (name, _)), expected) in keys.iter().zip(KEYS).zip(expected) {
@@ -123,22 +133,27 @@ fn native(keys: &[Options], record: LogIndex) -> Result<usize, Problem> {
 
 fn http(ground: &Ground) -> Result<usize, Problem> {
     let door = ground.gateway(ground.options(&ground.file("admin.pem")))?;
-    let of_reader = [NO, "camera-1", NO, NO, "camera-1"];
-    let cases: [(&str, Answers); 14] = [
-        ("GET /v1/inboxes", ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2 secret"]),
-        ("GET /v1/inboxes?prefix=cam", ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2"]),
-        ("GET /v1/inboxes?after=camera-1", ["", "camera-2", "", "", "camera-2 secret"]),
+    let of_reader = [NO, "camera-1", NO, NO, "camera-1", "camera-1"];
+    let cases: [(&str, Answers); 15] = [
+        ("GET /v1/inboxes", ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2 secret", "camera-1 camera-2"]),
+        (
+            "GET /v1/inboxes?prefix=cam",
+            ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2", "camera-1 camera-2"],
+        ),
+        ("GET /v1/inboxes?after=camera-1", ["", "camera-2", "", "", "camera-2 secret", "camera-2"]),
         ("GET /v1/inboxes/camera-1", of_reader),
-        ("PUT /v1/inboxes/camera-1", of_reader),
-        ("PUT /v1/pools/camera-1/leases/0000000000000001", [NO, "400", NO, NO, "400"]),
-        ("GET /v1/inboxes/camera-1/1", [NO, "", NO, NO, ""]),
-        ("GET /v1/inboxes/camera-1/9", [NO, "404", NO, NO, "404"]),
-        ("GET /v1/inboxes/nobody", [NO, NO, NO, NO, "404"]),
-        ("GET /v1/inboxes/nobody/events", [NO, NO, NO, NO, "404"]),
-        ("POST /v1/inboxes/camera-1/ack", [NO, "", NO, NO, ""]),
-        ("GET /v1/keys?to=camera-1", [NO, "camera-1", "camera-1", "camera-1", "camera-1"]),
-        ("GET /v1/cluster", ["", "", "", "", "secret"]),
-        ("POST /v1/uploads", [NO, NO, NO, NO, ""]),
+        ("PUT /v1/inboxes/camera-1", [NO, "camera-1", NO, NO, "camera-1", NO]),
+        ("PUT /v1/pools/camera-1/leases/0000000000000001", [NO, "400", NO, NO, "400", NO]),
+        ("GET /v1/inboxes/camera-1/1", [NO, "", NO, NO, "", ""]),
+        ("GET /v1/inboxes/camera-1/9", [NO, "404", NO, NO, "404", "404"]),
+        ("GET /v1/inboxes/nobody", [NO, NO, NO, NO, "404", NO]),
+        ("GET /v1/inboxes/nobody/events", [NO, NO, NO, NO, "404", NO]),
+        // Of no place, so it only reads.
+        ("POST /v1/inboxes/camera-1/ack", [NO, "", NO, NO, "", ""]),
+        ("GET /v1/keys?to=camera-1", [NO, "camera-1", "camera-1", "camera-1", "camera-1", "camera-1"]),
+        ("GET /v1/audit?action=erase", [NO, NO, NO, NO, "", ""]),
+        ("GET /v1/cluster", ["", "", "", "", "secret", ""]),
+        ("POST /v1/uploads", [NO, NO, NO, NO, "", NO]),
     ];
     for (line, expected) in cases {
         for ((name, _), expected) in KEYS.into_iter().zip(expected) {

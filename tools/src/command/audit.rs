@@ -14,7 +14,8 @@ use crate::when;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Needs an administrator's key. The cluster keeps the newest 10,000 events, and says when it has forgotten earlier ones. Every \
+Needs an administrator's key, or one that was made with --audit. \
+The cluster keeps the newest 10,000 events, and says when it has forgotten earlier ones. Every \
 node also writes each event into its log, as a line with the message `audit`.
 
 Examples:

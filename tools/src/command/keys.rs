@@ -18,6 +18,7 @@ use proto::ids::{NodeId, RequestId};
 use proto::members::ClusterChange;
 use proto::name::check_name;
 use proto::terms::SIGN_IN_NAME;
+use proto::versions::Version;
 
 pub use self::arguments::KeysCommand;
 use self::arguments::{AuthorityStep, KeysClientArguments};
@@ -147,6 +148,8 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
         send_to,
         receive,
         no_manage,
+        read,
+        audit,
         link,
         admin,
         days,
@@ -164,7 +167,7 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
         given => given.to_vec(),
     };
     // Without options it sends to everybody, under its own name, and receives for that name.
-    let is_plain = send_as.is_empty() && send_to.is_empty() && receive.is_empty();
+    let is_plain = send_as.is_empty() && send_to.is_empty() && receive.is_empty() && read.is_empty() && !audit;
     let sends = is_plain || *link || !send_as.is_empty() || !send_to.is_empty();
     let grant = Grant {
         key: key_id(&token),
@@ -175,6 +178,7 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
         administer: *admin,
         until_ms: days.map_or(0, |days| now_ms() + u64::from(days) * 86_400_000),
     };
+    let grant = grant.with_reading(read, *audit);
     let change = ClusterChange::Grant(grant.clone());
     ClientRequest::ChangeCluster { request: RequestId(1), change: change.clone() }.check().map_err(|error| {
         Failure::new(
@@ -205,6 +209,9 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
             "{}: its credentials for S3 tools, with the same rights. `helio keys revoke {id}` ends both.",
             path.display()
         );
+    }
+    if (!read.is_empty() || *audit) && client.status().is_ok_and(|status| status.enabled < Version::READERS) {
+        note!("Nodes that are not upgraded yet let it read nothing: `helio status` names them.");
     }
     former_keys::report(&mut client, nodes, Rights { grant: &grant, is_restricted: *no_manage }, replaced);
     Ok(())

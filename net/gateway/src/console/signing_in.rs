@@ -45,8 +45,12 @@ struct Rights {
     send_as: Vec<String>,
     /// Patterns of names to which it may send.
     send_to: Vec<String>,
-    /// Patterns of names whose inboxes it may read.
+    /// Patterns of names for which it may receive.
     receive: Vec<String>,
+    /// Patterns of further names, whose images it may only search, view and download.
+    read: Vec<String>,
+    /// Whether it may read the audit trail.
+    audit: bool,
 }
 
 /// What the caller's key allows
@@ -56,8 +60,12 @@ async fn rights(State(door): Shared, headers: HeaderMap) -> Result<Json<Rights>,
     let has_keys = caller.has_key();
     let grant = if has_keys { caller.status().await?.grant } else { None };
     let administer = grant.is_none();
-    let Grant { name, send_as, send_to, receive, .. } = grant.unwrap_or_default();
-    Ok(Json(Rights { has_keys, administer, name, send_as, send_to, receive }))
+    let grant = grant.unwrap_or_default();
+    let receive = grant.receiving().map(str::to_owned).collect();
+    let read = grant.reading().map(str::to_owned).collect();
+    let audit = grant.may_audit();
+    let Grant { name, send_as, send_to, .. } = grant;
+    Ok(Json(Rights { has_keys, administer, name, send_as, send_to, receive, read, audit }))
 }
 
 /// A token that may do everything, for some hours.

@@ -75,7 +75,7 @@ struct TrailEvent {
     images: u64,
 }
 
-/// Read who did what, as an administrator
+/// Read who did what, as an administrator or with a key for auditing
 #[utoipa::path(
     get, path = "/v1/audit", tag = "cluster", params(Wanted),
     responses((status = 200, description = "The events that fit, of the newest 10,000.", body = Trail)),

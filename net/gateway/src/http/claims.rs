@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use client::session::SessionFailure;
@@ -87,6 +87,11 @@ async fn claim(
     let mut viewer = Viewer { caller: caller.clone(), name: name.clone(), meant };
     // A request that is refused must not end the present receiver.
     let status = viewer.page(InboxSeq(0), true).await?.inbox;
+    // The stream could only say `lost`, after which receivers claim again.
+    if caller.has_key() && caller.status().await?.grant.is_some_and(|grant| !grant.may_receive(&name)) {
+        let text = format!("this key may only read '{name}': list or find its images, which changes nothing");
+        return Err(Problem::new(StatusCode::FORBIDDEN, text));
+    }
     let id = viewer.meant.inbox.clone();
     let fill = Fill::of(&status);
     let pages = Pages::new(viewer, fill.last, CLAIM_GAP, door.waiting.permit(caller.owner(&name), 2)?);

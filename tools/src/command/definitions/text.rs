@@ -121,11 +121,15 @@ pub fn of_rights(key: &Key) -> Fields {
         return given([("revoked", flag(true))]);
     }
     let sends = !grant.send_as.is_empty() || !grant.send_to.is_empty();
+    let received = Vec::from_iter(grant.receiving().map(str::to_owned));
+    let read = Vec::from_iter(grant.reading().map(str::to_owned));
     given([
         ("admin", flag(grant.administer)),
         ("send_as", sends.then(|| list(&grant.send_as))),
         ("send_to", sends.then(|| list(&grant.send_to))),
-        ("receive", (!grant.receive.is_empty()).then(|| list(&grant.receive))),
+        ("receive", (!received.is_empty()).then(|| list(&received))),
+        ("read", (!read.is_empty()).then(|| list(&read))),
+        ("audit", flag(grant.may_audit())),
         ("no_manage", flag(key.is_restricted)),
         ("expires", (grant.until_ms > 0).then(|| quoted(&moment::show(grant.until_ms)))),
     ])

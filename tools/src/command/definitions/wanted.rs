@@ -252,6 +252,8 @@ fn read_key(mut fields: Fields) -> Result<Key, Mistake> {
     let send_as = fields.list("send_as", check_pattern)?;
     let send_to = fields.list("send_to", check_pattern)?;
     let receive = fields.list("receive", check_pattern)?.unwrap_or_default();
+    let read = fields.list("read", check_pattern)?.unwrap_or_default();
+    let may_audit = fields.flag("audit")? == Some(true);
     let administer = fields.flag("admin")? == Some(true);
     let until_ms = fields.one("expires", |text| moment::parse(text).map(|ms| ms.max(1)))?.unwrap_or(0);
     let is_restricted = fields.flag("no_manage")? == Some(true);
@@ -267,10 +269,12 @@ fn read_key(mut fields: Fields) -> Result<Key, Mistake> {
     let sends = send_as.iter().chain(&send_to).any(|patterns| !patterns.is_empty());
     let send_as = send_as.unwrap_or_else(|| Vec::from_iter(sends.then(|| name.clone())));
     let send_to = send_to.unwrap_or_else(|| Vec::from_iter(sends.then(|| "*".to_owned())));
-    let grant = Grant { key, name, send_as, send_to, receive, administer, until_ms };
+    let grant = Grant { key, name, send_as, send_to, receive, administer, until_ms }.with_reading(&read, may_audit);
     // The cluster would take that for a revocation, which cannot be undone.
     if grant.is_revoked() {
-        return Err(fields.mistake("the key has no rights: add `send_to`, `receive`, `admin` or `revoked = true`"));
+        return Err(
+            fields.mistake("the key has no rights: add `send_to`, `receive`, `read`, `admin` or `revoked = true`")
+        );
     }
     if administer && is_restricted {
         return Err(fields.mistake("`admin` and `no_manage` contradict each other: remove one"));

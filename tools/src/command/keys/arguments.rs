@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, ValueEnum};
 use units::DAYS;
 
@@ -138,6 +139,7 @@ Examples:
   helio keys client camera-1 --send-to gallery
   helio keys client gallery --receive gallery
   helio keys client detect --no-manage       for a worker, which cannot change or unregister its pool
+  helio keys client auditor --read gallery,archive --audit
   helio keys client backup --receive '*' --days 90
   helio keys client west --link              for another cluster, which uses it with `helio link add --access`")]
 pub struct KeysClientArguments {
@@ -156,6 +158,13 @@ pub struct KeysClientArguments {
     /// It may not change the rules or the public key of those receivers, nor unregister them.
     #[arg(long, conflicts_with = "admin")]
     pub no_manage: bool,
+    /// It may search, view and download the images of these names, and change nothing there.
+    #[arg(long, value_name = "PATTERN", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["admin", "link"])]
+    pub read: Vec<String>,
+    /// It may read the audit trail, which names all inboxes and keys.
+    #[arg(long, conflicts_with_all = ["admin", "link"])]
+    pub audit: bool,
     /// It is another cluster, which sends images of its clients.
     #[arg(long, conflicts_with = "send_as")]
     pub link: bool,

@@ -72,6 +72,9 @@ fn gains(former: Rights<'_>, new: Rights<'_>) -> Vec<String> {
         (false, true) => vec!["may do everything (--admin)".to_owned()],
         (false, false) => gained_patterns(former, new),
     };
+    if new.grant.may_audit() && !former.grant.may_audit() && !former.grant.administer {
+        gains.push("may read the audit trail (--audit)".to_owned());
+    }
     if former.grant.until_ms > 0 && new.grant.until_ms == 0 {
         gains.push("never expires (no --days)".to_owned());
     }
@@ -79,11 +82,14 @@ fn gains(former: Rights<'_>, new: Rights<'_>) -> Vec<String> {
 }
 
 fn gained_patterns(former: Rights<'_>, new: Rights<'_>) -> Vec<String> {
-    let managed = |key: Rights<'_>| if key.is_restricted { Vec::new() } else { key.grant.receive.clone() };
+    let received = |key: Rights<'_>| Vec::from_iter(key.grant.receiving().map(str::to_owned));
+    let read = |key: Rights<'_>| Vec::from_iter(key.grant.reading().map(str::to_owned));
+    let managed = |key: Rights<'_>| if key.is_restricted { Vec::new() } else { received(key) };
     let kinds = [
         ("send as", uncovered(&former.grant.send_as, &new.grant.send_as), ""),
         ("send to", uncovered(&former.grant.send_to, &new.grant.send_to), ""),
-        ("receive for", uncovered(&former.grant.receive, &new.grant.receive), ""),
+        ("receive for", uncovered(&received(former), &received(new)), ""),
+        ("read", uncovered(&[received(former), read(former)].concat(), &read(new)), ""),
         ("change or unregister", uncovered(&managed(former), &managed(new)), " (no --no-manage)"),
     ];
     let gained = kinds.into_iter().filter(|(_, patterns, _)| !patterns.is_empty());

@@ -20,8 +20,13 @@ pub fn rights(grant: &Grant) -> String {
     if !grant.send_to.is_empty() {
         parts.push(format!("may send as {} to {}", grant.send_as.join(", "), grant.send_to.join(", ")));
     }
-    if !grant.receive.is_empty() {
-        parts.push(format!("may receive for {}", grant.receive.join(", ")));
+    for (verb, patterns) in [("receive for", Vec::from_iter(grant.receiving())), ("read", grant.reading().collect())] {
+        if !patterns.is_empty() {
+            parts.push(format!("may {verb} {}", patterns.join(", ")));
+        }
+    }
+    if grant.may_audit() {
+        parts.push("may read the audit trail".to_owned());
     }
     if parts.is_empty() { "may do nothing".to_owned() } else { parts.join(" and ") }
 }
@@ -30,7 +35,8 @@ pub fn rights(grant: &Grant) -> String {
 pub fn json_of(grant: &Grant) -> serde_json::Value {
     json!({
         "name": grant.name, "key": grant.key.to_string(), "send_as": grant.send_as, "send_to": grant.send_to,
-        "receive": grant.receive, "administer": grant.administer,
+        "receive": Vec::from_iter(grant.receiving()), "read": Vec::from_iter(grant.reading()),
+        "audit": grant.may_audit(), "administer": grant.administer,
         "expires_ms": (grant.until_ms > 0).then_some(grant.until_ms),
     })
 }

@@ -331,6 +331,13 @@ async fn plan(
     reach: Reach,
 ) -> Result<Erasure, ClientError> {
     let grant = own_grant(client).await?;
+    if let Some(grant) = &grant
+        && grant.receiving().next().is_none()
+        && grant.reading().next().is_some()
+    {
+        let text = format!("the key {:?} may only read: ask an administrator to erase", grant.name);
+        return Err(ClientError::Refused { refusal: Refusal::NotPermitted, text });
+    }
     let mut members = Members::new();
     gather(client, named.clone(), &mut members, forget_description).await?;
     let mut order = if reach == Reach::Derived { format!("--derived {order}") } else { order.to_owned() };

@@ -1,0 +1,91 @@
+//! A key that was made with `--read` searches, views and downloads, and changes nothing.
+
+use std::fs;
+
+use client::{Client, SignInKey};
+use cluster::{Problem, http, problem};
+
+use crate::ground::{Ground, ensure, ensure_refused};
+
+pub fn run(_: bool) -> Result<String, Problem> {
+    let ground = Ground::make(&[])?;
+    let options = ground.client("auditor", &["--read", "gallery,detect"])?;
+    fs::write(ground.file("a.png"), "picture").map_err(problem("write"))?;
+    for words in [
+        "register gallery secret --retain-for 1d",
+        "register detect --pool",
+        "send a.png --to gallery",
+        "inbox gallery --out received --wait 0",
+        "send a.png --to gallery,detect,secret",
+    ] {
+        ground.run("admin", words)?;
+    }
+    let contents = || ground.run("admin", "find --everywhere --json");
+    let before = contents()?;
+    commands(&ground)?;
+
+    let derived = SignInKey::random();
+    Client::new(options.clone()).and_then(|mut client| client.sign_in(&derived)).map_err(problem("sign in"))?;
+    let gateway = ground.gateway(options)?;
+    let listed =
+        http::ask(gateway.address(), "GET /v1/inboxes/detect", &[("Authorization", &ground.bearer("auditor")?)], b"")?;
+    let listed: serde_json::Value = serde_json::from_slice(&listed.body).map_err(problem("the list"))?;
+    let pool = listed["inbox"].as_str().unwrap_or_default();
+    for bearer in [ground.bearer("auditor")?, format!("Bearer {}", derived.reveal())] {
+        for (line, status) in [
+            ("GET /v1/inboxes/gallery/2", 200),
+            ("GET /v1/inboxes/gallery/search", 200),
+            ("GET /v1/inboxes/gallery/history", 200),
+            ("GET /v1/inboxes/gallery/history/1", 200),
+            ("GET /v1/inboxes/secret/1", 403),
+            ("GET /v1/audit", 403),
+            ("POST /v1/inboxes/gallery/ack", 403),
+            ("POST /v1/inboxes/gallery/claim", 403),
+            ("PUT /v1/inboxes/gallery/rules?max_images=1", 403),
+            ("PUT /v1/pools/detect/leases/0000000000000001", 403),
+            (&format!("POST /v1/pools/detect/images/1/done?inbox={pool}"), 403),
+            (&format!("DELETE /v1/pools/detect/images/1?inbox={pool}"), 403),
+            ("POST /v1/erase?path=a.png", 403),
+        ] {
+            let body = if line.ends_with("ack") { r#"{"upto": 2}"# } else { "" };
+            let answer = http::ask(gateway.address(), line, &[("Authorization", &bearer)], body.as_bytes())?;
+            ensure(answer.status == status, || format!("{line}: {}", String::from_utf8_lossy(&answer.body)))?;
+        }
+    }
+    ensure(contents()? == before, || "the key has changed something".to_owned())?;
+
+    let exported = ground.run("admin", "definitions export")?;
+    let rights = r#"read = ["gallery", "detect"]"#;
+    ensure(exported.contains(rights), || exported.clone())?;
+    fs::write(ground.file("new.toml"), exported.replace(rights, &format!("{rights}\naudit = true")))
+        .map_err(problem("write"))?;
+    ground.run("admin", "definitions apply new.toml --yes")?;
+    crate::ground::eventually(|| ground.run("auditor", "audit"))?;
+    ensure_refused(ground.run("auditor", "drop gallery 2 --yes"), "may only read")?;
+    Ok("a key for reading reads, and changes nothing".to_owned())
+}
+
+fn commands(ground: &Ground) -> Result<(), Problem> {
+    for words in ["find gallery --out copies", "find --everywhere", "peek detect", "where gallery 2", "list"] {
+        let said = ground.run("auditor", words)?;
+        ensure(!said.is_empty() && !said.contains("secret"), || format!("{words}: {said}"))?;
+    }
+    let files = fs::read_dir(ground.file("copies")).map_err(problem("the copies"))?.flatten();
+    let copies = files.filter(|file| fs::read(file.path()).is_ok_and(|bytes| bytes == b"picture")).count();
+    ensure(copies == 2, || format!("{copies} copies were saved"))?;
+    for words in [
+        "inbox gallery --out taken --wait 0",
+        "work detect -- true",
+        "drop gallery 2 --yes",
+        "drop detect 1 --yes",
+        "replay gallery --to gallery",
+        "register gallery --retain-for off --yes",
+        "unregister gallery --yes",
+        "erase gallery 1 --yes",
+        "erase --everywhere --path a.png --yes",
+    ] {
+        ensure_refused(ground.run("auditor", words), "may only read").map_err(problem(words))?;
+    }
+    ensure_refused(ground.run("auditor", "send a.png --to gallery"), "may not send")?;
+    ensure_refused(ground.run("auditor", "audit"), "--audit")
+}
