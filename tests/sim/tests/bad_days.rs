@@ -77,6 +77,11 @@ fn repeated_replay_forwards_each_place_once_and_in_order() {
 }
 
 #[test]
+fn undo_returns_its_image_once_and_withdraws_only_its_result() {
+    with_tiny_pages(|| runs(2).for_each(|mut run| run.decisions_are_undone()));
+}
+
+#[test]
 fn erasing_reaches_one_inbox_or_all_forwards() {
     with_tiny_pages(|| runs(2).for_each(|mut run| run.forwarded_image_is_erased()));
 }

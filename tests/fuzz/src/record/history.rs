@@ -8,6 +8,7 @@ mod model;
 mod routes;
 
 use logic::group::state::State;
+use proto::audit::Author;
 use proto::description::Description;
 use proto::history::{Forward, HistoryAction, HistoryChange, Retention};
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
@@ -75,7 +76,8 @@ pub(super) fn seeds() -> impl Iterator<Item = Vec<u8>> {
 
 impl Cluster {
     fn apply(&mut self, body: RecordBody) {
-        let record = Record { time_ms: self.time_ms, behind_s: 0, by: None, body };
+        let by = (self.state.enabled() >= Version::UNDO).then(|| Author::new(SENDERS[0], "0a1b2c3d").into());
+        let record = Record { time_ms: self.time_ms, behind_s: 0, by, body };
         if record.check().is_err() {
             return;
         }
@@ -98,7 +100,7 @@ impl Cluster {
         let erase = HistoryAction::Erase { record, original: owner.map(|owner| owner.id).unwrap_or_default() };
         let of_inbox = |body| RecordBody::ChangeHistory(HistoryChange { name: name.to_owned(), inbox, body });
         let of_cluster = |body| RecordBody::ChangeHistory(HistoryChange::of_cluster(body));
-        Some(match script.below(33) {
+        Some(match script.below(43) {
             0 => of_cluster(HistoryAction::RetainByDefault { for_ms: 20 * u64::from(script.byte()) }),
             1 => {
                 let retention = script.flag().then(|| Retention::new(limit(script), limit(script)));
@@ -133,8 +135,42 @@ impl Cluster {
                     owner.filter(|_| script.below(8) > 0).map_or(intent.fingerprint, |owner| owner.fingerprint);
                 self.ready(&Intent { input, fingerprint, passes: true, ..intent })?
             }
+            33.. => self.review(script)?,
             _ => self.ready(&self.intent(script))?,
         })
+    }
+
+    /// The next step of a reviewer, who often undoes a decision, and may name it wrongly.
+    fn review(&self, script: &mut Script<'_>) -> Option<RecordBody> {
+        if self.state.enabled() < Version::UNDO {
+            return Some(RecordBody::Enable { version: Version::UNDO, is_new: false });
+        }
+        let name = POOL.to_owned();
+        let (inbox, _) = self.state.inboxes().inbox_of(POOL)?;
+        if script.below(3) == 0 {
+            let mut body = self.model.undo_of(*self.model.decisions.keys().nth_back(script.below(5) / 3)?)?;
+            if let HistoryAction::Undo { reviewer, result, witness, .. } = &mut body {
+                match script.below(10) {
+                    0 => reviewer.push('2'),
+                    1 => *result = self.model.images.values().nth_back(script.below(8)).map(|image| image.id),
+                    2 => *result = None,
+                    3 => *witness = script.number(u64::MAX),
+                    _ => {}
+                }
+            }
+            return Some(RecordBody::ChangeHistory(HistoryChange { name, inbox, body }));
+        }
+        let &(_, place) = self.model.waiting.iter().find(|place| place.0 == inbox)?;
+        let body = if !self.state.leases().is_reviewed((inbox, place)) {
+            InboxAction::Lease { lease: self.state.applied().0, lease_ms: 1000, place, done: InboxSeq(0), wait_ms: 0 }
+        } else if script.below(3) == 0 {
+            InboxAction::Done { places: vec![place] }
+        } else {
+            let input = Some(PoolPlace { name, inbox, place }.into());
+            let fingerprint = self.model.image_at((inbox, place)).fingerprint;
+            return self.ready(&Intent { input, fingerprint, passes: script.flag(), ..self.intent(script) });
+        };
+        Some(RecordBody::ChangeInbox(InboxChange { name, inbox, body }, None))
     }
 
     fn change_route(&self, script: &mut Script<'_>, inbox: &str) -> RecordBody {

@@ -74,7 +74,8 @@ impl Model {
             assert_eq!(found.description.details().content_type(), Some(ERASED_TYPE));
         } else {
             assert_eq!(found.description, image.description);
-            assert_eq!((found.original_record, found.original), (image.owner, self.images[&image.owner].id));
+            let owner = *self.withdrawn.get(&found.record).unwrap_or(&image.owner);
+            assert_eq!((found.original_record, found.original), (owner, self.images[&owner].id));
         }
         for at in &found.receivers {
             let place = image.places.iter().find(|place| place.0 == at.inbox).expect("it was sent there");

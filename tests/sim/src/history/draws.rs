@@ -93,6 +93,32 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
     })
 }
 
+/// Reviews an image, or undoes one of the last decisions: perhaps again, or with a mistake.
+pub(super) fn draw_review(random: &mut Random, checks: &Checks) -> Option<Task> {
+    let model = &checks.history;
+    let inboxes = checks.state().inboxes();
+    let (pool, _) = inboxes.inbox_of(TRIAGE)?;
+    if random.chance(50) {
+        let place = model.waiting.iter().rfind(|place| place.0 == pool)?;
+        return Some(Task::review(TRIAGE, *place, random.draw() | 1));
+    }
+    let age = *random.pick(&[0, 0, 0, 1, 2]);
+    let (&place, decision) = model.decisions.iter().filter(|(place, _)| place.0 == pool).nth_back(age)?;
+    let mut undo = model.undo_of(place)?;
+    if let HistoryAction::Undo { reviewer, result, witness, .. } = &mut undo {
+        match random.within(0, 12) {
+            0 => reviewer.push('2'),
+            1 => *result = None,
+            2 => *result = Some(model.image_at(place).id),
+            3 => *witness ^= 1,
+            _ => {}
+        }
+    }
+    let mut sent_to = decision.result.iter().flat_map(|result| &model.images[result].places);
+    let is_own = sent_to.all(|place| inboxes.name_of(place.0).is_some_and(|name| OWN.contains(&name)));
+    is_own.then(|| Task::change(TRIAGE, pool, undo))
+}
+
 /// Receives an image, if nobody else does.
 pub(super) fn receive(name: &str, (inbox, upto): Place) -> Option<Task> {
     let body = InboxAction::Discard { places: vec![upto], is_received: true, lease: 0 };

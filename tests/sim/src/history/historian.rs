@@ -1,14 +1,15 @@
 //! An operator who finds, reads, replays, deletes and erases images, with two processes at once. He has a sender, and a receiver
-//! that comes and goes.
+//! that comes and goes. He also reviews images, and undoes that.
 
 use std::collections::VecDeque;
 
 use client::session::Routing;
 use proto::ids::LogIndex;
+use proto::pools::{PoolPlace, Stage};
 use proto::rules::Rules;
 use proto::versions::Version;
 
-use super::draws::{ARCHIVE, OWN, TRIAGE, draw_task, receive};
+use super::draws::{ARCHIVE, OWN, TRIAGE, draw_review, draw_task, receive};
 use super::model::Place;
 use super::tasks::Task;
 use crate::caller::Caller;
@@ -41,6 +42,7 @@ pub(crate) struct Historian {
     next_us: u64,
     processes: [Process; 2],
     sender: SenderUser,
+    reviewer: Option<SenderUser>,
     content: u64,
     receiver: Option<InboxUser>,
     is_away: bool,
@@ -63,6 +65,7 @@ impl Historian {
             next_us: 0,
             processes: [(); 2].map(|()| Process { caller: Caller::new(world), task: None, asked_at: LogIndex(0) }),
             sender: if world.plan.seed % 5 < 2 { sender.with_keys() } else { sender },
+            reviewer: None,
             content: CONTENT_FIRST,
             receiver: None,
             is_away: true,
@@ -71,7 +74,10 @@ impl Historian {
 
     /// Whether nothing is under way.
     pub fn is_idle(&self) -> bool {
-        self.tasks.is_empty() && self.processes.iter().all(|process| process.task.is_none()) && self.sender.is_idle()
+        self.tasks.is_empty()
+            && self.processes.iter().all(|process| process.task.is_none())
+            && self.sender.is_idle()
+            && self.reviewer.iter().all(SenderUser::is_idle)
     }
 
     /// Whether, besides, nothing waits in his inboxes.
@@ -91,9 +97,11 @@ impl Historian {
     }
 
     pub fn go_on(&mut self, world: &mut World, heard: &[Heard]) {
-        heard.iter().for_each(|heard| self.sender.hear(world, heard));
-        self.sender.tick(world);
-        self.sender.outcomes.clear();
+        for sender in std::iter::once(&mut self.sender).chain(&mut self.reviewer) {
+            heard.iter().for_each(|heard| sender.hear(world, heard));
+            sender.tick(world);
+            sender.outcomes.clear();
+        }
         if let Some(receiver) = self.receiver.as_mut().filter(|_| !self.is_away) {
             for heard in heard {
                 let (inbox, _) = world.checks.state().inboxes().inbox_of(ARCHIVE).expect("it stays registered");
@@ -125,6 +133,32 @@ impl Historian {
         self.sender.submit(world, self.content, &receivers, length);
     }
 
+    /// Sends on an image that he reviews. With a new seal, it has other bytes.
+    pub(super) fn send_on(&mut self, world: &mut World, (inbox, place): Place, receiver: &str, is_resealed: bool) {
+        let reviewer = self.reviewer.get_or_insert_with(|| SenderUser::new(world, "reviewer", Routing::Any));
+        let input = PoolPlace { name: TRIAGE.to_owned(), inbox, place };
+        if !is_resealed {
+            return reviewer.pass_on(world, input, receiver);
+        }
+        self.content += 1;
+        reviewer.input = Some(input);
+        reviewer.submit(world, self.content, &[receiver.to_owned()], 3000);
+    }
+
+    fn review(&mut self, world: &mut World) {
+        let checks = &world.checks;
+        let held = waiting(checks).map(|(_, place)| place).find(|place| checks.state().leases().is_reviewed(*place));
+        if let Some(place) = held
+            && checks.state().leases().work_at(place).is_some_and(|work| work.stage == Stage::Leased)
+            && self.reviewer.iter().all(SenderUser::is_idle)
+        {
+            let receiver = *self.random.pick(&OWN);
+            let is_resealed = self.random.chance(30);
+            return self.send_on(world, place, receiver, is_resealed);
+        }
+        self.tasks.extend(draw_review(&mut self.random, checks));
+    }
+
     fn decide(&mut self, world: &mut World) {
         let checks = &world.checks;
         let unknown = OWN.into_iter().find(|name| checks.state().inboxes().inbox_of(name).is_none());
@@ -148,6 +182,7 @@ impl Historian {
                     self.send(world, receivers, length);
                 }
                 3..=5 => self.tasks.extend(self.replays.iter().nth_back(self.random.within(0, 3) as usize).cloned()),
+                6..=11 if checks.enabled() >= Version::UNDO => self.review(world),
                 _ => self.tasks.extend(draw_task(&mut self.random, checks)),
             },
         }

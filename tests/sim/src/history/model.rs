@@ -6,6 +6,7 @@
 //! - A session forwards ascending places, and none after one that did not count.
 //! - An image that is passed on has the bytes of its input, and a description of its own.
 //! - Erasing an image with all that was made of it takes nothing else. Of a first image, it leaves nothing.
+//! - Only its reviewer undoes a decision, once. The image returns, and exactly its result goes, which nobody has received.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +18,7 @@ use proto::limits::BLOCK_BYTES;
 use proto::links::is_outbox;
 use proto::pools::InboxAction;
 use proto::record::{Record, RecordBody};
+use proto::timelines::digest_of;
 use proto::versions::Version;
 
 pub(crate) type Place = (InboxId, InboxSeq);
@@ -45,6 +47,14 @@ pub(crate) struct Stay {
     pub gone: Option<LogIndex>,
 }
 
+/// How a reviewer has finished an image.
+#[derive(Clone, Debug)]
+pub(crate) struct Decision {
+    pub reviewer: String,
+    pub result: Option<LogIndex>,
+    pub is_undone: bool,
+}
+
 /// See the top of this file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Model {
@@ -60,6 +70,9 @@ pub(crate) struct Model {
     pub forwarded: BTreeMap<SessionId, Vec<InboxSeq>>,
     /// Images that workers have passed on.
     pub passed: u64,
+    pub decisions: BTreeMap<Place, Decision>,
+    /// Results that were taken back, and whose bytes each had. Since then they count as erased owners.
+    pub withdrawn: BTreeMap<LogIndex, LogIndex>,
     /// Owners, and the record that erased each.
     pub erased: BTreeMap<LogIndex, LogIndex>,
     /// Owners whose bytes no node has any more.
@@ -87,6 +100,7 @@ impl Model {
             (RecordBody::ChangeHistory(applied), Outcome::History(..)) => {
                 self.note_change(applied, state.applied());
                 self.note_erasures(applied, outcome, state);
+                self.note_undo(applied, outcome, state);
                 change = Some(applied);
             }
             _ => self.note_arrival(record, outcome, state),
@@ -124,6 +138,13 @@ impl Model {
     pub fn is_available(&self, place: Place) -> bool {
         (self.waiting.contains(&place) || self.retained.contains_key(&place))
             && self.is_intact(self.image_at(place).owner)
+    }
+
+    /// The request that takes back the decision at a place.
+    pub fn undo_of(&self, place: Place) -> Option<HistoryAction> {
+        let Decision { reviewer, result, .. } = self.decisions.get(&place)?.clone();
+        let result = result.map(|record| self.images[&record].id);
+        Some(HistoryAction::Undo { place: place.1, reviewer, result, witness: self.witness_of(place) })
     }
 
     /// A retained image that should have gone by now.
@@ -183,6 +204,53 @@ impl Model {
             }
         }
         assert_eq!(changed.images, count, "images that {change:?} has erased");
+    }
+
+    fn witness_of(&self, place: Place) -> u64 {
+        let image = self.image_at(place);
+        digest_of(image.fingerprint.checksum, image.accepted_s * 1000)
+    }
+
+    fn note_undo(&mut self, change: &HistoryChange, outcome: &Outcome, state: &State) {
+        let HistoryAction::Undo { place, ref reviewer, result, witness } = change.body else { return };
+        let Outcome::History(changed, ..) = outcome else { return };
+        let place = (change.inbox, place);
+        let decision = self.decisions.get_mut(&place).expect("only a decision is undone");
+        assert_eq!(changed.images, u64::from(!decision.is_undone), "{change:?} undoes {decision:?}");
+        if std::mem::replace(&mut decision.is_undone, true) {
+            return;
+        }
+        assert_eq!(*reviewer, decision.reviewer, "another reviewer undoes {place:?}");
+        let sent = decision.result;
+        assert!(self.is_available(place), "{change:?} counts without its image");
+        assert!([0, self.witness_of(place)].contains(&witness), "{change:?} means another image");
+        let source = self.image_at(place);
+        let returned = Image {
+            id: ImageId { session: SessionId(state.applied().0), sequence: Sequence(place.1.0) },
+            description: with_origin(&source.description, &source.sender),
+            ..source.clone()
+        };
+        self.enter(returned, &[change.inbox], state);
+        let is_left = |record: &LogIndex| self.images[record].places.iter().any(|at| self.stays[at].gone.is_none());
+        let sent = sent.filter(is_left);
+        assert_eq!(result, sent.map(|record| self.images[&record].id), "the result of {place:?}");
+        if let Some(record) = sent {
+            self.withdraw(record, state.applied());
+        }
+    }
+
+    fn withdraw(&mut self, record: LogIndex, undo: LogIndex) {
+        let result = self.images.get_mut(&record).expect("it was accepted");
+        assert!(result.places.iter().all(|place| self.waiting.contains(place)), "{result:?} is withdrawn too late");
+        let owner = std::mem::replace(&mut result.owner, record);
+        self.withdrawn.insert(record, owner);
+        self.erased.entry(record).or_insert(undo);
+        let Some(places) = self.needed.get_mut(&owner) else { return };
+        *places -= result.places.len() as u64;
+        if owner == record {
+            assert_eq!(self.needed.remove(&owner), Some(0), "others need the bytes of {result:?}");
+            self.released.push(owner);
+        }
     }
 
     fn note_arrival(&mut self, record: &Record, outcome: &Outcome, state: &State) {
@@ -287,6 +355,10 @@ impl Model {
             );
             if is_retained {
                 self.retained.insert(place, state.log_time_ms());
+                if let Some(reviewer) = state.history().finisher_of(place).cloned() {
+                    let result = outcome.accepted().map(|_| state.applied());
+                    self.decisions.insert(place, Decision { reviewer, result, is_undone: false });
+                }
                 self.stays.entry(place).and_modify(|stay| stay.retained = Some(state.applied()));
             } else {
                 self.leave(place, state);
@@ -360,7 +432,8 @@ impl Model {
                 is_erased && self.images[&owner].id == original
             }
             HistoryAction::Undo { place: undone, result, .. } => {
-                place == (change.inbox, undone) || result == Some(self.image_at(place).id)
+                place == (change.inbox, undone)
+                    || self.withdrawn.contains_key(&owner) && result == Some(self.image_at(place).id)
             }
             _ if inbox != change.inbox => false,
             HistoryAction::Erase { record, .. } => self.stays[&place].record == record,
@@ -395,7 +468,8 @@ impl Model {
     fn check_finished(&self, change: &HistoryChange, state: &State) {
         let must_go = |place: &Place| {
             let is_waiting = self.waiting.contains(place);
-            let may_stay = change.name.is_empty() && is_waiting && !state.inboxes().is_pool(place.0);
+            let erases = change.name.is_empty() || matches!(change.body, HistoryAction::Undo { .. });
+            let may_stay = erases && is_waiting && !state.inboxes().is_pool(place.0);
             let is_of_another_order = matches!(change.body, HistoryAction::EraseAll { .. })
                 && self.erased.get(&self.image_at(*place).owner) != Some(&state.applied());
             !may_stay && !is_of_another_order && self.is_named(*place, change, is_waiting)

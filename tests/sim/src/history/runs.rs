@@ -139,6 +139,27 @@ impl Run {
         assert_eq!(self.settle().damaged, 4);
     }
 
+    /// One image is done, passed on and sealed anew. Each decision is undone by two processes at once.
+    pub fn decisions_are_undone(&mut self) {
+        let [_, _, triage] = self.hire_historian();
+        self.scan(&[ARCHIVE], &[100]);
+        self.scan(&[TRIAGE], &[70_000]);
+        let results = [None, Some((ATTIC, false)), Some((ARCHIVE, false)), Some((ARCHIVE, true))];
+        for (round, result) in (1..).zip(results) {
+            let place = (triage, InboxSeq(round));
+            self.carry_out([Task::review(TRIAGE, place, 3 * round + if result.is_some() { 2 } else { 0 })]);
+            if let Some((receiver, is_resealed)) = result {
+                self.historian.as_mut().expect("he was hired").send_on(&mut self.world, place, receiver, is_resealed);
+                self.carry_out([]);
+            }
+            let undo = Task::change(TRIAGE, triage, self.world.checks.history.undo_of(place).expect("it is decided"));
+            self.carry_out([undo.clone(), undo]);
+            assert!(self.world.checks.history.decisions[&place].is_undone, "round {round}");
+        }
+        self.carry_out([Task::read(TRIAGE, (triage, InboxSeq(5))), Task::Find(Box::new(Query::everywhere()), None)]);
+        assert_eq!(self.settle().damaged, 2);
+    }
+
     fn change_history(&mut self, change: HistoryChange) {
         self.tell_any_node(ClientRequest::ChangeHistory { request: RequestId(1), change });
     }

@@ -155,7 +155,19 @@ impl Task {
                 let image = model.images.get(&record);
                 let is_erased_forward =
                     image.is_some_and(|it| it.owner != record && model.erased.contains_key(&it.owner));
-                !change.name.is_empty() && (may_wait_behind_others || is_erased_forward)
+                !change.name.is_empty()
+                    && (may_wait_behind_others || is_erased_forward || model.withdrawn.contains_key(&record))
+            }
+            (
+                Task::Ask(Question::ChangeHistory(change)),
+                Refusal::NotWaiting | Refusal::NotPermitted | Refusal::BadRequest,
+            ) if let HistoryAction::Undo { place, result, .. } = change.body => {
+                let place = (change.inbox, place);
+                let model = &checks.history;
+                let is_wrong = model.undo_of(place).as_ref() != Some(&change.body);
+                let was_lost = model.found.contains(&model.image_at(place).owner);
+                is_wrong
+                    || refusal == Refusal::NotWaiting && (result.is_some() || was_lost || !model.is_available(place))
             }
             _ => false,
         };
@@ -173,7 +185,7 @@ impl Task {
     }
 }
 
-/// The reviewer finishes the image, rejects it, or closes the tab.
+/// The reviewer finishes the image, rejects it, or keeps it: to send it on, or until the lease runs out.
 fn decision(lease: &InboxAction) -> Option<InboxAction> {
     let &InboxAction::Lease { lease, place, .. } = lease else { return None };
     match lease % 3 {

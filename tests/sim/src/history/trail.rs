@@ -1,6 +1,6 @@
 //! What each committed record may do to the audit trail. The nodes' digests show that snapshots keep it.
 //!
-//! - Each erased picture and each forward is counted once, under its author.
+//! - Each erased picture, forward and undo is counted once, under its author.
 //! - A record without an author changes nothing, unless it changes the members.
 //! - An event goes only by being forgotten, and that is counted.
 
@@ -31,6 +31,7 @@ impl TrailChecks {
                 let is_erasure = matches!(change.body, HistoryAction::Erase { .. } | HistoryAction::EraseAll { .. });
                 (is_erasure && erased() > 0).then(|| (Action::Erase, erased()))
             }
+            RecordBody::ChangeHistory(_) if model.images.contains_key(&index) => Some((Action::Undo, 1)),
             _ => None,
         };
         // The leader may have made the record just before the version was enabled.

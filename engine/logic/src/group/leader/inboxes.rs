@@ -194,6 +194,11 @@ impl Admission {
                 self.tidying.on_tidied(state, *inbox, now.mono_us);
             }
         }
+        if let (RecordBody::ChangeHistory(change), Outcome::History(..)) = (record, outcome)
+            && matches!(change.body, HistoryAction::Undo { .. })
+        {
+            inboxes = std::slice::from_ref(&change.inbox);
+        }
         for &inbox in inboxes {
             self.serve(out, state, inbox);
             if let Some(record) = self.tidying.look_at(state, inbox, (now.mono_us, self.log_ms)) {

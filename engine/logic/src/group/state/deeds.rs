@@ -152,9 +152,10 @@ fn step_of_history(state: &Before<'_>, HistoryChange { name, inbox, body }: &His
         }
         HistoryAction::Erase { .. } => Some(step(Action::Erase, name, "")),
         HistoryAction::EraseAll { order, .. } => Some(step(Action::Erase, name, order)),
-        HistoryAction::Undo { place, reviewer, result, .. } => {
-            let detail = [named("place", Some(place)), named("reviewer", Some(reviewer)), named("withdrawn", *result)];
-            Some(step(Action::Undo, name, &joined(detail)))
+        // With places, undoing many images would push all other events out of the trail.
+        HistoryAction::Undo { reviewer, result, .. } => {
+            let decision = if result.is_some() { "sent on" } else { "done" };
+            Some(step(Action::Undo, name, &format!("{decision} by {reviewer}")))
         }
         HistoryAction::Trim { .. } => None,
     }

@@ -94,6 +94,11 @@ impl History {
         self.table.get([inbox.0, place.0]).map(|row| row[4].saturating_mul(1000))
     }
 
+    /// The same by log time.
+    pub(crate) fn received_log_ms(&self, (inbox, place): Place) -> Option<u64> {
+        self.table.get([inbox.0, place.0]).map(|row| row[3])
+    }
+
     /// The image that was accepted first.
     pub(crate) fn first(&self, inbox: InboxId) -> Option<(InboxSeq, LogIndex)> {
         self.table.range([inbox.0, 0], [inbox.0, u64::MAX]).next().map(|row| (InboxSeq(row[1]), LogIndex(row[2])))

@@ -352,6 +352,15 @@ impl Images {
         self.note_erasing(index);
     }
 
+    /// Marks a result that is about to be erased alone: see `Image::is_withdrawn`.
+    pub(crate) fn mark_withdrawn(&mut self, index: LogIndex) {
+        let mut row = self.table.get([index.0]).expect("the caller looked at it");
+        self.link(&row, false);
+        row[MARKS] = (row[INPUT] << 1) | (row[MARKS] & 1);
+        self.table.insert(row);
+        self.link(&row, true);
+    }
+
     /// A copy for a snapshot. The `take_` methods empty it.
     pub(crate) fn freeze(&mut self) -> Images {
         self.table.note_stored();

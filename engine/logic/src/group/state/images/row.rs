@@ -62,6 +62,13 @@ pub(crate) struct Image {
     pub is_erased: bool,
 }
 
+impl Image {
+    /// Whether an undo has erased this result, and not the bytes that it shared. No other row has its input as ancestor.
+    pub fn is_withdrawn(&self) -> bool {
+        self.is_erased && self.input.is_some() && self.ancestor == self.input
+    }
+}
+
 /// A single receiver needs no allocation.
 #[derive(Clone, Debug)]
 pub(crate) enum Receivers {

@@ -47,6 +47,8 @@ pub struct Inboxes {
 pub(crate) enum Deletion {
     Expired,
     Dropped,
+    /// By an undo. Nothing is lost, so it is not counted.
+    Withdrawn,
 }
 
 impl Inboxes {
@@ -253,7 +255,8 @@ impl Inboxes {
     /// Counts and remembers an image that is not received.
     pub(crate) fn count_deleted(&mut self, id: InboxId, record: LogIndex, why: Deletion, log_ms: u64) {
         let extra = self.extra_to_change(id, log_ms);
-        *if why == Deletion::Expired { &mut extra.expired } else { &mut extra.dropped } += 1;
+        extra.expired += u64::from(why == Deletion::Expired);
+        extra.dropped += u64::from(why == Deletion::Dropped);
         self.remember_deleted(id, record);
     }
 

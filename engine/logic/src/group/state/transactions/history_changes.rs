@@ -10,7 +10,6 @@ use proto::error::Refusal;
 use proto::history::{HistoryAction, HistoryChange, Original};
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex};
 use proto::pools::InboxChanged;
-use proto::timelines::Witness;
 use proto::versions::Version;
 
 use super::configuring::text_of_pool;
@@ -24,6 +23,7 @@ use crate::seam::mutant::{Mutant, sized};
 /// What one record has deleted so far.
 struct Removal<'a> {
     state: &'a mut State,
+    why: Deletion,
     images: u64,
     originals: u64, // that were erased
     steps: u64,
@@ -32,7 +32,9 @@ struct Removal<'a> {
 }
 
 pub(super) fn apply(state: &mut State, change: &HistoryChange) -> Outcome {
-    let mut removal = Removal { state, images: 0, originals: 0, steps: 0, inboxes: BTreeSet::new(), freed: Vec::new() };
+    let why = if matches!(change.body, HistoryAction::Undo { .. }) { Deletion::Withdrawn } else { Deletion::Dropped };
+    let mut removal =
+        Removal { state, why, images: 0, originals: 0, steps: 0, inboxes: BTreeSet::new(), freed: Vec::new() };
     if let Err(fault) = removal.carry_out(change) {
         return Outcome::Inbox(Err(fault), Vec::new());
     }
@@ -100,12 +102,9 @@ impl Removal<'_> {
                 }
             }
             HistoryAction::Undo { place, .. } if undoing::has_returned(self.state, (inbox, place)) => {}
-            HistoryAction::Undo { place, witness: digest @ 1.., .. }
-                if self.state.contradicts(inbox, Witness { place, digest }) =>
-            {
-                return Err((Refusal::NotWaiting, "the cluster was restored, and has another image there".to_owned()));
+            HistoryAction::Undo { place, ref reviewer, result, witness } => {
+                self.undo((inbox, place), reviewer, result, witness)?
             }
-            HistoryAction::Undo { place, ref reviewer, result, .. } => self.undo((inbox, place), reviewer, result)?,
             HistoryAction::Trim { bytes } => {
                 while self.steps_left() > 0
                     && let Some(owner) = self.state.images.first_erasing()
@@ -120,14 +119,15 @@ impl Removal<'_> {
         Ok(())
     }
 
-    fn undo(&mut self, place: Place, reviewer: &str, result: Option<ImageId>) -> Result<(), Fault> {
-        let input = undoing::decided_by(self.state, place, reviewer)?;
-        let result = result.map(|id| undoing::untouched_result(self.state, input, id, reviewer)).transpose()?;
+    fn undo(&mut self, place: Place, reviewer: &str, result: Option<ImageId>, witness: u64) -> Result<(), Fault> {
+        let input = undoing::decided_by(self.state, place, reviewer, witness)?;
+        let result = undoing::untouched_result(self.state, place, input, result, reviewer)?;
         // First, so that the bytes are needed throughout.
         undoing::put_back(self.state, place, input);
         self.state.forget(place, &mut self.freed);
         self.inboxes.insert(place.0);
         if let Some(result) = result {
+            self.state.images.mark_withdrawn(result);
             self.erase(result);
         }
         // It counts decisions, and is never unfinished.
@@ -196,7 +196,7 @@ impl Removal<'_> {
             }
             if !self.remove((inbox, place)) {
                 self.state.withdraw((inbox, place), record);
-                self.state.inboxes.count_deleted(inbox, record, Deletion::Dropped, self.state.log_time_ms);
+                self.state.inboxes.count_deleted(inbox, record, self.why, self.state.log_time_ms);
                 self.inboxes.insert(inbox);
             }
         }
@@ -212,7 +212,7 @@ impl Removal<'_> {
             } else if seq.0 > self.state.inboxes.at(inbox).acked.0 + 1 {
                 return false;
             }
-            self.state.delete(place, Deletion::Dropped, &mut self.freed);
+            self.state.delete(place, self.why, &mut self.freed);
             self.inboxes.insert(inbox);
         }
         self.images += 1;

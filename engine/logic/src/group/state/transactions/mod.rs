@@ -25,3 +25,4 @@ pub use self::copying::Wanting;
 pub(crate) use self::history_changes::tests::Site;
 #[cfg(test)]
 pub(crate) use self::leasing::tests::Feed as PoolFeed;
+pub use self::undoing::id_of_returned;

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use proto::error::Refusal;
-use proto::ids::{ImageId, InboxId, LogIndex, Sequence, SessionId};
+use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, Sequence, SessionId};
+use proto::timelines::digest_of;
 use proto::workers::WORKER_NAME_BYTES_MAX;
 
 use crate::group::state::State;
@@ -16,18 +17,35 @@ use crate::group::state::shared::{Fault, Place};
 /// So many of a pool's newest images are searched for the one that a first request has put back.
 const REPETITION_LOOKS_MAX: usize = 1024;
 
-/// Whether the image of this place has returned, and still waits.
+/// The id of the image that the record `undo` returns. A session's id is the record that opened it, so none has this one.
+pub fn id_of_returned(undo: LogIndex, former_place: InboxSeq) -> ImageId {
+    ImageId { session: SessionId(undo.0), sequence: Sequence(former_place.0) }
+}
+
+/// Whether the image of this place is known to have returned. It may have been decided again since.
 pub(super) fn has_returned(state: &State, (pool, place): Place) -> bool {
-    let newest = state.inboxes.places().range([pool.0, 0], [pool.0, u64::MAX]).rev().take(REPETITION_LOOKS_MAX);
-    newest.map(|row| LogIndex(row[2])).any(|record| state.images.at(record).image == id_of_returned(record, place.0))
+    if state.history.is_retained(pool, place) {
+        return false;
+    }
+    let waiting = state.inboxes.places().range([pool.0, place.0], [pool.0, u64::MAX]).map(|row| row[2]);
+    let retained = state.history.table().range([pool.0, place.0], [pool.0, u64::MAX]).map(|row| row[2]);
+    let newest = waiting.rev().take(REPETITION_LOOKS_MAX).chain(retained.rev().take(REPETITION_LOOKS_MAX));
+    newest.map(LogIndex).any(|record| state.images.at(record).image == id_of_returned(record, place))
 }
 
 /// The record of an image that this reviewer has finished, if it can return.
-pub(super) fn decided_by(state: &State, place: Place, reviewer: &str) -> Result<LogIndex, Fault> {
+pub(super) fn decided_by(state: &State, place: Place, reviewer: &str, witness: u64) -> Result<LogIndex, Fault> {
+    let refused = |text: &str| Err((Refusal::NotWaiting, text.to_owned()));
+    if state.inboxes.is_waiting(place.0, place.1) {
+        return refused("the image is not finished; a rejected one is retried instead");
+    }
     let Some(record) = state.history.record_at(place).filter(|record| !state.images.is_damaged(*record)) else {
-        let text = "the pool's history does not have the image: undo needs `helio register POOL --retain-for TIME`";
-        return Err((Refusal::NotWaiting, text.to_owned()));
+        return refused("the pool's history does not have the image: it is deleted, not retained, or undone already");
     };
+    let image = state.images.at(record);
+    if witness != 0 && witness != digest_of(image.fingerprint.checksum, u64::from(image.accepted_s) * 1000) {
+        return refused("the cluster was restored from an older copy, and has another image at that place");
+    }
     let kept_name = &reviewer[..reviewer.floor_char_boundary(WORKER_NAME_BYTES_MAX)];
     if state.history.finisher_of(place).is_none_or(|name| name != kept_name) {
         let text = format!("{reviewer:?} has not decided this image: only its reviewer can undo that");
@@ -36,31 +54,44 @@ pub(super) fn decided_by(state: &State, place: Place, reviewer: &str) -> Result<
     state.why_full(place.0, state.images.length_of(record), None).map_or(Ok(record), Err)
 }
 
-/// The record of the reviewer's result for `input`, if it can be withdrawn.
-pub(super) fn untouched_result(state: &State, input: LogIndex, id: ImageId, reviewer: &str) -> Result<LogIndex, Fault> {
+/// The record of the result with which the reviewer has finished `input` at `place`, if it is `named` and can be
+/// withdrawn. `None` if none is named, and the cluster has none.
+pub(super) fn untouched_result(
+    state: &State,
+    place: Place,
+    input: LogIndex,
+    named: Option<ImageId>,
+    reviewer: &str,
+) -> Result<Option<LogIndex>, Fault> {
     let images = &state.images;
     let too_late = |why: &str| (Refusal::NotWaiting, format!("{why}: replay the image to decide it once more"));
-    let record = images.results_of(input).find(|record| images.at(*record).image == id);
-    let record = record.ok_or_else(|| too_late("what was sent on has been received or deleted"))?;
-    let result = images.at(record);
-    if *result.sender != *reviewer {
-        return Err((Refusal::NotPermitted, format!("{reviewer:?} has not sent image {id} on")));
+    // The time tells it from further outputs, and from the results of other pools that got the same image.
+    let decided_ms = state.history.received_log_ms(place);
+    let results = images.results_of(input).map(|record| (record, images.at(record)));
+    let own = results.filter(|(_, result)| *result.sender == *reviewer && Some(result.log_ms) == decided_ms);
+    let Some((record, result)) = own.max_by_key(|(record, _)| *record) else {
+        return named.map_or(Ok(None), |_| Err(too_late("what was sent on has been received or deleted")));
+    };
+    if named != Some(result.image) {
+        let text = format!("this decision has sent on image {}: name that as its result", result.image);
+        return Err((Refusal::BadRequest, text));
     }
     if let Some(why) = result.receivers.as_slice().iter().find_map(|inbox| use_by(state, *inbox, record)) {
         return Err(too_late(&why));
     }
-    let is_replay = |other: LogIndex| other != record && images.at(other).described == record;
+    let is_replay =
+        |other: LogIndex| other != record && (result.owner == record || images.at(other).described == record);
     if images.results_of(record).next().is_some() || images.forwards_of(result.owner).any(is_replay) {
         return Err(too_late("what was sent on has been replayed or worked on"));
     }
-    Ok(record)
+    Ok(Some(record))
 }
 
 /// Appends the image of `record` to the pool again, as the record that is being applied.
 pub(super) fn put_back(state: &mut State, (pool, place): Place, record: LogIndex) {
     let index = state.applied;
     let image = Image {
-        image: id_of_returned(index, place.0),
+        image: id_of_returned(index, place),
         holders: Arc::default(),
         receivers: Receivers::new(&[pool]),
         left: 1,
@@ -72,11 +103,6 @@ pub(super) fn put_back(state: &mut State, (pool, place): Place, record: LogIndex
     };
     state.images.insert_sharing(index, &image);
     state.inboxes.push(pool, index, image.fingerprint.length);
-}
-
-/// A session's id is the record that opened it, so none has this one.
-fn id_of_returned(undo: LogIndex, former_place: u64) -> ImageId {
-    ImageId { session: SessionId(undo.0), sequence: Sequence(former_place) }
 }
 
 /// What an inbox has done with an image; `None` if that only waits there.

@@ -99,6 +99,8 @@ pub struct StoredImage {
     pub owner: LogIndex,
     /// Its bytes were erased.
     pub is_erased: bool,
+    /// It is erased because a reviewer took it back. Other images may still need its bytes.
+    pub is_withdrawn: bool,
     /// Some receivers retain it, and none waits for it.
     pub is_only_retained: bool,
     /// The places at which it waits.
@@ -114,6 +116,7 @@ impl StoredImage {
             item: undelivered_item(index, ready, description),
             described: ready.described,
             owner: ready.owner,
+            is_withdrawn: ready.is_withdrawn(),
             is_erased: ready.is_erased,
             is_only_retained: ready.left == 0 && ready.kept > 0,
             waiting: Vec::new(),
