@@ -4,6 +4,7 @@ mod damages;
 mod history;
 mod routes;
 pub mod site;
+mod undos;
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};

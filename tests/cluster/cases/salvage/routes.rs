@@ -11,7 +11,7 @@ use super::history::story;
 use super::site::{Saved, Site, lines, overwrite, shell, text};
 
 /// Passes an image of a pool on, with the label `by`. Returns its new id.
-fn pass(site: &Site, pool: &str, path: &str, receiver: &str) -> String {
+pub fn pass(site: &Site, pool: &str, path: &str, receiver: &str) -> String {
     let found = site.find(pool, path);
     let input =
         PoolPlace { name: pool.to_owned(), inbox: site.client().inbox(pool).unwrap().inbox, place: found.place() };

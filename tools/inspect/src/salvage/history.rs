@@ -87,6 +87,10 @@ pub struct History {
     pub damaged: BTreeSet<ObjectId>,
     /// Objects that were erased from the whole cluster.
     pub erased: BTreeSet<ObjectId>,
+    /// Results that were taken back. That says nothing about the bytes which they shared.
+    pub withdrawn: BTreeSet<ObjectId>,
+    /// Those that an undo past a gap names: its record, and the pool.
+    pub perhaps_withdrawn: BTreeMap<ObjectId, (u64, String)>,
     /// Forwards that could not be followed: their record, id and source.
     pub unfollowed: Vec<(u64, ImageId, (InboxId, InboxSeq))>,
     /// No record up to this index is missing.
@@ -207,7 +211,11 @@ impl History {
         {
             image.description = described.description.clone();
         }
-        self.erased.extend(row.is_erased.then(|| image.bytes()));
+        if row.is_withdrawn {
+            self.withdrawn.insert(image.object);
+        } else if row.is_erased {
+            self.erased.insert(image.bytes());
+        }
         Arc::new(image)
     }
 

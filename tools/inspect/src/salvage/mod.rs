@@ -5,6 +5,7 @@
 //! chunks, log, snapshots     what is intact in those files, by the parsers of `logic` and `disk`
 //! replay, estimate, history  what the records of one directory mean, before and after a gap
 //! rows, forwards, erasures   what damaged snapshots and single records add to that
+//! undos                      the results that reviewers have taken back
 //! remains, owners            the images of all directories
 //! ```
 
@@ -21,3 +22,4 @@ pub mod remains;
 mod replay;
 mod rows;
 mod snapshots;
+mod undos;

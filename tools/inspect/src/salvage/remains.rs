@@ -18,7 +18,7 @@ use super::directory::{self, Directory};
 use super::history::{History, Image, Key, Need, Receiver, Standing};
 use super::log::{self, Log};
 use super::replay::replay;
-use super::{erasures, owners, snapshots};
+use super::{erasures, owners, snapshots, undos};
 use crate::error::Error;
 
 /// Stands for a sender or receiver whose record is lost.
@@ -67,6 +67,7 @@ impl Remains {
             let is_own = |other: &Directory| other.path == directory.path || directory.has_drive(&other.path);
             let own = directories.iter().zip(&chunks.held).filter(|(other, _)| is_own(other));
             erasures::note(&mut history, log, own.flat_map(|(_, held)| held).copied());
+            undos::note(&mut history, log);
             histories.push(history);
         }
         let snapshots = directories.iter().flat_map(|directory| &directory.snapshots).map(|part| part.number);
@@ -79,6 +80,7 @@ impl Remains {
         let mut inboxes = registered(&histories);
         let erased = erased(&histories);
         owners::find(pictures.iter_mut().map(|(_, picture)| picture), &chunks, &erased);
+        undos::withdraw(&mut pictures, &histories);
         let mut retained_left_out = 0;
         let mut has_erased = false;
         for (receiver, mut picture) in pictures {

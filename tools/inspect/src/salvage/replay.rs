@@ -56,7 +56,7 @@ fn apply_exactly(history: &mut History, state: &mut State, log: &Log) -> bool {
                 note_record(history, index, &record, if counts { Need::Finished } else { Need::Doubtful });
                 let changed = match &record.body {
                     RecordBody::Lost(lost) => &lost.records[..],
-                    RecordBody::Forward(_) => &[LogIndex(index)],
+                    RecordBody::Forward(_) | RecordBody::ChangeHistory(_) => &[LogIndex(index)],
                     RecordBody::Ready(ready) if ready.passes() => &[LogIndex(index)],
                     _ => &[],
                 };

@@ -121,7 +121,9 @@ pub enum What {
     Erased {
         receiver: Option<Receiver>,
     },
-    /// It has the bytes of another image: it was replayed or passed on.
+    /// Its reviewer has undone the decision that sent it on.
+    Withdrawn,
+    /// It has the bytes of another image: it was replayed, passed on, or returned by an undo.
     Forward {
         original: ImageId,
         receivers: Vec<Receiver>,

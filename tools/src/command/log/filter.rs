@@ -6,6 +6,8 @@ use clap::Args;
 use inspect::log::id_of_forward;
 use inspect::log::names::Names;
 use logic::group::log::EntryKind;
+use logic::group::state::id_of_returned;
+use proto::history::{HistoryAction, HistoryChange};
 use proto::ids::ImageId;
 use proto::record::{Ready, Record, RecordBody};
 
@@ -135,6 +137,15 @@ impl Filter {
             Some(RecordBody::Ready(ready)) => Some(ready.image),
             Some(RecordBody::Refused { image, .. }) => Some(*image),
             Some(RecordBody::Forward(forward)) => Some(id_of_forward(forward)),
+            Some(RecordBody::ChangeHistory(HistoryChange {
+                body: HistoryAction::Undo { place, result, .. }, ..
+            })) => {
+                if self.image == *result {
+                    *result
+                } else {
+                    Some(id_of_returned(entry.found.header.index, *place))
+                }
+            }
             Some(RecordBody::ChangeHistory(change)) => {
                 self.image.filter(|wanted| change.erased().iter().any(|original| original.image == *wanted))
             }

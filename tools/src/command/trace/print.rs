@@ -203,6 +203,7 @@ pub fn told(what: &What) -> String {
         What::Retained { receiver } => format!("retained by {}", placed(receiver)),
         What::Trimmed { receiver } => format!("no longer retained by {}", name(receiver)),
         What::Erased { receiver: Some(receiver) } => format!("erased from {}", name(receiver)),
+        What::Withdrawn => "withdrawn: its reviewer has undone the decision".to_owned(),
         What::Erased { receiver: None } => "erased everywhere; its holders may free".to_owned(),
         What::Forward { original, receivers } => {
             format!("a forward for {}; trace {original} for its bytes", list(receivers, placed))
@@ -324,6 +325,7 @@ fn event_json(Event { at, what }: &Event) -> Value {
         What::Removed { ready, holders } => ("removed", json!({ "ready": ready, "holders": holders_json(holders) })),
         What::Retained { receiver } => ("retained", json!({ "receiver": receiver_json(receiver) })),
         What::Trimmed { receiver } => ("trimmed", json!({ "receiver": receiver_json(receiver) })),
+        What::Withdrawn => ("withdrawn", json!({})),
         What::Erased { receiver } => ("erased", json!({ "receiver": receiver.as_ref().map(receiver_json) })),
         What::Forward { original, receivers } => {
             ("forward", json!({ "original": original.to_string(), "receivers": receivers_json(receivers) }))

@@ -1,7 +1,7 @@
 //! How long the image stays after it was received, who shares its bytes, and whether it is erased.
 
-use logic::group::state::{Outcome, StoredImage};
-use proto::history::{Forward, HistoryChange};
+use logic::group::state::{Outcome, StoredImage, id_of_returned};
+use proto::history::{Forward, HistoryAction, HistoryChange};
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex};
 use proto::versions::Version;
 
@@ -10,7 +10,12 @@ use crate::log::id_of_forward;
 
 impl Life {
     pub(super) fn on_forward(&mut self, at: &At, forward: &Forward) {
-        let is_own = id_of_forward(forward) == self.image;
+        self.on_shared(at, id_of_forward(forward), forward.source, &forward.receivers);
+    }
+
+    /// If this record counts, it makes `image` of the bytes at `source`.
+    fn on_shared(&mut self, at: &At, image: ImageId, source: (InboxId, InboxSeq), receivers: &[String]) {
+        let is_own = image == self.image;
         match self.row_at(at) {
             Some(row) if is_own => {
                 let description = Some(row.item.description.clone()).filter(|known| !known.name().is_empty());
@@ -19,12 +24,12 @@ impl Life {
                 self.open.push(self.open_of(&row));
                 self.tell_row(at, &row);
             }
-            Some(row) if self.original_of(&row) == self.image || self.has_place(forward.source) => {
+            Some(row) if self.original_of(&row) == self.image || self.has_place(source) => {
                 self.tell(at, self.forwarded(&row));
             }
             None if is_own => {
-                let source = self.receivers_at(&[forward.source]).remove(0);
-                let receivers = forward.receivers.clone();
+                let source = self.receivers_at(&[source]).remove(0);
+                let receivers = receivers.to_vec();
                 self.tell(at, What::ForwardProposed { source, receivers, is_ignored: !self.is_blind() });
             }
             _ => {}
@@ -46,6 +51,16 @@ impl Life {
         if matches!(outcome, Some(Outcome::Inbox(Err(_), _))) {
             return;
         }
+        if let HistoryAction::Undo { place, result, .. } = change.body {
+            let returned = id_of_returned(LogIndex(at.index), place);
+            self.on_shared(at, returned, (change.inbox, place), std::slice::from_ref(&change.name));
+            if result == Some(self.image) && self.is_blind() {
+                self.notes.push(format!("entry {} asks to withdraw it: its effect is not known", at.index));
+            } else if result == Some(self.image) && self.row_at(at).is_some() {
+                self.end_with(at, What::Withdrawn);
+            }
+            return;
+        }
         let named = change.erased();
         if change.name.is_empty() {
             let is_own = |original| original == self.image || self.open.iter().any(|open| open.original == original);
@@ -53,7 +68,7 @@ impl Life {
             let freed = outcome.iter().filter(|_| !named.is_empty()).flat_map(Outcome::freed);
             let freed = freed.filter(|freed| !freed.holders.is_empty()).map(|freed| freed.image);
             if named.iter().map(|named| named.image).chain(freed).any(is_own) {
-                self.on_erased(at);
+                self.end_with(at, What::Erased { receiver: None });
             }
         } else if let Some(open) =
             self.open.iter_mut().find(|open| named.iter().any(|named| named.record.0 == open.index))
@@ -103,7 +118,7 @@ impl Life {
     /// Tells what a row of the image says beside its places.
     pub(super) fn tell_row(&mut self, at: &At, row: &StoredImage) {
         if row.is_erased {
-            return self.on_erased(at);
+            return self.end_with(at, if row.is_withdrawn { What::Withdrawn } else { What::Erased { receiver: None } });
         }
         if row.owner != row.item.index {
             self.tell(at, What::Forward { original: self.original_of(row), receivers: self.receivers_of(row) });
@@ -129,11 +144,10 @@ impl Life {
         places.iter().map(|&(inbox, place)| Receiver { inbox, name: self.name_of(inbox), seq: Some(place) }).collect()
     }
 
-    fn on_erased(&mut self, at: &At) {
+    fn end_with(&mut self, at: &At, end: What) {
         self.open.clear();
-        let erased = What::Erased { receiver: None };
-        if self.events.iter().all(|event| event.what != erased) {
-            self.tell(at, erased);
+        if self.events.iter().all(|event| event.what != end) {
+            self.tell(at, end);
         }
     }
 
