@@ -1,7 +1,7 @@
 """Every destructive call, with input that it could ignore or misread. Each must be refused, and change nothing.
 
 `gallery` retains place 1, and 2 and 3 wait. The pool `detect` has the same three images, and place 1 is leased.
-The console makes the requests `ack`, `done` and `DELETE` of a pool's image, and takes no typed input for them.
+The console makes the requests `ack`, `done`, `undo` and `DELETE` of a pool's image, and takes no typed input for them.
 """
 
 import json
@@ -22,6 +22,7 @@ REQUESTS = [
     'POST /v1/inboxes/gallery/ack?inbox=$gallery | {"upto": 2}',
     "POST /v1/pools/detect/images/1/done?inbox=$detect",
     "POST /v1/pools/detect/batch/done?inbox=$detect&places=1",
+    "POST /v1/pools/detect/images/1/undo?reviewer=anonymous&inbox=$detect",
     "DELETE /v1/pools/detect/images/2?inbox=$detect",
     "DELETE /v1/images/$image?record=$record",
     "DELETE /v1/inboxes/gallery/history/1?inbox=$gallery",
@@ -81,6 +82,10 @@ TABLE: dict[str, list[Row]] = {
             for wrong in ("true", -1, 2.5, "null", '1, "upto": 3')
         ),
         *((f"POST /v1/erase?label=day=1&{name.replace('-', '_')}=", '""|path') for name in (*FILTERS, "name")),
+        *(
+            (f"POST /v1/pools/detect/images/1/undo?inbox=$detect&reviewer={wrong}", why)
+            for wrong, why in (("", "reviewer"), ("anna&result=", "result"), ("anna&result=7", "result"))
+        ),
         ("POST /v1/erase?derived=true", "needs a filter"),
         ("POST /v1/erase?path=png&dry_run", "dry_run"),
         ("POST /v1/erase?label=day=2&label=day=1", "day"),

@@ -8,6 +8,7 @@ mod locate;
 mod replay;
 mod retention;
 pub(super) mod selection;
+mod undoing;
 
 use std::sync::Arc;
 
@@ -24,4 +25,5 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
         .merge(deleting::routes())
         .merge(everywhere::routes())
         .merge(erasing::routes())
+        .merge(undoing::routes())
 }

@@ -10,7 +10,7 @@ use proto::audit::{AuditPage, EVENTS_PAGE};
 use proto::error::Refusal;
 use proto::finding::{Findings, FoundImage, Query};
 use proto::history::{Histories, HistoryAction, HistoryChange, Retention};
-use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
+use proto::ids::{ClusterId, ImageId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDrop, InboxStatus, PlacedImage};
 use proto::timelines::{Past, Timelines, Witness};
 use proto::versions::Version;
@@ -150,6 +150,25 @@ impl AsyncClient {
     pub async fn erase_in(&mut self, inbox: &InboxStatus, image: &FoundImage) -> Result<bool, ClientError> {
         let action = HistoryAction::Erase { record: image.record, original: image.original };
         Ok(self.change_history(change_of(inbox, action)).await? > 0)
+    }
+
+    /// Takes back the decision with which a reviewer has finished an image. It returns to the end of its pool, and the
+    /// `result` that was sent on is withdrawn; or nothing changes. Returns false if an earlier try has done that.
+    ///
+    /// `reviewer` is the image's `Whereabouts::worker`. The key must have that name, or may send under it. Fails with
+    /// `Refusal::NotWaiting` if the pool does not retain the image, or the result was received, leased or replayed. It
+    /// needs protocol 11.
+    pub async fn undo(
+        &mut self,
+        pool: &InboxStatus,
+        image: Witness,
+        reviewer: &str,
+        result: Option<ImageId>,
+    ) -> Result<bool, ClientError> {
+        self.require(Version::UNDO, "undoing a decision").await?;
+        let action =
+            HistoryAction::Undo { place: image.place, reviewer: reviewer.to_owned(), result, witness: image.digest };
+        Ok(self.change_history(change_of(pool, action)).await? > 0)
     }
 
     /// As `find` with `Query::everywhere`, but only in the inboxes that the key may read. `Query::fates` counts here.

@@ -1,0 +1,87 @@
+//! Takes back a reviewer's decision.
+
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use client::ClientError;
+use proto::error::Refusal;
+use proto::ids::{ImageId, InboxSeq};
+use proto::timelines::Witness;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::shared::door::{Door, Shared};
+use crate::shared::openapi::Name;
+use crate::shared::problem::{Path, Problem, Query, Strict};
+use crate::shared::proof::Seen;
+use crate::shared::unread::NothingUnread;
+use crate::shared::viewer::{Meant, Viewer};
+
+/// The routes of this file.
+pub fn routes() -> OpenApiRouter<Arc<Door>> {
+    OpenApiRouter::new().routes(routes!(undo))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Decision {
+    /// The `inbox` of the lease.
+    inbox: String,
+    /// Who has decided: the image's `worker` in the history. The key must have this name, or may send under it.
+    #[param(value_type = Name)]
+    reviewer: String,
+    /// If the image was sent on: the `image` of that receipt.
+    #[param(nullable = false, pattern = "^s?[0-9]+\\.[0-9]+$")]
+    result: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct Undone {
+    /// 1, or 0 if an earlier try has undone it.
+    images: u64,
+}
+
+/// Take back the decision about an image that was leased by its place
+///
+/// The image returns from the history to the end of the pool, and its result is withdrawn; or nothing changes. 409 means
+/// that the pool does not retain the image, or that the result was received, leased or replayed.
+#[utoipa::path(
+    post, path = "/v1/pools/{name}/images/{place}/undo", tag = "pools",
+    params(
+        ("name" = Name, Path, description = "The pool."),
+        ("place" = u64, Path, minimum = 1, description = "The place at which the image was decided."),
+        Decision, Seen,
+    ),
+    responses((status = 200, description = "The image has returned.", body = Undone)),
+)]
+async fn undo(
+    State(door): Shared,
+    _: Strict,
+    Path((name, place)): Path<(String, u64)>,
+    Query(Decision { inbox, reviewer, result }): Query<Decision>,
+    Query(seen): Query<Seen>,
+    headers: HeaderMap,
+    _: NothingUnread,
+) -> Result<Json<Undone>, Problem> {
+    let mut viewer = Viewer::of(&door, &headers, name, Meant { inbox: Some(inbox) })?;
+    let result = result.map(|id| id.parse::<ImageId>()).transpose();
+    let result = result.map_err(|error| Problem::bad(error).within("result"))?;
+    seen.check_covers(place)?;
+    let image = seen.at(place)?.unwrap_or(Witness { place: InboxSeq(place), digest: 0 });
+    let pool = viewer.status().await?;
+    let is_news = viewer.caller.client()?.undo(&pool, image, &reviewer, result).await.map_err(problem_of)?;
+    Ok(Json(Undone { images: is_news.into() }))
+}
+
+fn problem_of(error: ClientError) -> Problem {
+    match error {
+        ClientError::Refused { refusal: Refusal::NotWaiting, text } => Problem::new(StatusCode::CONFLICT, text),
+        error => Problem::of_history(error),
+    }
+}
