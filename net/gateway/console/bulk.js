@@ -4,6 +4,7 @@ import { Hold, Taken } from "./hold.js";
 import { count, el, say } from "./parts.js";
 import { reviewPanel } from "./review.js";
 import { stageOf } from "./selection.js";
+import { Deed } from "./undo.js";
 import { counted, press, refill, refusal, sentence } from "./widgets.js";
 
 /** @typedef {import("./selection.js").Image} Image */
@@ -49,7 +50,8 @@ export class BulkDialog {
   }
 
   /** @param {import("./review.js").Decision} decision */
-  async #run({ make }) {
+  async #run(decision) {
+    const deed = new Deed(this.selection);
     const images = [...this.ticked.values()].sort((one, other) => one.place - other.place);
     let made = 0;
     let taken = 0;
@@ -59,7 +61,7 @@ export class BulkDialog {
     for (const [at, image] of images.entries()) {
       if (!this.#dialog.open || this.selection.signal.aborted) break;
       this.#progress.value = at;
-      const error = await make(new Hold(this.selection, this.rights, image)).then(() => undefined, refusal);
+      const error = await deed.make(decision, new Hold(this.selection, this.rights, image)).then(() => undefined, refusal);
       if (error && !(error instanceof Taken)) {
         problem = error.message;
         // These concern one image, such as one that a route refuses. Any other would come again.

@@ -9,16 +9,17 @@ import { original } from "./pictures.js";
 import { reviewerName } from "./review-settings.js";
 import { hasKey, isSealed, resealFor } from "./seals.js";
 import { stageOf, titleOf } from "./selection.js";
-import { rememberDone } from "./undo.js";
+import { ofFinished, ofRejected } from "./taking-back.js";
 import { agrees } from "./widgets.js";
 
 /** @typedef {import("./hold.js").Hold} Hold */
 /** @typedef {import("./selection.js").Image} Image */
 /** @typedef {import("./selection.js").Selection} Selection */
-/** @typedef {Promise<string | undefined>} Outcome */
+/** @typedef {Promise<{ text: string, kind: string, takeBack: import("./taking-back.js").TakeBack } | undefined>} Outcome */
 
 /** Places in one request. */
 const PLACES_MAX = 256;
+export const RETRY_IS_FINAL = "a retry is final, but you can reject the image";
 
 /**
  * @param {Hold} hold
@@ -27,8 +28,7 @@ const PLACES_MAX = 256;
 export async function done(hold) {
   const { selection, image } = hold;
   await hold.decide(async () => (await changePool(selection, `images/${image.place}/done`, { proof: image.proof })).images);
-  rememberDone(selection, image);
-  return `${titleOf(image)} is done.`;
+  return { text: `${titleOf(image)} is done.`, kind: "Done", takeBack: ofFinished(hold) };
 }
 
 /**
@@ -40,7 +40,7 @@ export async function reject(hold, text) {
   const name = reviewerName(hold.rights);
   const reason = [`rejected${name && ` by ${name}`}`, text].filter(Boolean).join(": ");
   await hold.decide(async (lease) => (await changePool(hold.selection, `leases/${lease}/back`, { how: "rejected", reason })).images);
-  return `${titleOf(hold.image)} is rejected.`;
+  return { text: `${titleOf(hold.image)} is rejected.`, kind: "Rejected", takeBack: ofRejected(hold, reason) };
 }
 
 /**
@@ -62,13 +62,19 @@ export async function sendOn(hold, to, labels) {
     if (pairs.length) checkLabels(Object.entries(all));
     return { ...file, labels: all };
   });
-  const address = [["from", senderName(rights, reviewerName(rights) || "console")], ["to", to]];
+  const reviewer = senderName(rights, reviewerName(rights) || "console");
+  const address = [["from", reviewer], ["to", to]];
   // An older gateway behind the same proxy would ignore the labels of a plain `forward`.
   const forward = pairs.length ? "forward/described" : "forward";
-  await hold.decide(() => (body
-    ? changePool(selection, `images/${image.place}/result`, [...address, ["file_name", body.name]], { body: body.slice() })
-    : changePool(selection, `images/${image.place}/${forward}`, [...address, ...pairs.map((pair) => ["label", pair])])));
-  return `${titleOf(image)} is sent on to ${to}${pairs.length ? ` with ${pairs.join(", ")}` : ""}.`;
+  let result = "";
+  await hold.decide(async () => {
+    const receipt = await (body
+      ? changePool(selection, `images/${image.place}/result`, [...address, ["file_name", body.name]], { body: body.slice() })
+      : changePool(selection, `images/${image.place}/${forward}`, [...address, ...pairs.map((pair) => ["label", pair])]));
+    result = String(receipt.image);
+  });
+  const text = `${titleOf(image)} is sent on to ${to}${pairs.length ? ` with ${pairs.join(", ")}` : ""}.`;
+  return { text, kind: "Sent on", takeBack: ofFinished(hold, { reviewer, result }) };
 }
 
 /**
@@ -78,7 +84,7 @@ export async function sendOn(hold, to, labels) {
 export async function retry(hold) {
   await hold.release();
   if (!await retryAll(hold.selection, [hold.image.place])) throw await hold.taken();
-  return `${titleOf(hold.image)} waits again.`;
+  return { text: `${titleOf(hold.image)} waits again.`, kind: "Retried", takeBack: RETRY_IS_FINAL };
 }
 
 /**
@@ -102,7 +108,7 @@ export async function discard(hold) {
   const { selection, image } = hold;
   if (!await agrees(`Delete ${titleOf(image)}?`, `It is removed from “${selection.name}” for good.`, "Delete")) return undefined;
   await hold.decide(async (lease) => (await changePool(selection, `images/${image.place}`, { lease, proof: image.proof }, { method: "DELETE" })).images);
-  return `${titleOf(image)} is deleted.`;
+  return { text: `${titleOf(image)} is deleted.`, kind: "Deleted", takeBack: "it is deleted for good" };
 }
 
 /**
@@ -122,7 +128,7 @@ export async function receivedUpTo(hold) {
   if (!await agrees(`Mark ${which} as received?`, `What is received ${fate}.${hidden}`, "Mark as received")) return undefined;
   const query = new URLSearchParams({ inbox: state.inbox, proof: image.proof });
   await json(`v1/inboxes/${encodeURIComponent(name)}/ack?${query}`, { method: "POST", body: JSON.stringify({ upto: image.place }) });
-  return `Received: ${which}.`;
+  return { text: `Received: ${which}.`, kind: "Received", takeBack: selection.retains ? "replay it from the history" : "it is removed for good" };
 }
 
 /** @param {string} to Receivers, separated by commas. */

@@ -7,7 +7,7 @@ import { Picks } from "./picks.js";
 import { ReviewSettings } from "./review-settings.js";
 import { Roll } from "./roll.js";
 import { hasKey, keyForm } from "./seals.js";
-import { Selection, titleOf } from "./selection.js";
+import { Selection } from "./selection.js";
 import { undo, undoControl } from "./undo.js";
 import { counted, press, redraw, refill, refusal, sentence } from "./widgets.js";
 
@@ -25,7 +25,7 @@ const NOTE_MS = 400;
  * @param {import("./keys.js").Rights} rights
  */
 export async function gallery([name = ""], draw, signal, query, rights) {
-  const selection = await Selection.open(name, query, signal);
+  const selection = await Selection.open(name, query, signal, rights);
   new ReviewSettings(name).adopt(query);
   /** @type {HTMLInputElement} */
   const slider = el("input", { type: "range", "aria-label": "Position among the images" });
@@ -37,7 +37,7 @@ export async function gallery([name = ""], draw, signal, query, rights) {
   const roll = new Roll(selection, bar, picks);
   // With the key the page is drawn again, and shows what is in the images.
   const key = selection.state.is_sealed && !hasKey(name) ? keyForm(name, redraw) : undefined;
-  const undone = undoing(selection, rights);
+  const undone = undoing(selection);
   const start = selection.isReviewable ? el("a", { class: "start", href: selection.reviewAt(0) }, "Start reviewing") : undefined;
   draw(el("div", { class: "title" }, el("h1", {}, name), totals, undone.element, start), key, filterForm(selection), bar, news, roll.element);
 
@@ -115,13 +115,12 @@ export async function gallery([name = ""], draw, signal, query, rights) {
 }
 
 /**
- * The viewer leads here after its last image, whose "Done" may have been a slip, too.
+ * The viewer leads here after its last image, whose decision may have been a slip, too.
  * @param {Selection} selection
- * @param {import("./keys.js").Rights} rights
  */
-function undoing(selection, rights) {
+function undoing(selection) {
   const { element, update } = undoControl(selection, () => {
-    undo(selection, rights).then((image) => say(`${titleOf(image)} waits again.`), (error) => say(error.message)).finally(update);
+    undo(selection).catch((error) => say(error.message)).finally(update);
   });
   addEventListener("keydown", (event) => press(element, event), { signal: selection.signal });
   return { element, update };

@@ -19,6 +19,8 @@ export class Taken extends Error {}
 
 /** It has no lease until `take` or `decide`. A lease is renewed until it is given back, at the latest when the page ends. */
 export class Hold {
+  /** Its last decision got no answer. */
+  isInDoubt = false;
   #lease = "";
   #renewing = 0;
   #isDeciding = false;
@@ -74,6 +76,7 @@ export class Hold {
   async decide(change) {
     const wasHeld = this.isHeld;
     this.#isDeciding = true;
+    this.isInDoubt = false;
     try {
       // The cluster lets anybody finish a leased image, so a lease that has run out must be noticed here.
       if (!await this.take() || await change(this.#lease) === 0) throw await this.taken();
@@ -81,6 +84,7 @@ export class Hold {
     } catch (error) {
       if (!wasHeld || this.selection.signal.aborted) await this.release();
       if (error instanceof Taken || (refusal(error).status ?? 500) < 500) throw error;
+      this.isInDoubt = true;
       throw new Error(`It is not known whether that worked; deciding again is safe. ${refusal(error).message}`);
     } finally {
       this.#isDeciding = false;

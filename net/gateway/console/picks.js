@@ -2,10 +2,11 @@
 // replayed.
 
 import { BulkDialog } from "./bulk.js";
-import { retryAll } from "./decisions.js";
+import { RETRY_IS_FINAL, retryAll } from "./decisions.js";
 import { count, el, say } from "./parts.js";
 import { ReplayDialog } from "./replay.js";
 import { stageOf, titleOf } from "./selection.js";
+import { Deed } from "./undo.js";
 import { counted, refusal } from "./widgets.js";
 
 /** Images that one click selects. */
@@ -73,11 +74,12 @@ export class Picks {
     this.#again.textContent = `${isHistory ? "Replay" : "Retry"} ${again ? `${count(again)} selected` : "these"}`;
     this.#decide.hidden = !size || !isReviewable;
     this.#decide.textContent = `Decide ${count(size)} selected`;
-    this.element.hidden = !isHistory && !isReviewable;
+    this.element.hidden = !this.selection.mayChange || (!isHistory && !isReviewable);
   }
 
   /** @param {Image} image */
   #fits(image) {
+    if (!this.selection.mayChange) return false;
     return this.selection.isHistory || (this.selection.isReviewable && stageOf(image) !== "in work");
   }
 
@@ -107,6 +109,8 @@ export class Picks {
 
   async #retry() {
     const places = this.#places();
+    const deed = new Deed(this.selection);
+    for (const image of this.#ticked.values()) if (stageOf(image) === "failed") deed.add("Retried", image, RETRY_IS_FINAL);
     const retried = await retryAll(this.selection, places);
     places.forEach((place) => this.#ticked.delete(place));
     say(`Retried ${counted(retried, "image")}.${retried < places.length ? ` Already retried or decided: ${count(places.length - retried)}.` : ""}`);

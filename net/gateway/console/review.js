@@ -18,21 +18,21 @@ import { button, enters } from "./widgets.js";
  * @param {import("./selection.js").Selection} selection
  * @param {import("./keys.js").Rights} rights
  * @param {(decision: Decision) => void} decide
- * @returns {{ element: HTMLElement, offer: (stage: string | undefined) => void }} `offer` shows the buttons that fit an image in
- *   that stage, or "several". Without a stage, all are disabled.
+ * @returns {{ element: HTMLElement, offer: (stage: string | undefined) => void, clear: () => void }} `offer` shows the buttons that fit
+ *   an image in that stage, or "several". Without a stage, all are disabled. `clear` forgets what was typed for an image.
  */
 export function reviewPanel(selection, rights, decide) {
   const panel = (/** @type {(HTMLElement | undefined)[]} */ ...parts) => el("section", { class: "review", "aria-label": "Decide" }, ...parts);
   if (!selection.state.pool) {
     const received = button("Received up to here", "u", () => decide({ make: receivedUpTo }), "");
-    return { element: panel(received), offer: (stage) => void (received.disabled = stage === undefined) };
+    return { element: panel(received), offer: (stage) => void (received.disabled = stage === undefined), clear: () => undefined };
   }
   const sending = maySend(rights) ? new SendingOn(selection, rights, decide) : undefined;
   /** @type {HTMLInputElement} */
   const reason = el("input", { name: "reason", maxlength: 120, "aria-label": "Reason", placeholder: "reason, if any", autocomplete: "off" });
   const rejecting = button("Reject", "r", () => {
     const text = reason.value;
-    decide({ isVerdict: true, make: (hold) => reject(hold, text).finally(() => (reason.value = "")) });
+    decide({ isVerdict: true, make: (hold) => reject(hold, text) });
   });
   const finishing = button("Done", "d", () => decide({ isVerdict: true, overrules: true, make: done }));
   const retrying = button("Retry", "t", () => decide({ make: retry }));
@@ -50,7 +50,11 @@ export function reviewPanel(selection, rights, decide) {
   const element = panel(sending?.element, rejection, el("div", { class: "row" }, finishing, retrying, deleting),
     el("p", { class: "quiet" }, `Done ${selection.retains ? "moves the image to the history" : "removes the image for good"}. A rejected one stays, as failed.`),
     rights.name ? undefined : nameField(rights), sending?.setup);
-  return { element, offer };
+  const clear = () => {
+    sending?.clear();
+    reason.value = "";
+  };
+  return { element, offer, clear };
 }
 
 /**

@@ -1,5 +1,6 @@
 // The images of one inbox that a filter admits, in one order. All of that is in the address, so that going back restores it.
 
+import { mayReceiveFrom } from "./keys.js";
 import { json } from "./parts.js";
 import { refusal } from "./widgets.js";
 
@@ -28,15 +29,19 @@ export class Selection {
   history;
   /** Whether what is received now enters the history. */
   retains = false;
+  /** Whether the key may do more than look. */
+  mayChange = false;
 
   /**
    * Asks for the inbox.
    * @param {string} name
    * @param {URLSearchParams} query
    * @param {AbortSignal} signal
+   * @param {import("./keys.js").Rights} rights
    */
-  static async open(name, query, signal) {
+  static async open(name, query, signal, rights) {
     const selection = new Selection(name, query, signal, await json(`v1/inboxes/${encodeURIComponent(name)}/search?limit=1`, { signal }));
+    selection.mayChange = mayReceiveFrom(rights, name);
     await selection.#refreshHistory().catch((error) => {
       if (selection.isHistory || refusal(error).status !== 501) throw error;
     });
@@ -69,7 +74,7 @@ export class Selection {
   }
 
   get isReviewable() {
-    return Boolean(this.state.pool) && !this.isHistory;
+    return this.mayChange && Boolean(this.state.pool) && !this.isHistory;
   }
 
   /** The filter, as the routes of history spell it. */
@@ -100,7 +105,7 @@ export class Selection {
   withState(state) {
     const query = this.#query();
     query.set("state", state);
-    return Object.assign(new Selection(this.name, query, this.signal, this.state), { history: this.history });
+    return Object.assign(new Selection(this.name, query, this.signal, this.state), { history: this.history, mayChange: this.mayChange });
   }
 
   /** Brings `state` and `history` up to date. */
@@ -151,12 +156,14 @@ export class Selection {
   }
 
   /**
-   * The image that has just been put back, at its new place.
+   * The image that has just been put back. Unless it was rejected, it has a new place.
    * @param {Image} image
    */
   async returned({ place, checksum, name }) {
     /** @type {History} */
     const { images } = await this.#get("history", [["order", "newest"], ["limit", "64"]]);
+    const same = await this.at(place);
+    if (same && same.state !== "received") return same;
     return images.find((image) => image.place > place && image.origin && image.checksum === checksum && image.name === name);
   }
 

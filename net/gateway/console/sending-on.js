@@ -52,6 +52,12 @@ export class SendingOn {
     for (const each of this.element.querySelectorAll("button")) each.disabled = !isEnabled;
   }
 
+  /** Forgets the typed labels. */
+  clear() {
+    this.#labels.value = "";
+    this.#labels.setCustomValidity("");
+  }
+
   #drawKeys() {
     this.#keys.replaceChildren(...this.settings.keys.map((line, at) => button(line, `${at + 1}`, () => this.#send(line))));
     this.enable(!this.#sending.disabled);
@@ -75,10 +81,7 @@ export class SendingOn {
     this.settings.to = this.#to.value;
     const to = this.#to.value.replaceAll(" ", "");
     const labels = { ...labelsOfLine(line), ...typed };
-    this.decide({ isVerdict: true, overrules: true, make: (hold) => sendOn(hold, to, labels).then((outcome) => {
-      this.#labels.value = "";
-      return outcome;
-    }) });
+    this.decide({ isVerdict: true, overrules: true, make: (hold) => sendOn(hold, to, labels) });
   }
 }
 

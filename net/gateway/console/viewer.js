@@ -14,7 +14,7 @@ import { ReviewSettings } from "./review-settings.js";
 import { reviewPanel } from "./review.js";
 import { hasKey, keyForm } from "./seals.js";
 import { Selection, handlerOf, stageOf, titleOf } from "./selection.js";
-import { undo, undoControl } from "./undo.js";
+import { Deed, undo, undoControl } from "./undo.js";
 import { button, every, persist, press, redraw, refill } from "./widgets.js";
 
 const EVERY_MS = 1000;
@@ -45,7 +45,7 @@ const HOLD_MINUTES_MAX = 10;
  * @param {import("./keys.js").Rights} rights
  */
 export async function viewer([name = "", place], draw, signal, query, rights) {
-  const selection = await Selection.open(name, query, signal);
+  const selection = await Selection.open(name, query, signal, rights);
   new ReviewSettings(name).adopt(query);
   const first = await selection.at(Number(place));
   const view = new View(selection, rights, Number(place));
@@ -117,6 +117,7 @@ class View {
     if (this.selection.signal.aborted) return void hold?.release();
     this.shown.loading.abort();
     void this.shown.hold?.release();
+    if (place !== this.shown.place) this.panel.clear();
     this.shown = { place, image, hold, loading: new AbortController(), sinceMs: Date.now() };
     this.#writeAddress();
     this.#back.setAttribute("href", this.selection.galleryAt(place));
@@ -267,8 +268,8 @@ class View {
     this.#reviewing.setAttribute("aria-pressed", `${this.#isReviewing}`);
     /** @type {Text} */ (this.#reviewing.firstChild).data = this.#isReviewing ? "Reviewing" : "Review";
     const isReceived = image?.state === "received";
-    this.panel.element.hidden = isReceived;
-    this.#replaying.hidden = !isReceived;
+    this.panel.element.hidden = isReceived || !this.selection.mayChange;
+    this.#replaying.hidden = !isReceived || !this.selection.mayChange;
     // Nobody decides an image that they have not seen, or that may be replaced while they reach for the key.
     this.panel.offer(image && inside && !this.#isFollowing ? stageOf(image) : undefined);
     this.position.show(image);
@@ -282,8 +283,7 @@ class View {
   #undo() {
     this.follow(false);
     this.#enqueue(async () => {
-      const former = await undo(this.selection, this.rights).finally(this.undoing.update);
-      say(`${titleOf(former)} waits again.`);
+      const former = await undo(this.selection).finally(this.undoing.update);
       const image = await this.selection.returned(former);
       if (!image) return;
       if (!this.#isReviewing) this.show(image.place, image);
@@ -324,19 +324,19 @@ class View {
   }
 
   /** @param {import("./review.js").Decision} decision */
-  #decide({ make, isVerdict, overrules }) {
+  #decide(decision) {
+    const { isVerdict, overrules } = decision;
     const { shown } = this;
     const { image } = shown;
     if (!image || this.#queued) return;
     this.#enqueue(async () => {
       if (overrules && !await mayOverrule(image)) return;
-      const outcome = await make(shown.hold ?? new Hold(this.selection, this.rights, image)).catch((error) => {
+      const outcome = await new Deed(this.selection).make(decision, shown.hold ?? new Hold(this.selection, this.rights, image)).catch((error) => {
         if (error instanceof Taken) return error.message;
         throw error;
-      });
+      }).finally(this.undoing.update);
       if (!outcome) return;
       say(outcome);
-      this.undoing.update();
       void shown.hold?.release();
       shown.hold = undefined;
       shown.isSettled = true;

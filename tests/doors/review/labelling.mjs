@@ -233,6 +233,13 @@ export async function sealedLabels() {
   await page.keyboard.press("Enter");
   await page.keyboard.press("1");
   await told(page, "is sent on");
+  // That result has bytes of its own. It is withdrawn, and made again.
+  await page.locator(".title").getByRole("button", { name: "Undo" }).click();
+  await page.click("[data-place='2'] a");
+  await ready(page, "scan.jpg");
+  await page.keyboard.press("1");
+  await told(page, "is sent on");
+  assert.equal((await lines("find", "records")).length, 1);
   assert.doesNotMatch(await helio("list", "records", "--json"), /finding/);
   await helio("inbox", "records", "--out=records", "--sidecar=json", "--seal-key=config/heliograph/ward.seal-key");
   const sidecar = (await readdir(join(work, "records"))).find((name) => /scan.*\.json$/.test(name));

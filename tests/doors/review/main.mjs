@@ -5,6 +5,7 @@
 // It needs playwright-core and axe-core; tests/doors/run installs them.
 
 import assert from "node:assert/strict";
+import * as correcting from "./correcting.mjs";
 import * as deciding from "./deciding.mjs";
 import * as labelling from "./labelling.mjs";
 import * as looking from "./looking.mjs";
@@ -15,7 +16,7 @@ import { faults, finish, helio, start, until } from "./site.mjs";
 import { tutorial } from "./tutorial.mjs";
 
 const { keys, trouble, demo } = operating;
-const PARTS = { keys, ...deciding, ...labelling, ...recalling, routes, tutorial: () => following, ...looking, trouble, demo };
+const PARTS = { keys, ...deciding, ...labelling, ...recalling, ...correcting, routes, tutorial: () => following, ...looking, trouble, demo };
 const wanted = process.argv.slice(6);
 assert(wanted.every((name) => name in PARTS), `the parts are ${Object.keys(PARTS).join(", ")}`);
 

@@ -106,7 +106,7 @@ export async function undo() {
   await stands(page, "1 of 3");
   await press("d", names[1], "1 of 2");
   // The first answer is lost on its way.
-  await page.route(/replay\?/, (route) => route.fetch().then(() => route.abort()), { times: 1 });
+  await page.route(/undo\?/, (route) => route.fetch().then(() => route.abort()), { times: 1 });
   await page.keyboard.press("z");
   await told(page, "does not answer");
   await press("z", names[0], "3 of 3");
@@ -117,6 +117,8 @@ export async function undo() {
   await inspect(page, "viewer-undo", { isBrief: true });
   await page.keyboard.press("d");
   await page.getByText("No image waits here").waitFor();
+  // A cluster that is not upgraded replays the image instead.
+  await page.route(/undo\?/, (route) => route.fulfill({ status: 501 }), { times: 1 });
   for (const name of [names[2], names[1]]) {
     await page.keyboard.press("z");
     await told(page, `${name} waits again`);
@@ -129,7 +131,8 @@ export async function undo() {
   await page.getByText("Done removes the image for good").waitFor();
   await viewing(page, names[2]);
   await press("d", names[1], "1 of 1");
-  assert(await page.locator(".undo").isHidden());
+  await page.keyboard.press("z");
+  await told(page, "keeps no history");
   await page.context().close();
 }
 

@@ -35,7 +35,7 @@ const FILES: &[(&str, &str, &[u8])] = files! {
     SCRIPT => ["gallery.js", "filter.js", "selection.js", "roll.js", "tiles.js", "pictures.js", "picks.js"];
     SCRIPT => ["matches.js", "originals.js"];
     SCRIPT => ["viewer.js", "pane.js", "stage.js", "position.js", "counterpart.js"];
-    SCRIPT => ["review.js", "decisions.js", "undo.js", "replay.js"];
+    SCRIPT => ["review.js", "decisions.js", "undo.js", "taking-back.js", "replay.js"];
     SCRIPT => ["hold.js", "sending-on.js", "review-settings.js", "bulk.js"];
     SCRIPT => ["send.js", "pieces.js", "details.js", "files.js", "seals.js", "receivers.js"];
     // Made by net/seal/browser/build.

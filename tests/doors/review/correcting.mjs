@@ -1,0 +1,130 @@
+// Reviewers take back decisions of every kind, and an auditor looks at the outcome.
+
+import assert from "node:assert/strict";
+import { readFile, readdir } from "node:fs/promises";
+import { join } from "node:path";
+import { photograph } from "./files.mjs";
+import { adminKey, helio, inView, inspect, key, send, signedIn, site, told, viewing, work } from "./site.mjs";
+
+const BYTES = photograph("grace_hopper.jpg");
+
+const lines = async (...words) => (await helio(...words, "--json")).split("\n").filter(Boolean).map((line) => JSON.parse(line));
+const numbered = (count) => Object.fromEntries(Array.from({ length: count }, (_, at) => [`${at + 1}.jpg`, BYTES]));
+const click = (page, name) => page.getByRole("button", { name, exact: true }).click();
+
+/** Presses a key, and waits until that image may be decided. */
+async function press(page, letter, name) {
+  await page.keyboard.press(letter);
+  await viewing(page, name);
+  await page.locator(".review[aria-label=Decide] button:enabled").first().waitFor();
+}
+
+async function undoes(page, text) {
+  await page.$eval("#news", (news) => news.replaceChildren());
+  await page.keyboard.press("z");
+  await told(page, text);
+}
+
+/** A reviewer presses the wrong digit. The export has only the corrected verdict. */
+export async function verdicts() {
+  await helio("register", "grading", "--pool");
+  await helio("register", "graded");
+  await send(numbered(6), "--to=grading", "--from=camera");
+  const [nora, omar] = await Promise.all(["nora", "omar"].map((name) => key(name, "--receive=grading", "--send-to=graded", "--no-manage")));
+  const page = await signedIn(nora.file, `${site()}/#/inboxes/grading/0?review&to=graded&key=verdict%3Dok&key=verdict%3Dcrack`);
+  await press(page, "Shift", "1.jpg");
+  await undoes(page, "nothing to undo");
+  await press(page, "1", "2.jpg");
+  await press(page, "d", "3.jpg");
+  await press(page, "2", "4.jpg");
+
+  // Her colleague makes the same request first, under both names.
+  const refusals = [];
+  await page.route(/undo\?/, async (route) => {
+    for (const address of [route.request().url(), route.request().url().replace("=nora", "=omar")]) {
+      refusals.push((await fetch(address, { method: "POST", headers: { Authorization: `Bearer ${omar.token}` } })).status);
+    }
+    await route.continue();
+  }, { times: 1 });
+  await press(page, "z", "3.jpg");
+  assert.deepEqual(refusals, [403, 403]);
+  await press(page, "1", "4.jpg");
+
+  // What is typed stays with its image.
+  await page.fill("input[name=labels]", "verdict=dent");
+  await page.keyboard.press("Escape");
+  await press(page, "r", "5.jpg");
+  await page.fill("input[name=reason]", "blurred");
+  await page.keyboard.press("Escape");
+  await press(page, "z", "4.jpg");
+  assert.equal(await page.inputValue("input[name=reason]"), "");
+  await press(page, "2", "5.jpg");
+
+  const expected = ["crack/4.jpg", "ok/1.jpg", "ok/3.jpg"];
+  for (const command of ["find", "inbox"]) {
+    await helio(command, "graded", `--out=graded-${command}`, "--layout={label.verdict}/{name}");
+    const files = await readdir(join(work, `graded-${command}`), { recursive: true });
+    // A receiver gets a note for the place of the withdrawn verdict.
+    assert.deepEqual(files.filter((path) => /jpg$|erased/.test(path)).sort(), command === "find" ? expected : [...expected, "unknown/erased.damaged"]);
+  }
+  // The last verdict is received now. No press reaches an older decision.
+  for (let presses = 0; presses < 2; presses++) await undoes(page, /4.jpg cannot be undone.*received/);
+  assert.deepEqual((await lines("audit", "--action=undo", "--subject=grading")).map(({ by, images }) => [by, images]), [["nora", 1]]);
+  await page.context().close();
+}
+
+/** An administrator decides several images at once, and takes that back. */
+export async function bulkUndo() {
+  await helio("register", "heap", "--pool");
+  await helio("register", "heaped");
+  await send(numbered(3), "--to=heap");
+  const page = await signedIn(adminKey, `${site()}/#/inboxes/heap?to=heaped`);
+  const decide = async (letter) => {
+    await page.reload();
+    await inView(page);
+    await page.locator("#pulse").waitFor();
+    await click(page, "Select all");
+    await click(page, "Decide 3 selected");
+    await page.keyboard.press(letter);
+    await told(page, "Decided 3 images");
+    await page.locator("dialog").waitFor({ state: "detached" });
+  };
+  await page.getByText("Start reviewing").waitFor();
+  for (const letter of ["d", "r", "s"]) {
+    await decide(letter);
+    await undoes(page, "3 images wait again");
+    assert.deepEqual((await lines("find", "heap")).map(({ state }) => state), ["waiting", "waiting", "waiting"]);
+  }
+  await decide("s");
+  await helio("drop", "heaped", "4", "--yes");
+  await undoes(page, "Undone: 2 of 3 images. 1.jpg cannot be undone");
+  await page.context().close();
+}
+
+/** A key that only reads can browse, search, view and save. No button or key changes anything. */
+export async function auditor() {
+  await helio("register", "audited-pool", "--pool");
+  await helio("register", "audited");
+  await send(numbered(2), "--to=audited,audited-pool");
+  await helio("inbox", "audited", "--out=audited");
+  await send(numbered(2), "--to=audited");
+  const page = await signedIn((await key("auditor", "--read=audited*")).file);
+  const changes = [];
+  page.on("request", (request) => request.method() !== "GET" && changes.push(request.url()));
+  await page.getByRole("link", { name: "audited-pool", exact: true }).first().waitFor();
+  const offers = page.locator(".start, .pick, .bar button, .review, .reviewing, .undo, #to-send").locator("visible=true");
+  for (const gallery of ["audited?", "audited?state=received&", "audited-pool?"]) {
+    await page.goto(`${site()}/#/inboxes/${gallery}path=2.jpg`);
+    await page.locator(".pictures a").getByText("2.jpg").waitFor();
+    assert.equal(await offers.count(), 0);
+    await page.goto(`${site()}/${await page.locator(".pictures a").getAttribute("href")}&review`);
+    await viewing(page, "2.jpg");
+    assert.equal(await offers.count(), 0);
+    for (const letter of [..."vdrstupz1", "Delete"]) await page.keyboard.press(letter);
+    const [download] = await Promise.all([page.waitForEvent("download"), click(page, "Save a copy")]);
+    assert(BYTES.equals(await readFile(await download.path())));
+  }
+  await inspect(page, "viewer-read-only", { isBrief: true });
+  assert.deepEqual(changes, []);
+  await page.context().close();
+}
