@@ -93,7 +93,7 @@ impl ClientRequest {
         use RequestKind::{Leader, Query, Question, Transfer, Work};
         let query = |is_fresh, otherwise| Query(if is_fresh { Committed } else { otherwise });
         let (request, kind, right) = match self {
-            Self::Hello { .. } | Self::Ping => (None, Transfer, Right::Any),
+            Self::Hello { .. } | Self::Ping | Self::CountRefusals { .. } => (None, Transfer, Right::Any),
             // These belong to what was opened before: a session with its key, or an inbox.
             Self::EndSession { .. } | Self::Chunk(_) | Self::InboxCredit { .. } | Self::Ack { .. } => {
                 (None, Transfer, Right::Any)

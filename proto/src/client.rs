@@ -471,6 +471,15 @@ pub enum ClientRequest {
         /// 0 for no minimum.
         bytes_per_second: u64,
     },
+    /// A sender or a gateway has refused images without offering them. The node counts them among
+    /// `Condition::refused_lately`, and does not answer. Needs `Version::REFUSALS`.
+    #[wire(kind = 0x012e)]
+    CountRefusals {
+        /// Why.
+        refusal: Refusal,
+        /// How many.
+        times: u16,
+    },
 }
 
 /// See `ClientRequest::Begin`.

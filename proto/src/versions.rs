@@ -70,6 +70,8 @@ impl Version {
     pub const READERS: Version = Version(11);
     /// Reviewers take their decisions back.
     pub const UNDO: Version = Version(11);
+    /// Nodes count the senders that were refused lately.
+    pub const REFUSALS: Version = Version(11);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -17,7 +17,7 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 50] = [
+const LATER_KINDS: [(Kind, &str); 51] = [
     (Kind::RequestChangeInbox, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSlip, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSearch, "nothing: a client sends it only to a node of version 8"),
@@ -38,6 +38,7 @@ const LATER_KINDS: [(Kind, &str); 50] = [
     (Kind::RequestAudit, "nothing: a client sends it only once version 10 is enabled"),
     (Kind::RequestMissing, "nothing: a client sends it only to a node of version 11"),
     (Kind::RequestTakeBack, "nothing: a client sends it only to a node of version 11"),
+    (Kind::RequestCountRefusals, "nothing: a client sends it only to a node of version 11"),
     (Kind::RequestRepairRate, "nothing: a client sends it only once version 11 is enabled"),
     (Kind::ReplyInboxChanged, "nothing: it answers `ChangeInbox`"),
     (Kind::ReplySlip, "nothing: it answers `Slip`"),

@@ -416,6 +416,9 @@ impl Stages {
                     }
                 }
             }
+            ClientRequest::CountRefusals { refusal, times } => {
+                self.clients.refusals.add(cx.now.mono_us, refusal, times.into())
+            }
             ClientRequest::Ping => cx.reply(conn, ClientReply::Pong),
             ClientRequest::Find { name } => self.clients.find(cx, conn, name),
             ClientRequest::Chunk(head) => {

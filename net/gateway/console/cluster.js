@@ -34,7 +34,8 @@ export async function cluster(_, draw, signal, query, allowed) {
   });
 }
 
-function verdict({ state, troubles, survives }) {
+function verdict({ state, troubles: faults, refused = [], survives }) {
+  const troubles = [...faults, ...refused];
   const [word, meaning] = HEADLINES[state];
   const item = ({ reason, remedy }) => el("li", {}, el("b", {}, ...sentence(reason)), " ", ...sentence(remedy));
   const margin = survives && state !== "stopped" ? ` The cluster ${survives.text}.` : "";

@@ -43,7 +43,7 @@ impl ClientRequest {
             ClientRequest::Forward { request: _, forwarding } => forwarding.check(),
             ClientRequest::PreviewHistory { name, .. } => client_name("name", name),
             ClientRequest::Preview { name, change, .. } => client_name("name", name).and(change.check()),
-            ClientRequest::RepairRate { .. } => Ok(()),
+            ClientRequest::RepairRate { .. } | ClientRequest::CountRefusals { .. } => Ok(()),
             ClientRequest::Postpone { request: _, postponement } => postponement.check(),
             ClientRequest::Histories { .. } | ClientRequest::Postponed { .. } | ClientRequest::SignIn { .. } => Ok(()),
             ClientRequest::Restrict { request: _, grant: wanted } => grant(wanted),

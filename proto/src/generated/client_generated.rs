@@ -5746,6 +5746,119 @@ impl ::core::fmt::Debug for TakeBack<'_> {
       ds.finish()
   }
 }
+pub enum CountRefusalsOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct CountRefusals<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for CountRefusals<'a> {
+  type Inner = CountRefusals<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> CountRefusals<'a> {
+  pub const VT_REFUSAL: ::flatbuffers::VOffsetT = 4;
+  pub const VT_TIMES: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    CountRefusals { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args CountRefusalsArgs
+  ) -> ::flatbuffers::WIPOffset<CountRefusals<'bldr>> {
+    let mut builder = CountRefusalsBuilder::new(_fbb);
+    builder.add_times(args.times);
+    builder.add_refusal(args.refusal);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn refusal(&self) -> u16 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u16>(CountRefusals::VT_REFUSAL, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn times(&self) -> u16 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u16>(CountRefusals::VT_TIMES, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for CountRefusals<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u16>("refusal", Self::VT_REFUSAL, false)?
+     .visit_field::<u16>("times", Self::VT_TIMES, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct CountRefusalsArgs {
+    pub refusal: u16,
+    pub times: u16,
+}
+impl<'a> Default for CountRefusalsArgs {
+  #[inline]
+  fn default() -> Self {
+    CountRefusalsArgs {
+      refusal: 0,
+      times: 0,
+    }
+  }
+}
+
+pub struct CountRefusalsBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CountRefusalsBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_refusal(&mut self, refusal: u16) {
+    self.fbb_.push_slot::<u16>(CountRefusals::VT_REFUSAL, refusal, 0);
+  }
+  #[inline]
+  pub fn add_times(&mut self, times: u16) {
+    self.fbb_.push_slot::<u16>(CountRefusals::VT_TIMES, times, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> CountRefusalsBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    CountRefusalsBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<CountRefusals<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for CountRefusals<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("CountRefusals");
+      ds.field("refusal", &self.refusal());
+      ds.field("times", &self.times());
+      ds.finish()
+  }
+}
 pub enum RepairRateOffset {}
 #[derive(Copy, Clone, PartialEq)]
 

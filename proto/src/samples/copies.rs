@@ -1,9 +1,13 @@
-//! Samples of what `Version::LAST_COPIES` adds.
+//! Samples of what version 11 adds.
 
 use crate::client::{ClientReply, ClientRequest};
 use crate::condition::{Condition, Repair};
 use crate::copies::HolderSet;
-use crate::ids::{Fingerprint, ImageId, Incarnation, LogIndex, NodeId, ObjectId, RequestId, Sequence, SessionId};
+use crate::error::Refusal;
+use crate::history::{HistoryAction, HistoryChange};
+use crate::ids::{
+    Fingerprint, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, ObjectId, RequestId, Sequence, SessionId,
+};
 use crate::peer::{Bootstrap, PeerMessage};
 use crate::versions::Version;
 
@@ -12,12 +16,18 @@ const OBJECT: ObjectId = ObjectId {
     fingerprint: Fingerprint { length: 3 << 20, checksum: 77 },
 };
 
-pub(super) fn requests(request: RequestId) -> [ClientRequest; 3] {
+pub(super) fn requests(request: RequestId) -> [ClientRequest; 5] {
     let ObjectId { image, fingerprint } = OBJECT;
+    let body = HistoryAction::Undo { place: InboxSeq(4), reviewer: "anna".into(), result: Some(image), witness: 6 };
     [
         ClientRequest::Missing { request, after: image, is_stranded: true },
         ClientRequest::TakeBack { request, image, fingerprint, offset: 1 << 20, crc32: 0x89ab_cdef },
         ClientRequest::RepairRate { request, bytes_per_second: 9 << 20 },
+        ClientRequest::CountRefusals { refusal: Refusal::ImageTooLarge, times: 2 },
+        ClientRequest::ChangeHistory {
+            request,
+            change: HistoryChange { name: "review".into(), inbox: InboxId(5), body },
+        },
     ]
 }
 

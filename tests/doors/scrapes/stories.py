@@ -14,7 +14,7 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-from plant import PICTURE, Plant
+from plant import PICTURE, Plant, until
 from timeline import RULES, Scrape, Timeline
 
 FIRED: set[str] = set()
@@ -127,6 +127,9 @@ def refused_cameras(plant: Plant) -> None:
         "keys init --nodes 1 --dir foreign",
     ):
         plant.helio(line)
+    (plant.folder / "large.jpg").write_bytes(bytes(2_000_000))
+    plant.spawn("gateway", f"gateway --http {plant.hosts[1]}:7481")
+    until("the separate gateway listens", lambda: plant.ask("GET /livez", port=7481)[0] == 200)
     unknown = {"Authorization": "Bearer " + "5" * 64}
     metadata = f"from {b64encode(b'camera').decode()},to {b64encode(b'line').decode()}"
     tus = {"Tus-Resumable": "1.0.0", "Upload-Length": "2000000", "Upload-Metadata": metadata}
@@ -147,6 +150,8 @@ def refused_cameras(plant: Plant) -> None:
         ("wrong_cluster", "another cluster", send(f"--to line --cluster {'5' * 32}")),
         ("image_too_large", "its size over HTTP", lambda: plant.post("line", headers={"Content-Length": "2000000"})),
         ("image_too_large", "its size over tus", lambda: plant.ask("POST /v1/uploads", "camera", headers=tus)),
+        ("image_too_large", "its size, in the command", lambda: plant.helio("send large.jpg --to line", succeeds=False)),
+        ("not_permitted", "a separate gateway", lambda: plant.ask("POST /v1/images?from=camera&to=line", body=PICTURE, port=7481)),
         ("not_permitted", "a revoked key", send("--to line --key revoked.pem")),
         ("not_permitted", "a foreign key", send("--to line --key foreign/admin.pem")),
         ("not_permitted", "no right to the receiver", send("--to line --key narrow.pem")),

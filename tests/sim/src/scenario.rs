@@ -1074,6 +1074,7 @@ impl Run {
                 request: RequestId(1),
                 bytes_per_second: (seed % 29) << 24,
             });
+            self.tell_any_node(ClientRequest::CountRefusals { refusal: Refusal::ImageTooLarge, times: 1 });
         }
         let drawn = 4 + seed % (PHASES_MAX - 3);
         self.torment(limits.mask, limits.focus, drawn.min(limits.phases));

@@ -1,5 +1,6 @@
 //! `helio gateway`, and the same beside each node: serves programs that speak HTTP.
 
+mod refusals;
 mod sizes;
 
 use std::net::{IpAddr, TcpListener, ToSocketAddrs};
@@ -107,6 +108,7 @@ pub fn run(arguments: &GatewayArguments) -> Result<(), Failure> {
         is_insecure: arguments.insecure,
         has_node: false,
     };
+    refusals::pass_on(options.clone());
     let _running = alone(&port, &config, gateway(options, std::env::temp_dir(), arguments.http_names.clone()))?;
     while !is_over.load(Ordering::Relaxed) {
         thread::sleep(LOOK);

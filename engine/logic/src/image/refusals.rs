@@ -34,6 +34,7 @@ impl Refusals {
 
     /// Counts any reason.
     pub fn add(&mut self, now_us: u64, refusal: Refusal, times: u64) {
+        self.forget_old(now_us);
         let mut open = self.spans.iter_mut().rev().take_while(|span| now_us < span.begun_us + SPAN_US);
         match open.find(|span| span.refusal == refusal) {
             Some(span) => span.times += times,
@@ -43,8 +44,13 @@ impl Refusals {
 
     /// Forgets the older ones, and lists the others. A reason may occur several times.
     pub fn lately(&mut self, now_us: u64) -> Vec<(Refusal, u64)> {
-        self.spans.retain(|span| now_us < span.begun_us + SPAN_US + LATELY_SECONDS * 1_000_000);
+        self.forget_old(now_us);
         self.spans.iter().map(|span| (span.refusal, span.times)).collect()
+    }
+
+    fn forget_old(&mut self, now_us: u64) {
+        let old = self.spans.partition_point(|span| span.begun_us + SPAN_US + LATELY_SECONDS * 1_000_000 <= now_us);
+        self.spans.drain(..old);
     }
 }
 
@@ -62,5 +68,7 @@ mod tests {
         assert_eq!(refusals.lately(300_000_000), [(Refusal::NoSpace, 2), (Refusal::NotPermitted, 1)]);
         assert_eq!(refusals.lately(310_000_000), [(Refusal::NotPermitted, 1)]);
         assert!(refusals.lately(370_000_000).is_empty());
+        (400..4000).for_each(|second| refusals.add(second * 1_000_000, Refusal::Busy, 1));
+        assert!(refusals.spans.len() < 40, "also if nobody asks");
     }
 }

@@ -377,6 +377,7 @@ impl Connection {
                 let status = NodeStatus { node: NodeId(self.node), cluster: CLUSTER, ..NodeStatus::default() };
                 self.say(&ClientReply::Status { request, status: Box::new(status), condition: None })
             }
+            ClientRequest::CountRefusals { .. } => Ok(()),
             ClientRequest::Ping => self.say(&ClientReply::Pong),
             ClientRequest::Find { name } => {
                 let guide = self.world.lock().ring.guide(&name);

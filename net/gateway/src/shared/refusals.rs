@@ -1,4 +1,4 @@
-//! Counts the senders that the gateway refuses by itself, so that the node beside it reports them.
+//! Counts the senders that the gateway refuses by itself, so that a node reports them.
 
 use axum::http::{Method, Request, StatusCode};
 use axum::response::Response;

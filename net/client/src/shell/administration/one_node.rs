@@ -65,6 +65,25 @@ pub fn timelines_of(
     }))
 }
 
+/// Has the node at `address` count these among the refusals in its status. An older node counts none.
+pub fn count_refusals(
+    refusals: &[(Refusal, u64)],
+    address: &str,
+    key: Option<&KeySource>,
+    cluster: ClusterId,
+    timeout: Duration,
+) -> Result<(), ClientError> {
+    let mut call = block_on(Call::open(Runtime::Threads, address, key, cluster, timeout))?;
+    if call.version < Version::REFUSALS {
+        return Ok(());
+    }
+    for &(refusal, times) in refusals {
+        let times = u16::try_from(times).unwrap_or(u16::MAX);
+        block_on(call.send(&ClientRequest::CountRefusals { refusal, times }, &[]))?;
+    }
+    block_on(call.ask(&ClientRequest::Ping, |reply| matches!(reply, ClientReply::Pong).then_some(())))
+}
+
 /// Makes `node`, at `address`, give up the copies that it cannot read now. Images that have no other copy are lost for good.
 pub fn give_up_unreadable(
     node: NodeId,

@@ -274,6 +274,15 @@ impl AsyncSender {
         Err(SendError::Refused { refusal: Refusal::ImageTooLarge, text })
     }
 
+    /// No node is offered an image that is empty or too large, but operators must hear of it.
+    fn count_misfit(&self, length: u64) {
+        if length == 0 {
+            self.commander.send(Command::CountRefusal(Refusal::ImageEmpty));
+        } else if length > self.image_bytes_max() {
+            self.commander.send(Command::CountRefusal(Refusal::ImageTooLarge));
+        }
+    }
+
     fn next_key(&self) -> Key {
         Key(self.key_last.fetch_add(1, Ordering::Relaxed) + 1)
     }
@@ -323,6 +332,9 @@ impl AsyncSender {
             Numbering::Key(keyed) => (Some(keyed), Some(keyed.secret), None),
             Numbering::Track(keyed) => (Some(keyed), None, None),
         };
+        if input.is_none() {
+            self.count_misfit(image.source.length());
+        }
         if image.fingerprint.is_none() {
             self.check_length(image.source.length())?;
         }

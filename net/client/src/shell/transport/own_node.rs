@@ -11,7 +11,7 @@ use proto::error::Refusal;
 
 static OWN: Mutex<Weak<OwnNode>> = Mutex::new(Weak::new());
 
-/// A node in this process. Only for the crates `node` and `gateway`: no part of the library's interface.
+/// A node in this process. Only for Heliograph's own crates: no part of the library's interface.
 #[doc(hidden)]
 pub struct OwnNode {
     addresses: Vec<String>,

@@ -32,6 +32,7 @@ pub(super) enum Command {
     OpenKey(Key, u128, KeyWaiter),
     EndSession(SessionId, u128),
     Enabled(Version),
+    CountRefusal(Refusal),
     LimitRate(u64),
     MakeStrict,
     Stop,
@@ -168,6 +169,14 @@ impl Driver {
             Told::Command(Command::EndSession(session, key)) => {
                 if let Some(link) = self.session.link() {
                     self.wire.send(link, &ClientRequest::EndSession { session, key });
+                }
+            }
+            Told::Command(Command::CountRefusal(refusal)) => {
+                if let Some(link) = self.session.link()
+                    && self.session.enabled() >= Version::REFUSALS
+                {
+                    self.wire.send(link, &ClientRequest::CountRefusals { refusal, times: 1 });
+                    self.wire.flush();
                 }
             }
             Told::Command(Command::LimitRate(bytes_per_second)) => self.wire.limit_rate(bytes_per_second),
