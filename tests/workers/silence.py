@@ -17,7 +17,7 @@ HELD_SECONDS = 5
 
 
 def patient(stage):
-    folder = stage.folder.parent / "programs/patient"
+    folder = (stage.folder.parent / "programs/patient/sitecustomize.py").parent
     return {"PYTHONPATH": str(folder), "NODE_OPTIONS": f"--import={folder / 'preload.mjs'}"}
 
 
