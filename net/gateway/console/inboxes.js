@@ -5,7 +5,7 @@ import { age, every, refill, table } from "./widgets.js";
 
 const EVERY_MS = 3000;
 
-export async function inboxes(_, draw, signal, query) {
+export async function inboxes(_, draw, signal, query, allowed) {
   const list = el("div");
   const open = (event) => {
     event.preventDefault();
@@ -13,11 +13,12 @@ export async function inboxes(_, draw, signal, query) {
     ask(`v1/${new FormData(event.target).has("pool") ? "pools" : "inboxes"}/${name}`, { method: "PUT" })
       .then(() => (location.hash = `#/inboxes/${name}`), (error) => say(error.message));
   };
-  draw(el("h1", {}, "Inboxes"), list,
+  const registering = [
     el("h2", {}, "Register a receiver"),
     el("form", { submit: open }, el("label", {}, "Name", el("input", { name: "name", required: true, autocomplete: "off" })),
       el("label", { class: "check" }, el("input", { type: "checkbox", name: "pool" }), "A pool, whose images workers or people share"),
-      el("button", {}, "Register")));
+      el("button", {}, "Register"))];
+  draw(el("h1", {}, "Inboxes"), list, ...(allowed.administer || allowed.receive.length ? registering : []));
   const path = `v1/inboxes?${new URLSearchParams({ receivers: true, after: query.get("after") ?? "" })}`;
   await every(EVERY_MS, signal, () => json(path, { signal }).then(
     (page) => refill(list, page.inboxes.length ? inboxTable(page.inboxes) : el("p", { class: "quiet" }, "Nobody is registered yet."),

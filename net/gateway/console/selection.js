@@ -281,6 +281,14 @@ export function stageOf({ work, state }) {
 }
 
 /**
+ * Why an image's last attempt failed. A rejection that was undone or retried no longer holds.
+ * @param {Image} image
+ */
+export function reasonOf({ work }) {
+  return work?.stage !== "failed" && work?.reason.startsWith("rejected") ? undefined : work?.reason || undefined;
+}
+
+/**
  * Who has an image or has decided it, such as `["Finished by", "anna"]`, if that is known.
  * @param {Image} image
  * @returns {[string, string] | undefined}

@@ -37,6 +37,7 @@ export class SendingOn {
     this.#to.value = this.settings.to || (rights.send_to.find((pattern) => !pattern.includes("*")) ?? "");
     this.#lines.value = this.settings.keys.join("\n");
     for (const field of [this.#labels, this.#lines]) field.addEventListener("input", () => field.setCustomValidity(""));
+    this.#lines.addEventListener("keydown", ({ key }) => key === "Escape" && this.#lines.blur());
     for (const field of [this.#to, this.#labels]) enters(field, this.#sending);
     this.element.append(this.#keys, el("div", { class: "pair" }, this.#sending, this.#to), receiverList(rights, selection.signal),
       el("div", { class: "pair" }, el("label", { for: "labels", "aria-keyshortcuts": "l" }, "with labels", el("kbd", { "aria-hidden": "true" }, "l")), this.#labels));

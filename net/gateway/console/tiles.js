@@ -2,7 +2,7 @@
 
 import { bytes, el } from "./parts.js";
 import { pictureOf, placeholder } from "./pictures.js";
-import { handlerOf, stageOf, titleOf } from "./selection.js";
+import { handlerOf, reasonOf, stageOf, titleOf } from "./selection.js";
 import { persist, refill } from "./widgets.js";
 
 /** @typedef {import("./selection.js").Image} Image */
@@ -55,7 +55,7 @@ export class Tiles {
     const by = handlerOf(image);
     // The reason of a failure names its author.
     refill(handler, by && stage !== "failed" ? by.join(" ") : undefined);
-    refill(reason, image.work?.reason || undefined);
+    refill(reason, reasonOf(image));
     if (badge.textContent !== stage) Object.assign(badge, { textContent: stage, className: `badge ${stage === "failed" ? "stopped" : "degraded"}` });
   }
 

@@ -13,7 +13,7 @@ import { ReplayDialog } from "./replay.js";
 import { ReviewSettings } from "./review-settings.js";
 import { reviewPanel } from "./review.js";
 import { hasKey, keyForm } from "./seals.js";
-import { Selection, handlerOf, stageOf, titleOf } from "./selection.js";
+import { Selection, handlerOf, reasonOf, stageOf, titleOf } from "./selection.js";
 import { Deed, undo, undoControl } from "./undo.js";
 import { button, every, persist, press, redraw, refill } from "./widgets.js";
 
@@ -52,6 +52,8 @@ export async function viewer([name = "", place], draw, signal, query, rights) {
   const key = selection.state.is_sealed && !hasKey(name) ? keyForm(name, redraw) : undefined;
   if (query.has("review") && selection.isReviewable) {
     if (!await view.review(first)) return;
+  } else if (query.has("review") && !first) {
+    return location.replace(selection.galleryAt(Number(place)));
   } else {
     view.show(Number(place), first);
     view.follow(query.has("follow"));
@@ -384,7 +386,7 @@ function factsOf(image) {
   return [
     ["State", stageOf(image)],
     handlerOf(image) ?? [],
-    ["Reason", work?.reason],
+    ["Reason", reasonOf(image)],
     ["Attempts", work?.attempts],
     ["Path", image.path],
     ["Modified", modified === undefined || modified === null ? "" : moment(modified)],

@@ -89,7 +89,12 @@ export function enters(field, action) {
 export function press(root, event) {
   const isTyped = event.target instanceof Element && event.target.closest("input:not(.pick), textarea");
   const isCovered = (document.querySelector("dialog") ?? root) !== root;
-  if (isTyped || isCovered || event.ctrlKey || event.metaKey || event.altKey) return;
+  if (isTyped || isCovered || event.altKey) return;
+  if (event.ctrlKey || event.metaKey) {
+    if (event.key !== "z") return;
+    // The browser would undo what was last typed into some field, and focus that.
+    event.preventDefault();
+  }
   const key = event.key === "=" ? "+" : event.key;
   const control = [...root.querySelectorAll("[aria-keyshortcuts]")].find((each) => each.getAttribute("aria-keyshortcuts") === key);
   if (!(control instanceof HTMLElement) || control.closest("[hidden]") || (event.repeat && control.closest(".review, .undo, [aria-pressed]"))) return;

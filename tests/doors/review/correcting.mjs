@@ -56,7 +56,8 @@ export async function verdicts() {
   await press(page, "r", "5.jpg");
   await page.fill("input[name=reason]", "blurred");
   await page.keyboard.press("Escape");
-  await press(page, "z", "4.jpg");
+  await press(page, "Control+z", "4.jpg");
+  assert.doesNotMatch(await page.innerText(".details"), /rejected/);
   assert.equal(await page.inputValue("input[name=reason]"), "");
   await press(page, "2", "5.jpg");
 
@@ -112,6 +113,11 @@ export async function auditor() {
   const changes = [];
   page.on("request", (request) => request.method() !== "GET" && changes.push(request.url()));
   await page.getByRole("link", { name: "audited-pool", exact: true }).first().waitFor();
+  await page.goto(`${site()}/#/inboxes`);
+  await page.getByRole("heading", { name: "Inboxes", level: 1 }).waitFor();
+  assert.equal(await page.getByText("Register a receiver").count(), 0);
+  await page.goto(`${site()}/#/inboxes/audited-pool/0?review`);
+  await page.locator(".pictures a").getByText("1.jpg").waitFor();
   const offers = page.locator(".start, .pick, .bar button, .review, .reviewing, .undo, #to-send").locator("visible=true");
   for (const gallery of ["audited?", "audited?state=received&", "audited-pool?"]) {
     await page.goto(`${site()}/#/inboxes/${gallery}path=2.jpg`);
