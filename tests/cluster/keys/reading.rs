@@ -70,6 +70,8 @@ fn commands(ground: &Ground) -> Result<(), Problem> {
         let said = ground.run("auditor", words)?;
         ensure(!said.is_empty() && !said.contains("secret"), || format!("{words}: {said}"))?;
     }
+    let found = ground.run("auditor", "find --everywhere --json")?;
+    ensure(found.lines().count() == 3, || format!("two inboxes have three images: {found}"))?;
     let files = fs::read_dir(ground.file("copies")).map_err(problem("the copies"))?.flatten();
     let copies = files.filter(|file| fs::read(file.path()).is_ok_and(|bytes| bytes == b"picture")).count();
     ensure(copies == 2, || format!("{copies} copies were saved"))?;

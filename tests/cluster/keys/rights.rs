@@ -134,7 +134,7 @@ fn native(keys: &[Options], record: LogIndex) -> Result<usize, Problem> {
 fn http(ground: &Ground) -> Result<usize, Problem> {
     let door = ground.gateway(ground.options(&ground.file("admin.pem")))?;
     let of_reader = [NO, "camera-1", NO, NO, "camera-1", "camera-1"];
-    let cases: [(&str, Answers); 15] = [
+    let cases: [(&str, Answers); 16] = [
         ("GET /v1/inboxes", ["cam", "camera-1 camera-2", "", "", "cam camera-1 camera-2 secret", "camera-1 camera-2"]),
         (
             "GET /v1/inboxes?prefix=cam",
@@ -153,6 +153,7 @@ fn http(ground: &Ground) -> Result<usize, Problem> {
         ("GET /v1/keys?to=camera-1", [NO, "camera-1", "camera-1", "camera-1", "camera-1", "camera-1"]),
         ("GET /v1/audit?action=erase", [NO, NO, NO, NO, "", ""]),
         ("GET /v1/cluster", ["", "", "", "", "secret", ""]),
+        ("POST /v1/images?from=scanner&to=nobody", [NO, NO, NO, NO, "404", NO]),
         ("POST /v1/uploads", [NO, NO, NO, NO, "", NO]),
     ];
     for (line, expected) in cases {
@@ -166,7 +167,7 @@ fn http(ground: &Ground) -> Result<usize, Problem> {
             ];
             let upload = if line.ends_with("uploads") { &upload[..] } else { &[] };
             let headers = [&[("Authorization", bearer.as_str())], upload].concat();
-            let body = if line.ends_with("ack") { &br#"{"upto": 0}"#[..] } else { &[] };
+            let body = if line.ends_with("ack") || line.contains("/images") { &br#"{"upto": 0}"#[..] } else { &[] };
             let answer = cluster::http::ask(door.address(), line, &headers, body)?;
             let said = String::from_utf8_lossy(&answer.body);
             let is_shown = |inbox: &&str| said.contains(&format!("{inbox}\""));

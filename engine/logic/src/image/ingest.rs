@@ -168,9 +168,8 @@ impl Ingest {
             cx.reply(conn, ClientReply::Refused { image, refusal: Refusal::Busy, text });
             return cx.out.push(Effect::ClientRest { conn });
         }
-        // The leader must not hear of an input that this key may not touch.
-        let without_input = fault.as_ref().map(|_| Begin { input: None, passes: false, output: 0, ..begin.clone() });
-        let (request, resumes) = (defer(cx, without_input.as_ref().unwrap_or(&begin)), begin.resumes);
+        let request = defer(cx, &begin);
+        let resumes = begin.resumes;
         let inboxes = inboxes_of(cx, &begin);
         let is_spread = self.is_spread(cx, &inboxes.as_ref().unwrap_or(&begin.receivers)[0], &begin.sender);
         let received_end = if begin.passes { begin.fingerprint.length } else { 0 };
@@ -181,7 +180,8 @@ impl Ingest {
             && !resumes;
         if is_batched {
             self.batching.add(ObjectId { image, fingerprint: begin.fingerprint }, request, !begin.passes);
-        } else {
+        } else if fault.is_none() {
+            // Otherwise the leader would judge, and tell of, inboxes that this key may not touch.
             cx.requests.send_deferred(cx.me, cx.now, request, cx.out);
         }
         let mut passing = Passing {

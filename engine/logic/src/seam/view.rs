@@ -49,8 +49,8 @@ pub struct View {
     pub contact: bool,
     /// The members that do not answer this node, whether or not they are up.
     pub unreached: Arc<BTreeSet<NodeId>>,
-    /// Whether its leader does not answer, or it has had none, or no room in its log, for `CUT_OFF_US`. Then its clients
-    /// are better off at any other node.
+    /// Whether its leader does not answer, or it has had none, or no room in its log, for `CUT_OFF_US`. Then its
+    /// clients are better off at any other node.
     pub is_cut_off: bool,
     /// About how many more bytes the log and the snapshots of this node may need.
     pub log_growth_bytes: u64,

@@ -121,7 +121,9 @@ impl Erasure {
     }
 
     fn loses(&self, at: &Whereabouts) -> bool {
-        has_it(at, self.grant.as_ref()) && !self.kept.contains_key(&(at.inbox, at.place))
+        has_it(at, self.grant.as_ref())
+            && self.grant.as_ref().is_none_or(|grant| grant.may_receive(&at.name))
+            && !self.kept.contains_key(&(at.inbox, at.place))
     }
 
     fn is_blocked(&self, at: &Whereabouts) -> bool {

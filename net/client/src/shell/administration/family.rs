@@ -107,7 +107,7 @@ pub(super) async fn gather(
 /// Whether an inbox has the image, or an outbox, and the key may read it there.
 pub(super) fn has_it(at: &Whereabouts, grant: Option<&Grant>) -> bool {
     match grant {
-        Some(grant) => at.place.0 > 0 && grant.may_receive(&at.name),
+        Some(grant) => at.place.0 > 0 && grant.may_read(&at.name),
         None => at.place.0 > 0 || at.fate == Fate::Waiting,
     }
 }

@@ -63,7 +63,8 @@ pub(crate) struct Image {
 }
 
 impl Image {
-    /// Whether an undo has erased this result, and not the bytes that it shared. No other row has its input as ancestor.
+    /// Whether an undo has erased this result, and not the bytes that it shared. No other row has its input as
+    /// ancestor.
     pub fn is_withdrawn(&self) -> bool {
         self.is_erased && self.input.is_some() && self.ancestor == self.input
     }

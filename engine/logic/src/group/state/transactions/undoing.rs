@@ -17,7 +17,8 @@ use crate::group::state::shared::{Fault, Place};
 /// So many of a pool's newest images are searched for the one that a first request has put back.
 const REPETITION_LOOKS_MAX: usize = 1024;
 
-/// The id of the image that the record `undo` returns. A session's id is the record that opened it, so none has this one.
+/// The id of the image that the record `undo` returns. A session's id is the record that opened it, so none has this
+/// one.
 pub fn id_of_returned(undo: LogIndex, former_place: InboxSeq) -> ImageId {
     ImageId { session: SessionId(undo.0), sequence: Sequence(former_place.0) }
 }
