@@ -9,8 +9,8 @@ use crate::links::is_outbox;
 /// What others than administrators are told about a link that does not work.
 pub const TEXT_OF_HIDDEN_TROUBLE: &str = "images do not get through; `helio status` tells an administrator why";
 
-/// Begins an item of `Grant::receive` that only allows reading. No name begins with a slash, so for a node that does not
-/// know such items they allow nothing, and a program that does not know them passes them on.
+/// Begins an item of `Grant::receive` that only allows reading. No name begins with a slash, so for a node that does
+/// not know such items they allow nothing, and a program that does not know them passes them on.
 const READ_ONLY: &str = "/read/";
 /// The item that allows reading the audit trail.
 const AUDIT: &str = "/audit";

@@ -111,7 +111,9 @@ def refused_frames_are_kept_and_hold_up_no_others(studio):
         with raises(HeliographError, "is kept"):
             refused.result()
         equal([frame.read() for frame in spool.refused(studio.spool)], [b"late", large, b"posing", b"label"])
-        assert "unknown receiver" in command(studio, "--save", "saved")
+        listing = command(studio, "--save", "saved")
+        assert "unknown receiver" in listing
+        equal(listing.count("(saved in saved)"), 4)
         equal([path.read_bytes() for path in sorted(studio.folder.glob("saved/*"))], [b"late", large, b"posing", b"label"])
         studio.cluster.run("register", late)
         command(studio, "--resend")

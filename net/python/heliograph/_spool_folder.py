@@ -177,7 +177,9 @@ class SpoolFolder:
 
     def _full(self, remedy: str) -> SpoolFullError:
         self._was_full = True
-        text = f"the spool {self.path} is full, and did not take this frame: wait until its {len(self)} frames are sent, or {remedy}"
+        if len(self):
+            remedy = f"wait until its {len(self)} frames are sent, or {remedy}"
+        text = f"the spool {self.path} is full, and did not take this frame: {remedy}"
         if self.refused_count:
             text += f". It also keeps {self.refused_count} refused frames: see {self.command}"
         return SpoolFullError(507, text)

@@ -65,6 +65,7 @@ def _handle(frame: RefusedFrame, options: argparse.Namespace) -> str:
         with saving(os.path.join(options.save, f"{frame.file.stem.partition('_')[0]}-{name}"), None, overwrite=False) as (file, publish):
             file.write(data)
             publish()
+        line += f" (saved in {options.save})"
     if frame.may_have_arrived and not options.resend_all:
         return f"{line} (may have arrived, so only --resend-all sends it)"
     if options.resend or options.resend_all:

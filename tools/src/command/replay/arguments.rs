@@ -8,12 +8,12 @@ use crate::connect::Nodes;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Sends what `helio find` finds with the same filters, in order. Each becomes a new image with the same bytes, path, time and \
-labels, and with its first sender as its origin. Images that arrive after the start are not replayed.
+Sends what `helio find` finds with the same filters, in order. Each becomes a new image with the same bytes, \
+path, time and labels, and with its first sender as its origin. Images that arrive after the start are not replayed.
 
 If the command is killed or fails, run it again with the same filters and receivers: it continues, and sends nothing twice. Its \
-journal is in ~/.local/state/heliograph/replays. Once it has finished, the same command is a new replay; with --before-route, it \
-sends only what is still missing.
+journal is in ~/.local/state/heliograph/replays. Once it has finished, the same command is a new replay; with \
+--before-route, it sends only what is still missing.
 
 A full receiver is waited for, until it has taken nothing for --timeout. Images that left the history before their turn are \
 listed, and the exit code is 16.

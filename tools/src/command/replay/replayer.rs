@@ -51,7 +51,8 @@ pub(super) fn carry_out(
         None => {
             if journal.has_sibling(&replayer.route()) {
                 note!(
-                    "Another replay to these receivers is unfinished, with other filters or another key. Images that fit both arrive twice."
+                    "Another replay to these receivers is unfinished, with other filters or another key. Images \
+                     that fit both arrive twice."
                 );
             }
             let mut plan = replayer.plan(query)?;
@@ -295,7 +296,8 @@ impl Replayer<'_> {
     }
 }
 
-/// The cluster checks this for each image. But a dry run should show it, and a mistake should leave no journal. Returns their inboxes.
+/// The cluster checks this for each image. But a dry run should show it, and a mistake should leave no journal. Returns
+/// their inboxes.
 fn check_receivers(client: &mut Client, source: &str, receivers: &[String]) -> Result<Vec<u64>, Failure> {
     let mut inboxes = Vec::new();
     let seal = client.seals(&[source.to_owned()])?;
@@ -315,7 +317,8 @@ fn check_receivers(client: &mut Client, source: &str, receivers: &[String]) -> R
         }
         if client.seals(std::slice::from_ref(name))? != seal {
             let text = format!(
-                "'{source}' and '{name}' do not have the same public key: save the images with `helio find`, and send them anew"
+                "'{source}' and '{name}' do not have the same public key: save the images with `helio find`, \
+                 and send them anew"
             );
             return Err(Failure::new(Cause::Refused, text));
         }

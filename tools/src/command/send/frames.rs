@@ -114,7 +114,7 @@ impl Stream<'_> {
         }
         match splitter.finish() {
             Some(piece) => self.on_piece(piece),
-            None if self.frames == 0 => Err(no_frames()),
+            None if self.frames == 0 => Err(Failure::new(Cause::File, format!("standard input is empty; {REMEDY}"))),
             None => Ok(()),
         }
     }
@@ -214,7 +214,8 @@ impl Stream<'_> {
     }
 }
 
-/// Reads standard input, without the buffer of `Stdin`, which `poll` cannot see. `AGAIN` if nothing comes within `LOOK`.
+/// Reads standard input, without the buffer of `Stdin`, which `poll` cannot see. `AGAIN` if nothing comes within
+/// `LOOK`.
 fn read_briefly(buffer: &mut [u8]) -> Result<usize, Errno> {
     let stdin = io::stdin();
     if poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&LOOK))? == 0 {

@@ -45,7 +45,8 @@ pub struct Splitter {
 /// How far a frame has been parsed.
 struct Cursor {
     format: Format,
-    at: usize, // from the frame's start; may be past the bytes that have arrived
+    at: usize,      // from the frame's start; may be past the bytes that have arrived
+    segment: usize, // where the last segment of a JPEG began
     is_in_scan: bool,
     has_pixels: bool,
 }
@@ -109,7 +110,7 @@ impl Splitter {
 
 impl Cursor {
     fn new(format: Format, at: usize) -> Cursor {
-        Cursor { format, at, is_in_scan: false, has_pixels: false }
+        Cursor { format, at, segment: at, is_in_scan: false, has_pixels: false }
     }
 
     /// Moves to the frame's end or first fault, and returns whether it is whole. `None` if that needs more bytes.
@@ -132,11 +133,17 @@ impl Cursor {
                     if length < 2 {
                         return Some(false);
                     }
+                    self.segment = self.at;
                     self.at += 2 + usize::from(length);
                     self.is_in_scan = code == 0xda;
                     self.has_pixels |= self.is_in_scan;
                 }
-                _ => return Some(false),
+                [0xff, 0xd8] => return Some(false),
+                _ => {
+                    // If the segment was cut, its length has led past the start of the next frame.
+                    self.at = self.segment;
+                    return Some(false);
+                }
             }
         }
     }
@@ -204,6 +211,7 @@ mod tests {
         check(&[JPEG, b"\0\xff", JPEG, b"\r\n", &png(), b"\xff"], &[jpeg(), jpeg(), Piece::Frame(Format::Png, png())]);
         check(&[b"\0text", JPEG], &[Piece::Garbage(1), jpeg()]);
         check(&[JPEG, b"\xff\xd8"], &[jpeg(), Piece::Garbage(JPEG.len() as u64)]);
+        check(&[b"\xff\xd8\xff\xdb\0\x08q", JPEG, JPEG], &[Piece::Broken(Format::Jpeg), jpeg(), jpeg()]);
         check(&[&JPEG[..JPEG.len() - 4], JPEG], &[Piece::Broken(Format::Jpeg), jpeg()]);
     }
 

@@ -49,8 +49,8 @@ struct Undone {
 
 /// Take back the decision about an image that was leased by its place
 ///
-/// The image returns from the history to the end of the pool, and its result is withdrawn; or nothing changes. 409 means
-/// that the pool does not retain the image, or that the result was received, leased or replayed.
+/// The image returns from the history to the end of the pool, and its result is withdrawn; or nothing changes. 409
+/// means that the pool does not retain the image, or that the result was received, leased or replayed.
 #[utoipa::path(
     post, path = "/v1/pools/{name}/images/{place}/undo", tag = "pools",
     params(
