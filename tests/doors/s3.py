@@ -70,7 +70,7 @@ def spawn(name: str, *command, **more) -> subprocess.Popen:
 
 def start_node(number: int) -> None:
     members = [f"--member={n}={NET}.{n}:7400,{NET}.{n}:7500" for n in (1, 2, 3)]
-    flags = f"--id {number} --http off --s3 {NET}.{number}:9000 --upload-idle-seconds 15"
+    flags = f"--id {number} --http off --s3 {NET}.{number}:9000 --upload-idle-seconds 15 --http-memory-bytes 32M"
     flags += f" --key heliograph-keys/node-{number}.pem --s3-secret heliograph-keys/s3.secret --s3-domains s3.test"
     nodes[number] = spawn(f"n{number}", HELIO, "node", *members, *SHAPE.flags(f"n{number}"), *flags.split())
 
@@ -344,7 +344,7 @@ def objects() -> None:
         return count
 
     before, upload = spooled(), place | {"UploadId": door.create_multipart_upload(**place)["UploadId"]}
-    door.upload_part(**upload, PartNumber=1, Body=bytes(5 * MEGABYTE))
+    door.upload_part(**upload, PartNumber=1, Body=bytes(20 * MEGABYTE))  # More than half of the memory, so it gets a file.
     assert spooled() > before
     until("the abandoned upload is deleted", lambda: spooled() <= before)
     refused("NoSuchUpload", door.list_parts, **upload)
