@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::health::{Findings, Health, Obstacle, State};
 use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
-use proto::condition::Condition;
+use proto::condition::{Condition, LATELY_SECONDS};
+use proto::error::Refusal;
 use proto::ids::{Address, CoreId, LogIndex, NodeId, ObjectId, RequestId};
 use proto::members::{ClusterChange, Seat};
 
@@ -104,6 +105,20 @@ impl Run {
             Some((record, holders.iter().map(|holder| holder.address).filter(is_sound).map(|at| at.node).collect()))
         };
         self.world.checks.history.needed.keys().filter_map(copies_of).collect()
+    }
+
+    /// A gateway reports senders that it has refused. The status shows each once, and only for a while.
+    pub fn refusals_are_shown_and_forgotten(&mut self) {
+        let shown = |run: &mut Run| -> Vec<(Refusal, u64)> {
+            let conditions = run.survey().into_iter().filter_map(|(_, condition)| condition);
+            conditions.flat_map(|condition| condition.refused_lately).collect()
+        };
+        self.pass(3 * SECOND_US);
+        self.tell_any_node(ClientRequest::CountRefusals { refusal: Refusal::NoSpace, times: 7 });
+        self.pass(3 * SECOND_US);
+        assert_eq!(shown(self), [(Refusal::NoSpace, 7)]);
+        self.pass((LATELY_SECONDS + 15) * SECOND_US);
+        assert_eq!(shown(self), []);
     }
 
     /// Asks all nodes at once, as `helio status` does.
