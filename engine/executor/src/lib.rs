@@ -17,7 +17,7 @@ use std::future::Future;
 use std::io;
 use std::sync::mpsc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement, ReactorErrorKind};
 
@@ -31,6 +31,10 @@ const IO_MEMORY_BYTES: usize = 64 << 10;
 const BLOCKING_THREADS: usize = 3;
 /// An unoptimised build copies a task's future a dozen times when it spawns it, and nested tasks add up.
 const STACK_BYTES: usize = 16 << 20;
+/// The kernel frees the rings of a node that has just stopped in the background. A start waits so long for their
+/// memory.
+const MEMLOCK_WAIT: Duration = Duration::from_secs(3);
+const MEMLOCK_PAUSE: Duration = Duration::from_millis(200);
 /// Where the hard limit of locked memory is set.
 const MEMLOCK_REMEDY: &str = "raise it to 8 MiB or more: with `ulimit -l 8192` as root or a `memlock` line in \
     /etc/security/limits.conf, `LimitMEMLOCK=8M` in a systemd unit, or `--ulimit memlock=8388608` for a container. \
@@ -249,6 +253,16 @@ pub fn blocking_under_way() -> usize {
 }
 
 fn make_executor(name: &str, own: Option<OwnCpu>) -> Result<LocalExecutor, StartError> {
+    let deadline = Instant::now() + MEMLOCK_WAIT;
+    loop {
+        match try_executor(name, own) {
+            Err(StartError::MemlockUsedUp) if Instant::now() < deadline => thread::sleep(MEMLOCK_PAUSE),
+            made => return made,
+        }
+    }
+}
+
+fn try_executor(name: &str, own: Option<OwnCpu>) -> Result<LocalExecutor, StartError> {
     let spin = if own.is_some_and(|own| own.polls) { Duration::MAX } else { Duration::ZERO };
     LocalExecutorBuilder::new(own.map_or(Placement::Unbound, |own| Placement::Fixed(own.cpu)))
         .spin_before_park(spin)

@@ -7,7 +7,7 @@ use client::Routing;
 use cluster::{Cluster, Problem, Setup};
 use serde_json::Value;
 
-use crate::setup::{HELIO, PATIENCE, cluster, helio, helio_words, link_words, shaped, start};
+use crate::setup::{HELIO, PATIENCE, cluster, clusters, helio, helio_words, link_words, shaped, start};
 
 /// What `helio link list` prints for the only link.
 fn listed(nodes: &str) -> Value {
@@ -29,7 +29,7 @@ fn names(cluster: &Cluster, count: usize) -> Vec<String> {
 
 #[test]
 fn receivers_of_other_clusters_are_refused_with_the_remedy_until_they_are_registered() {
-    let (west, east) = (cluster(), cluster());
+    let [west, east] = clusters();
     let nodes = &west.address(1).client;
     let picture = west.folder().join("a.png");
     fs::write(&picture, b"a picture").unwrap();
@@ -57,7 +57,7 @@ fn receivers_of_other_clusters_are_refused_with_the_remedy_until_they_are_regist
 /// What was accepted arrives, although too much waits there. New images are refused until there is room again.
 #[test]
 fn senders_hear_that_too_much_waits_in_the_other_cluster() {
-    let (mut west, east) = (cluster(), cluster());
+    let [mut west, east] = clusters();
     let (nodes, there) = (west.address(1).client.clone(), &east.address(1).client);
     let picture = west.folder().join("a.png");
     fs::write(&picture, b"a picture").unwrap();
@@ -141,7 +141,7 @@ fn copy_all(from: &Path, to: &Path) {
 
 #[test]
 fn pool_behind_a_link_gets_images_and_sends_its_results_back() {
-    let (west, east) = (cluster(), cluster());
+    let [west, east] = clusters();
     let (nodes, there) = (&west.address(1).client, &east.address(1).client);
     helio(there, &["register", "gallery", "--pool"]).ok();
     link(nodes, &east);
@@ -159,7 +159,7 @@ fn pool_behind_a_link_gets_images_and_sends_its_results_back() {
 
 #[test]
 fn outbox_survives_a_wrong_address_and_the_removal_of_its_link() {
-    let [west, mut east, stranger] = [cluster(), cluster(), cluster()];
+    let [west, mut east, stranger] = clusters();
     let nodes = &west.address(1).client;
     link(nodes, &east);
     east.stop_all().unwrap();

@@ -7,7 +7,7 @@ use client::{Routing, Sender};
 use cluster::{Cluster, Problem};
 use memchr::memmem;
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster, helio, helio_words, link_words, run};
+use crate::setup::{HELIO, PATIENCE, Ran, cluster, clusters, helio, helio_words, link_words, run};
 
 /// In the picture and in its name.
 const MARKER: &str = "meadow-at-dawn";
@@ -134,7 +134,7 @@ fn wrong_lost_and_changed_keys_are_errors_that_say_what_to_do() {
 
 #[test]
 fn cluster_that_claims_another_id_gets_no_picture_that_should_be_sealed() {
-    let (honest, lying) = (cluster(), cluster());
+    let [honest, lying] = clusters();
     let (mut camera, thief) = (Machine::new(&honest, "camera"), Machine::new(&lying, "thief"));
     Machine::new(&honest, "gallery").seal("gallery");
     camera.write("a.png", &picture(1000));
@@ -188,7 +188,7 @@ fn program_that_is_sending_seals_as_soon_as_its_receiver_has_a_key() {
 
 #[test]
 fn image_for_another_cluster_is_sealed_for_the_key_that_its_receiver_has_there() {
-    let (mut west, east) = (cluster(), cluster());
+    let [mut west, east] = clusters();
     let (camera, gallery) = (Machine::new(&west, "camera"), Machine::new(&east, "gallery"));
     gallery.seal("gallery");
     helio_words(&camera.nodes, &format!("link add east {}", link_words(&east))).ok();

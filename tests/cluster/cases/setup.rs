@@ -38,6 +38,14 @@ pub fn cluster_with(settings: &[&str]) -> Cluster {
     start(shaped(), settings)
 }
 
+/// Several clusters, which divide the shape's cores: an ordinary user's locked memory has no room for more.
+pub fn clusters<const COUNT: usize>() -> [Cluster; COUNT] {
+    std::array::from_fn(|position| {
+        let cores = (shaped().cores + position as u16) / COUNT as u16;
+        start(Setup { cores: cores.max(1), ..shaped() }, &[])
+    })
+}
+
 /// For a test that loses a node, or compares nodes with each other.
 pub fn three_nodes() -> Cluster {
     three_nodes_with(&[])

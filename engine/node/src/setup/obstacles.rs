@@ -34,12 +34,12 @@ pub fn of_machine(config: &NodeConfig, cores: u16, bytes: u64) -> Vec<Finding> {
         [] => machine::check_cpus(cores, capacity.cpus(), is_made),
         named => cpus::check(named, config.poll),
     });
+    findings.extend(of_growth(config, cores));
     findings.extend(capacity.check_memory(cores, sizes.core_bytes));
     findings.extend(machine::check(&config.data, cores, bytes, sizes.connections_max));
     if config.members.len() > 1 || !config.join.is_empty() {
         findings.extend(capacity.check_peers(cores, sizes.connections_max));
     }
-    findings.extend(of_growth(config, cores));
     findings.extend(of_drives(config));
     findings
 }
