@@ -32,6 +32,7 @@ impl Ground {
         let mut command = self.0.client_command(HELIO);
         command.args(words.split_whitespace());
         command.env("XDG_CONFIG_HOME", self.path("config")).current_dir(self.0.folder());
+        command.env("XDG_STATE_HOME", self.path("state"));
         command
     }
 
