@@ -57,7 +57,10 @@ fn contradicted_node_keeps_its_pictures_for_salvage_and_rejoins() {
 
     let new = cluster_with(&[]);
     let nodes = new.client_addresses().join(",");
-    let salvaged = helio("", &["salvage", cluster.data_path(2).to_str().unwrap(), "--nodes", &nodes]);
+    let data = cluster.data_path(2);
+    let progress = cluster.folder().join("progress");
+    let salvaged =
+        helio("", &["salvage", data.to_str().unwrap(), "--nodes", &nodes, "--progress", progress.to_str().unwrap()]);
     assert!([0, 12].contains(&salvaged.code), "{}", salvaged.stderr);
     receive_and_check(&new, &first, "gallery");
 

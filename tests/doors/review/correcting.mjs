@@ -116,8 +116,6 @@ export async function auditor() {
   await page.goto(`${site()}/#/inboxes`);
   await page.getByRole("heading", { name: "Inboxes", level: 1 }).waitFor();
   assert.equal(await page.getByText("Register a receiver").count(), 0);
-  await page.goto(`${site()}/#/inboxes/audited-pool/0?review`);
-  await page.locator(".pictures a").getByText("1.jpg").waitFor();
   const offers = page.locator(".start, .pick, .bar button, .review, .reviewing, .undo, #to-send").locator("visible=true");
   for (const gallery of ["audited?", "audited?state=received&", "audited-pool?"]) {
     await page.goto(`${site()}/#/inboxes/${gallery}path=2.jpg`);
@@ -131,6 +129,8 @@ export async function auditor() {
     assert(BYTES.equals(await readFile(await download.path())));
   }
   await inspect(page, "viewer-read-only", { isBrief: true });
+  await page.goto(`${site()}/#/inboxes/audited-pool/0?review`);
+  await page.locator(".pictures a").getByText("1.jpg").waitFor();
   assert.deepEqual(changes, []);
   await page.context().close();
 }
