@@ -7,7 +7,7 @@
 //! - An image that is passed on has the bytes of its input, and a description of its own.
 //! - Erasing an image with all that was made of it takes nothing else. Of a first image, it leaves nothing.
 //! - Only its reviewer undoes a decision, once. The image returns, and exactly its result goes, which nobody has
-//! received.
+//!   received.
 
 use std::collections::{BTreeMap, BTreeSet};
 
