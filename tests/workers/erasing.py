@@ -104,6 +104,7 @@ def customer_is_found_and_erased_everywhere(stage):
     for erasure in (plan, call(stage, "erase", labels=ACME, at_most=BULK + 3)):
         steps = erasure.pop("steps")
         assert steps[0] < steps[-1] == BULK + 3, steps
+        equal(erasure.pop("other_spelling", 0), 0)  # TypeScript leaves out a zero.
         equal(erasure, whole)
     equal(call(stage, "erase", labels=ACME)["pictures"], 0)
     equal(list(left(stage, "archive").values()), ["globex.crops.unlabel"])
