@@ -147,6 +147,15 @@ fn fits(search: &Search, image: &WaitingImage) -> bool {
     (is_past || search.past == InboxSeq(0))
         && (search.sender.is_empty() || search.sender == image.sender)
         && path.to_uppercase().contains(&search.text.to_uppercase())
-        && search.details.labels().all(|(key, value)| image.details.label(key) == Some(value))
+        && search.details.labels().all(|(key, value)| image.details.label(key).map(meaning) == Some(meaning(value)))
         && search.admits(image.work.as_ref().map(|work| work.stage))
+}
+
+/// Only these two values have a second spelling.
+fn meaning(value: &str) -> &str {
+    match value {
+        "True" => "true",
+        "False" => "false",
+        other => other,
+    }
 }
