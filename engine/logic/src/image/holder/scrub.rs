@@ -49,6 +49,7 @@ pub(crate) struct Scrub {
     reading: u64,               // bytes
     late_us: u64,               // how long a pass takes, if that is longer than `pass_us`; else 0
     is_disturbed: bool,         // by faults or a pause, since the last pass ended
+    was_held_up: bool, // the last pass was disturbed and late, so what it read first, or left out, is long unchecked
 }
 
 #[derive(Debug)]
@@ -83,6 +84,7 @@ impl Scrub {
             reading: 0,
             late_us: 0,
             is_disturbed: false,
+            was_held_up: false,
         }
     }
 
@@ -118,7 +120,7 @@ impl Scrub {
 
     /// Whether a pass is late after faults or a pause, so that more faults may lie before it.
     pub(super) fn expects_faults(&self) -> bool {
-        self.is_disturbed && self.late_us > 0
+        (self.is_disturbed || self.was_held_up) && self.late_us > 0
     }
 
     /// Begins a pass when it is due, and adapts its rate to what is stored. `node_bytes` are those of all cores, and
@@ -215,8 +217,8 @@ impl Scrub {
 
     fn end(&mut self, now_us: u64) {
         let pass = self.pass.take().expect("the caller is in a pass");
-        self.is_disturbed = false;
         self.judge(now_us - pass.begun_us);
+        self.was_held_up = std::mem::take(&mut self.is_disturbed) && self.late_us > 0;
     }
 
     /// Tells the operator when passes become late, and when they are in time again.
@@ -303,6 +305,18 @@ mod tests {
             (scrub.pass_us / DAY_US, scrub.pass.map_or(0, |pass| pass.rate * 4 / 1_000_000))
         };
         assert_eq!([1, 16, 100].map(plan), [(1, 14), (9, 25), (30, 48)]);
+    }
+
+    #[test]
+    fn doubt_outlasts_a_pass_that_was_held_up_but_not_the_next_one() {
+        let mut scrub = Scrub::new((DAY_US, false), 1, Now::default());
+        minute(&mut scrub, DAY_US, 100);
+        scrub.note_pause();
+        scrub.end(4 * DAY_US);
+        assert!(scrub.expects_faults());
+        minute(&mut scrub, 4 * DAY_US, 100);
+        scrub.end(6 * DAY_US);
+        assert!(scrub.late_seconds() > 0 && !scrub.expects_faults());
     }
 
     #[test]
