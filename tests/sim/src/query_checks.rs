@@ -152,7 +152,7 @@ fn fits(search: &Search, image: &WaitingImage) -> bool {
 }
 
 /// Only these two values have a second spelling.
-fn meaning(value: &str) -> &str {
+pub(crate) fn meaning(value: &str) -> &str {
     match value {
         "True" => "true",
         "False" => "false",

@@ -6,6 +6,7 @@ use proto::history::ERASED_TYPE;
 use proto::ids::{InboxSeq, LogIndex};
 
 use super::model::{Image, Model, Stay};
+use crate::query_checks::meaning;
 
 impl Model {
     /// Forwards that were accepted.
@@ -114,6 +115,6 @@ fn fits(query: &Query, record: LogIndex, image: &Image) -> bool {
         && is_within(modified_ms, query.modified_since_ms, query.modified_until_ms)
         && (query.sender.is_empty() || query.sender == image.sender)
         && query.details.origin().is_none_or(|origin| origin == details.origin().unwrap_or(&image.sender))
-        && query.details.labels().all(|(key, value)| details.label(key) == Some(value))
+        && query.details.labels().all(|(key, value)| details.label(key).map(meaning) == Some(meaning(value)))
         && image.description.shown().to_uppercase().contains(&query.path.to_uppercase())
 }
