@@ -101,7 +101,8 @@ def single_node(alone: Machine) -> None:
 
     follow_block(alone, "tar --create")
     alone.run("mkdir copy; tar --extract --file backup.tar -C copy")
-    follow(alone, "helio salvage DIR --out FOLDER", "; cmp cat.png saved/gallery/cat.png", {"DIR": "copy/node", "FOLDER": "saved"})
+    follow(alone, "helio salvage", "copy/node --out saved; cmp cat.png saved/gallery/cat.png")
+    assert "gallery" in follow(alone, "helio log dump --json", "copy/node")
     follow(alone, "helio drop NAME PLACE --yes", put=put)
     alone.run(f"systemctl stop heliograph; rm -r {DATA}")
     follow(alone, "tar --extract --file backup.tar -C /var/lib/heliograph", f"; chown -R root {DATA}")
@@ -130,6 +131,11 @@ def routes(alone: Machine) -> None:
     said = follow_block(alone, "route test")
     assert "would go to archive, review" in said and "removed rule 2" in said, said
     alone.run("helio inbox review --out routed; cmp cat.png routed/*1-cat.png")
+    alone.run("helio register archive --retain-for 1h; helio send cat.png --label defect=True --to line; helio inbox archive --out all")
+    times = {"since TIME": "since yesterday", "until TIME": "until $(date -d '2 days' +%F)"}
+    follow(alone, "helio replay archive --label defect=true --since TIME --until TIME --to review", put=times)
+    alone.run("helio inbox review --out routed; cmp cat.png routed/*2-cat.png; helio route add line --to review")
+    follow(alone, "helio replay --before-route", "line archive --to review")
     alone.run("helio route remove line --all --yes; helio unregister archive review --yes")
 
 
@@ -141,6 +147,7 @@ def reviews(alone: Machine) -> None:
     alone.run("cmp cat.png set/*cat.png; grep scratch set/*.json; rm -r set")
     follow_block(alone, "find approved --label")
     alone.run("cmp cat.png set/reviewer/cat.png")
+    follow(alone, "helio find --out", "copies approved; cmp cat.png copies/*cat.png")
     assert "judged" in follow(alone, "helio audit")
     alone.run("helio route remove judged --all --yes; helio unregister approved rework --yes")
 
