@@ -92,6 +92,7 @@ pub use shell::naming::Naming;
 pub use shell::options::{Options, SealOptions};
 pub use shell::pool_directory::PoolDirectory;
 pub use shell::probe::{ProbeLoad, ProbePlan, ProbeReport, ProbeSample};
+pub use shell::raw_batch::RawBatch;
 pub use shell::receiver_of;
 pub use shell::receiving::export::Export;
 pub use shell::receiving::layout::{Layout, LayoutError};

@@ -8,6 +8,7 @@
 
 pub(crate) mod administration;
 pub mod pool_directory;
+pub(crate) mod raw_batch;
 pub(crate) mod receiving;
 pub(crate) mod sending;
 pub(crate) mod transport;
@@ -15,6 +16,8 @@ pub mod worker;
 
 pub use self::administration::{client, links, probe};
 pub use self::receiving::record::receiver::receiver_of;
+#[doc(hidden)]
+pub use self::receiving::syncing::sync_all as sync_files;
 pub use self::receiving::{claim, directory_inbox, inbox, naming, store};
 pub use self::sending::{sender, source};
 #[doc(hidden)]

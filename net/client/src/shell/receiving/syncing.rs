@@ -17,7 +17,7 @@ const KERNEL_MIN: (u32, u32) = (5, 17);
 
 /// On return all files are durable. The first one must have been opened before the others were written: `syncfs` reports the
 /// errors since then.
-pub(super) fn sync_all(files: &[File]) -> io::Result<()> {
+pub fn sync_all(files: &[File]) -> io::Result<()> {
     // An error may be that of another program's file. Each of ours still reports its own.
     if files.len() >= SYNC_TOGETHER_FILES_MIN && suits_syncfs(&files[0]) && syncfs(&files[0]).is_ok() {
         // Without a journal, ext4 writes the last metadata after its flush.

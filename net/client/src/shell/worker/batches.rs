@@ -26,8 +26,13 @@ impl AsyncWorker {
         self.take_after(InboxSeq(0), if count > 1 { count } else { 0 }, timeout).await
     }
 
+    /// The batch waits for something that is no fault of its images.
+    pub(in crate::shell) fn stop_attempt_time(&self) {
+        self.renewing.set_waiting(true);
+    }
+
     /// Reads the images in their order, up to an error, and while `give` returns true.
-    pub(in crate::shell) async fn read_all(&mut self, jobs: &[&Job], give: impl Fn(Piece) -> bool) {
+    pub(in crate::shell) async fn read_all(&mut self, jobs: &[&Job], mut give: impl FnMut(Piece) -> bool) {
         for some in jobs.chunks(READ_AHEAD) {
             let images = some.iter().filter(|_| some.len() > 1).map(|job| (job.head.seq, job.head.fingerprint));
             let mut small = read_small(&mut self.client, &self.pool.name, &Vec::from_iter(images)).await;

@@ -23,7 +23,7 @@ pub struct Job {
     accepted_ms: u64,
     pub(super) lease: u64,
     pub(super) witness: Witness,
-    pub(super) is_shared: bool, // see `Taken::is_shared`
+    pub(in crate::shell) is_shared: bool, // see `Taken::is_shared`
     pub(super) pool: (ClusterId, InboxId),
     pub(super) outer: Option<Box<ImageHead>>, // what the nodes know, once a sealed image is opened
     pub(super) unread: Option<Ending>,        // how it ended, if the last attempt to read it failed
