@@ -41,6 +41,7 @@ mod inboxes;
 mod journal;
 mod mappings;
 mod metrics;
+mod metrics_file;
 mod mount;
 mod opened;
 mod pair_removal;
@@ -64,6 +65,8 @@ pub use error::{Error, LabelError};
 pub use event::Event;
 pub use filesystem::may_hide_growth;
 pub use journal::JournalError;
+#[doc(hidden)]
+pub use metrics_file::MetricsFile;
 pub use path_labels::PathLabels;
 pub use patterns::Patterns;
 pub use settings::{AfterSending, JournalPlace, Settings};
