@@ -1,9 +1,10 @@
 //! The path, time, content type and labels of an image, as commands take and show them.
 
 use clap::ValueEnum;
-use client::file_name::printable;
-use client::{Details, DetailsError};
+use client::file_name::{printable, safe_name};
+use client::{Description, Details, DetailsError};
 use proto::history::ERASED_TYPE;
+use seal::Inside;
 use serde_json::{Map, Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -48,6 +49,17 @@ pub fn added_to(mut object: Value, path_field: &str, details: &Details) -> Value
 /// Who has sent an image, and who sent it first if it was forwarded.
 pub fn sender(sender: &str, details: &Details) -> String {
     details.origin().map_or_else(|| sender.to_owned(), |origin| format!("{sender} (origin {origin})"))
+}
+
+/// The description of a sealed image that was opened. No node could check what is inside, so whatever breaks a rule is
+/// left out.
+pub fn opened(outer: &Description, inside: Option<Inside>) -> Description {
+    let name = inside.as_ref().map_or(outer.name().trim_end_matches(".age"), |inside| &inside.name);
+    let inner = inside.as_ref().and_then(|inside| Details::from_fields(&inside.fields).ok());
+    let details = inner.unwrap_or_else(|| outer.details().clone()).renamed(name);
+    let details =
+        outer.details().origin().and_then(|origin| details.clone().with_origin(origin).ok()).unwrap_or(details);
+    Description::new(name, details).unwrap_or_else(|_| Description::named(&safe_name(name)))
 }
 
 /// Whether only the place of an image is left, because somebody has erased it.

@@ -82,6 +82,10 @@ Exit codes:
 `find --out`, `replay`:
   16  some images were deleted or lost before their turn; all others are saved or replayed
   18  `find`: some sealed images cannot be opened with the keys on this machine
+`archive`, and --archive:
+   3  the store refuses the credentials; `erase`: the bucket keeps old versions
+   4  the store does not answer
+  16  images or index files are missing, damaged or in cold storage
 `inbox`:
   16  some of the received images are lost: no node has their bytes any more
   18  a sealed image cannot be opened with the keys on this machine
@@ -181,6 +185,12 @@ impl From<inspect::Error> for Failure {
         };
         Failure::new(cause, error)
     }
+}
+
+#[cfg(not(feature = "engine"))]
+pub fn needs_full_program() -> Failure {
+    let text = "this build has only the commands of a client: use the full program, as on a node's machine";
+    Failure::new(Cause::Usage, text)
 }
 
 /// The failure for a call that failed.

@@ -22,6 +22,8 @@ macro_rules! note {
 }
 
 #[cfg(feature = "engine")]
+mod archives;
+#[cfg(feature = "engine")]
 mod authority;
 mod case_misses;
 mod command;
@@ -43,6 +45,7 @@ mod repair;
 mod routes;
 mod secret_file;
 mod signals;
+mod steps;
 mod survey;
 mod table;
 mod when;
@@ -60,7 +63,7 @@ const COMMAND_LOG: &str = "warn";
 
 #[cfg(not(feature = "engine"))]
 const EXAMPLES: &str = "\
-This build has only the commands of a client. Nodes, keys and the console need the full program.
+This build has only the commands of a client. Nodes, keys, archives and the console need the full program.
 
 Examples:
   helio send cat.png --to gallery
@@ -129,6 +132,9 @@ enum Command {
     Inbox(command::inbox::InboxArguments),
     /// Run a command for each image of a pool
     Work(command::work::WorkArguments),
+    /// Keep the images of a pool for years, in a bucket or folder
+    #[cfg(feature = "engine")]
+    Archive(command::archive::ArchiveArguments),
     /// Give failed images of a pool new attempts
     Retry(command::retry::RetryArguments),
     /// Look at images that wait for a receiver, without taking them
@@ -200,10 +206,11 @@ Example:
 
 /// The commands that a build without the engine lacks.
 #[cfg(any(test, not(feature = "engine")))]
-const ENGINE_COMMANDS: [&str; 12] = [
+const ENGINE_COMMANDS: [&str; 13] = [
     "node",
     "gateway",
     "keys",
+    "archive",
     "console",
     "log",
     "snapshot",
@@ -267,6 +274,8 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Send(arguments) => command::send::run(&arguments),
         Command::Inbox(arguments) => command::inbox::run(&arguments),
         Command::Work(arguments) => command::work::run(&arguments),
+        #[cfg(feature = "engine")]
+        Command::Archive(arguments) => command::archive::run(&arguments),
         Command::Retry(arguments) => command::retry::run(&arguments),
         Command::Status(arguments) => command::status::run(&arguments),
         #[cfg(feature = "engine")]
@@ -294,10 +303,7 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         }
         Command::Manual(arguments) => command::manual::run(&arguments, Arguments::command()),
         #[cfg(not(feature = "engine"))]
-        Command::Lacking { .. } => Err(Failure::new(
-            exit::Cause::Usage,
-            "this build has only the commands of a client: use the full program, as on a node's machine",
-        )),
+        Command::Lacking { .. } => Err(exit::needs_full_program()),
     }
 }
 

@@ -22,6 +22,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("node", &["proto", "logic", "disk", "link", "client", "executor", "units"]),
     ("gateway", &["client", "proto", "seal"]),
     ("watch", &["client", "proto"]),
+    ("archive", &["client", "proto", "seal"]),
     ("inspect", &["node", "disk", "logic", "client", "proto"]),
     ("picture", &["seal"]),
     ("local", &["client", "proto"]),
@@ -32,7 +33,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "tools",
         &[
             "node", "watch", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster", "inspect",
-            "local", "picture", "units",
+            "local", "picture", "units", "archive",
         ],
     ),
     ("bench", &["node", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster"]),

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 use client::{Client, ClientError, Details, Fate, Query};
+use proto::ids::ImageId;
 use proto::limits::PATH_BYTES_MAX;
 use proto::name::{check_inner_name, check_name};
 use serde::Serialize;
@@ -51,6 +52,10 @@ pub struct Filters {
     /// It has this place in the inbox, or one of these: 17, 100-200.
     #[arg(long, value_name = "PLACES", value_parser = parse_places)]
     place: Option<RangeInclusive<u64>>,
+    /// It has this id: s109.1.
+    #[arg(long = "image", value_name = "ID", value_parser = parse_id)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
 }
 
 #[derive(ValueEnum, Clone, Copy, Debug, Serialize)]
@@ -100,8 +105,9 @@ impl Filters {
             content_type,
             state,
             place,
+            id,
         } = self;
-        [since, until, modified_since, modified_until, sender, origin, path, content_type]
+        [since, until, modified_since, modified_until, sender, origin, path, content_type, id]
             .iter()
             .all(|text| text.is_none())
             && labels.is_empty()
@@ -126,10 +132,22 @@ impl Filters {
         self.added_to(Query::everywhere())
     }
 
+    /// The same for an archive.
+    pub fn query_of_archive(&self) -> Result<Query, Failure> {
+        if self.place.is_some() || !self.state.is_empty() {
+            return Err(Failure::new(
+                Cause::Usage,
+                "--place and --state are about inboxes: leave them out with --archive",
+            ));
+        }
+        self.query_everywhere()
+    }
+
     fn added_to(&self, mut query: Query) -> Result<Query, Failure> {
         (query.since_ms, query.until_ms) = range("--", self.since.as_deref(), self.until.as_deref())?;
         (query.modified_since_ms, query.modified_until_ms) =
             range("--modified-", self.modified_since.as_deref(), self.modified_until.as_deref())?;
+        query.image = self.id.as_ref().map(|id| id.parse().expect("clap has checked it"));
         query.sender = self.sender.clone().unwrap_or_default();
         query.path = self.path.clone().unwrap_or_default();
         if query.path.len() > PATH_BYTES_MAX {
@@ -160,15 +178,7 @@ impl Filters {
 /// Echoes the times of a query, and says what it cannot find. Returns the inboxes whose images it cannot see.
 pub fn explain(client: &mut Client, query: &Query) -> Result<Vec<String>, Failure> {
     let name = if query.name.is_empty() { "all inboxes" } else { &query.name };
-    let ranges =
-        [("accepted", query.since_ms, query.until_ms), ("modified", query.modified_since_ms, query.modified_until_ms)];
-    for (what, since_ms, until_ms) in ranges {
-        let ends = [("since", since_ms), ("before", until_ms)].into_iter();
-        let ends: Vec<String> = ends.filter_map(|(word, ms)| Some(format!("{word} {}", when::show(ms?)))).collect();
-        if !ends.is_empty() {
-            note!("{name}: images {what} {}.", ends.join(" and "));
-        }
-    }
+    echo_times(name, query);
     if query.fates == 0 || query.fates & Fate::Received.bit() != 0 {
         explain_reach(client, query)?;
     }
@@ -179,6 +189,19 @@ pub fn explain(client: &mut Client, query: &Query) -> Result<Vec<String>, Failur
         );
     }
     Ok(sealed)
+}
+
+/// Shows how the times of a query were understood.
+pub fn echo_times(name: &str, query: &Query) {
+    let ranges =
+        [("accepted", query.since_ms, query.until_ms), ("modified", query.modified_since_ms, query.modified_until_ms)];
+    for (what, since_ms, until_ms) in ranges {
+        let ends = [("since", since_ms), ("before", until_ms)].into_iter();
+        let ends: Vec<String> = ends.filter_map(|(word, ms)| Some(format!("{word} {}", when::show(ms?)))).collect();
+        if !ends.is_empty() {
+            note!("{name}: images {what} {}.", ends.join(" and "));
+        }
+    }
 }
 
 /// How far back the history reaches.
@@ -234,6 +257,10 @@ pub fn parse_content_type(text: &str) -> Result<String, &'static str> {
 /// A sender's name, as receivers see it.
 pub fn parse_sender(text: &str) -> Result<String, String> {
     check_inner_name(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
+}
+
+fn parse_id(text: &str) -> Result<String, String> {
+    text.parse::<ImageId>().map(|id| id.to_string()).map_err(|error| error.to_string())
 }
 
 fn parse_places(text: &str) -> Result<RangeInclusive<u64>, &'static str> {

@@ -1,15 +1,19 @@
 //! `helio find`: lists or saves images that wait or are retained. All stay where they are.
 
+#[cfg(feature = "engine")]
+mod archived;
 mod saving;
+mod source;
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use client::file_name::printable_path;
-use client::{Client, Fate, FoundImage, Layout, Whereabouts};
+use client::{Fate, FoundImage, Layout, Whereabouts};
 use serde_json::json;
 
 use self::saving::Saver;
+use self::source::{InCluster, Source};
 use super::filters::{self, Filters};
 use crate::connect::{self, Nodes};
 use crate::details::SidecarFormat;
@@ -37,14 +41,18 @@ Examples:
   helio find gallery --path '*.tif' --sender camera-1
   helio find gallery --state received --newest --limit 10
   helio find --everywhere --label serial=4711
+  helio find --archive s3://plant/images --label serial=4711 --out found
   helio find approved --label verdict=scratch --out set --layout '{origin}/{path}' --sidecar json")]
 pub struct FindArguments {
     /// The receiver.
-    #[arg(required_unless_present = "everywhere")]
+    #[arg(required_unless_present_any = ["everywhere", "archive"])]
     pub name: Option<String>,
     /// Search all inboxes that the key may read.
     #[arg(long, conflicts_with = "name")]
     pub everywhere: bool,
+    /// Search this archive instead: s3://BUCKET/PREFIX or a folder. It needs no cluster.
+    #[arg(long, value_name = "ARCHIVE", conflicts_with_all = ["name", "everywhere"])]
+    pub archive: Option<PathBuf>,
     /// Begin with the newest image.
     #[arg(long)]
     pub newest: bool,
@@ -78,37 +86,48 @@ pub struct FindArguments {
 /// Searches, and lists or saves.
 pub fn run(arguments: &FindArguments) -> Result<(), Failure> {
     let filters = &arguments.filters;
-    let mut query = arguments.name.as_deref().map_or_else(|| filters.query_everywhere(), |name| filters.query(name))?;
+    let mut query = match &arguments.name {
+        Some(name) => filters.query(name)?,
+        None if arguments.everywhere => filters.query_everywhere()?,
+        None => filters.query_of_archive()?,
+    };
     query.is_backwards = arguments.newest;
+    let show = |source: &mut dyn Source| match &arguments.out {
+        Some(folder) => save(source, arguments, folder),
+        None => list(source, arguments),
+    };
+    if let Some(address) = &arguments.archive {
+        #[cfg(feature = "engine")]
+        return archived::search(address, &arguments.nodes, &query, show);
+        #[cfg(not(feature = "engine"))]
+        return Err(crate::exit::needs_full_program());
+    }
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
     if let Some(name) = &arguments.name {
         query.inbox = client.inbox(name)?.inbox;
     }
     filters::explain(&mut client, &query)?;
     let search = if arguments.everywhere { Search::in_all(query) } else { Search::new(query) };
-    match &arguments.out {
-        Some(folder) => save(&mut client, arguments, search, folder),
-        None => list(&mut client, arguments, search),
-    }
+    show(&mut InCluster { client, search })
 }
 
-fn list(client: &mut Client, arguments: &FindArguments, mut search: Search) -> Result<(), Failure> {
-    let skipped = usize::from(!arguments.everywhere);
+fn list(source: &mut dyn Source, arguments: &FindArguments) -> Result<(), Failure> {
+    let skipped = usize::from(arguments.name.is_some());
     let head = &HEAD[skipped..];
     let mut table = Table::new(head);
     let mut images = 0;
     let mut bytes = 0;
     while Some(images) != arguments.limit
         && !is_output_closed()
-        && let Some(image) = search.next(client)?
+        && let Some(image) = source.next()?
     {
         images += 1;
         bytes += image.fingerprint.length;
         if arguments.json {
-            image.receivers.iter().for_each(|at| say!("{}", json_of(&image, at)));
+            image.receivers.iter().for_each(|at| say!("{}", json_of(source, &image, at)));
             continue;
         }
-        image.receivers.iter().for_each(|at| table.row(row_of(&image, at).split_off(skipped)));
+        image.receivers.iter().for_each(|at| table.row(row_of(source, &image, at).split_off(skipped)));
         if images.is_multiple_of(ROWS_MAX) {
             say!("{}", std::mem::replace(&mut table, Table::new(head)).render());
         }
@@ -122,7 +141,7 @@ fn list(client: &mut Client, arguments: &FindArguments, mut search: Search) -> R
     Ok(())
 }
 
-fn save(client: &mut Client, arguments: &FindArguments, mut search: Search, folder: &Path) -> Result<(), Failure> {
+fn save(source: &mut dyn Source, arguments: &FindArguments, folder: &Path) -> Result<(), Failure> {
     let mut saver = Saver::new(folder, arguments.keep_sealed)?;
     if arguments.layout.is_some() || arguments.sidecar.is_some() {
         saver = saver.with_export(arguments.layout.clone(), arguments.sidecar.is_some())?;
@@ -134,14 +153,14 @@ fn save(client: &mut Client, arguments: &FindArguments, mut search: Search, fold
     let mut saved = 0;
     let mut first_cause = None;
     while Some(found) != arguments.limit
-        && let Some(mut image) = search.next(client)?
+        && let Some(mut image) = source.next()?
     {
         // What waits only for a link cannot be read.
         image.receivers.retain(|at| at.place.0 > 0);
         let Some(at) = image.receivers.first().cloned() else { continue };
         saver.use_keys(arguments.seal_key.as_deref(), &at.name)?;
         found += 1;
-        let file = match saver.save(client, &mut image) {
+        let file = match saver.save(source, &mut image) {
             Err(failure) if matches!(failure.cause, Cause::Damaged | Cause::Sealed) => {
                 let inbox = if arguments.everywhere { format!("{}, ", at.name) } else { String::new() };
                 note!("{inbox}place {}: {failure}", at.place);
@@ -152,7 +171,7 @@ fn save(client: &mut Client, arguments: &FindArguments, mut search: Search, fold
         };
         saved += u64::from(file.is_some());
         if arguments.json {
-            let mut line = json_of(&image, &at);
+            let mut line = json_of(source, &image, &at);
             line["file"] = json!(file.as_deref().map(Path::to_string_lossy));
             say!("{line}");
         } else if let Some(file) = file {
@@ -170,9 +189,10 @@ fn save(client: &mut Client, arguments: &FindArguments, mut search: Search, fold
     Ok(())
 }
 
-fn row_of(image: &FoundImage, at: &Whereabouts) -> Vec<String> {
+fn row_of(source: &dyn Source, image: &FoundImage, at: &Whereabouts) -> Vec<String> {
     let fate = at.fate;
     let state = match (image.is_erased, image.is_damaged) {
+        _ if source.object().is_some() => archived_state(image).to_owned(),
         (true, _) => "erased".to_owned(),
         (false, true) => format!("{fate}, lost"),
         (false, false) if fate == Fate::Received && !at.worker.is_empty() => format!("{fate} by {}", at.worker),
@@ -191,6 +211,16 @@ fn row_of(image: &FoundImage, at: &Whereabouts) -> Vec<String> {
     ]
 }
 
-fn json_of(image: &FoundImage, at: &Whereabouts) -> serde_json::Value {
-    history::image_added_to(history::json_of_fate(at), image)
+fn json_of(source: &dyn Source, image: &FoundImage, at: &Whereabouts) -> serde_json::Value {
+    let mut line = history::image_added_to(history::json_of_fate(at), image);
+    if let Some(object) = source.object() {
+        line["object"] = json!(object);
+        line["state"] = json!(archived_state(image));
+        line["index"] = json!(null);
+    }
+    line
+}
+
+fn archived_state(image: &FoundImage) -> &'static str {
+    if image.is_damaged { "missing" } else { "archived" }
 }

@@ -1,5 +1,7 @@
 //! One file per subcommand of `helio`. Those behind the feature `engine` need more than the client library.
 
+#[cfg(feature = "engine")]
+pub mod archive;
 pub mod audit;
 pub mod cluster;
 pub mod completions;

@@ -1,10 +1,14 @@
 //! `helio replay`: sends images of an inbox again, without moving their bytes.
 
+#[cfg(feature = "engine")]
+mod archived;
 mod arguments;
 mod backfill;
 mod journal;
 mod replayer;
 mod report;
+#[cfg(feature = "engine")]
+mod uploader;
 
 use std::collections::BTreeSet;
 
@@ -18,7 +22,6 @@ use crate::exit::{Cause, Failure};
 
 /// Carries out the replay. With a route, it may take several.
 pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
-    let query = arguments.filters.query(&arguments.name)?;
     if let Some(time) = arguments.filters.relative_time().filter(|_| arguments.idempotency_key.is_some()) {
         let text = format!(
             "with --idempotency-key, each run must mean the same images: write '{time}' as a date, like 2026-12-26T08:00"
@@ -30,6 +33,13 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
         let text = format!("--to: a replay has at most {FORWARD_RECEIVERS_MAX} receivers; run several");
         return Err(Failure::new(Cause::Usage, text));
     }
+    if let Some(address) = &arguments.archive {
+        #[cfg(feature = "engine")]
+        return archived::run(address, arguments, &receivers);
+        #[cfg(not(feature = "engine"))]
+        return Err(crate::exit::needs_full_program());
+    }
+    let query = arguments.filters.query(&arguments.name)?;
     let mut journals = Vec::new();
     // All are checked before any gets an image.
     let (replayer, query) = Replayer::connect(arguments, &receivers, &query)?;

@@ -102,6 +102,12 @@ pub fn run(arguments: &SalvageArguments) -> Result<(), Failure> {
     if remains.has_erased {
         note!("Erased pictures are left out.");
     }
+    if arguments.out.is_none() {
+        note!(
+            "Salvaged images get new ids, and each copy and result stands alone. Repeat recent erasures with \
+             `helio erase --everywhere` and a label, and add --archive if you have one."
+        );
+    }
     if !remains.routes.is_empty() {
         note!("The old cluster had these routes. Add them with `helio route add` once the new one has all pictures:");
         remains.routes.iter().for_each(|route| note!("  {}", text_of_route(route)));

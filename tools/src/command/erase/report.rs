@@ -3,10 +3,15 @@
 use std::collections::BTreeMap;
 
 use client::{Erasure, Whereabouts};
+use serde::Serialize;
 use serde_json::json;
 
+use super::relatives::Separated;
 use crate::history;
 use crate::table::counted;
+
+/// Separated images that a line of text names.
+const NAMED_MAX: usize = 10;
 
 pub struct Report<'a> {
     pub erasure: &'a Erasure,
@@ -14,6 +19,8 @@ pub struct Report<'a> {
     pub sealed: Vec<String>,
     /// The images that stay since they spell a truth value differently.
     pub other_spelling: u64,
+    pub separated: Separated,
+    pub archive: Option<&'a ArchiveReport>,
     pub is_dry: bool,
 }
 
@@ -40,8 +47,14 @@ impl Report<'_> {
                 "linked": erasure.linked(),
                 "sealed": self.sealed,
                 "other_spelling": self.other_spelling,
+                "separated": Vec::from_iter(self.separated.images.iter().map(ToString::to_string)),
+                "separated_incomplete": self.separated.is_incomplete,
+                "archive": self.archive,
             });
             return say!("{line}");
+        }
+        if let Some(archive) = self.archive {
+            say!("{}", archive.headline(self.is_dry));
         }
         let (images, places) = (counted(erasure.pictures(), "image"), counted(erased.len() as u64, "place"));
         match self.is_dry {
@@ -63,21 +76,101 @@ impl Report<'_> {
                 if self.is_dry { ", or add --derived" } else { "" }
             );
         }
-        if self.other_spelling > 0 {
-            say!(
-                "  {} with the other spelling of a label (True or true, False or false): run it again with that one",
-                counted(self.other_spelling, "image")
-            );
-        }
+        print_other_spelling(self.other_spelling, "image");
+        self.print_separated();
         for name in &self.sealed {
             say!("  the images of {name}, which are sealed: no filter sees their paths and labels");
         }
         for name in erasure.linked() {
             say!("  the copy for {name}, if it has crossed the link: erase it in that cluster");
         }
+        match self.archive {
+            Some(archive) => archive.print_remains(),
+            None => say!("  every copy in an archive: erase there with --everywhere --archive ARCHIVE"),
+        }
         say!("  whatever senders, receivers, workers and linked clusters have got");
         say!(
             "  its bytes in freed disk blocks, and its path and labels in logs and snapshots, until those are overwritten"
+        );
+    }
+
+    fn print_separated(&self) {
+        let Separated { images, is_incomplete } = &self.separated;
+        let remedy = "erase with --everywhere and a label, or by id";
+        if !images.is_empty() {
+            let named = Vec::from_iter(images.iter().take(NAMED_MAX).map(ToString::to_string)).join(", ");
+            let more = if images.len() > NAMED_MAX { ", ..." } else { "" };
+            let count = counted(images.len() as u64, "image");
+            say!(
+                "  warning: {count} that may be copies or results ({named}{more}). A salvage or another upload has \
+                 separated them: {remedy}"
+            );
+        }
+        if *is_incomplete {
+            say!("  copies and results that a salvage has separated, if any; not all images were looked at: {remedy}");
+        }
+    }
+}
+
+/// The same for an archive.
+#[derive(Default, Serialize)]
+pub struct ArchiveReport {
+    pub name: String,
+    pub images: u64,
+    pub other_spelling: u64,
+    /// Images that fit, and came after the search.
+    pub arrived: u64,
+    /// It has images that the filters could not see.
+    pub sealed: bool,
+    pub versioned: bool,
+    /// Files of its index.
+    pub unreadable: Vec<String>,
+    #[serde(skip)]
+    pub is_derived: bool,
+}
+
+impl ArchiveReport {
+    /// For an erasure without the cluster.
+    pub fn print_alone(&self, is_dry: bool, is_json: bool) {
+        if is_json {
+            return say!("{}", json!({ "dry_run": is_dry, "archive": self }));
+        }
+        say!("{} {}", self.headline(is_dry), if is_dry { "What would remain:" } else { "What remains:" });
+        say!("  whatever the cluster has, including images that it has yet to archive: --everywhere erases those");
+        self.print_remains();
+    }
+
+    fn headline(&self, is_dry: bool) -> String {
+        let mood = if is_dry { "would be " } else { "" };
+        let verb = if self.versioned { "hidden, not destroyed," } else { "erased" };
+        format!("{} {mood}{verb} in {}.", counted(self.images, "image"), self.name)
+    }
+
+    fn print_remains(&self) {
+        if self.versioned {
+            say!("  old versions of the objects and of the index, until the bucket expires them");
+        }
+        for name in &self.unreadable {
+            say!("  the images of {name}, which cannot be read");
+        }
+        if self.arrived > 0 {
+            say!("  {} archived after the search: run it again", counted(self.arrived, "image"));
+        }
+        print_other_spelling(self.other_spelling, "archived image");
+        if self.sealed {
+            say!("  the archive's sealed images: only --since, --until, --sender and --image find those");
+        }
+        let unknown = if self.is_derived { ", if the cluster no longer knows them" } else { "" };
+        say!("  archived results and replayed copies that do not fit the filters{unknown}");
+        say!("  every copy in other archives, and in replicas and backups of this one");
+    }
+}
+
+fn print_other_spelling(count: u64, noun: &str) {
+    if count > 0 {
+        let images = counted(count, noun);
+        say!(
+            "  {images} with the other spelling of a label (True or true, False or false): run it again with that one"
         );
     }
 }

@@ -6,11 +6,12 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use client::file_name::safe_name;
-use client::{Client, ClientError, Description, Details, Export, FoundImage, Layout};
-use proto::error::Refusal;
-use seal::{Inside, Keys, OpenError};
+use client::{ClientError, Export, FoundImage, Layout};
+use seal::{Keys, OpenError};
 
+use super::source::Source;
 use crate::connect;
+use crate::details::opened;
 use crate::exit::{Cause, Failure};
 use crate::new_file::NewFile;
 use crate::secret_file::{file_failure, is_taken, make_folder};
@@ -52,8 +53,10 @@ impl<'a> Saver<'a> {
 
     /// Returns its durable file. A sealed image gets the description that is inside. `Cause::Damaged` and `Cause::Sealed` concern
     /// only this image.
-    pub fn save(&self, client: &mut Client, image: &mut FoundImage) -> Result<PathBuf, Failure> {
-        let mut draft = self.download(client, image)?;
+    pub fn save(&self, source: &mut dyn Source, image: &mut FoundImage) -> Result<PathBuf, Failure> {
+        let unwritten = |error| ClientError::File { path: self.folder.to_owned(), error };
+        let mut draft = NewFile::in_folder(self.folder).map_err(unwritten)?;
+        source.read(image, &mut |piece| draft.file().write_all(piece).map_err(unwritten))?;
         match self.unseal(draft.file(), image) {
             Err(failure) if failure.cause == Cause::Sealed && self.keeps_sealed => {}
             picture => draft = picture?.unwrap_or(draft),
@@ -61,25 +64,6 @@ impl<'a> Saver<'a> {
         match &self.export {
             Some(export) => Ok(export.keep(image, draft.file())?),
             None => self.publish(draft, image).map_err(file_failure(self.folder)),
-        }
-    }
-
-    fn download(&self, client: &mut Client, image: &FoundImage) -> Result<NewFile, Failure> {
-        let gone = || {
-            Failure::new(
-                Cause::Damaged,
-                if image.is_erased { "it was erased" } else { "the cluster no longer has its bytes" },
-            )
-        };
-        if image.is_damaged {
-            return Err(gone());
-        }
-        let unwritten = |error| ClientError::File { path: self.folder.to_owned(), error };
-        let mut draft = NewFile::in_folder(self.folder).map_err(unwritten)?;
-        match client.read_found(image, |piece| draft.file().write_all(&piece).map_err(unwritten)) {
-            Ok(()) => Ok(draft),
-            Err(ClientError::Refused { refusal: Refusal::NotWaiting | Refusal::Damaged, .. }) => Err(gone()),
-            Err(error) => Err(error.into()),
         }
     }
 
@@ -123,16 +107,6 @@ impl<'a> Saver<'a> {
         }
         Err(io::Error::other(format!("it has {NAMES_MAX} other files for {name}: name another directory")))
     }
-}
-
-/// No node could check what is inside, so whatever breaks a rule is left out.
-fn opened(outer: &Description, inside: Option<Inside>) -> Description {
-    let name = inside.as_ref().map_or(outer.name().trim_end_matches(".age"), |inside| &inside.name);
-    let inner = inside.as_ref().and_then(|inside| Details::from_fields(&inside.fields).ok());
-    let details = inner.unwrap_or_else(|| outer.details().clone()).renamed(name);
-    let details =
-        outer.details().origin().and_then(|origin| details.clone().with_origin(origin).ok()).unwrap_or(details);
-    Description::new(name, details).unwrap_or_else(|_| Description::named(&safe_name(name)))
 }
 
 /// Whether a regular file has the same bytes. If so, it is synced.

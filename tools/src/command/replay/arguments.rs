@@ -1,10 +1,15 @@
 //! The arguments of `helio replay`.
 
+use std::path::PathBuf;
+
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use client::ClientError;
+use proto::name::check_name;
 
 use crate::command::filters::Filters;
-use crate::connect::Nodes;
+use crate::connect::{self, Nodes};
+use crate::exit::Failure;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -21,11 +26,19 @@ listed, and the exit code is 16.
 Examples:
   helio replay detect --since yesterday --until today --to detect --dry-run
   helio replay detect --since 2026-12-26T08:00 --until 2026-12-26T12:00 --to detect
+  helio replay --archive s3://plant/images --since 2026-03-01 --until 2026-03-02 --to detect
   helio replay gallery --place 17 --to review
   helio replay archive --before-route line --to review")]
 pub struct ReplayArguments {
     /// The receiver that has the images.
+    #[arg(required_unless_present = "archive", default_value = "", hide_default_value = true)]
     pub name: String,
+    /// Upload them from this archive instead: s3://BUCKET/PREFIX or a folder. Such images follow routes.
+    #[arg(long, value_name = "ARCHIVE", conflicts_with_all = ["name", "before_route"])]
+    pub archive: Option<PathBuf>,
+    /// File with the private keys for the archive's sealed images [default: ~/.config/heliograph/POOL.seal-key]
+    #[arg(long, value_name = "FILE", conflicts_with = "name")]
+    pub seal_key: Option<PathBuf>,
     /// The inboxes that get them; it may be the same one. A replay follows no route.
     #[arg(long, required = true, value_delimiter = ',', value_name = "NAME,...")]
     pub to: Vec<String>,
@@ -52,4 +65,14 @@ pub struct ReplayArguments {
     pub json: bool,
     #[command(flatten)]
     pub filters: Filters,
+}
+
+impl ReplayArguments {
+    /// The name under which the images are sent.
+    pub fn sender(&self) -> Result<String, Failure> {
+        let own = connect::options(&self.nodes)?.key.and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
+        let sender = self.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
+        check_name(&sender).map_err(|reason| ClientError::NameInvalid { name: sender.clone(), reason })?;
+        Ok(sender)
+    }
 }

@@ -18,6 +18,7 @@ use proto::ids::LogIndex;
 use proto::timelines::Past;
 use serde::{Deserialize, Serialize};
 
+use crate::connect;
 use crate::exit::{Cause, Failure};
 use crate::secret_file::{make_folder, sync_name};
 
@@ -52,6 +53,9 @@ pub struct Plan {
     /// The timeline and the log index up to which its places were given.
     #[serde(default)]
     pub past: Option<(u64, u64)>,
+    /// For an archive: what --since, --until, --modified-since and --modified-until meant.
+    #[serde(default)]
+    pub times: [Option<i64>; 4],
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -72,7 +76,13 @@ pub struct Journal {
 
 impl Journal {
     /// Opens or creates it.
-    pub fn lock(folder: &Path, name: &str) -> Result<Journal, Failure> {
+    pub fn of_user(name: &str) -> Result<Journal, Failure> {
+        let homeless = || Failure::new(Cause::File, "you have no home folder for the journal: set XDG_STATE_HOME");
+        let folder = connect::own_folder("XDG_STATE_HOME", ".local/state").ok_or_else(homeless)?.join("replays");
+        Journal::lock(&folder, name)
+    }
+
+    fn lock(folder: &Path, name: &str) -> Result<Journal, Failure> {
         let path = folder.join(name);
         let open = |()| File::options().read(true).append(true).create(true).mode(0o600).open(&path);
         let file = make_folder(folder).and_then(open).map_err(unusable(&path))?;
@@ -124,7 +134,7 @@ impl Journal {
     /// Replaces whatever it held.
     pub fn begin(&mut self, plan: &Plan) -> Result<(), Failure> {
         self.file.set_len(0).and_then(|()| sync_name(&self.path)).map_err(unusable(&self.path))?;
-        self.progress.past = plan.past;
+        self.progress = Progress { past: plan.past, ..Progress::default() };
         self.append(plan)
     }
 

@@ -4,13 +4,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::{Client, ClientError, Fate, Forward, Query, Replay};
-use indicatif::{ProgressBar, ProgressFinish};
 use proto::checksum::session_key;
 use proto::error::Refusal;
 use proto::history::Forwarded;
 use proto::ids::{InboxSeq, LogIndex};
 use proto::inboxes::InboxStatus;
-use proto::name::{check_name, check_receiver};
+use proto::name::check_receiver;
 use proto::pools::PLACES_MAX;
 use proto::timelines::Past;
 use serde_json::{Value, json};
@@ -23,13 +22,12 @@ use crate::connect::{self, Watch};
 use crate::exit::{Cause, Failure};
 use crate::history::Search;
 use crate::moment::now_ms;
+use crate::steps::Steps;
 use crate::table::{counted, grouped};
 use crate::{routes, when};
 
 /// The pause before a full receiver is tried again.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
-/// Between two lines of progress, where no bar is shown.
-const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
 
 /// Plans or continues one replay. Adds its journal, which must stay until the outcome is told.
 pub(super) fn carry_out(
@@ -105,9 +103,7 @@ impl Replayer<'_> {
         receivers: &[String],
         query: &Query,
     ) -> Result<(Replayer<'a>, Query), Failure> {
-        let own = connect::options(&arguments.nodes)?.key.and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
-        let sender = arguments.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
-        check_name(&sender).map_err(|reason| ClientError::NameInvalid { name: sender.clone(), reason })?;
+        let sender = arguments.sender()?;
         let (watch, mut client) = connect::watched(&arguments.nodes)?;
         let source = routes::need_inbox(&mut client, &arguments.name)?;
         let inboxes = check_receivers(&mut client, &source.name, receivers)?;
@@ -120,9 +116,7 @@ impl Replayer<'_> {
     }
 
     pub(super) fn journal(&self, query: &Query) -> Result<Journal, Failure> {
-        let homeless = || Failure::new(Cause::File, "you have no home folder for the journal: set XDG_STATE_HOME");
-        let folder = connect::own_folder("XDG_STATE_HOME", ".local/state").ok_or_else(homeless)?.join("replays");
-        Journal::lock(&folder, &self.identity(query))
+        Journal::of_user(&self.identity(query))
     }
 
     /// Equal for all replays between the same inboxes.
@@ -148,6 +142,7 @@ impl Replayer<'_> {
 
     fn identity_of(&self, command: &Value, query: &Query) -> String {
         let command = json!([command, query.content_type, self.arguments.before_route]).to_string();
+        let command = command + &query.image.map(|image| image.to_string()).unwrap_or_default();
         format!("{}-{:032x}", self.route(), session_key(&self.sender, &command))
     }
 
@@ -193,7 +188,7 @@ impl Replayer<'_> {
             began_ms: now_ms(),
             places,
             skipped,
-            past: None,
+            ..Plan::default()
         })
     }
 
@@ -262,16 +257,11 @@ impl Replayer<'_> {
 
     fn send(&mut self, replay: &mut Replay, journal: &mut Journal, images: u64) -> Result<(), Failure> {
         let patience = Duration::from_secs(self.arguments.nodes.timeout.max(1));
-        let bar = ProgressBar::new(images).with_finish(ProgressFinish::AndClear);
+        let mut steps = Steps::new(images, "image", "replayed");
         let mut moved_at = Instant::now();
-        let mut told_at = Instant::now();
         let mut has_waited = false;
         while let left @ 1.. = replay.left().len() {
-            bar.set_position(images - left as u64);
-            if bar.is_hidden() && told_at.elapsed() >= PROGRESS_PAUSE {
-                note!("{} of {}", grouped(bar.position()), counted(images, "image"));
-                told_at = Instant::now();
-            }
+            steps.show(images - left as u64);
             let missing = replay.missing().len();
             let stall = match self.client.continue_replay(replay) {
                 Ok(()) if replay.left().len() < left => {
@@ -288,7 +278,7 @@ impl Replayer<'_> {
                 return Err(stall);
             }
             if !std::mem::replace(&mut has_waited, true) {
-                bar.suspend(|| note!("Waiting: {stall}"));
+                steps.note(&format!("Waiting: {stall}"));
             }
             thread::sleep(FULL_PAUSE);
         }
@@ -326,7 +316,7 @@ fn check_receivers(client: &mut Client, source: &str, receivers: &[String]) -> R
     Ok(inboxes)
 }
 
-fn random_key() -> Result<String, Failure> {
+pub(super) fn random_key() -> Result<String, Failure> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|error| Failure::new(Cause::Failed, format!("no random numbers: {error}")))?;
     Ok(format!("{:032x}", u128::from_le_bytes(bytes)))

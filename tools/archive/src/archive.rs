@@ -1,0 +1,190 @@
+//! An open archive.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use proto::checksum::{crc64, crc64_combine};
+use proto::finding::Query;
+use serde_json::{Value, json};
+
+use crate::erasure_list::{self, Erased};
+use crate::error::{Damage, Error};
+use crate::index::IndexWriter;
+use crate::merging::Merger;
+use crate::names::{Day, ERASED, INDEX, MARKER, ObjectName};
+use crate::parallel::in_parallel;
+use crate::row::Row;
+use crate::search::Search;
+use crate::store::{Intent, Location, Object, Store};
+
+const FORMAT: &str = "heliograph-archive";
+const VERSION: u64 = 1;
+const MARKER_BYTES_MAX: u64 = 4096;
+/// An image is read in pieces of this size.
+const PIECE_BYTES: u64 = 8 << 20;
+/// For so long, an erasure is applied again: a writer that was frozen and then killed may have left some of it.
+const RECENT: Duration = Duration::from_secs(31 * 86_400);
+
+/// Any number of threads and processes may use one archive at once. Every change may be repeated after an error or a kill.
+pub struct Archive {
+    store: Box<dyn Store>,
+    name: String,
+    erased: Mutex<Option<(Day, Erased)>>, // of the day that was last written to
+}
+
+impl Archive {
+    /// See `Location::connect`.
+    pub fn open(location: &Location, intent: Intent, timeout: Duration) -> Result<Archive, Error> {
+        Archive::on(location.connect(intent, timeout)?, &location.to_string(), intent)
+    }
+
+    /// `name` is what messages call it.
+    pub fn on(store: Box<dyn Store>, name: &str, intent: Intent) -> Result<Archive, Error> {
+        let archive = Archive { store, name: name.to_owned(), erased: Mutex::default() };
+        if intent == Intent::Create && archive.is_empty()? {
+            let text = format!("{}\n", json!({ "format": FORMAT, "version": VERSION }));
+            archive.store.put(&[Object { name: MARKER.to_owned(), bytes: text.into() }])?;
+        }
+        archive.check().map(|()| archive)
+    }
+
+    /// What messages call it.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Its bucket or folder.
+    pub fn store(&self) -> &dyn Store {
+        &*self.store
+    }
+
+    /// Fails unless the store answers, and still has an archive of this format.
+    pub fn check(&self) -> Result<(), Error> {
+        let wrong = |text: &str| Err(Error::Setting(format!("{} {text}", self.name)));
+        let marker: Value = match self.store.read(MARKER, 0..MARKER_BYTES_MAX) {
+            Err(Error::Missing(_)) if self.is_empty()? => {
+                return wrong("is empty, and no archive: check the address, and that its drive is mounted");
+            }
+            Err(Error::Missing(_)) => {
+                return wrong(
+                    "holds other files, and no archive.json: check the address. A new archive needs an empty prefix or folder",
+                );
+            }
+            bytes => serde_json::from_slice(&bytes?).unwrap_or_default(),
+        };
+        match marker["version"].as_u64() {
+            Some(VERSION) if marker["format"] == FORMAT => Ok(()),
+            Some(version) if marker["format"] == FORMAT => wrong(&format!("has format {version}: upgrade helio")),
+            _ => wrong("has an archive.json that is damaged or another program's: restore it, or check the address"),
+        }
+    }
+
+    /// On return each image has a durable row and object, or is erased. Returns how many are erased.
+    pub fn write(&self, mut images: Vec<(Row, Bytes)>) -> Result<u64, Error> {
+        self.check()?;
+        images.sort_by_key(|(row, _)| row.object);
+        images
+            .chunk_by(|(one, _), (other, _)| one.object.day() == other.object.day())
+            .map(|day| self.write_day(day))
+            .sum()
+    }
+
+    /// The images that fit. Receivers, states and places do not count.
+    pub fn search(&self, query: &Query) -> Result<Search<'_>, Error> {
+        Ok(Search::new(self.store(), query, self.store.days(INDEX)?))
+    }
+
+    /// Gives the bytes of an image to `take`, piece by piece. The last piece is only given if all were right.
+    pub fn read<E: From<Error>>(&self, row: &Row, mut take: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
+        let name = row.object.to_string();
+        let mut checksum = 0;
+        for start in (0..row.bytes).step_by(PIECE_BYTES as usize) {
+            let length = PIECE_BYTES.min(row.bytes - start);
+            let is_last = start + length == row.bytes;
+            // One more byte shows an object that is too long.
+            let piece = self.store.read(&name, start..start + length + u64::from(is_last))?;
+            checksum = crc64_combine(checksum, crc64(&piece), length);
+            if piece.len() as u64 != length || is_last && checksum != row.object.checksum() {
+                return Err(Error::damaged(&name, "its length or checksum is wrong").into());
+            }
+            take(&piece)?;
+        }
+        Ok(())
+    }
+
+    /// Merges a day's small index files, if it has at least `files_min`.
+    pub fn merge(&self, day: Day, files_min: usize) -> Result<Damage, Error> {
+        Merger::new(self.store(), day).merge(files_min)
+    }
+
+    /// The days that have rows, ascending.
+    pub fn days(&self) -> Result<Vec<Day>, Error> {
+        self.store.days(INDEX)
+    }
+
+    /// From now on these images are not found, and never archived again. `apply_erasures` removes them. The names ascend.
+    pub fn list_as_erased(&self, names: &[ObjectName]) -> Result<(), Error> {
+        erasure_list::write(self.store(), names)
+    }
+
+    /// Deletes the objects and rows of a day that are listed as erased.
+    pub fn apply_erasures(&self, day: Day) -> Result<Damage, Error> {
+        self.store.remove_partials()?;
+        Merger::new(self.store(), day).apply_lists()
+    }
+
+    /// The days in which something was erased within the last month.
+    pub fn recently_erased_days(&self) -> Result<BTreeSet<Day>, Error> {
+        let since = SystemTime::now() - RECENT;
+        let recent = in_parallel(&self.store.days(ERASED)?, |day| {
+            Ok(erasure_list::list(self.store(), *day)?.iter().any(|list| list.modified >= since).then_some(*day))
+        });
+        Ok(recent?.into_iter().flatten().collect())
+    }
+
+    /// Asks for one of these objects from each minute, for `Store::has_versions`: versioning may have been on only for
+    /// a while. The names ascend.
+    pub fn look_for_versions(&self, names: &[ObjectName]) -> Result<(), Error> {
+        let minutes = Vec::from_iter(names.chunk_by(|one, other| one.accepted_s() / 60 == other.accepted_s() / 60));
+        in_parallel(&minutes, |minute| self.store.size(&minute[0].to_string())).map(drop)
+    }
+
+    fn is_empty(&self) -> Result<bool, Error> {
+        // Filesystems and file servers make these.
+        let is_harmless = |name: &String| name.starts_with(['.', '@', '#']) || name == "lost+found";
+        Ok(self.store.list("")?.iter().all(|entry| is_harmless(&entry.name))
+            && self.store.folders("")?.iter().all(is_harmless))
+    }
+
+    fn write_day(&self, images: &[(Row, Bytes)]) -> Result<u64, Error> {
+        let (digest, erased) = self.erased_among(images)?;
+        let mut writer = IndexWriter::new(digest);
+        let mut objects = Vec::new();
+        for (row, bytes) in images.iter().filter(|(row, _)| !erased.contains(&row.object)) {
+            writer.push(row.clone());
+            objects.push(Object { name: row.object.to_string(), bytes: bytes.clone() });
+        }
+        // Rows first, so that an erasure finds every object.
+        self.store.put(writer.finish(0).as_slice())?;
+        self.store.put(&objects)?;
+        // One may have come and gone meanwhile, or during an earlier attempt.
+        let (_, erased) = self.erased_among(images)?;
+        if let Some(first) = erased.first() {
+            self.apply_erasures(first.day())?;
+        }
+        Ok(erased.len() as u64)
+    }
+
+    /// By the lists as they are now, whose digest it also returns. The images are of one day.
+    fn erased_among(&self, images: &[(Row, Bytes)]) -> Result<(u64, Vec<ObjectName>), Error> {
+        let day = images[0].0.object.day();
+        let lists = erasure_list::list(self.store(), day)?;
+        let mut cached = self.erased.lock().unwrap_or_else(PoisonError::into_inner);
+        cached.take_if(|(of, _)| *of != day);
+        let (_, erased) = cached.get_or_insert_with(|| (day, Erased::default()));
+        erased.add(self.store(), &lists)?;
+        Ok((erased.digest(), images.iter().map(|(row, _)| row.object).filter(|name| erased.contains(name)).collect()))
+    }
+}

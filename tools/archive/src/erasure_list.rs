@@ -1,0 +1,96 @@
+//! The permanent lists of erased objects.
+//!
+//! ```text
+//! erased/DAY/CRC64.txt      an object's name on each line; the checksum is that of the file
+//! ```
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use proto::checksum::crc64;
+
+use crate::error::Error;
+use crate::names::{Day, ERASED, ObjectName};
+use crate::parallel::in_parallel;
+use crate::store::{Entry, Object, Store};
+
+const NAMES_MAX: usize = 10_000;
+const LIST_BYTES_MAX: u64 = NAMES_MAX as u64 * 200;
+
+/// What the lists of one day name.
+#[derive(Debug, Default)]
+pub struct Erased {
+    lists: BTreeSet<String>,
+    names: Vec<ObjectName>, // ascending
+}
+
+impl Erased {
+    pub fn read(store: &dyn Store, day: Day) -> Result<Erased, Error> {
+        let mut erased = Erased::default();
+        erased.add(store, &list(store, day)?)?;
+        Ok(erased)
+    }
+
+    /// Reads those lists that are new. Returns whether there were any.
+    pub fn add(&mut self, store: &dyn Store, lists: &[Entry]) -> Result<bool, Error> {
+        let new = Vec::from_iter(lists.iter().filter(|entry| !self.lists.contains(&entry.name)));
+        if new.is_empty() {
+            return Ok(false);
+        }
+        self.names.extend(in_parallel(&new, |entry| names_in(store, entry))?.into_iter().flatten());
+        self.names.sort_unstable();
+        self.names.dedup();
+        self.lists.extend(new.iter().map(|entry| entry.name.clone()));
+        Ok(true)
+    }
+
+    /// Stands for the set of lists.
+    pub fn digest(&self) -> u64 {
+        crc64(String::from_iter(self.lists.iter().map(String::as_str)).as_bytes())
+    }
+
+    pub fn names(&self) -> &[ObjectName] {
+        &self.names
+    }
+
+    pub fn contains(&self, name: &ObjectName) -> bool {
+        self.names.binary_search(name).is_ok()
+    }
+
+    pub fn overlaps(&self, span: &RangeInclusive<ObjectName>) -> bool {
+        self.names.get(self.names.partition_point(|name| name < span.start())).is_some_and(|name| name <= span.end())
+    }
+}
+
+pub fn list(store: &dyn Store, day: Day) -> Result<Vec<Entry>, Error> {
+    let mut lists = store.list(&format!("{ERASED}/{day}"))?;
+    lists.retain(|entry| entry.name.ends_with(".txt") && !entry.name.contains("/."));
+    Ok(lists)
+}
+
+/// The names ascend.
+pub fn write(store: &dyn Store, names: &[ObjectName]) -> Result<(), Error> {
+    for some in names.chunk_by(|one, other| one.day() == other.day()).flat_map(|day| day.chunks(NAMES_MAX)) {
+        let text = String::from_iter(some.iter().map(|name| format!("{name}\n")));
+        let name = format!("{ERASED}/{}/{}", some[0].day(), file_name(text.as_bytes()));
+        store.put(&[Object { name, bytes: text.into() }])?;
+    }
+    Ok(())
+}
+
+pub fn delete_objects(store: &dyn Store, names: &[ObjectName]) -> Result<(), Error> {
+    names.chunks(NAMES_MAX).try_for_each(|some| store.delete(&Vec::from_iter(some.iter().map(ObjectName::to_string))))
+}
+
+fn file_name(bytes: &[u8]) -> String {
+    format!("{:016x}.txt", crc64(bytes))
+}
+
+/// A damaged list must neither delete another image, nor bring an erased one back. So it stops all work on its day.
+fn names_in(store: &dyn Store, entry: &Entry) -> Result<Vec<ObjectName>, Error> {
+    let bytes = store.read(&entry.name, 0..entry.bytes.min(LIST_BYTES_MAX))?;
+    match String::from_utf8_lossy(&bytes).lines().map(ObjectName::parse).collect() {
+        Some(names) if entry.name.ends_with(&file_name(&bytes)) => Ok(names),
+        _ => Err(Error::damaged(&entry.name, "this erasure list has a wrong checksum")),
+    }
+}

@@ -1,0 +1,212 @@
+//! Rows as columns of Parquet, and back.
+
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+use parquet::basic::{Compression, GzipLevel};
+use parquet::column::reader::ColumnReaderImpl;
+use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int64Type};
+use parquet::errors::{ParquetError, Result};
+use parquet::file::metadata::RowGroupMetaData;
+use parquet::file::properties::{EnabledStatistics, WriterProperties};
+use parquet::file::reader::{ChunkReader, Length, SerializedPageReader};
+use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
+use parquet::schema::parser::parse_message_type;
+use proto::description::{Description, Details, DetailsError};
+
+use crate::names::ObjectName;
+use crate::row::Row;
+
+/// `id` and `accepted` repeat parts of `object`, for other programs. So does `checksum`.
+const SCHEMA: &str = "message image {
+    required binary object (STRING);
+    required binary id (STRING);
+    required int64 accepted (TIMESTAMP(MILLIS, true));
+    required int64 bytes;
+    required binary checksum (STRING);
+    required binary pool (STRING);
+    required int64 place;
+    required binary sender (STRING);
+    required binary name (STRING);
+    optional binary origin (STRING);
+    optional binary path (STRING);
+    optional binary content_type (STRING);
+    optional int64 modified (TIMESTAMP(NANOS, true));
+    required group labels (MAP) {
+        repeated group key_value {
+            required binary key (STRING);
+            required binary value (STRING);
+        }
+    }
+}";
+
+type GroupWriter<'a> = SerializedRowGroupWriter<'a, Vec<u8>>;
+
+pub fn new_file() -> Result<SerializedFileWriter<Vec<u8>>> {
+    // Gzip finds what a dictionary would.
+    let properties = WriterProperties::builder()
+        .set_compression(Compression::GZIP(GzipLevel::try_new(3)?))
+        .set_dictionary_enabled(false)
+        .set_offset_index_disabled(true)
+        .set_statistics_enabled(EnabledStatistics::None)
+        .set_column_statistics_enabled("accepted".into(), EnabledStatistics::Chunk);
+    SerializedFileWriter::new(Vec::new(), Arc::new(parse_message_type(SCHEMA)?), Arc::new(properties.build()))
+}
+
+pub fn write_group(file: &mut SerializedFileWriter<Vec<u8>>, rows: &[Row]) -> Result<()> {
+    let mut group = file.next_row_group()?;
+    let details = || rows.iter().map(|row| row.description.details());
+    write_texts(&mut group, rows.iter().map(|row| [row.object.to_string()]))?;
+    write_texts(&mut group, rows.iter().map(|row| [row.object.image().to_string()]))?;
+    write::<Int64Type>(&mut group, rows.iter().map(|row| [row.object.accepted_s() * 1000]))?;
+    write::<Int64Type>(&mut group, rows.iter().map(|row| [row.bytes as i64]))?;
+    write_texts(&mut group, rows.iter().map(|row| [format!("{:016x}", row.object.checksum())]))?;
+    write_texts(&mut group, rows.iter().map(|row| [&row.pool]))?;
+    write::<Int64Type>(&mut group, rows.iter().map(|row| [row.place as i64]))?;
+    write_texts(&mut group, rows.iter().map(|row| [&row.sender]))?;
+    write_texts(&mut group, rows.iter().map(|row| [row.description.name()]))?;
+    write_texts(&mut group, details().map(Details::origin))?;
+    write_texts(&mut group, details().map(Details::path))?;
+    write_texts(&mut group, details().map(Details::content_type))?;
+    write::<Int64Type>(&mut group, details().map(Details::modified_ns))?;
+    write_texts(&mut group, details().map(|details| details.labels().map(|(key, _)| key)))?;
+    write_texts(&mut group, details().map(|details| details.labels().map(|(_, value)| value)))?;
+    group.close().map(drop)
+}
+
+fn write_texts(
+    group: &mut GroupWriter<'_>,
+    rows: impl Iterator<Item = impl IntoIterator<Item = impl Into<String>>>,
+) -> Result<()> {
+    write::<ByteArrayType>(group, rows.map(|texts| texts.into_iter().map(|text| text.into().into_bytes().into())))
+}
+
+/// The next column, from the values of each row. The library ignores the levels that a column does not have.
+fn write<T: DataType>(
+    group: &mut GroupWriter<'_>,
+    rows: impl Iterator<Item = impl IntoIterator<Item = T::T>>,
+) -> Result<()> {
+    let mut values = Vec::new();
+    let mut definitions = Vec::new();
+    let mut repetitions = Vec::new();
+    for row in rows {
+        let before = values.len();
+        values.extend(row);
+        let count = values.len() - before;
+        definitions.extend(std::iter::repeat_n(i16::from(count > 0), count.max(1)));
+        repetitions.extend((0..count.max(1)).map(|at| i16::from(at > 0)));
+    }
+    let mut column = group.next_column()?.expect("the schema has it");
+    column.typed::<T>().write_batch(&values, Some(&definitions), Some(&repetitions))?;
+    column.close()
+}
+
+/// `bytes` are those of the group, which begin at `offset` of its file.
+pub fn read_group(group: &RowGroupMetaData, offset: u64, bytes: Bytes) -> Result<Vec<Row>> {
+    let excerpt = Arc::new(Excerpt { offset, bytes });
+    let texts = |name| read::<ByteArrayType>(group, &excerpt, name);
+    let numbers = |name| read::<Int64Type>(group, &excerpt, name);
+    let object = texts("object")?;
+    let bytes = numbers("bytes")?;
+    let pool = texts("pool")?;
+    let place = numbers("place")?;
+    let sender = texts("sender")?;
+    let name = texts("name")?;
+    let modified = numbers("modified")?;
+    let keys = texts("key")?;
+    let values = texts("value")?;
+    let with_origin: fn(Details, &str) -> Result<Details, DetailsError> = Details::with_origin;
+    let optional = [
+        (texts("origin")?, with_origin),
+        (texts("path")?, Details::with_path),
+        (texts("content_type")?, Details::with_content_type),
+    ];
+    let row = |at: usize| {
+        let mut details = modified.all(at).iter().copied().fold(Details::default(), Details::with_modified_ns);
+        for (column, with) in &optional {
+            if let [text] = column.all(at) {
+                details = with(details, text.as_utf8().ok()?).ok()?;
+            }
+        }
+        for (key, value) in keys.all(at).iter().zip(values.all(at)) {
+            details = details.with_worked_label(key.as_utf8().ok()?, value.as_utf8().ok()?).ok()?;
+        }
+        Some(Row {
+            object: ObjectName::parse(object.text(at)?)?,
+            bytes: u64::try_from(*bytes.all(at).first()?).ok()?,
+            pool: pool.text(at)?.to_owned(),
+            place: *place.all(at).first()? as u64,
+            sender: sender.text(at)?.to_owned(),
+            description: Description::new(name.text(at)?, details).ok()?,
+        })
+    };
+    let invalid = |at| ParquetError::General(format!("row {at} of a group is invalid"));
+    (0..group.num_rows() as usize).map(|at| row(at).ok_or_else(|| invalid(at))).collect()
+}
+
+/// Row `n` has `values[starts[n]..starts[n + 1]]`.
+struct Column<V> {
+    values: Vec<V>,
+    starts: Vec<usize>,
+}
+
+impl<V> Column<V> {
+    fn all(&self, row: usize) -> &[V] {
+        &self.values[self.starts[row]..self.starts[row + 1]]
+    }
+}
+
+impl Column<ByteArray> {
+    fn text(&self, row: usize) -> Option<&str> {
+        self.all(row).first()?.as_utf8().ok()
+    }
+}
+
+fn read<T: DataType>(group: &RowGroupMetaData, excerpt: &Arc<Excerpt>, name: &str) -> Result<Column<T::T>> {
+    let incomplete = || ParquetError::General(format!("the column {name} is incomplete"));
+    let chunk = group.columns().iter().find(|chunk| chunk.column_descr().name() == name).ok_or_else(incomplete)?;
+    let rows = group.num_rows() as usize;
+    let pages = SerializedPageReader::new(excerpt.clone(), chunk, rows, None)?;
+    let mut reader = ColumnReaderImpl::<T>::new(chunk.column_descr_ptr(), Box::new(pages));
+    let mut values = Vec::new();
+    let mut definitions = Vec::new();
+    let mut repetitions = Vec::new();
+    let (_, _, levels) = reader.read_records(rows, Some(&mut definitions), Some(&mut repetitions), &mut values)?;
+    let mut starts = Vec::new();
+    let mut count = 0;
+    for level in 0..levels {
+        if repetitions.get(level) != Some(&1) {
+            starts.push(count);
+        }
+        count += usize::from(definitions.get(level) != Some(&0));
+    }
+    if starts.len() != rows || count != values.len() {
+        return Err(incomplete());
+    }
+    starts.push(count);
+    Ok(Column { values, starts })
+}
+
+/// A part of a file.
+struct Excerpt {
+    offset: u64,
+    bytes: Bytes,
+}
+
+impl Length for Excerpt {
+    fn len(&self) -> u64 {
+        self.offset + self.bytes.remaining() as u64
+    }
+}
+
+impl ChunkReader for Excerpt {
+    type T = <Bytes as ChunkReader>::T;
+
+    fn get_read(&self, start: u64) -> Result<Self::T> {
+        self.bytes.get_read(start.saturating_sub(self.offset))
+    }
+
+    fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {
+        self.bytes.get_bytes(start.saturating_sub(self.offset), length)
+    }
+}

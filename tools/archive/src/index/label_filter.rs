@@ -1,0 +1,95 @@
+//! Bloom filters for the labels of all row groups of a file, interleaved so that one small read asks them all.
+//!
+//! ```text
+//! line = one 32-byte block for each row group | CRC-64 of these          a label is in line `hash % lines`
+//! ```
+//! Parquet's own filters need a request for each group and spelling, and have no checksum: a flipped bit would hide an
+//! image from an erasure. The blocks are Parquet's.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use parquet::bloom_filter::Sbbf;
+use proto::checksum::crc64;
+use proto::spelling::composed;
+use serde::{Deserialize, Serialize};
+
+use crate::error::Error;
+use crate::row::Row;
+
+const BLOCK_BYTES: usize = 32;
+/// This gives about one false hit in 10,000.
+const LABELS_PER_BLOCK: usize = 9;
+
+/// Where the filter is in its file.
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub struct LabelFilter {
+    offset: u64,
+    lines: u64,
+    line_bytes: u64,
+}
+
+impl LabelFilter {
+    /// Also returns the bytes to write at `offset`.
+    pub fn build(offset: u64, groups: &[Vec<u64>]) -> (LabelFilter, Vec<u8>) {
+        let labels: usize = groups.iter().map(Vec::len).sum();
+        // The last group is not full. An odd number makes all bits of a hash count.
+        let lines = (labels / (groups.len().max(2) - 1) / LABELS_PER_BLOCK) as u64 | 1;
+        let line_bytes = groups.len() * BLOCK_BYTES + 8;
+        let mut bytes = vec![0; lines as usize * line_bytes];
+        for (group, hashes) in groups.iter().enumerate() {
+            for hash in hashes {
+                let block = &mut bytes[(hash % lines) as usize * line_bytes + group * BLOCK_BYTES..][..BLOCK_BYTES];
+                let mut filter = Sbbf::new(block);
+                filter.insert(&hash.to_le_bytes()[..]);
+                filter.write_bitset(block).expect("it is one block");
+            }
+        }
+        for line in bytes.chunks_mut(line_bytes) {
+            let (blocks, checksum) = line.split_at_mut(line_bytes - 8);
+            checksum.copy_from_slice(&crc64(blocks).to_le_bytes());
+        }
+        (LabelFilter { offset, lines, line_bytes: line_bytes as u64 }, bytes)
+    }
+
+    /// Removes the groups that certainly lack this label.
+    pub fn narrow(
+        &self,
+        groups: &mut Vec<usize>,
+        key: &str,
+        value: &str,
+        read: impl FnOnce(Range<u64>) -> Result<Bytes, Error>,
+    ) -> Result<(), Error> {
+        let hash = hash_of(key, value);
+        let start = self.offset + hash % self.lines.max(1) * self.line_bytes;
+        let line = read(start..start + self.line_bytes)?;
+        let (blocks, _) = blocks_of(&line).unwrap_or_default().as_chunks::<BLOCK_BYTES>();
+        groups.retain(|group| blocks.get(*group).is_none_or(|block| Sbbf::new(block).check(&hash.to_le_bytes()[..])));
+        Ok(())
+    }
+
+    pub fn is_intact(&self, read: impl FnOnce(Range<u64>) -> Result<Bytes, Error>) -> Result<bool, Error> {
+        let bytes = read(self.offset..self.offset + self.lines * self.line_bytes)?;
+        Ok(bytes.chunks(self.line_bytes.max(1) as usize).filter_map(blocks_of).count() as u64 == self.lines)
+    }
+}
+
+/// Each once.
+pub fn hashes_of(rows: &[Row]) -> Vec<u64> {
+    let labels = rows.iter().flat_map(|row| row.description.details().labels());
+    let mut hashes = Vec::from_iter(labels.map(|(key, value)| hash_of(key, value)));
+    hashes.sort_unstable();
+    hashes.dedup();
+    hashes.shrink_to_fit();
+    hashes
+}
+
+/// Equal for all spellings that a search takes for one: see `proto::spelling::is_equivalent`.
+fn hash_of(key: &str, value: &str) -> u64 {
+    crc64(format!("{key}={}", composed(value).trim_end_matches(".0")).to_ascii_lowercase().as_bytes())
+}
+
+fn blocks_of(line: &[u8]) -> Option<&[u8]> {
+    let (blocks, checksum) = line.split_last_chunk()?;
+    (crc64(blocks) == u64::from_le_bytes(*checksum)).then_some(blocks)
+}

@@ -1,0 +1,35 @@
+//! The archive: images as plain objects in a bucket or folder, and an index in Parquet. docs/design/archive.md has
+//! the format, and why any number of processes may write, merge and erase at once.
+//!
+//! | file | has |
+//! |---|---|
+//! | `archive` | opening, writing a batch, reading an image |
+//! | `store` | buckets and folders |
+//! | `names`, `row`, `index`, `erasure_list` | the stored format |
+//! | `cursor`, `search` | rows in order, each once |
+//! | `merging` | replacing index files, also to erase |
+//! | `verification` | checking every byte |
+
+mod archive;
+mod cursor;
+mod erasure_list;
+mod error;
+mod index;
+mod merging;
+mod names;
+mod parallel;
+mod row;
+mod search;
+mod store;
+mod verification;
+
+pub use bytes::Bytes;
+
+pub use self::archive::Archive;
+pub use self::error::{Damage, Error};
+pub use self::names::{Day, ObjectName};
+pub use self::parallel::in_parallel;
+pub use self::row::Row;
+pub use self::search::Search;
+pub use self::store::{Entry, Intent, Location, Object, Store};
+pub use self::verification::{Finding, verify};

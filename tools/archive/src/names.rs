@@ -1,0 +1,132 @@
+//! The names of days and images. All times are those of acceptance, in UTC.
+//!
+//! ```text
+//! images/2026-03-01/08/20260301T081502Z-CLUSTER-s12.7-CRC64.jpg
+//! ```
+//! A rebuilt or restored cluster uses ids again. With time and checksum, one name always means the same bytes.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::time::SystemTime;
+
+use proto::finding::FoundImage;
+use proto::ids::{ClusterId, ImageId};
+use time::{Date, OffsetDateTime};
+
+pub const MARKER: &str = "archive.json";
+pub const IMAGES: &str = "images";
+pub const INDEX: &str = "index";
+pub const ERASED: &str = "erased";
+
+const DAY_SECONDS: i64 = 86_400;
+const EXTENSION_BYTES_MAX: usize = 8;
+
+/// A day in UTC.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Day(Date);
+
+impl Day {
+    /// By this machine's clock.
+    pub fn today() -> Day {
+        Day(OffsetDateTime::from(SystemTime::now()).date())
+    }
+
+    /// Its seconds since 1970.
+    pub fn seconds(self) -> RangeInclusive<i64> {
+        let first = self.0.midnight().assume_utc().unix_timestamp();
+        first..=first + DAY_SECONDS - 1
+    }
+
+    /// The inverse of `Display`.
+    pub fn parse(text: &str) -> Option<Day> {
+        let month = text.get(5..7)?.parse::<u8>().ok()?.try_into().ok()?;
+        let date = Date::from_calendar_date(text.get(..4)?.parse().ok()?, month, text.get(8..)?.parse().ok()?).ok()?;
+        (date.to_string() == text).then_some(Day(date))
+    }
+}
+
+impl fmt::Display for Day {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// The name of an image's object. Names are ordered by time, and within a second by id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ObjectName {
+    accepted_s: u32,
+    cluster: u128,
+    image: ImageId,
+    checksum: u64,
+    extension: [u8; EXTENSION_BYTES_MAX], // padded with zeros
+}
+
+impl ObjectName {
+    /// The extension is that of `file_name`, if it is a plain one.
+    pub fn new(cluster: ClusterId, image: ImageId, accepted_ms: u64, checksum: u64, file_name: &str) -> ObjectName {
+        let own = file_name.rsplit_once('.').map_or("", |(_, extension)| extension);
+        let is_plain =
+            (1..=EXTENSION_BYTES_MAX).contains(&own.len()) && own.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        let text = if is_plain { own } else { "bin" };
+        let mut extension = [0; EXTENSION_BYTES_MAX];
+        extension[..text.len()].copy_from_slice(text.as_bytes());
+        extension.make_ascii_lowercase();
+        let accepted_s = u32::try_from(accepted_ms / 1000).unwrap_or(u32::MAX);
+        ObjectName { accepted_s, cluster: cluster.0, image, checksum, extension }
+    }
+
+    /// The name that an archiver gives to this image.
+    pub fn of(cluster: ClusterId, found: &FoundImage) -> ObjectName {
+        ObjectName::new(cluster, found.image, found.accepted_ms, found.fingerprint.checksum, found.description.name())
+    }
+
+    /// The inverse of `Display`.
+    pub fn parse(text: &str) -> Option<ObjectName> {
+        let day = Day::parse(text.split('/').nth(1)?)?;
+        let mut parts = text.rsplit('/').next()?.split('-');
+        let clock: i64 = parts.next()?.get(9..15)?.parse().ok()?;
+        let accepted_s = day.seconds().start() + clock / 10_000 * 3600 + clock / 100 % 100 * 60 + clock % 100;
+        let cluster = ClusterId(u128::from_str_radix(parts.next()?, 16).ok()?);
+        let image = parts.next()?.parse().ok()?;
+        let checksum = u64::from_str_radix(parts.next()?.get(..16)?, 16).ok()?;
+        let name = ObjectName::new(cluster, image, u64::try_from(accepted_s).ok()? * 1000, checksum, text);
+        (name.to_string() == text).then_some(name)
+    }
+
+    /// When the image was accepted, in seconds since 1970.
+    pub fn accepted_s(&self) -> i64 {
+        self.accepted_s.into()
+    }
+
+    /// The day of that.
+    pub fn day(&self) -> Day {
+        Day(self.accepted().date())
+    }
+
+    /// Its id in the cluster that accepted it.
+    pub fn image(&self) -> ImageId {
+        self.image
+    }
+
+    /// The CRC-64 of its bytes.
+    pub fn checksum(&self) -> u64 {
+        self.checksum
+    }
+
+    fn accepted(&self) -> OffsetDateTime {
+        OffsetDateTime::from_unix_timestamp(self.accepted_s()).expect("32 bits end in the year 2106")
+    }
+}
+
+impl fmt::Display for ObjectName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ObjectName { cluster, image, checksum, .. } = self;
+        let (year, month, day) = self.accepted().to_calendar_date();
+        let (hour, minute, second) = self.accepted().to_hms();
+        let month = u8::from(month);
+        let extension = str::from_utf8(&self.extension).expect("it is ASCII").trim_end_matches('\0');
+        write!(f, "{IMAGES}/{year}-{month:02}-{day:02}/{hour:02}/")?;
+        write!(f, "{year}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")?;
+        write!(f, "-{cluster:032x}-{image}-{checksum:016x}.{extension}")
+    }
+}

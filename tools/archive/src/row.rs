@@ -1,0 +1,112 @@
+//! What the index knows of an image, and whether that fits a query.
+
+use std::ops::RangeInclusive;
+
+use client::Job;
+use proto::description::Description;
+use proto::finding::{Fate, FoundImage, Query, Whereabouts};
+use proto::ids::{ClusterId, Fingerprint, InboxSeq};
+use proto::routes::has_type;
+use proto::spelling::{fits_path, folded};
+
+use crate::names::ObjectName;
+
+/// An archived image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Row {
+    /// It includes id, time of acceptance and checksum.
+    pub object: ObjectName,
+    /// Its length.
+    pub bytes: u64,
+    /// The pool from which it was archived.
+    pub pool: String,
+    /// Its place there.
+    pub place: u64,
+    /// Who sent or replayed it.
+    pub sender: String,
+    /// Its name and details. An ETag is not stored.
+    pub description: Description,
+}
+
+impl Row {
+    /// For an image that was leased, and not opened.
+    pub fn of(cluster: ClusterId, pool: &str, job: &Job) -> Row {
+        let head = &job.head;
+        Row {
+            object: ObjectName::new(cluster, head.image, job.accepted_ms(), head.fingerprint.checksum, &head.name),
+            bytes: head.fingerprint.length,
+            pool: pool.to_owned(),
+            place: head.seq.0,
+            sender: head.sender.clone(),
+            description: Description::new(&head.name, head.details.clone()).expect("the codec has checked the name"),
+        }
+    }
+
+    /// The image as a search of its pool would have found it.
+    pub fn to_found(&self) -> FoundImage {
+        let mut at = Whereabouts::default();
+        at.name.clone_from(&self.pool);
+        at.place = InboxSeq(self.place);
+        at.fate = Fate::Received;
+        let mut found = FoundImage::default();
+        found.image = self.object.image();
+        found.original = found.image;
+        found.fingerprint = Fingerprint { length: self.bytes, checksum: self.object.checksum() };
+        found.sender.clone_from(&self.sender);
+        found.description = self.description.clone();
+        found.accepted_ms = self.object.accepted_s() as u64 * 1000;
+        found.receivers = vec![at];
+        found
+    }
+
+    /// Its origin, or else its sender.
+    pub fn first_sender(&self) -> &str {
+        self.description.details().origin().unwrap_or(&self.sender)
+    }
+
+    /// Whether its bytes and details are encrypted.
+    pub fn is_sealed(&self) -> bool {
+        self.description.name() == seal::OUTER_NAME
+    }
+
+    /// Receivers, states and places do not count.
+    pub(crate) fn fits(&self, query: &Query) -> bool {
+        let details = self.description.details();
+        let has_modified = query.modified_since_ms.or(query.modified_until_ms).is_some();
+        let modified = seconds(query.modified_since_ms, query.modified_until_ms);
+        accepted_seconds(query).contains(&self.object.accepted_s())
+            && query.image.is_none_or(|image| image == self.object.image())
+            && (query.sender.is_empty() || query.sender == self.sender)
+            && query.details.origin().is_none_or(|origin| origin == self.first_sender())
+            && details.has_labels_of(&query.details)
+            && (query.content_type.is_empty() || has_type(&query.content_type, details.content_type()))
+            && (!has_modified
+                || details.modified_ns().is_some_and(|ns| modified.contains(&ns.div_euclid(1_000_000_000))))
+            && (query.path.is_empty() || self.has_path(&folded(&query.path)))
+    }
+
+    /// About how much memory it takes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let labels = self.description.details().labels().map(|(key, value)| 48 + key.len() + value.len());
+        512 + 2 * self.description.shown().len() + labels.sum::<usize>()
+    }
+
+    fn has_path(&self, wanted: &str) -> bool {
+        let path = folded(self.description.shown());
+        if wanted.contains('*') { fits_path(wanted, &path) } else { path.contains(wanted) }
+    }
+}
+
+/// Whether the query admits one of these seconds of acceptance.
+pub fn overlaps(query: &Query, seconds: RangeInclusive<i64>) -> bool {
+    let wanted = accepted_seconds(query);
+    wanted.start() <= seconds.end() && seconds.start() <= wanted.end()
+}
+
+fn accepted_seconds(query: &Query) -> RangeInclusive<i64> {
+    seconds(query.since_ms, query.until_ms)
+}
+
+fn seconds(since_ms: Option<i64>, until_ms: Option<i64>) -> RangeInclusive<i64> {
+    since_ms.unwrap_or(i64::MIN).div_euclid(1000)..=until_ms.unwrap_or(i64::MAX).saturating_sub(1).div_euclid(1000)
+}

@@ -1,0 +1,128 @@
+//! A search of the index, day by day.
+
+use std::collections::VecDeque;
+
+use proto::finding::Query;
+
+use crate::cursor::Cursor;
+use crate::erasure_list::{self, Erased};
+use crate::error::{Damage, Error};
+use crate::index::{self, IndexFile, LISTINGS_MAX};
+use crate::names::Day;
+use crate::parallel::in_parallel;
+use crate::row::{Row, overlaps};
+use crate::store::{Entry, Store};
+
+/// It gives each image that was archived before it began once, in order, whatever is merged meanwhile. It goes on past
+/// unreadable index files, so look at `damage` in the end.
+pub struct Search<'a> {
+    store: &'a dyn Store,
+    query: Query,
+    days: VecDeque<Day>, // the first one is being read
+    is_listed: bool,     // the cursor has the files of that day
+    cursor: Cursor<'a>,
+    erased: Option<Erased>, // read at the day's first hit
+    shows_erased: bool,
+    has_sealed: bool,
+    damage: Damage,
+}
+
+impl<'a> Search<'a> {
+    pub(crate) fn new(store: &'a dyn Store, query: &Query, mut days: Vec<Day>) -> Search<'a> {
+        days.retain(|day| overlaps(query, day.seconds()));
+        if query.is_backwards {
+            days.reverse();
+        }
+        Search {
+            store,
+            query: query.clone(),
+            days: days.into(),
+            is_listed: false,
+            cursor: Cursor::new(store, query.clone()),
+            erased: None,
+            shows_erased: false,
+            has_sealed: false,
+            damage: Damage::new(),
+        }
+    }
+
+    /// Also gives the rows that an unfinished erasure has left.
+    #[must_use]
+    pub fn with_erased(self) -> Search<'a> {
+        Search { shows_erased: true, ..self }
+    }
+
+    /// The index files that it could not read.
+    pub fn damage(&self) -> &Damage {
+        &self.damage
+    }
+
+    /// Whether it has met sealed images, whose details the query needs and cannot see.
+    pub fn has_hidden(&self) -> bool {
+        self.has_sealed && self.query.needs_details()
+    }
+
+    /// The next row that fits. Its object may be missing.
+    pub fn next_row(&mut self) -> Result<Option<Row>, Error> {
+        let mut listings = 0;
+        while let Some(&day) = self.days.front() {
+            match self.list(day).and_then(|()| self.cursor.next()) {
+                Ok(Some(row)) if self.is_erased(&row)? => {}
+                Ok(Some(row)) => return Ok(Some(row)),
+                Ok(None) => {
+                    self.days.pop_front();
+                    self.is_listed = false;
+                    self.erased = None;
+                }
+                Err(Error::Missing(_)) if listings == LISTINGS_MAX => return Err(index::unsettled(day)),
+                Err(Error::Missing(_)) => {
+                    listings += 1;
+                    self.is_listed = false;
+                }
+                Err(error) => error.note_in(&mut self.damage)?,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Up to `count` rows; none at the end. It reads the erasure lists anew, for a caller that takes hours.
+    pub fn next_rows(&mut self, count: usize) -> Result<Vec<Row>, Error> {
+        if let Some((erased, day)) = self.erased.as_mut().zip(self.days.front()) {
+            erased.add(self.store, &erasure_list::list(self.store, *day)?)?;
+        }
+        std::iter::from_fn(|| self.next_row().transpose()).take(count).collect()
+    }
+
+    fn is_erased(&mut self, row: &Row) -> Result<bool, Error> {
+        if self.erased.is_none() && !self.shows_erased {
+            self.erased = Some(Erased::read(self.store, row.object.day())?);
+        }
+        Ok(self.erased.as_ref().is_some_and(|erased| erased.contains(&row.object)))
+    }
+
+    fn list(&mut self, day: Day) -> Result<(), Error> {
+        if self.is_listed {
+            return Ok(());
+        }
+        self.cursor.forget_files();
+        let open = |entry: &Entry| {
+            let file = IndexFile::open(self.store, entry)?;
+            Ok((file.groups_for(self.store, &self.query)?, file))
+        };
+        let opened = in_parallel(&index::list(self.store, day)?, |entry| match open(entry) {
+            Err(error @ (Error::Damaged { .. } | Error::Cold(_))) => Ok(Err(error)),
+            opened => opened.map(Ok),
+        });
+        for outcome in opened? {
+            match outcome {
+                Ok((groups, file)) => {
+                    self.has_sealed |= file.has_sealed();
+                    self.cursor.add(file, groups);
+                }
+                Err(error) => error.note_in(&mut self.damage)?,
+            }
+        }
+        self.is_listed = true;
+        Ok(())
+    }
+}

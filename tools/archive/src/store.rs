@@ -1,0 +1,10 @@
+//! Where an archive is: a bucket or a folder.
+
+mod bucket;
+mod folder;
+mod location;
+mod requests;
+mod settings;
+
+pub use self::location::Location;
+pub use self::requests::{Entry, Intent, Object, Store};

@@ -1,0 +1,79 @@
+//! The address of an archive, as users type it.
+
+use std::ffi::OsStr;
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::bucket::Bucket;
+use super::folder::FolderStore;
+use super::requests::{Intent, Store};
+use crate::error::Error;
+
+/// `s3://BUCKET/PREFIX`, or a path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Location {
+    /// The variables `AWS_*` have its endpoint and credentials.
+    Bucket {
+        /// Its name.
+        bucket: String,
+        /// Without a slash at either end. It may be empty.
+        prefix: String,
+    },
+    /// On any filesystem with file locks.
+    Folder(PathBuf),
+}
+
+impl Location {
+    /// No error quotes the text, which may have a password in it.
+    pub fn parse(given: &OsStr) -> Result<Location, Error> {
+        let wrong = |text: &str| Err(Error::Setting(text.to_owned()));
+        let text = given.to_string_lossy();
+        let Some(rest) = text.strip_prefix("s3://") else {
+            // `s3:/plant`, `s3//plant` or `minio:plant` must not become a folder on this machine.
+            let first = text.split('/').next().unwrap_or_default();
+            if text.is_empty() || first.contains(':') || text.starts_with("s3//") {
+                return wrong(
+                    "an archive is s3://BUCKET/PREFIX, or a folder such as ./archive. The server's address belongs \
+                     in AWS_ENDPOINT_URL",
+                );
+            }
+            return Ok(Location::Folder(given.into()));
+        };
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        if bucket.is_empty() || !bucket.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte)) {
+            return wrong(
+                "expected a bucket's name after s3://. The server belongs in AWS_ENDPOINT_URL, and credentials in \
+                 AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+            );
+        }
+        if bucket.ends_with("--x-s3") || bucket.ends_with("--xa-s3") {
+            return wrong("a directory bucket lists its objects in no order: use a general purpose bucket");
+        }
+        match object_store::path::Path::parse(prefix) {
+            Ok(path) => Ok(Location::Bucket { bucket: bucket.to_owned(), prefix: path.to_string() }),
+            Err(_) => wrong("the archive's prefix must not have //, . or .. as a part, or control characters"),
+        }
+    }
+
+    /// A request fails after `timeout`, plus the time that a slow connection needs for its bytes.
+    pub fn connect(&self, intent: Intent, timeout: Duration) -> Result<Box<dyn Store>, Error> {
+        Ok(match self {
+            Location::Bucket { bucket, prefix } => Box::new(Bucket::new(bucket, prefix, timeout)?),
+            Location::Folder(path) => Box::new(FolderStore::open(path, intent, timeout)?),
+        })
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Location::Bucket { bucket, prefix } if prefix.is_empty() => write!(f, "s3://{bucket}"),
+            Location::Bucket { bucket, prefix } => write!(f, "s3://{bucket}/{prefix}"),
+            Location::Folder(path) => {
+                let absolute = std::path::absolute(path).unwrap_or_else(|_| path.clone());
+                PathBuf::from_iter(absolute.components()).display().fmt(f)
+            }
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! What an archive needs of its store.
+
+use std::ops::Range;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+
+use crate::error::Error;
+use crate::names::Day;
+
+/// Whether a missing archive is an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Intent {
+    /// It is.
+    Open,
+    /// An empty place becomes an archive.
+    Create,
+}
+
+/// Something to store.
+#[derive(Clone, Debug)]
+pub struct Object {
+    /// Below the archive's root.
+    pub name: String,
+    /// Its content.
+    pub bytes: Bytes,
+}
+
+/// A line of a listing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// Below the archive's root.
+    pub name: String,
+    /// Its length.
+    pub bytes: u64,
+    /// When it was written, by the store's clock.
+    pub modified: SystemTime,
+}
+
+/// A change is durable when its call returns. After an error any part of it may have happened, but no object is partial.
+pub trait Store: Send + Sync {
+    /// Creates or replaces objects, in any order.
+    fn put(&self, objects: &[Object]) -> Result<(), Error>;
+
+    /// These bytes of an object, or fewer if it ends earlier.
+    fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Error>;
+
+    /// The length of an object, if it exists.
+    fn size(&self, name: &str) -> Result<Option<u64>, Error>;
+
+    /// The objects directly in a folder, by name.
+    fn list(&self, folder: &str) -> Result<Vec<Entry>, Error>;
+
+    /// The last parts of the names of the folders in it.
+    fn folders(&self, folder: &str) -> Result<Vec<String>, Error>;
+
+    /// Objects that are missing count as deleted.
+    fn delete(&self, names: &[String]) -> Result<(), Error>;
+
+    /// Removes what killed writers have left outside of objects.
+    fn remove_partials(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Whether an answer has shown that deleting only hides an object.
+    fn has_versions(&self) -> bool {
+        false
+    }
+
+    /// The days in a folder, ascending.
+    fn days(&self, folder: &str) -> Result<Vec<Day>, Error> {
+        let mut days = Vec::from_iter(self.folders(folder)?.iter().filter_map(|name| Day::parse(name)));
+        days.sort();
+        Ok(days)
+    }
+}

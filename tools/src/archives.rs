@@ -1,0 +1,49 @@
+//! What the commands that use an archive share.
+
+use std::path::Path;
+use std::time::Duration;
+
+use archive::{Archive, Damage, Error, Intent, Location, Search};
+
+use crate::connect::Nodes;
+use crate::exit::{Cause, Failure};
+use crate::table::counted;
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        let cause = match error {
+            Error::Setting(_) => Cause::Usage,
+            Error::Refused(_) => Cause::Refused,
+            Error::Unavailable(_) => Cause::Unreachable,
+            Error::Folder(_) => Cause::File,
+            Error::Missing(_) | Error::Cold(_) | Error::Damaged { .. } => Cause::Damaged,
+        };
+        Failure::new(cause, error)
+    }
+}
+
+/// Of `nodes`, only the timeout counts.
+pub fn open(address: &Path, intent: Intent, nodes: &Nodes) -> Result<Archive, Error> {
+    Archive::open(&Location::parse(address.as_os_str())?, intent, Duration::from_secs(nodes.timeout.max(1)))
+}
+
+/// Names the unreadable files, and fails if there are any.
+pub fn check_damage(damage: &Damage) -> Result<(), Failure> {
+    if damage.is_empty() {
+        return Ok(());
+    }
+    damage.values().for_each(|text| note!("{text}"));
+    let files = counted(damage.len() as u64, "file");
+    Err(Failure::new(Cause::Damaged, format!("{files} of the index cannot be read, so images may have been left out")))
+}
+
+/// Says what a search could not see.
+pub fn check_search(search: &Search<'_>) -> Result<(), Failure> {
+    if search.has_hidden() {
+        note!(
+            "The archive has sealed images, which hide their paths, labels, types and file times. Find those with \
+             --since, --until, --sender and --image."
+        );
+    }
+    check_damage(search.damage())
+}

@@ -1,0 +1,119 @@
+//! `helio archive`: a worker that moves the images of a pool into a bucket or folder.
+
+mod arguments;
+mod jobs;
+mod progress;
+mod upkeep;
+mod verifying;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use archive::{Archive, Error, Intent, Location};
+use client::{ClientError, Worker};
+
+pub use self::arguments::ArchiveArguments;
+use self::jobs::Archiver;
+use self::progress::{Progress, Reporter};
+use self::upkeep::Upkeep;
+use crate::archives;
+use crate::connect::{self, Watch};
+use crate::exit::{Cause, Failure};
+use crate::signals::{self, Second};
+use crate::table::counted;
+
+const LOOK: Duration = Duration::from_millis(20);
+const OPEN_PAUSE: Duration = Duration::from_secs(2);
+
+/// Archives until the pool is drained, or until interrupted; or verifies.
+pub fn run(arguments: &ArchiveArguments) -> Result<(), Failure> {
+    match (&arguments.verify, &arguments.name, &arguments.to) {
+        (Some(address), ..) => verifying::run(address, arguments),
+        (None, Some(pool), Some(address)) => archive_pool(arguments, pool, address),
+        _ => unreachable!("clap requires them"),
+    }
+}
+
+fn archive_pool(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Result<(), Failure> {
+    let location = Location::parse(address.as_os_str())?;
+    let progress = Arc::new(Progress::default());
+    let mut reporter = Reporter::new(arguments, pool, &location, progress.clone())?;
+    let stop = Arc::<AtomicBool>::default();
+    // The pool comes first, so that a mistyped name creates no archive.
+    let workers = open_workers(arguments, pool, &stop)?;
+    let archive = Arc::new(open_archive(arguments, address, &progress, &mut reporter)?);
+    signals::on_stop(stop.clone(), Second::Exits)?;
+    let upkeep = Upkeep::start(archive.clone(), progress.clone());
+    let archiver = Archiver::new(arguments, &archive, &upkeep, &progress, &stop);
+    let outcome = thread::scope(|scope| {
+        let jobs = Vec::from_iter(workers.into_iter().map(|worker| scope.spawn(|| archiver.run(pool, worker))));
+        while !jobs.iter().all(|job| job.is_finished()) {
+            reporter.update();
+            thread::sleep(LOOK);
+        }
+        jobs.into_iter().try_for_each(|job| job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    });
+    let outcome = outcome.and_then(|()| upkeep.finish(&stop));
+    reporter.finish();
+    if outcome.is_err() || arguments.follow {
+        return outcome;
+    }
+    if stop.load(Ordering::Acquire) {
+        return Err(Failure::new(Cause::Interrupted, format!("interrupted; images may still wait for {pool}")));
+    }
+    match connect::client(&arguments.nodes)?.inbox(pool)?.pool.map_or(0, |status| status.failed) {
+        0 => Ok(()),
+        failed => Err(Failure::new(
+            Cause::Damaged,
+            format!(
+                "{} failed, and not archived: see `helio peek {pool} --failed` and `helio retry`",
+                counted(failed, "image")
+            ),
+        )),
+    }
+}
+
+fn open_workers(arguments: &ArchiveArguments, pool: &str, stop: &Arc<AtomicBool>) -> Result<Vec<Worker>, Failure> {
+    let options = connect::options(&arguments.nodes)?;
+    let _watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
+    let mut workers: Vec<Worker> = Vec::new();
+    while workers.len() < usize::from(arguments.jobs) {
+        let worker = match Worker::open(options.clone(), pool) {
+            Err(error @ ClientError::TimedOut { .. }) if arguments.follow => {
+                note!("helio: {error}; trying again");
+                continue;
+            }
+            worker => worker?.with_stop(stop.clone()),
+        };
+        let worker = workers.first().into_iter().fold(worker, Worker::beside);
+        workers.push(if arguments.follow { worker.with_endless_retries() } else { worker });
+    }
+    if let Ok(status) = connect::client(&arguments.nodes)?.inbox(pool)
+        && (status.rules.drops_oldest == Some(true) || status.rules.keep_ms > Some(0))
+    {
+        note!(
+            "helio: warning: {pool} has --keep-for or drop-oldest, so an outage may delete images before they are archived"
+        );
+    }
+    Ok(workers)
+}
+
+/// With --follow, only what looks like a mistake is final.
+fn open_archive(
+    arguments: &ArchiveArguments,
+    address: &Path,
+    progress: &Progress,
+    reporter: &mut Reporter,
+) -> Result<Archive, Error> {
+    loop {
+        match archives::open(address, Intent::Create, &arguments.nodes) {
+            Err(error @ Error::Unavailable(_)) if arguments.follow => _ = progress.on_store_failed(&error),
+            opened => return opened.inspect(|_| _ = progress.on_store_works()),
+        }
+        reporter.update();
+        thread::sleep(OPEN_PAUSE);
+    }
+}

@@ -1,0 +1,57 @@
+//! The command line of `helio archive`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::connect::Nodes;
+
+#[derive(Args, Debug)]
+#[command(
+    override_usage = "helio archive [OPTIONS] <POOL> --to <ARCHIVE>\n       helio archive [OPTIONS] --verify <ARCHIVE>",
+    after_help = "\
+Each image becomes a plain object, and a row of an index in Parquet. It leaves the pool once both are durable. Any number of \
+archivers may share a pool and an archive. While the store is down, images wait in the pool. `find`, `replay` and `erase` take \
+--archive.
+
+ARCHIVE is s3://BUCKET/PREFIX or a folder, and must be empty at first. A bucket needs AWS_ACCESS_KEY_ID and \
+AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL or AWS_REGION. HELIO_INSTANCE_CREDENTIALS=1 asks the cloud for credentials instead.
+
+Without --follow it ends when the pool is drained. The exit code is 16 if failed images are left, or if --verify finds a fault.
+
+Examples:
+  helio archive records --to s3://plant/images --follow
+  helio archive records --to /srv/archive
+  helio archive --verify s3://plant/images --since yesterday"
+)]
+pub struct ArchiveArguments {
+    /// The pool: see `helio register --pool`.
+    #[arg(value_name = "POOL", required_unless_present = "verify")]
+    pub name: Option<String>,
+    /// The archive; created if it is empty.
+    #[arg(long, value_name = "ARCHIVE", required_unless_present = "verify")]
+    pub to: Option<PathBuf>,
+    /// Keep archiving until interrupted, through any outage.
+    #[arg(long)]
+    pub follow: bool,
+    /// So many batches are written side by side. Each takes up to 32 MiB of memory.
+    #[arg(long, short, default_value_t = 3, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=12))]
+    pub jobs: u8,
+    /// Keep metrics in this file, for the textfile collector of Prometheus.
+    #[arg(long, value_name = "FILE")]
+    pub metrics_file: Option<PathBuf>,
+    /// Read every image and index file of this archive, and compare the checksums. It needs no cluster.
+    #[arg(long, value_name = "ARCHIVE", conflicts_with_all = ["name", "to", "follow", "jobs", "metrics_file"])]
+    pub verify: Option<PathBuf>,
+    /// Verify only what was accepted at this time or later.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "to")]
+    pub since: Option<String>,
+    /// Verify only what was accepted before this time.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "to")]
+    pub until: Option<String>,
+    #[command(flatten)]
+    pub nodes: Nodes,
+    /// Print the totals as JSON.
+    #[arg(long)]
+    pub json: bool,
+}

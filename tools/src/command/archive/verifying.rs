@@ -1,0 +1,92 @@
+//! `helio archive --verify`.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use archive::{Error, Finding, Intent};
+use client::Query;
+use serde::Serialize;
+
+use super::arguments::ArchiveArguments;
+use crate::archives;
+use crate::command::filters;
+use crate::exit::{Cause, Failure};
+use crate::table::{counted, grouped};
+
+const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
+
+#[derive(Default, Serialize)]
+struct Totals {
+    intact: u64,
+    bytes: u64,
+    damaged: u64,
+    missing: u64,
+    cold: u64,
+    unindexed: u64,
+    undeleted: u64,
+    damaged_files: Vec<String>,
+}
+
+pub fn run(address: &Path, arguments: &ArchiveArguments) -> Result<(), Failure> {
+    let mut query = Query::everywhere();
+    (query.since_ms, query.until_ms) = filters::range("--", arguments.since.as_deref(), arguments.until.as_deref())?;
+    let archive = archives::open(address, Intent::Open, &arguments.nodes)?;
+    filters::echo_times(archive.name(), &query);
+    let mut totals = Totals::default();
+    let mut told_at = Instant::now();
+    let damage = archive::verify(&archive, &query, &mut |finding| {
+        totals.add(finding);
+        if told_at.elapsed() >= PROGRESS_PAUSE {
+            told_at = Instant::now();
+            note!("{} checked", counted(totals.intact, "image"));
+        }
+    })?;
+    damage.values().for_each(|text| note!("{text}"));
+    totals.damaged_files = damage.into_keys().collect();
+    match arguments.json {
+        true => say!("{}", serde_json::json!(totals)),
+        false => say!("{} intact, {}", counted(totals.intact, "image"), counted(totals.bytes, "byte")),
+    }
+    totals.outcome()
+}
+
+impl Totals {
+    fn add(&mut self, finding: Finding) {
+        match finding {
+            Finding::Intact(bytes) => {
+                self.intact += 1;
+                self.bytes += bytes;
+            }
+            Finding::Unreadable(error) => {
+                note!("{error}");
+                match error {
+                    Error::Missing(_) => self.missing += 1,
+                    Error::Cold(_) => self.cold += 1,
+                    _ => self.damaged += 1,
+                }
+            }
+            Finding::Unindexed(name) => {
+                note!("{name} is in no index file, so `find` and `erase` miss it: restore index/{}", name.day());
+                self.unindexed += 1;
+            }
+            Finding::Undeleted(name) => {
+                note!("{name} is erased, and still there: run the erasure again, or delete it");
+                self.undeleted += 1;
+            }
+        }
+    }
+
+    fn outcome(&self) -> Result<(), Failure> {
+        let faults = [
+            ("damaged images", self.damaged),
+            ("missing images", self.missing),
+            ("in cold storage", self.cold),
+            ("in no index file", self.unindexed),
+            ("erased and still there", self.undeleted),
+            ("damaged index files", self.damaged_files.len() as u64),
+        ];
+        let found = faults.iter().filter(|(_, count)| *count > 0);
+        let found = Vec::from_iter(found.map(|(what, count)| format!("{what}: {}", grouped(*count))));
+        if found.is_empty() { Ok(()) } else { Err(Failure::new(Cause::Damaged, found.join("; "))) }
+    }
+}

@@ -1,0 +1,109 @@
+//! Finds the copies and results that an erasure leaves because the cluster does not know them as such. A salvage, a
+//! migration, a link and a replay from an archive all upload images anew, and so separate a family.
+
+use std::collections::BTreeSet;
+
+use client::shell::worker::INPUT_LABEL;
+use client::{Client, ClientError, Details, Erasure, FoundImage, Query};
+use proto::description::OWN_LABELS;
+use proto::ids::{ImageId, LogIndex};
+
+/// Answers that the search takes.
+const PAGES_MAX: usize = 2000;
+const DESCRIBED_AT_ONCE: usize = 1000;
+
+/// What the search has found.
+#[derive(Default)]
+pub struct Separated {
+    pub images: Vec<ImageId>,
+    /// The cluster has too many similar images to look at all, or has stopped answering.
+    pub is_incomplete: bool,
+}
+
+/// Calls `take` for each image that the plan erases, with its description.
+pub fn describe(client: &mut Client, erasure: &Erasure, mut take: impl FnMut(&FoundImage)) -> Result<(), ClientError> {
+    let mut left = BTreeSet::from_iter(erasure.images().map(|image| image.record));
+    let mut images = erasure.images();
+    loop {
+        let some = images.by_ref().filter(|image| left.contains(&image.record)).take(DESCRIBED_AT_ONCE);
+        let some = Vec::from_iter(some.cloned());
+        if some.is_empty() {
+            return Ok(());
+        }
+        client.family_of(&some)?.iter().filter(|image| left.remove(&image.record)).for_each(&mut take);
+    }
+}
+
+/// Of the images that are erased.
+#[derive(Default)]
+pub struct Traits {
+    known: BTreeSet<LogIndex>, // originals
+    checksums: BTreeSet<u64>,
+    sources: BTreeSet<(Option<i64>, String)>, // file time and first sender, which results inherit
+    labels: Option<Vec<(String, String)>>,
+}
+
+impl Traits {
+    /// Before the erasure begins, since that removes the descriptions.
+    pub fn of(client: &mut Client, erasure: &Erasure) -> Result<Traits, ClientError> {
+        let mut traits = Traits::default();
+        describe(client, erasure, |image| traits.add(image))?;
+        traits.known.extend(erasure.remaining().map(|image| image.original_record));
+        Ok(traits)
+    }
+
+    /// Images with the bytes of an erased one, and results without an input that have the origin and the file time of
+    /// one. Only images are looked at that have what all erased ones share: labels, origin, a range of file times.
+    pub fn find_separated(&self, client: &mut Client) -> Separated {
+        let mut images = Vec::new();
+        let mut rest = self.query();
+        for _ in 0..PAGES_MAX {
+            let Some(query) = &rest else { break };
+            let Ok(page) = client.find_in_all(query) else { break };
+            images.extend(page.images.iter().filter(|image| self.fit(image)).map(|image| image.image));
+            rest = query.after(&page);
+        }
+        Separated { images, is_incomplete: rest.is_some() }
+    }
+
+    fn add(&mut self, image: &FoundImage) {
+        let details = image.description.details();
+        self.known.insert(image.original_record);
+        self.checksums.insert(image.fingerprint.checksum);
+        self.sources.insert(source_of(image));
+        let all = || details.labels().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let shared = self.labels.get_or_insert_with(all);
+        shared.retain(|(key, value)| !OWN_LABELS.contains(&key.as_str()) && details.label(key) == Some(value));
+    }
+
+    /// `None` if nothing is erased.
+    fn query(&self) -> Option<Query> {
+        let mut query = Query::everywhere();
+        let add = |details: Details, (key, value): &(String, String)| {
+            details.clone().with_label(key, value).unwrap_or(details)
+        };
+        query.details = self.labels.as_ref()?.iter().fold(Details::default(), add);
+        let (first_ns, origin) = self.sources.first()?;
+        if self.sources.iter().all(|(_, other)| other == origin) {
+            query.details = query.details.clone().with_origin(origin).unwrap_or(query.details);
+        }
+        if let Some((first_ns, last_ns)) = first_ns.zip(self.sources.last()?.0) {
+            query.modified_since_ms = Some(first_ns.div_euclid(1_000_000));
+            query.modified_until_ms = Some(last_ns.div_euclid(1_000_000) + 1);
+        }
+        Some(query)
+    }
+
+    fn fit(&self, image: &FoundImage) -> bool {
+        let is_upload = image.record == image.original_record;
+        let is_orphan = is_upload && image.input.is_none() && image.description.details().label(INPUT_LABEL).is_some();
+        !self.known.contains(&image.original_record)
+            && (self.checksums.contains(&image.fingerprint.checksum)
+                || is_orphan && self.sources.contains(&source_of(image)))
+    }
+}
+
+fn source_of(image: &FoundImage) -> (Option<i64>, String) {
+    let details = image.description.details();
+    (details.modified_ns(), details.origin().unwrap_or(&image.sender).to_owned())
+}

@@ -1,0 +1,62 @@
+//! `helio find --archive`.
+
+use std::collections::VecDeque;
+use std::path::Path;
+
+use archive::{Archive, Intent, Row, Search, in_parallel};
+use client::{FoundImage, Query};
+
+use super::source::{Source, Take};
+use crate::archives;
+use crate::command::filters;
+use crate::connect::Nodes;
+use crate::exit::Failure;
+
+/// Hits whose objects are looked for together. It begins with one, so that a rare hit shows at once.
+const HITS_MAX: usize = 256;
+
+/// Lets `show` list or save what fits.
+pub fn search(
+    address: &Path,
+    nodes: &Nodes,
+    query: &Query,
+    show: impl FnOnce(&mut dyn Source) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let archive = archives::open(address, Intent::Open, nodes)?;
+    filters::echo_times(archive.name(), query);
+    let mut source = InArchive { archive: &archive, search: archive.search(query)?, hits: VecDeque::new(), count: 1 };
+    show(&mut source).and(archives::check_search(&source.search))
+}
+
+struct InArchive<'a> {
+    archive: &'a Archive,
+    search: Search<'a>,
+    hits: VecDeque<(Row, Option<u64>)>, // with the size of the object; the first one was given last
+    count: usize,
+}
+
+impl Source for InArchive<'_> {
+    fn next(&mut self) -> Result<Option<FoundImage>, Failure> {
+        self.hits.pop_front();
+        if self.hits.is_empty() {
+            let rows = self.search.next_rows(self.count)?;
+            self.count = (self.count * 2).min(HITS_MAX);
+            let store = self.archive.store();
+            let sizes = in_parallel(&rows, |row| store.size(&row.object.to_string()))?;
+            self.hits.extend(rows.into_iter().zip(sizes));
+        }
+        Ok(self.hits.front().map(|(row, size)| {
+            let mut image = row.to_found();
+            image.is_damaged = *size != Some(row.bytes);
+            image
+        }))
+    }
+
+    fn read(&mut self, _: &FoundImage, take: Take<'_>) -> Result<(), Failure> {
+        self.archive.read(&self.hits[0].0, |piece| Ok(take(piece)?))
+    }
+
+    fn object(&self) -> Option<String> {
+        self.hits.front().map(|(row, _)| row.object.to_string())
+    }
+}

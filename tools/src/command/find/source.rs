@@ -1,0 +1,45 @@
+//! Where `helio find` searches.
+
+use client::{Client, ClientError, FoundImage};
+use proto::error::Refusal;
+
+use crate::exit::{Cause, Failure};
+use crate::history::Search;
+
+pub type Take<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), ClientError>;
+
+/// A search that is under way.
+pub trait Source {
+    fn next(&mut self) -> Result<Option<FoundImage>, Failure>;
+
+    /// Gives the bytes of the last image to `take`. `Cause::Damaged` concerns only that image.
+    fn read(&mut self, image: &FoundImage, take: Take<'_>) -> Result<(), Failure>;
+
+    /// The object of the last image, if it is an archived one.
+    fn object(&self) -> Option<String> {
+        None
+    }
+}
+
+pub struct InCluster {
+    pub client: Client,
+    pub search: Search,
+}
+
+impl Source for InCluster {
+    fn next(&mut self) -> Result<Option<FoundImage>, Failure> {
+        Ok(self.search.next(&mut self.client)?)
+    }
+
+    fn read(&mut self, image: &FoundImage, take: Take<'_>) -> Result<(), Failure> {
+        let gone = if image.is_erased { "it was erased" } else { "the cluster no longer has its bytes" };
+        let gone = Err(Failure::new(Cause::Damaged, gone));
+        if image.is_damaged {
+            return gone;
+        }
+        match self.client.read_found(image, |piece| take(&piece)) {
+            Err(ClientError::Refused { refusal: Refusal::NotWaiting | Refusal::Damaged, .. }) => gone,
+            read => Ok(read?),
+        }
+    }
+}

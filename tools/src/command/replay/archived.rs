@@ -1,0 +1,168 @@
+//! `helio replay --archive`: uploads archived images anew.
+//!
+//! Each has an idempotency key, made of the replay's key and its object, so the cluster prevents duplicates. The journal
+//! keeps that key and the times that the filters meant. Its "places" are seconds of acceptance, counted from 1.
+
+use std::path::Path;
+
+use archive::{Archive, Intent};
+use client::{Client, Query};
+use proto::checksum::session_key;
+use proto::ids::InboxSeq;
+use serde_json::json;
+
+use super::arguments::ReplayArguments;
+use super::journal::{Journal, Plan};
+use super::replayer::random_key;
+use super::report::Report;
+use super::uploader::{Outcome, Uploader};
+use crate::command::filters;
+use crate::exit::{Cause, Failure};
+use crate::moment::now_ms;
+use crate::steps::Steps;
+use crate::table::counted;
+use crate::{archives, connect, when};
+
+/// Between two lines of the journal.
+const STEP_IMAGES: usize = 256;
+
+pub fn run(address: &Path, arguments: &ReplayArguments, receivers: &[String]) -> Result<(), Failure> {
+    let query = arguments.filters.query_of_archive()?;
+    let archive = archives::open(address, Intent::Open, &arguments.nodes)?;
+    let (watch, mut client) = connect::watched(&arguments.nodes)?;
+    let uploader = Uploader::new(arguments, &archive, &mut client, receivers)?;
+    drop(watch);
+    let mut report = Report { is_dry: arguments.dry_run, to: receivers.to_vec(), ..Report::default() };
+    if arguments.dry_run {
+        filters::echo_times(archive.name(), &query);
+        let mut search = archive.search(&query)?;
+        while let Some(row) = search.next_row()? {
+            report.images += 1;
+            report.bytes += row.bytes;
+        }
+        print(&report, &archive, arguments);
+        return archives::check_search(&search);
+    }
+    let command = json!([archive.name(), uploader.destination(), arguments.filters, arguments.idempotency_key]);
+    let mut journal = Journal::of_user(&format!("archive-{:032x}", session_key("", &command.to_string())))?;
+    let plan = match if arguments.restart { None } else { journal.load()? } {
+        Some(plan) => resume(plan, &mut journal, &mut client)?,
+        None => {
+            let plan = plan(&archive, &query, arguments, &client)?;
+            journal.begin(&plan).map(|()| plan)?
+        }
+    };
+    let mut replay = Replay { archive: &archive, client, uploader, journal, report, postponed: None };
+    let outcome = replay.send(query, &plan);
+    print(&replay.report, &archive, arguments);
+    if let Some(failure) = outcome.err().or(replay.postponed) {
+        return Err(Failure::new(failure.cause, format!("{failure}; the same command continues")));
+    }
+    replay.journal.remove()?;
+    match replay.report.skipped {
+        0 => Ok(()),
+        missing => Err(Failure::new(
+            Cause::Damaged,
+            format!(
+                "{} missing, and not replayed. The replay is finished, so do not repeat it",
+                counted(missing, "image")
+            ),
+        )),
+    }
+}
+
+fn print(report: &Report, archive: &Archive, arguments: &ReplayArguments) {
+    if arguments.json { report.print_json(archive.name()) } else { report.print(archive.name()) }
+}
+
+/// It ends with the newest image of the archive, so it never meets its own images if those are archived, too.
+fn plan(archive: &Archive, query: &Query, arguments: &ReplayArguments, client: &Client) -> Result<Plan, Failure> {
+    filters::echo_times(archive.name(), query);
+    let mut newest = Query::everywhere();
+    newest.is_backwards = true;
+    let mut search = archive.search(&newest)?.with_erased();
+    let mut end_ms = search.next_row()?.map_or(0, |row| (row.object.accepted_s() + 1) * 1000);
+    if !search.damage().is_empty() {
+        end_ms = end_ms.max(now_ms() as i64);
+    }
+    let until_ms = query.until_ms.into_iter().chain([end_ms]).min();
+    Ok(Plan {
+        cluster: client.cluster().to_string(),
+        key: arguments.idempotency_key.clone().map_or_else(random_key, Ok)?,
+        began_ms: now_ms(),
+        times: [query.since_ms, until_ms, query.modified_since_ms, query.modified_until_ms],
+        ..Plan::default()
+    })
+}
+
+fn resume(plan: Plan, journal: &mut Journal, client: &mut Client) -> Result<Plan, Failure> {
+    note!("Continuing the replay of {}. --restart gives it up.", when::show(plan.began_ms));
+    if journal.past().zip(client.timelines()?).is_some_and(|(past, timelines)| timelines.has_lost(past)) {
+        note!("The cluster was restored since, so it is asked again about each image.");
+        journal.begin(&plan)?;
+    }
+    Ok(plan)
+}
+
+struct Replay<'a> {
+    archive: &'a Archive,
+    client: Client,
+    uploader: Uploader<'a>,
+    journal: Journal,
+    report: Report,
+    postponed: Option<Failure>, // an image that a later run can send; the journal stays before it
+}
+
+impl Replay<'_> {
+    fn send(&mut self, mut query: Query, plan: &Plan) -> Result<(), Failure> {
+        [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms] = plan.times;
+        let mut search = self.archive.search(&query)?;
+        let mut first_left = None;
+        while let Some(row) = search.next_row()? {
+            self.report.images += 1;
+            if self.journal.is_left(row.object.accepted_s() as u64 + 1) {
+                first_left.get_or_insert(row.object.accepted_s() * 1000);
+            } else {
+                self.count(Outcome::Earlier);
+            }
+        }
+        query.since_ms = first_left.or(query.until_ms);
+        let is_whole = search.damage().is_empty();
+        let counted = archives::check_search(&search);
+        let mut search = self.archive.search(&query)?;
+        let mut steps = Steps::new(self.report.images, "image", "replayed");
+        while let rows = search.next_rows(STEP_IMAGES)?
+            && let Some(last) = rows.last()
+        {
+            let mut rest = &rows[..];
+            while !rest.is_empty() {
+                self.uploader
+                    .send_some(&plan.key, &mut rest, &steps)?
+                    .into_iter()
+                    .for_each(|outcome| self.count(outcome));
+                steps.show(self.report.replayed + self.report.skipped);
+            }
+            if self.report.skipped == 0 && is_whole && search.damage().is_empty() {
+                let past = self.client.check_past(&self.uploader.pasts())?;
+                self.journal.note(&[InboxSeq(last.object.accepted_s() as u64 + 1)], &[], past)?;
+            }
+        }
+        counted.and_then(|()| archives::check_damage(search.damage()))
+    }
+
+    fn count(&mut self, outcome: Outcome) {
+        match outcome {
+            Outcome::Sent => self.report.replayed += 1,
+            Outcome::Earlier => {
+                self.report.replayed += 1;
+                self.report.earlier += 1;
+            }
+            Outcome::Missing => self.report.skipped += 1,
+            Outcome::Postponed(cause) => {
+                self.report.skipped += 1;
+                let images = counted(self.report.skipped, "image");
+                self.postponed = Some(Failure::new(cause, format!("{images} not replayed, for the reasons above")));
+            }
+        }
+    }
+}

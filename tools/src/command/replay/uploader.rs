@@ -1,0 +1,211 @@
+//! Sends archived images to a cluster, in order and each once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use archive::{Archive, Error, Row, in_parallel};
+use client::{Client, ClientError, Description, Image, MemorySource, Options, Recalled, SendError, Sender};
+use proto::error::Refusal;
+use proto::name::check_receiver;
+use proto::timelines::Past;
+use serde_json::json;
+
+use super::arguments::ReplayArguments;
+use crate::exit::{Cause, Failure, send_failure};
+use crate::steps::Steps;
+use crate::{connect, details, routes};
+
+/// What is in memory at a time, unless one image is larger.
+const IMAGES_MAX: usize = 64;
+const BYTES_MAX: u64 = 32 << 20;
+const FULL_PAUSE: Duration = Duration::from_millis(200);
+
+/// What has become of an image.
+#[derive(Clone, Copy)]
+pub enum Outcome {
+    Sent,
+    /// An earlier run has sent it.
+    Earlier,
+    Missing,
+    /// A later run can send it, once the user has removed the obstacle.
+    Postponed(Cause),
+}
+
+pub struct Uploader<'a> {
+    arguments: &'a ReplayArguments,
+    archive: &'a Archive,
+    options: Options,
+    name: String,
+    receivers: &'a [String],
+    destination: String,
+    are_sealed: bool,                   // the receivers
+    keys: BTreeMap<String, seal::Keys>, // by pool
+    sender: Option<Sender>,
+    pasts: Vec<Past>,
+    has_waited: bool,
+}
+
+impl<'a> Uploader<'a> {
+    /// Checks the receivers.
+    pub fn new(
+        arguments: &'a ReplayArguments,
+        archive: &'a Archive,
+        client: &mut Client,
+        receivers: &'a [String],
+    ) -> Result<Uploader<'a>, Failure> {
+        let name = arguments.sender()?;
+        let mut inboxes = Vec::new();
+        for name in receivers {
+            check_receiver(name).map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
+            if routes::of_name(client, name)?.is_some() {
+                note!("{name} is a route: images from an archive follow its rules, as new ones do.");
+            }
+            match client.inbox(name) {
+                Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => {} // The key may only send there.
+                found => inboxes.push(found?.inbox.0),
+            }
+        }
+        connect::own_seal_key(arguments.seal_key.as_deref(), &name)?;
+        Ok(Uploader {
+            arguments,
+            archive,
+            are_sealed: client.seals(receivers)?.iter().all(|seal| !seal.is_empty()),
+            options: Options { cluster: client.cluster(), ..connect::options(&arguments.nodes)? },
+            destination: json!([client.cluster().to_string(), name, receivers, inboxes]).to_string(),
+            name,
+            receivers,
+            keys: BTreeMap::new(),
+            sender: None,
+            pasts: Vec::new(),
+            has_waited: false,
+        })
+    }
+
+    /// Stands for cluster, sender and receivers. An inbox that is registered anew has got nothing yet.
+    pub fn destination(&self) -> &str {
+        &self.destination
+    }
+
+    /// What the outcomes since the last call rest on.
+    pub fn pasts(&mut self) -> Vec<Past> {
+        std::mem::take(&mut self.pasts)
+    }
+
+    /// Takes the first rows, and returns an outcome for each. A full receiver is waited for.
+    pub fn send_some(&mut self, key: &str, rows: &mut &[Row], steps: &Steps) -> Result<Vec<Outcome>, Failure> {
+        let mut bytes = 0;
+        let fits = |row: &&Row| {
+            bytes += row.bytes;
+            bytes <= BYTES_MAX
+        };
+        let count = rows.iter().take(IMAGES_MAX).take_while(fits).count().max(1);
+        let some = rows.split_off(..count).expect("the caller has some");
+        let archive = self.archive;
+        let mut outcomes = Vec::new();
+        let mut images = Vec::new();
+        for (row, read) in some.iter().zip(in_parallel(some, |row| download(archive, row))?) {
+            let is_missing = matches!(read, Err(Error::Missing(_)));
+            match read.map_err(Failure::from).and_then(|bytes| self.image_of(row, bytes)) {
+                Ok(image) => images.push((format!("replay {key} {} {}", self.destination, row.object), image)),
+                Err(failure) if matches!(failure.cause, Cause::Damaged | Cause::Sealed) => {
+                    steps.note(&failure.text);
+                    outcomes.push(if is_missing { Outcome::Missing } else { Outcome::Postponed(failure.cause) });
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        outcomes.extend(self.send_all(&images, steps)?);
+        Ok(outcomes)
+    }
+
+    fn send_all(&mut self, images: &[(String, Image)], steps: &Steps) -> Result<Vec<Outcome>, Failure> {
+        let mut outcomes = Vec::new();
+        let mut moved_at = Instant::now();
+        let mut window = IMAGES_MAX;
+        while let done = outcomes.len()
+            && done < images.len()
+        {
+            let sender = self.sender.take().map_or_else(|| Sender::connect(self.options.clone(), &self.name), Ok)?;
+            sender.halt_at_passing_refusal();
+            let sent = attempt(&sender, &images[done..images.len().min(done + window)], &mut outcomes);
+            window = (2 * (outcomes.len() - done)).max(1);
+            if outcomes.len() > done {
+                moved_at = Instant::now();
+                self.pasts.extend(sender.pasts());
+            }
+            let Err(stall) = sent.map_err(|error| send_failure(&error)) else {
+                self.sender = Some(sender);
+                continue;
+            };
+            if stall.cause != Cause::NoRoom || moved_at.elapsed().as_secs() >= self.arguments.nodes.timeout {
+                return Err(stall);
+            }
+            if !std::mem::replace(&mut self.has_waited, true) {
+                steps.note(&format!("Waiting: {stall}"));
+            }
+            thread::sleep(FULL_PAUSE);
+        }
+        Ok(outcomes)
+    }
+
+    fn image_of(&mut self, row: &Row, bytes: Vec<u8>) -> Result<Image, Failure> {
+        let is_sealed = row.is_sealed() && bytes.starts_with(seal::MAGIC);
+        let (bytes, description) = if is_sealed { self.unseal(row, &bytes)? } else { (bytes, row.description.clone()) };
+        let origin = description.details().origin().unwrap_or(&row.sender);
+        let details = description.details().clone().with_origin(origin);
+        let description =
+            details.and_then(|details| Description::new(description.name(), details)).unwrap_or(description);
+        Ok(Image::new(Arc::new(MemorySource(Arc::new(bytes)))).description(description).to(self.receivers))
+    }
+
+    /// The sender seals it again, for the keys that its receivers have now.
+    fn unseal(&mut self, row: &Row, sealed: &[u8]) -> Result<(Vec<u8>, Description), Failure> {
+        let unopened = |why: &str| Failure::new(Cause::Sealed, format!("{} is sealed: {why}", row.object));
+        if !self.are_sealed {
+            return Err(unopened("register the receivers with --seal, or save it with `helio find`"));
+        }
+        if !self.keys.contains_key(&row.pool) {
+            let file = connect::own_seal_key(self.arguments.seal_key.as_deref(), &row.pool)?;
+            let file = file.filter(|path| path.exists()).ok_or_else(|| unopened("name its key with --seal-key"))?;
+            self.keys.insert(row.pool.clone(), connect::seal_keys(&file)?);
+        }
+        let mut bytes = Vec::new();
+        let inside = seal::open_with(&self.keys[&row.pool], sealed, &mut bytes);
+        let inside = inside.map_err(|error| unopened(&format!("{error}; name its key with --seal-key")))?;
+        Ok((bytes, details::opened(&row.description, inside)))
+    }
+}
+
+/// The inner error concerns only this image.
+fn download(archive: &Archive, row: &Row) -> Result<Result<Vec<u8>, Error>, Error> {
+    let mut bytes = Vec::new();
+    let read = archive.read(row, |piece| {
+        bytes.extend_from_slice(piece);
+        Ok::<(), Error>(())
+    });
+    match read {
+        Err(error) if !error.concerns_one_object() => Err(error),
+        read => Ok(read.map(|()| bytes)),
+    }
+}
+
+/// Adds the outcomes up to the first image that is not accepted.
+fn attempt(sender: &Sender, images: &[(String, Image)], outcomes: &mut Vec<Outcome>) -> Result<(), SendError> {
+    let keys = images.iter().map(|(key, _)| sender.open_key(key)).collect::<Result<Vec<_>, _>>()?;
+    let mut started = Vec::new();
+    let starting = keys.into_iter().zip(images).try_for_each(|(key, (_, image))| {
+        let key = key.wait()?;
+        started.push(match sender.recall(key, image)? {
+            Recalled::Nothing => Some(sender.start(image.clone().under(key))?),
+            // The key names the object. So other bytes are the same image, sealed on another machine.
+            Recalled::Accepted(_) | Recalled::Other => None,
+        });
+        Ok(())
+    });
+    for pending in started {
+        outcomes.push(pending.map_or(Ok(Outcome::Earlier), |pending| pending.wait().map(|_| Outcome::Sent))?);
+    }
+    starting
+}
