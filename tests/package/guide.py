@@ -289,16 +289,44 @@ def python_worker(own: Machine, node: Machine) -> None:
     own.run("helio unregister detect review --yes")
 
 
+def archiver(own: Machine, node: Machine) -> None:
+    own.run(SERVICES.block("keys client records"))
+    shutil.copy(own.home / "records.pem", node.home)
+    node.run(SERVICES.block("archive/example.conf"))
+    node.run(f"sed -i 's/^#HELIO_KEY/HELIO_KEY/; s/127.0.0.1/{node.address}/' /etc/heliograph/archive/records.conf")
+    node.run(SERVICES.block("enable --now heliograph-archive@records"))
+    assert user_and_groups(node, "heliograph-archive@records")[0] == "heliograph-archive"
+    # The service must be able to go on after root has searched and erased in its folder.
+    for serial in (1, 2):
+        own.run(f"helio send cat.png --label serial={serial} --to records")
+        node.until(f"grep 'images_total.* {serial}$' /var/lib/heliograph-archive/records/metrics.prom")
+        node.run(f"helio find --archive /srv/records --label serial={serial} --out found; cmp cat.png found/*{serial}-cat.png")
+        node.run("helio erase --archive-only --archive /srv/records --label serial=1 --yes")
+    assert "1 image intact" in follow(node, "helio archive", "--verify /srv/records")
+    node.run("systemctl disable --now heliograph-archive@records")
+    assert "helio" not in node.run("systemctl --failed")
+    own.run("helio unregister records --yes")
+
+
+def store_with_https(machine: Machine) -> None:
+    shutil.copy(TOP / "tests/package/https_store.py", machine.home)
+    search = "python3 https_store.py helio find --archive s3://plant/images"
+    assert "UnknownIssuer" in machine.run(search, code=4)
+    machine.run("cp store.crt /usr/local/share/ca-certificates; update-ca-certificates")
+    assert "NoSuchBucket" in machine.run(search, code=3)
+
+
 def secrets_of_services(node: Machine) -> None:
     """Each user reads its own key and files, and nobody else's."""
     owned = {
         "heliograph": ["/etc/heliograph/node-1.pem", DATA],
         "helio-send-cam1": ["/etc/heliograph/cam1.pem", "/var/lib/heliograph-send/cam1/journal", "/srv/cam1"],
         "helio-python-detect": ["/etc/heliograph/detect.pem", "/var/lib/heliograph-python/detect"],
+        "heliograph-archive": ["/etc/heliograph/records.pem", "/srv/records"],
         "heliograph-client": [],
     }
     for user, paths in owned.items():
-        found = readable(node, user, sum(owned.values(), []))
+        found = readable(node, user, sum(owned.values(), ["/etc/heliograph/archive/example.conf", "/etc/heliograph/archive/records.conf"]))
         assert found == paths, f"{user} reads {found}"
     node.run("systemctl disable --now heliograph-send@cam1 heliograph-python@detect")
     assert not SERVICES.unused, f"blocks about services that were not used: {SERVICES.unused}"
@@ -422,6 +450,8 @@ def main(base: str, package: str, work: str) -> None:
         chapter(three_nodes, own, nodes)
         chapter(watcher_with_its_own_user, own, nodes[0])
         chapter(python_worker, own, nodes[0])
+        chapter(archiver, own, nodes[0])
+        chapter(store_with_https, own)
         chapter(secrets_of_services, nodes[0])
         chapter(upgrade, own, nodes, package, work)
         chapter(fourth_node, own, fourth)
