@@ -183,3 +183,28 @@ groups:
         for: 5m
         annotations:
           summary: On {{ $labels.instance }}, {{ $labels.folder }} or the folder of --move-to is gone. Mount its drive.
+
+  # These read the files helio-archive-NAME.prom that archivers write for the node exporter. See monitoring.md.
+  - name: heliograph-archivers
+    rules:
+      - alert: HeliographArchiverDown
+        expr: time() - node_textfile_mtime_seconds{file=~"(.*/)?helio-archive-[^/]*"} > 120
+        for: 3m
+        annotations:
+          summary: The archiver that writes {{ $labels.file }} on {{ $labels.instance }} does not run. Check its log.
+      - alert: HeliographArchiverSilent
+        # After a week the archiver counts as retired.
+        expr: max_over_time(heliograph_archive_held_up[7d]) unless heliograph_archive_held_up
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} serves no metrics for {{ $labels.archive }}. Check the machine and its node exporter."
+      - alert: HeliographArchiverHeldUp
+        expr: heliograph_archive_held_up == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.archive }} takes no images, so they wait in {{ $labels.pool }}. The archiver's log says why."
+      - alert: HeliographArchiveNeedsRepair
+        expr: heliograph_archive_damaged_files > 0 or heliograph_archive_upkeep_failing > heliograph_archive_held_up
+        for: 15m
+        annotations:
+          summary: The index of {{ $labels.archive }} is damaged, or cannot be merged or erased from. The archiver's log says why.

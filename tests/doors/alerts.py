@@ -64,6 +64,8 @@ WATCHER = {
     "watch_folder_missing folder=a": 0,
     "watch_move_to_missing folder=a": 0,
 }
+ARCHIVER_WRITTEN = "node_textfile_mtime_seconds file=/var/lib/prometheus/node-exporter/helio-archive-a.prom"
+ARCHIVER = {ARCHIVER_WRITTEN: DAY, "archive_held_up pool=a": 0, "archive_upkeep_failing pool=a": 0, "archive_damaged_files pool=a": 0}
 DEAD = {**dict.fromkeys(WELL), "up": 0}
 LEADERLESS = {"has_leader": 0, "health state=stopped": 1}
 #: The alerts, and what differs on each node from minute 10 to minute 50.
@@ -118,6 +120,13 @@ WATCHER_SITUATIONS = [
     ("WatcherFolderMissing", [{"watch_folder_missing folder=a": 1}, {}]),
     ("WatcherFolderMissing", [{"watch_move_to_missing folder=a": 1}, {}]),
 ]
+ARCHIVER_SITUATIONS = [
+    ("ArchiverDown", [{ARCHIVER_WRITTEN: 600}, {}]),
+    ("ArchiverSilent", [dict.fromkeys(ARCHIVER), {}]),
+    ("ArchiverHeldUp", [{"archive_held_up pool=a": 1, "archive_upkeep_failing pool=a": 1}, {}]),
+    ("ArchiveNeedsRepair", [{"archive_upkeep_failing pool=a": 1}, {}]),
+    ("ArchiveNeedsRepair", [{"archive_damaged_files pool=a": 1}, {}]),
+]
 
 
 def lasting(value, minutes):
@@ -141,20 +150,20 @@ def all_series(job, well, machines):
     return [series(job, well, number, key, changes) for number, changes in enumerate(machines) for key in well]
 
 
-def test(alerts, nodes, watchers):
+def test(alerts, nodes, clients):
     return {
-        "name": f"{alerts}: {nodes} {watchers}",
+        "name": f"{alerts}: {nodes} {clients}",
         "interval": "1m",
-        "input_series": all_series("heliograph", WELL, nodes) + all_series("node", WATCHER, watchers),
+        "input_series": all_series("heliograph", WELL, nodes) + all_series("node", WATCHER | ARCHIVER, clients),
         "promql_expr_test": [firing(9, ""), firing(45, alerts), firing(95, "")],
     }
 
 
-tested = {alert for alerts, _ in SITUATIONS + WATCHER_SITUATIONS for alert in alerts.split()}
+tested = {alert for alerts, _ in SITUATIONS + WATCHER_SITUATIONS + ARCHIVER_SITUATIONS for alert in alerts.split()}
 tested.add("SendersRefusedForHours")  # It takes longer than a situation lasts.
 assert tested == set(re.findall(r"alert: Heliograph(\w+)", RULES.read_text())), "each alert needs a situation"
 tests = [test(alerts, nodes, []) for alerts, nodes in SITUATIONS]
-tests += [test(alerts, [{}], watchers) for alerts, watchers in WATCHER_SITUATIONS]
+tests += [test(alerts, [{}], clients) for alerts, clients in WATCHER_SITUATIONS + ARCHIVER_SITUATIONS]
 with tempfile.NamedTemporaryFile("w", suffix=".yml") as file:
     json.dump({"rule_files": [str(RULES)], "tests": tests}, file)
     file.flush()

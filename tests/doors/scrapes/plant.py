@@ -45,6 +45,7 @@ class Plant:
         self.hosts = {node: f"{net}.{node}" for node in range(1, nodes + 1)}
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self.watcher_file = self.folder / "heliograph-card.prom"
+        self.archiver_file = self.folder / "helio-archive-records.prom"
         self.environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(self.folder),
@@ -126,10 +127,10 @@ class Plant:
             status, page = self.ask("GET /metrics", "prometheus", node=node)
             labels = f'job="heliograph",instance="n{node}"'
             values |= samples(page, labels) | {f"up{{{labels}}}": float(status == 200)}
-        if self.watcher_file.exists():
+        for file in self.folder.glob("*.prom"):
             # As the node exporter serves it.
-            values |= samples(self.watcher_file.read_text(), 'job="node"')
-            values[f'node_textfile_mtime_seconds{{file="{self.watcher_file}"}}'] = self.watcher_file.stat().st_mtime
+            values |= samples(file.read_text(), 'job="node"')
+            values[f'node_textfile_mtime_seconds{{file="{file}"}}'] = file.stat().st_mtime
         return Scrape(time.time(), values)
 
     def scrape_when(self, what: str, holds: Callable[[Scrape], object]) -> Scrape:

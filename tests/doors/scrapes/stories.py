@@ -274,8 +274,40 @@ def troubled_watcher(plant: Plant) -> None:
     fires(timeline, "WatcherSilent")
 
 
+def troubled_archiver(plant: Plant) -> None:
+    plant.helio("register records --pool")
+    plant.helio("send a.jpg --to records")
+    plant.helio("archive records --to store")
+    # At its start, an archiver reads the days that have recent erasures.
+    plant.helio("erase --archive-only --archive store --since yesterday --yes")
+    for day in plant.folder.glob("store/erased/*"):
+        (plant.folder / "store/index" / day.name / "damaged.parquet").write_bytes(PICTURE)
+    command = f"archive records --to store --follow --metrics-file {plant.archiver_file}"
+    plant.spawn("archiver", command)
+    lasts(plant, "ArchiveNeedsRepair", lambda scrape: scrape.sum("archive_damaged_files"))
+    (plant.folder / "store").rename(plant.folder / "away")
+    plant.helio("send a.jpg --to records")
+    lasts(plant, "ArchiverHeldUp", lambda scrape: scrape.sum("archive_held_up"))
+    plant.kill("archiver")
+    lasts(plant, "ArchiverDown", lambda scrape: True)
+    timeline = Timeline(plant.scrape())
+    timeline.add(plant.scrape(), 5)
+    plant.archiver_file.unlink()
+    timeline.add(plant.scrape(), 10)
+    fires(timeline, "ArchiverSilent")
+
+
 #: Each with the number of its nodes.
-STORIES = {ordinary_day: 3, refused_cameras: 3, lost_nodes: 3, neglected_inboxes: 1, shortages: 1, lost_files: 2, troubled_watcher: 1}
+STORIES = {
+    ordinary_day: 3,
+    refused_cameras: 3,
+    lost_nodes: 3,
+    neglected_inboxes: 1,
+    shortages: 1,
+    lost_files: 2,
+    troubled_watcher: 1,
+    troubled_archiver: 1,
+}
 
 
 def main(program: str, *chosen: str) -> None:
