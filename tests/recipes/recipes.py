@@ -1,5 +1,5 @@
 """Follows docs/recipes.md on a server with a real systemd. This process plays the cameras, the PCs and the receivers of the workers.
-recipes.py HELIO S3_SERVER WORK [RECIPE...]"""
+recipes.py HELIO WORK [RECIPE...]"""
 
 import ftplib
 import io
@@ -24,7 +24,7 @@ from machines import PATIENCE, Machine, Page, host, make_network, wait_for
 
 TOP = Path(__file__).resolve().parents[2]
 PAGE = Page(TOP / "docs/recipes.md")
-HELIO, S3_SERVER, WORK = sys.argv[1], sys.argv[2], Path(sys.argv[3])
+HELIO, WORK = sys.argv[1], Path(sys.argv[2])
 SERVER, OUTSIDE = "10.0.0.1", "10.0.0.2"
 IMAGE = (TOP / "tools/images/retina.jpg").read_bytes()
 OTHER_IMAGE = (TOP / "tools/images/grace_hopper.jpg").read_bytes()
@@ -69,6 +69,7 @@ def make_root(root: Path) -> None:
         install -m 644 {package}/*.service usr/lib/systemd/system
         install -D -m 644 -t usr/share/heliograph {package}/own-user.conf
         install -D -m 644 -t usr/share/doc/heliograph/examples {TOP}/tools/recipes/move-whole-images
+        install -D -m 600 {package}/archive.conf etc/heliograph/archive/example.conf
         install {package}/debian/postinst root
         # With an empty machine id, systemd would enable every installed service.
         mkdir -p etc/systemd/system-preset; echo 'disable *' >etc/systemd/system-preset/00-none.preset""")
@@ -261,35 +262,6 @@ def waiting(server: Machine, pool: str) -> list[dict]:
     return [json.loads(line) for line in server.run(f"helio peek {pool} --json").splitlines()]
 
 
-def archive(server: Machine) -> None:
-    server.run(PAGE.block("keys client s3"))
-    PAGE.write(server, "/usr/local/bin/archive-image")
-    settings = filled(PAGE.file("/etc/heliograph/work/s3.conf"), {"https://s3.example.com": f"http://{OUTSIDE}:9000"})
-    (server.root / "etc/heliograph/work/s3.conf").write_text(settings)
-    server.run(PAGE.block("enable --now heliograph-work@s3"))
-    server.run("helio send image.jpg --label line=3 --to s3; helio send other.jpg --name image.jpg --to s3")
-    server.run("helio send other.jpg --name 'für $(mich) *.jpg' --to s3")
-    server.until("journalctl --unit heliograph-work@s3 | grep 'connection refused'")
-    equal(len(waiting(server, "s3")), 3)
-
-    bucket = WORK / "s3/images"
-    bucket.mkdir(parents=True)
-    with running(S3_SERVER, "serve", "s3", "s3", f"--addr={OUTSIDE}:9000", "--auth-key=ACCESS_KEY_ID,SECRET_ACCESS_KEY"):
-        wait_for("the pool is empty", lambda: not waiting(server, "s3"))
-    objects = files_in(bucket)
-    folders = {"/".join(key.split("/")[:2]) for key in objects}
-    found = [
-        (Path(key).name, content, json.loads(objects[f"{folder}/labels.json"]))
-        for folder in folders
-        for key, content in objects.items()
-        if key.startswith(f"{folder}/image/")
-    ]
-    equal(len(objects), 6)
-    for image in [("image.jpg", IMAGE, {"line": "3"}), ("image.jpg", OTHER_IMAGE, {}), ("für $(mich) *.jpg", OTHER_IMAGE, {})]:
-        assert image in found, f"{image[0]} is not among {list(objects)}"
-    server.run("systemctl stop heliograph-work@s3")
-
-
 class Receiver(BaseHTTPRequestHandler):
     """For each path, `answers` has a status for each call. None closes the connection without an answer."""
 
@@ -335,11 +307,20 @@ def webhook(server: Machine) -> None:
     equal(len(keys), len(Receiver.calls))
 
 
+def start_archiver(server: Machine) -> None:
+    page = Page(TOP / "docs/services.md")
+    server.run(page.block("keys client records") + page.block("archive/example.conf"))
+    server.run(f"sed -Ei 's/^#(HELIO_KEY|METRICS_FILE)/\\1/; s/127.0.0.1/{SERVER}/' /etc/heliograph/archive/records.conf")
+    server.run(page.block("enable --now heliograph-archive@records"))
+
+
 def monitoring(server: Machine) -> None:
-    """The alerts and the dashboard get what they ask for from a real watcher, through the node exporter."""
+    """The alerts and the dashboard get what they ask for from a real watcher and archiver, through the node exporter."""
     page = Page(TOP / "docs/monitoring.md")
     folder_for_uploads(server)
-    server.run(filled(page.block("setfacl"), {"heliograph-client": "helio-send-uploads"}))
+    for user in ("helio-send-uploads", "heliograph-archive"):
+        server.run(filled(page.block("setfacl"), {"heliograph-client": user}))
+    start_archiver(server)
     server.run(f"""sed -i 's|^OPTIONS=.*|& {page.block("--metrics-file").strip()}|' /etc/heliograph/send/uploads.conf
         systemctl restart heliograph-send@uploads prometheus-node-exporter""")
     rules = TOP / "docs/alerts.yml"
@@ -358,12 +339,15 @@ def monitoring(server: Machine) -> None:
         wait_for(f"{name} is pending", lambda: query(f'ALERTS{{alertname="Heliograph{name}"}}'))
 
     with running("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=prometheus", f"--web.listen-address={address}"):
-        for name in set(re.findall(r"heliograph_watch_\w+", rules.read_text())):
+        for name in set(re.findall(r"heliograph_(?:watch|archive)_\w+", rules.read_text())):
             wait_for(f"{name} is served", lambda name=name: query(name))
         wait_for("there is a rate", lambda: query("rate(heliograph_watch_accepted_total[10s])"))
         dashboard = [TOP / "tests/doors/dashboard.mjs", TOP / "net/gateway/console/dashboard.json", f"http://{address}", "watchers"]
         subprocess.run(["node", *dashboard], env=ENVIRONMENT, check=True, stdout=subprocess.DEVNULL, timeout=PATIENCE)
-        equal(query('ALERTS{alertname=~"HeliographWatcher.*"}'), [])
+        equal(query('ALERTS{alertname=~"Heliograph(Watcher|Archive).*"}'), [])
+
+        server.run("systemctl stop heliograph-archive@records; touch -d '3 minutes ago' /var/lib/prometheus/node-exporter/helio-archive-*")
+        wait_for_alert("ArchiverDown")
 
         server.run("touch /srv/uploads/whole/empty.jpg")
         wait_for_alert("WatcherFilesFail")
@@ -377,7 +361,7 @@ def monitoring(server: Machine) -> None:
 
 
 def main(names: list[str]) -> None:
-    recipes = {recipe.__name__: recipe for recipe in (ftp, share, rclone, archive, webhook, monitoring)}
+    recipes = {recipe.__name__: recipe for recipe in (ftp, share, rclone, webhook, monitoring)}
     assert set(names) <= set(recipes), f"the recipes are {', '.join(recipes)}"
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     os.environ["no_proxy"] = "*"
@@ -402,4 +386,4 @@ def main(names: list[str]) -> None:
         print("ok: every block of the page was used")
 
 
-main(sys.argv[4:])
+main(sys.argv[3:])
