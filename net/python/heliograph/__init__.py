@@ -377,6 +377,7 @@ class Heliograph:
 
         `receiver` limits the search to one inbox; what it finds still leaves all. `derived` also erases results and outputs, through
         any number of pools. `dry_run` only counts. A key that is no administrator's erases only in its own inboxes.
+        Copies in archives stay: `helio erase --archive` erases those.
         If more images than `at_most` would go, none does. Give it in programs: a filter that is `None` does not apply.
         """
         eraser = Eraser(self._door, receiver, derived, dry_run, at_most, wanted)

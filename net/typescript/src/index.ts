@@ -285,6 +285,7 @@ export class Heliograph {
    * Erases the images that match the filter, with all that share their bytes, for good. After a failure, repeat the call.
    *
    * A key that is no administrator's erases only in its own inboxes.
+   * Copies in archives stay: `helio erase --archive` erases those.
    */
   async eraseMatching(erasing: Erasing): Promise<Erasure> {
     history.refuseOptions(arguments[1]);

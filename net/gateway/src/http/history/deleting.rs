@@ -157,7 +157,8 @@ async fn erase_in_inbox(
 
 /// Erase an image from every inbox, with all that share its bytes, as an administrator
 ///
-/// Its results stay, and so does what receivers and other clusters have got. Freed blocks are not overwritten at once.
+/// Its results stay, and so does what archives, receivers and other clusters have got.
+/// Freed blocks are not overwritten at once.
 /// 404 means that the key sees no such image, perhaps because an earlier try has erased it.
 #[utoipa::path(
     delete, path = "/v1/images/{id}", tag = "history",

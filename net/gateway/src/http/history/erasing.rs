@@ -88,6 +88,7 @@ struct KeptPlace {
 /// Erase the images that fit a filter, with all that share their bytes
 ///
 /// Send it again with `past` and `before`, until `next_past` is null. After a failure, begin again.
+/// Copies in archives stay: `helio erase --archive` erases those.
 #[utoipa::path(
     post, path = "/v1/erase", tag = "history", params(Selection, Filter, Extent),
     responses((status = 200, description = "One step is done.", body = ErasureStep)),
