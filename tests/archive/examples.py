@@ -1,0 +1,111 @@
+"""Runs the blocks of docs/archive.md. Only the store's address, its credentials and the day of the replay differ."""
+
+import json
+import re
+import sys
+import time
+from collections import Counter
+from pathlib import Path
+
+from cluster import equal
+from plant import ARCHIVE
+
+PAGE = Path(__file__).resolve().parents[2] / "docs/archive.md"
+#: By module.
+PACKAGES = {"duckdb": "duckdb", "ray": "ray[data]", "PIL": "pillow", "fsspec": "fsspec"}
+SCORES = ["0.1", "0.5", "0.51", "1", "NaN", "high", None]
+HIGH_SCORES = ("0.51", "1")
+#: DuckDB would download its own S3 extension from the internet, so it reads through Arrow's.
+DUCKDB = """
+import json, os, sys, duckdb
+from fsspec.implementations.arrow import ArrowFSWrapper
+from pyarrow import fs
+class S3(ArrowFSWrapper):
+    protocol = "s3"
+database = duckdb.connect(config={"autoinstall_known_extensions": False})
+database.register_filesystem(S3(fs.S3FileSystem(endpoint_override=os.environ["AWS_ENDPOINT_URL"], region=os.environ["AWS_REGION"])))
+print(json.dumps(database.execute(sys.argv[1]).fetchall(), default=str))
+"""
+#: The colour of an image is its serial.
+SAVE_COLOURS = """
+with open("colours", "w") as file:
+    print(sorted(int(row["image"][0, 0, 0]) for row in images.take_all()), file=file)
+"""
+
+
+def day_of(seconds):
+    return time.strftime("%Y-%m-%d", time.gmtime(seconds))
+
+
+def photograph(plant):
+    from PIL import Image
+
+    Image.new("RGB", (8, 8)).save(plant.folder / "cat.png")
+    plant.run("register", "records", "--pool")
+    for serial in range(42):
+        Image.new("RGB", (8, 8), (serial, 0, 0)).save(plant.folder / "part.png")
+        labels = {"serial": serial, "verdict": "fail" if serial % 4 else "pass", "customer": "birch" if serial % 5 else "acme"}
+        labels["score"] = SCORES[serial % len(SCORES)]
+        flags = [f"--label={key}={value}" for key, value in labels.items() if value is not None]
+        plant.run("send", "part.png", f"--from=camera-{serial % 3}", "--to=records", *flags)
+    return plant.find("records")
+
+
+def run_commands(plant, script, sent):
+    for shown, ours in {
+        "https://s3.example.com": "$AWS_ENDPOINT_URL",
+        "=ACCESS_KEY_ID": "=$AWS_ACCESS_KEY_ID",
+        "=SECRET_ACCESS_KEY": "=$AWS_SECRET_ACCESS_KEY",
+        "2026-03-01": day_of(sent[0]["accepted_ms"] // 1000),
+        "2026-03-02": day_of(time.time() + 2 * 86_400),
+    }.items():
+        assert shown in script, f"the page no longer has {shown}"
+        script = script.replace(shown, ours)
+    script = re.sub(r"^helio erase(?!.*--dry-run).*", r"\g<0> --yes", script, flags=re.M)
+    plant.execute("bash", "-ec", 'helio() { "$HELIO" "$@"; }\n' + script, HELIO=str(plant.helio))
+    equal([file.read_bytes() for file in plant.folder.glob("found/*.png")], [(plant.folder / "cat.png").read_bytes()])
+
+
+def count_with_duckdb(plant, query, kept):
+    def rows(text):
+        return json.loads(plant.execute(sys.executable, "-c", DUCKDB, text, TZ="Pacific/Kiritimati").stdout)
+
+    defects = Counter((image["from"], day_of(image["accepted_ms"] // 1000)) for image in kept if image["labels"]["verdict"] == "fail")
+    equal(rows(query), sorted([*group, count] for group, count in defects.items()))
+    comparison = re.search(r"`(TRY_CAST.*?)`", PAGE.read_text())[1]
+    counted = rows(re.sub("WHERE .*", f"WHERE {comparison}", query))
+    equal(sum(row[-1] for row in counted), len(high_serials(kept)))
+
+
+def load_with_ray(plant, program, kept):
+    # Without this file Ray asks the clouds' metadata services where it runs, even with its statistics off.
+    (plant.folder / "ray_bootstrap_config.yaml").write_text("{}")
+    settings = {
+        "RAY_USAGE_STATS_ENABLED": "0",
+        "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0",  # On any system, this makes its address 127.0.0.1.
+        "RAY_TMPDIR": str(plant.folder.parent),
+    }
+    plant.execute(sys.executable, "-c", program + SAVE_COLOURS, **settings)
+    equal(json.loads((plant.folder / "colours").read_text()), high_serials(kept))
+
+
+def high_serials(images):
+    return sorted(int(image["labels"]["serial"]) for image in images if image["labels"].get("score") in HIGH_SCORES)
+
+
+def manual(plant):
+    blocks = {"sh": "", "sql": "", "python": ""}
+    for language, text in re.findall(r"^```(\w*)\n(.*?)^```", PAGE.read_text(), re.M | re.S):
+        blocks[language] += text
+    plant.start_cluster()
+    sent = photograph(plant)
+    run_commands(plant, blocks["sh"], sent)
+    kept = [image for image in sent if image["labels"]["customer"] != "acme"]
+    for source in (["--archive", ARCHIVE], ["detect"]):
+        serials = sorted(image["labels"]["serial"] for image in plant.find(*source))
+        equal(serials, sorted(["4711", *(image["labels"]["serial"] for image in kept)]))
+    # Rival merges leave each row twice.
+    for key in re.findall("<Key>(images/index/.*?)</Key>", plant.s3("GET", "plant")):
+        plant.s3("PUT", f"plant/{key.replace('/0', '/1')}", flags=["--header", f"x-amz-copy-source: /plant/{key}"])
+    count_with_duckdb(plant, blocks["sql"], kept)
+    load_with_ray(plant, blocks["python"], kept)
