@@ -137,10 +137,10 @@ fn crates_that_decide_or_simulate_cannot_reach_the_runtime() {
     }
 }
 
-/// The crates that `helio` is made of, with these flags for cargo.
-fn parts_of_helio(flags: &[&str]) -> BTreeSet<String> {
+/// The crates that a package is made of, with these flags for cargo.
+fn parts_of(package: &str, flags: &[&str]) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
-        .args(["tree", "--offline", "--locked", "--package", "tools", "--edges", "normal", "--prefix", "none"])
+        .args(["tree", "--offline", "--locked", "--package", package, "--edges", "normal", "--prefix", "none"])
         .args(flags)
         .current_dir(source::root())
         .output()
@@ -154,11 +154,22 @@ fn parts_of_helio(flags: &[&str]) -> BTreeSet<String> {
 
 #[test]
 fn helio_has_nothing_of_the_tests_and_its_client_build_no_engine() {
-    let full = parts_of_helio(&[]);
-    let client = parts_of_helio(&["--no-default-features"]);
+    let full = parts_of("tools", &[]);
+    let client = parts_of("tools", &["--no-default-features"]);
     assert!(!full.contains("cluster") && client.contains("watch"), "{full:?}");
     for name in ["glommio-ng", "raft", "logic", "disk", "node", "gateway", "tokio", "image"] {
         assert!(full.contains(name) && !client.contains(name), "{name}");
+    }
+}
+
+#[test]
+fn clients_have_no_library_of_the_archive() {
+    let full = parts_of("tools", &[]);
+    for (package, features) in [("tools", "--no-default-features"), ("client", "--all-features")] {
+        let parts = parts_of(package, &[features]);
+        for name in ["archive", "object_store", "parquet", "reqwest", "hyper", "chrono", "url", "flate2"] {
+            assert!(full.contains(name) && !parts.contains(name), "{name} in {package} {features}");
+        }
     }
 }
 
