@@ -1,0 +1,94 @@
+//! For `bench/archive.py`: adds the rows FIRST..END to an archive, in index files of ROWS each. A day has a million.
+//! Their images are not stored.
+
+use std::ops::Range;
+use std::thread;
+use std::time::Duration;
+
+use archive::{Archive, Bytes, Entry, Error, Intent, Location, Object, ObjectName, Row, Store};
+use proto::checksum::crc64;
+use proto::description::{Description, Details};
+use proto::ids::ClusterId;
+
+type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+const START_MS: u64 = 1_735_689_600_000; // 2025-01-01
+const DAY_MS: u64 = 86_400_000;
+const DAY_ROWS: u64 = 1_000_000;
+const THREADS: usize = 4;
+
+struct WithoutImages(Box<dyn Store>);
+
+impl Store for WithoutImages {
+    fn put(&self, objects: &[Object]) -> Result<(), Error> {
+        self.0.put(&Vec::from_iter(objects.iter().filter(|object| !object.name.starts_with("images/")).cloned()))
+    }
+
+    fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Error> {
+        self.0.read(name, range)
+    }
+
+    fn size(&self, name: &str) -> Result<Option<u64>, Error> {
+        self.0.size(name)
+    }
+
+    fn list(&self, folder: &str) -> Result<Vec<Entry>, Error> {
+        self.0.list(folder)
+    }
+
+    fn folders(&self, folder: &str) -> Result<Vec<String>, Error> {
+        self.0.folders(folder)
+    }
+
+    fn delete(&self, names: &[String]) -> Result<(), Error> {
+        self.0.delete(names)
+    }
+}
+
+fn main() -> Outcome<()> {
+    let arguments = Vec::from_iter(std::env::args().skip(1));
+    let [address, first, end, rows] = arguments.as_slice() else {
+        return Err("usage: made_up_index ARCHIVE FIRST END ROWS".into());
+    };
+    let numbers = Vec::from_iter(first.parse::<u64>()?..end.parse()?);
+    let files = Vec::from_iter(numbers.chunks(rows.parse::<usize>()?.max(1)));
+    let store = Location::parse(address.as_ref())?.connect(Intent::Create, Duration::from_secs(60))?;
+    let archive = &Archive::on(Box::new(WithoutImages(store)), address, Intent::Create)?;
+    thread::scope(|scope| {
+        let shares = files.chunks(files.len().div_ceil(THREADS).max(1));
+        let writers = Vec::from_iter(shares.map(|share| scope.spawn(move || write(archive, share))));
+        writers.into_iter().try_for_each(|writer| writer.join().map_err(|_| "a writer has panicked")?)
+    })
+}
+
+fn write(archive: &Archive, files: &[&[u64]]) -> Outcome<()> {
+    for numbers in files {
+        archive.write(numbers.iter().map(|&number| Ok((row(number)?, Bytes::new()))).collect::<Outcome<_>>()?)?;
+    }
+    Ok(())
+}
+
+fn row(number: u64) -> Outcome<Row> {
+    let random = crc64(&number.to_le_bytes());
+    let accepted_ms = START_MS + number * DAY_MS / DAY_ROWS;
+    let camera = number % 8;
+    let name = format!("{number:09}.jpg");
+    let details = Details::default()
+        .with_path(&format!("camera-{camera}/{name}"))?
+        .with_modified_ns((accepted_ms * 1_000_000 - random % 1_000_000_000) as i64)
+        .with_content_type("image/jpeg")?
+        .with_label("serial", &format!("SN{number:09}"))?
+        .with_label("line", &(camera / 2).to_string())?
+        .with_label("customer", &format!("customer-{}", random % 53))?
+        .with_label("verdict", if random % 100 < 3 { "fail" } else { "pass" })?
+        .with_label("score", &format!("0.{:04}", random % 9973))?;
+    let image = format!("s{}.{}", camera + 1, number / 8 + 1).parse().map_err(|_| "no image has such an id")?;
+    Ok(Row {
+        object: ObjectName::new(ClusterId(u128::MAX / 47), image, accepted_ms, random, &name),
+        bytes: 200_000 + random % 100_003,
+        pool: "records".to_owned(),
+        place: number + 1,
+        sender: format!("camera-{camera}"),
+        description: Description::new(&name, details)?,
+    })
+}
