@@ -1,11 +1,12 @@
 //! `helio replay --archive`: uploads archived images anew.
 //!
 //! Each has an idempotency key, made of the replay's key and its object, so the cluster prevents duplicates. The journal
-//! keeps that key and the times that the filters meant. Its "places" are seconds of acceptance, counted from 1.
+//! keeps that key and the times that the filters meant. Its "places" are seconds of acceptance, counted from 1. The
+//! "missing" ones have an image that was skipped. A later run returns only to those, since the cluster forgets keys.
 
 use std::path::Path;
 
-use archive::{Archive, Intent};
+use archive::{Archive, Intent, Row};
 use client::{Client, Query};
 use proto::checksum::session_key;
 use proto::ids::InboxSeq;
@@ -25,6 +26,8 @@ use crate::{archives, connect, when};
 
 /// Between two lines of the journal.
 const STEP_IMAGES: usize = 256;
+/// With more seconds that have a skipped image, the journal stops advancing.
+const SKIPPED_SECONDS_MAX: usize = 1_000_000;
 
 pub fn run(address: &Path, arguments: &ReplayArguments, receivers: &[String]) -> Result<(), Failure> {
     let query = arguments.filters.query_of_archive()?;
@@ -104,13 +107,17 @@ fn resume(plan: Plan, journal: &mut Journal, client: &mut Client) -> Result<Plan
     Ok(plan)
 }
 
+fn place_of(row: &Row) -> InboxSeq {
+    InboxSeq(row.object.accepted_s() as u64 + 1)
+}
+
 struct Replay<'a> {
     archive: &'a Archive,
     client: Client,
     uploader: Uploader<'a>,
     journal: Journal,
     report: Report,
-    postponed: Option<Failure>, // an image that a later run can send; the journal stays before it
+    postponed: Option<Failure>, // an image that a later run can send
 }
 
 impl Replay<'_> {
@@ -120,7 +127,7 @@ impl Replay<'_> {
         let mut first_left = None;
         while let Some(row) = search.next_row()? {
             self.report.images += 1;
-            if self.journal.is_left(row.object.accepted_s() as u64 + 1) {
+            if self.is_left(&row) {
                 first_left.get_or_insert(row.object.accepted_s() * 1000);
             } else {
                 self.count(Outcome::Earlier);
@@ -131,23 +138,42 @@ impl Replay<'_> {
         let counted = archives::check_search(&search);
         let mut search = self.archive.search(&query)?;
         let mut steps = Steps::new(self.report.images, "image", "replayed");
-        while let rows = search.next_rows(STEP_IMAGES)?
-            && let Some(last) = rows.last()
+        while let mut rows = search.next_rows(STEP_IMAGES)?
+            && let Some(last) = rows.last().map(place_of)
         {
-            let mut rest = &rows[..];
-            while !rest.is_empty() {
-                self.uploader
-                    .send_some(&plan.key, &mut rest, &steps)?
-                    .into_iter()
-                    .for_each(|outcome| self.count(outcome));
-                steps.show(self.report.replayed + self.report.skipped);
-            }
-            if self.report.skipped == 0 && is_whole && search.damage().is_empty() {
-                let past = self.client.check_past(&self.uploader.pasts())?;
-                self.journal.note(&[InboxSeq(last.object.accepted_s() as u64 + 1)], &[], past)?;
+            rows.retain(|row| self.is_left(row));
+            let skipped = self.send_step(&plan.key, &rows, &mut steps)?;
+            let pasts = self.uploader.pasts();
+            if !rows.is_empty()
+                && is_whole
+                && search.damage().is_empty()
+                && self.journal.missing().len() < SKIPPED_SECONDS_MAX
+            {
+                let past = self.client.check_past(&pasts)?;
+                self.journal.note(&[last.max(self.journal.next_place())], &skipped, past)?;
             }
         }
         counted.and_then(|()| archives::check_damage(search.damage()))
+    }
+
+    fn is_left(&self, row: &Row) -> bool {
+        let place = place_of(row);
+        place >= self.journal.next_place() || self.journal.missing().contains(&place.0)
+    }
+
+    /// Returns the places of the images that it skips.
+    fn send_step(&mut self, key: &str, mut rows: &[Row], steps: &mut Steps) -> Result<Vec<InboxSeq>, Failure> {
+        let mut skipped = Vec::new();
+        while !rows.is_empty() {
+            for (row, outcome) in rows.iter().zip(self.uploader.send_some(key, &mut rows, steps)?) {
+                if matches!(outcome, Outcome::Missing | Outcome::Postponed(_)) {
+                    skipped.push(place_of(row));
+                }
+                self.count(outcome);
+            }
+            steps.show(self.report.replayed + self.report.skipped);
+        }
+        Ok(skipped)
     }
 
     fn count(&mut self, outcome: Outcome) {

@@ -161,6 +161,12 @@ impl Journal {
         place > self.progress.upto && !self.progress.missing.contains(&place)
     }
 
+    /// The first one that no step has passed.
+    #[cfg(feature = "engine")]
+    pub fn next_place(&self) -> InboxSeq {
+        InboxSeq(self.progress.upto.saturating_add(1))
+    }
+
     pub fn missing(&self) -> &BTreeSet<u64> {
         &self.progress.missing
     }

@@ -5,10 +5,13 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use archive::{Archive, Error, Row, in_parallel};
-use client::{Client, ClientError, Description, Image, MemorySource, Options, Recalled, SendError, Sender};
+use archive::{Archive, Error, ObjectName, Row, in_parallel};
+use client::{
+    Client, ClientError, Description, Image, MemorySource, Options, PendingImage, Recalled, SendError, Sender,
+};
 use proto::error::Refusal;
 use proto::name::check_receiver;
+use proto::reasons::Reason;
 use proto::timelines::Past;
 use serde_json::json;
 
@@ -31,6 +34,12 @@ pub enum Outcome {
     Missing,
     /// A later run can send it, once the user has removed the obstacle.
     Postponed(Cause),
+}
+
+struct Upload {
+    object: ObjectName,
+    key: String,
+    image: Image,
 }
 
 pub struct Uploader<'a> {
@@ -93,7 +102,7 @@ impl<'a> Uploader<'a> {
         std::mem::take(&mut self.pasts)
     }
 
-    /// Takes the first rows, and returns an outcome for each. A full receiver is waited for.
+    /// Takes the first rows, and returns their outcomes in order. A full receiver is waited for.
     pub fn send_some(&mut self, key: &str, rows: &mut &[Row], steps: &Steps) -> Result<Vec<Outcome>, Failure> {
         let mut bytes = 0;
         let fits = |row: &&Row| {
@@ -108,19 +117,23 @@ impl<'a> Uploader<'a> {
         for (row, read) in some.iter().zip(in_parallel(some, |row| download(archive, row))?) {
             let is_missing = matches!(read, Err(Error::Missing(_)));
             match read.map_err(Failure::from).and_then(|bytes| self.image_of(row, bytes)) {
-                Ok(image) => images.push((format!("replay {key} {} {}", self.destination, row.object), image)),
+                Ok(image) => {
+                    let key = format!("replay {key} {} {}", self.destination, row.object);
+                    images.push(Upload { object: row.object, key, image });
+                    outcomes.push(None);
+                }
                 Err(failure) if matches!(failure.cause, Cause::Damaged | Cause::Sealed) => {
                     steps.note(&failure.text);
-                    outcomes.push(if is_missing { Outcome::Missing } else { Outcome::Postponed(failure.cause) });
+                    outcomes.push(Some(if is_missing { Outcome::Missing } else { Outcome::Postponed(failure.cause) }));
                 }
                 Err(failure) => return Err(failure),
             }
         }
-        outcomes.extend(self.send_all(&images, steps)?);
-        Ok(outcomes)
+        let mut sent = self.send_all(&images, steps)?.into_iter();
+        Ok(outcomes.into_iter().filter_map(|outcome| outcome.or_else(|| sent.next())).collect())
     }
 
-    fn send_all(&mut self, images: &[(String, Image)], steps: &Steps) -> Result<Vec<Outcome>, Failure> {
+    fn send_all(&mut self, images: &[Upload], steps: &Steps) -> Result<Vec<Outcome>, Failure> {
         let mut outcomes = Vec::new();
         let mut moved_at = Instant::now();
         let mut window = IMAGES_MAX;
@@ -129,7 +142,7 @@ impl<'a> Uploader<'a> {
         {
             let sender = self.sender.take().map_or_else(|| Sender::connect(self.options.clone(), &self.name), Ok)?;
             sender.halt_at_passing_refusal();
-            let sent = attempt(&sender, &images[done..images.len().min(done + window)], &mut outcomes);
+            let sent = attempt(&sender, &images[done..images.len().min(done + window)], &mut outcomes, steps);
             window = (2 * (outcomes.len() - done)).max(1);
             if outcomes.len() > done {
                 moved_at = Instant::now();
@@ -191,21 +204,38 @@ fn download(archive: &Archive, row: &Row) -> Result<Result<Vec<u8>, Error>, Erro
     }
 }
 
-/// Adds the outcomes up to the first image that is not accepted.
-fn attempt(sender: &Sender, images: &[(String, Image)], outcomes: &mut Vec<Outcome>) -> Result<(), SendError> {
-    let keys = images.iter().map(|(key, _)| sender.open_key(key)).collect::<Result<Vec<_>, _>>()?;
+/// Adds the outcomes up to the first error that later images would meet, too.
+fn attempt(sender: &Sender, images: &[Upload], outcomes: &mut Vec<Outcome>, steps: &Steps) -> Result<(), SendError> {
+    let keys = images.iter().map(|upload| sender.open_key(&upload.key)).collect::<Result<Vec<_>, _>>()?;
     let mut started = Vec::new();
-    let starting = keys.into_iter().zip(images).try_for_each(|(key, (_, image))| {
+    let starting = keys.into_iter().zip(images).try_for_each(|(key, Upload { image, .. })| {
         let key = key.wait()?;
-        started.push(match sender.recall(key, image)? {
-            Recalled::Nothing => Some(sender.start(image.clone().under(key))?),
+        let pending = sender.recall(key, image).and_then(|recalled| match recalled {
+            Recalled::Nothing => sender.start(image.clone().under(key)).map(Some),
             // The key names the object. So other bytes are the same image, sealed on another machine.
-            Recalled::Accepted(_) | Recalled::Other => None,
+            Recalled::Accepted(_) | Recalled::Other => Ok(None),
         });
+        match pending {
+            Err(error) if !concerns_one_image(&error) => return Err(error),
+            pending => started.push(pending),
+        }
         Ok(())
     });
-    for pending in started {
-        outcomes.push(pending.map_or(Ok(Outcome::Earlier), |pending| pending.wait().map(|_| Outcome::Sent))?);
+    for (pending, upload) in started.into_iter().zip(images) {
+        outcomes.push(match pending.and_then(|pending| pending.map(PendingImage::wait).transpose()) {
+            Ok(Some(_)) => Outcome::Sent,
+            Ok(None) => Outcome::Earlier,
+            Err(error) if concerns_one_image(&error) => {
+                steps.note(&format!("{}: {error}", upload.object));
+                Outcome::Postponed(Cause::Refused)
+            }
+            Err(error) => return Err(error),
+        });
     }
     starting
+}
+
+fn concerns_one_image(error: &SendError) -> bool {
+    matches!(error, SendError::Refused { refusal: Refusal::ImageTooLarge, .. })
+        || error.reason() == Some(Reason::Unrouted)
 }
