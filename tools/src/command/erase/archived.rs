@@ -36,6 +36,9 @@ pub fn run(address: &Path, arguments: &EraseArguments) -> Result<(), Failure> {
     }
     plan.add_archive(&archive, &query)?;
     note!("{}: {}", archive.name(), counted(plan.report.images, "image"));
+    if !arguments.all {
+        plan.check_id(&query)?;
+    }
     plan.need_consent(arguments)?;
     let mut outcome = Ok(());
     if !arguments.dry_run {
@@ -107,6 +110,19 @@ impl Plan {
         self.names.extend(found);
         self.names.sort_unstable();
         Ok(())
+    }
+
+    /// A rebuilt or restored cluster uses ids again, and several clusters may share an archive.
+    fn check_id(&self, query: &Query) -> Result<(), Failure> {
+        let count = self.names.iter().filter(|name| Some(name.image()) == query.image).count();
+        if count < 2 {
+            return Ok(());
+        }
+        let text = format!(
+            "{count} different images have this id, so nothing was erased: tell them apart with --since, --until or \
+             --path, or add --all"
+        );
+        Err(Failure::new(Cause::Refused, text))
     }
 
     fn need_consent(&self, arguments: &EraseArguments) -> Result<(), Failure> {

@@ -51,7 +51,7 @@ pub struct EraseArguments {
     /// Also erase all that workers have made of the images: results and outputs, through any number of pools.
     #[arg(long)]
     pub derived: bool,
-    /// If several images have that path, erase them all. Results have the path of their input.
+    /// If several images have that path, or that id in an archive, erase them all. Results have the path of their input.
     #[arg(long)]
     pub all: bool,
     /// Erase nothing if more images than this would go. With --derived, results count too.
