@@ -217,6 +217,7 @@ fn json_of(source: &dyn Source, image: &FoundImage, at: &Whereabouts) -> serde_j
         line["object"] = json!(object);
         line["state"] = json!(archived_state(image));
         line["index"] = json!(null);
+        line["original"] = json!(null); // An archive does not know whose forward an image is.
     }
     line
 }
