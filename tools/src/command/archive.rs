@@ -56,7 +56,7 @@ fn archive_pool(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Res
         }
         jobs.into_iter().try_for_each(|job| job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     });
-    let outcome = outcome.and_then(|()| upkeep.finish(&stop));
+    let outcome = outcome.inspect_err(|_| progress.on_given_up()).and_then(|()| upkeep.finish(&stop));
     reporter.finish();
     if outcome.is_err() || arguments.follow {
         return outcome;
@@ -111,7 +111,7 @@ fn open_archive(
     loop {
         match archives::open(address, Intent::Create, &arguments.nodes) {
             Err(error @ Error::Unavailable(_)) if arguments.follow => _ = progress.on_store_failed(&error),
-            opened => return opened.inspect(|_| _ = progress.on_store_works()),
+            opened => return opened.inspect(|_| progress.on_opened()),
         }
         reporter.update();
         thread::sleep(OPEN_PAUSE);

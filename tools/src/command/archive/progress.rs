@@ -28,6 +28,7 @@ struct Counts {
     erased: u64,
     success_ms: u64,
     store_failures: u64,
+    is_running: bool, // from the opening of the archive until an error ends the archiver
     outage: Option<Outage>,
     is_upkeep_failing: bool,
     damage: Damage,
@@ -39,6 +40,15 @@ struct Outage {
 }
 
 impl Progress {
+    pub fn on_opened(&self) {
+        self.on_store_works();
+        self.lock().is_running = true;
+    }
+
+    pub fn on_given_up(&self) {
+        self.lock().is_running = false;
+    }
+
     pub fn on_archived(&self, images: u64, bytes: u64, erased: u64) {
         let mut counts = self.lock();
         counts.images += images;
@@ -186,7 +196,11 @@ impl Reporter {
                 (counts.success_ms / 1000) as f64,
             ),
             ("store_failures_total", "Attempts that the store has failed", counts.store_failures as f64),
-            ("held_up", "1 while the store takes no images", f64::from(counts.outage.is_some())),
+            (
+                "held_up",
+                "1 while the store takes no images, or the archiver cannot start",
+                f64::from(counts.outage.is_some() || !counts.is_running),
+            ),
             ("upkeep_failing", "1 while merging or completing erasures fails", f64::from(counts.is_upkeep_failing)),
             ("damaged_files", "Index files that a merge could not read", counts.damage.len() as f64),
         ];
