@@ -20,10 +20,9 @@ use std::future;
 use std::rc::Rc;
 
 use futures_lite::future::or;
-use glommio::timer::sleep;
 use link::{
     Accepted, CreditMeter, Frame, FrameReader, Listener, Outbox, OutboxLimits, Pairs, RawStream, ReadError,
-    ReceivedBody,
+    ReceivedBody, sleep,
 };
 
 use client::shell::OwnNode;

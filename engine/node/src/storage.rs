@@ -11,8 +11,7 @@ use std::rc::Rc;
 
 use disk::error::{is_device_fault, is_no_descriptor, is_no_space};
 use disk::{ChunkBuffer, SmallFiles};
-use glommio::timer::sleep;
-use link::breathe;
+use link::{breathe, sleep};
 
 use logic::image::store::layout::{FILE_BYTES, SLOT_BYTES, drive_of};
 use logic::seam::io::{BufId, DiskError, DriveId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};

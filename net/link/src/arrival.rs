@@ -9,9 +9,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use crate::limits::{BREATH_BYTES, FRAME_TIMEOUT, PULSE_INTERVAL};
-use crate::local::{Deadline, breathe};
+use crate::local::breathe;
 use crate::read_error::ReadError;
 use crate::stream::Stream;
+use crate::timers::Deadline;
 
 /// The receiving side of a connection.
 pub(crate) struct Arrival {

@@ -27,6 +27,7 @@ pub mod reader;
 pub mod secure;
 mod slots;
 mod stream;
+mod timers;
 mod whereabouts;
 
 pub use connection::{Connection, ConnectionEnd};
@@ -43,3 +44,4 @@ pub use peers::{PeerEvent, PeerIdentity, PeerStats, Peers};
 pub use raw::RawStream;
 pub use reader::{BufferSource, Frame, FrameReader, FreshBuffers, ReadError, ReadStats, ReceivedBody};
 pub use secure::{Expected, KeyPair, Keys};
+pub use timers::sleep;

@@ -22,7 +22,6 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use glommio::io::PollableFd;
-use glommio::timer::sleep;
 use proto::counts::Counts;
 use proto::error::Refusal;
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
@@ -37,6 +36,7 @@ use crate::pairs::Pairs;
 use crate::reader::ReadError;
 use crate::secure::{self, Keys};
 use crate::slots::{Slot, Slots};
+use crate::timers::sleep;
 
 /// Counts the connections that this process accepted. It orders links: a later one has a larger number.
 static ACCEPTED: AtomicU64 = AtomicU64::new(0);

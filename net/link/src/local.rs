@@ -10,13 +10,17 @@ use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_lite::FutureExt;
 use glommio::Task;
 use glommio::timer::Timer;
 
 use crate::limits::{BREATH_BYTES, BREATH_BYTES_MIN};
+use crate::timers::{Deadline, sleep};
+
+/// Tasks that may have a timer of glommio for their breath: see `timers`.
+const BREATHING_MAX: usize = 192;
 
 /// Wakes the tasks of this core that wait for something to become true.
 ///
@@ -67,37 +71,6 @@ impl Event {
     }
 }
 
-/// The moment at which something has taken too long.
-///
-/// The timer is set only when a task really waits, and polled again only for another task. (A glommio `Timer` that is
-/// polled before its time registers once more and never removes the old registration, and each turn of the executor
-/// looks at every registered timer.)
-pub(crate) struct Deadline {
-    when: Instant,
-    timer: Option<(Timer, Waker)>,
-}
-
-impl Deadline {
-    pub(crate) fn after(time: Duration) -> Deadline {
-        Deadline { when: Instant::now() + time, timer: None }
-    }
-
-    /// Ready when the moment has passed; else the task is woken when it does.
-    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let now = Instant::now();
-        if now >= self.when {
-            return Poll::Ready(());
-        }
-        if self.timer.as_ref().is_some_and(|(_, waker)| waker.will_wake(context.waker())) {
-            return Poll::Pending;
-        }
-        let mut timer = Timer::new(self.when - now);
-        let polled = Pin::new(&mut timer).poll(context);
-        self.timer = Some((timer, context.waker().clone()));
-        polled.map(|_| ())
-    }
-}
-
 /// The result of `future`, or `None` if it takes longer than `time`.
 pub async fn within<T>(time: Duration, future: impl Future<Output = T>) -> Option<T> {
     let mut deadline = Deadline::after(time);
@@ -114,6 +87,11 @@ pub async fn within<T>(time: Duration, future: impl Future<Output = T>) -> Optio
 /// Nothing preempts a task here, and glommio polls I/O only when no task can run. A task that always finds its next
 /// bytes ready, or that only yields, would starve the core. So this really sleeps, for the shortest possible time.
 pub async fn breathe() {
+    let counted = BREATHING.with(Rc::clone);
+    if Rc::strong_count(&counted) > BREATHING_MAX {
+        drop(counted);
+        return sleep(Duration::from_millis(1)).await;
+    }
     // A timer is ready whenever it is polled after its time, whether or not the executor has polled its I/O. So it gets a task
     // that nothing else wakes, and it must not be due at its first poll.
     let (mut timer, mut time) = (None, Duration::from_micros(1));
@@ -130,6 +108,7 @@ pub async fn breathe() {
 }
 
 thread_local! {
+    static BREATHING: Rc<()> = Rc::new(());
     static WRITERS: Cell<usize> = const { Cell::new(0) };
 }
 

@@ -15,7 +15,6 @@ use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
-use glommio::timer::sleep;
 use proto::codec::{Encoder, decode_link_credit, encode_peer_message};
 use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, CoreId, Incarnation, NodeId};
@@ -30,6 +29,7 @@ use crate::outbox::{OutBody, Outbox, SendError};
 use crate::raw::RawStream;
 use crate::reader::{FrameReader, FreshBuffers, ReadError};
 use crate::secure::{Expected, Keys};
+use crate::timers::sleep;
 use crate::whereabouts::Whereabouts;
 
 /// How this core identifies itself when it dials.

@@ -16,8 +16,7 @@
 use std::future;
 
 use futures_lite::future::or;
-use glommio::timer::sleep;
-use link::{Accepted, Connection, FrameReader, FreshBuffers, RawStream, ReadError, within};
+use link::{Accepted, Connection, FrameReader, FreshBuffers, RawStream, ReadError, sleep, within};
 
 use logic::seam::io::Caller;
 use logic::seam::view::View;

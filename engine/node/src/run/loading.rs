@@ -7,8 +7,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use futures_lite::future::or;
-use glommio::timer::sleep;
-use link::{Bound, IncomingLink, Keys, breathe};
+use link::{Bound, IncomingLink, Keys, breathe, sleep};
 use proto::error::Refusal;
 use proto::peer::{PeerHello, PeerWelcome};
 

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use glommio::timer::sleep;
+use link::sleep;
 
 use proto::peer::Lane;
 

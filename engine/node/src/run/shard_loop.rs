@@ -11,8 +11,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use glommio::timer::sleep;
-use link::breathe;
+use link::{breathe, sleep};
 
 use logic::seam::io::{Effect, Input};
 use logic::seam::limits::{DISK_HANGS_US, TICK_US};

@@ -14,8 +14,7 @@ use disk::log_device::FlushMethod;
 use disk::snapshot_files::newest_in_parts;
 use disk::{ChunkFiles, DataDir, LogDevice, PageFolder, SmallFiles, SnapshotFiles};
 use executor::OwnCpu;
-use glommio::timer::sleep;
-use link::{Bound, Keys, Listener, MeshSeat, PeerEvent, PeerIdentity, Peers, Tasks, breathe, within};
+use link::{Bound, Keys, Listener, MeshSeat, PeerEvent, PeerIdentity, Peers, Tasks, breathe, sleep, within};
 
 use logic::group::consensus::Outlook;
 use logic::group::forecast::Forecast;

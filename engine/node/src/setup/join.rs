@@ -7,8 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::KeySource;
-use glommio::timer::sleep;
-use link::{Expected, Keys, MeshSeat, connect, within};
+use link::{Expected, Keys, MeshSeat, connect, sleep, within};
 use proto::client::{ClientReply, ClientRequest, NodeStatus, Target};
 use proto::frame::FrameLimits;
 use proto::ids::{ClusterId, CoreId, NodeId, RequestId};

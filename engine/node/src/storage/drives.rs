@@ -97,7 +97,7 @@ pub(crate) fn scan(core: &Rc<Core>, drive: DriveId, skips_errors: bool) {
                         own.inputs.push(Input::FileFound(found));
                     }
                     // Logic takes them in before the next ones come, and the core does its other work in between.
-                    glommio::timer::sleep(SCAN_REST).await;
+                    link::sleep(SCAN_REST).await;
                 }
                 Step::WriteFailed(why) => fail(&own, drive, &why),
                 Step::Done(scan) => return end_scan(&own, drive, *scan),

@@ -6,10 +6,11 @@ use std::io::Write;
 use std::os::unix::net::UnixStream;
 use std::rc::Rc;
 use std::task::Poll;
+use std::time::Duration;
 
 use futures_lite::future::or;
 use glommio::io::PollableFd;
-use link::breathe;
+use link::{breathe, within};
 
 use crate::support::run;
 
@@ -35,5 +36,21 @@ fn task_that_is_woken_while_it_breathes_still_lets_io_happen() {
             or(breathe(), disturbance).await;
         }
         assert!(is_seen.get());
+    });
+}
+
+/// Each slow connection has a deadline. With more than 256 timers, glommio's own fire early.
+#[test]
+fn every_deadline_of_a_crowded_core_passes() {
+    run(async {
+        let wait = |number: u64| within(Duration::from_micros(20_000 + 37 * number), std::future::pending::<()>());
+        let tasks = Vec::from_iter((0..1000).map(|number| glommio::spawn_local(wait(number))));
+        for task in tasks {
+            let lost = async {
+                glommio::timer::sleep(Duration::from_secs(10)).await;
+                panic!("a deadline never passes")
+            };
+            assert_eq!(or(task, lost).await, None);
+        }
     });
 }
