@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 use proto::checksum::crc64;
 
 use crate::error::Error;
-use crate::names::{Day, ERASED, ObjectName};
+use crate::names::{Day, ERASED, ObjectName, has_extension};
 use crate::parallel::in_parallel;
 use crate::store::{Entry, Object, Store};
 
@@ -18,7 +18,7 @@ const NAMES_MAX: usize = 10_000;
 const LIST_BYTES_MAX: u64 = NAMES_MAX as u64 * 200;
 
 /// What the lists of one day name.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Erased {
     lists: BTreeSet<String>,
     names: Vec<ObjectName>, // ascending
@@ -64,7 +64,7 @@ impl Erased {
 
 pub fn list(store: &dyn Store, day: Day) -> Result<Vec<Entry>, Error> {
     let mut lists = store.list(&format!("{ERASED}/{day}"))?;
-    lists.retain(|entry| entry.name.ends_with(".txt") && !entry.name.contains("/."));
+    lists.retain(|entry| has_extension(&entry.name, ".txt"));
     Ok(lists)
 }
 
@@ -91,6 +91,6 @@ fn names_in(store: &dyn Store, entry: &Entry) -> Result<Vec<ObjectName>, Error> 
     let bytes = store.read(&entry.name, 0..entry.bytes.min(LIST_BYTES_MAX))?;
     match String::from_utf8_lossy(&bytes).lines().map(ObjectName::parse).collect() {
         Some(names) if entry.name.ends_with(&file_name(&bytes)) => Ok(names),
-        _ => Err(Error::damaged(&entry.name, "this erasure list has a wrong checksum")),
+        _ => Err(Error::damaged(&entry.name, "this erasure list was renamed, or has a wrong checksum")),
     }
 }

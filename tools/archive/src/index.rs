@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use self::label_filter::LabelFilter;
 use crate::error::Error;
-use crate::names::{Day, INDEX, ObjectName};
+use crate::names::{Day, INDEX, ObjectName, has_extension};
 use crate::row::{Row, overlaps};
 use crate::store::{Entry, Object, Store};
 
@@ -81,7 +81,7 @@ pub fn list(store: &dyn Store, day: Day) -> Result<Vec<Entry>, Error> {
     for _ in 0..LISTINGS_MAX {
         let mut now = store.list(&folder)?;
         if before.iter().all(|old| now.binary_search_by(|new| new.name.cmp(&old.name)).is_ok()) {
-            now.retain(|entry| entry.name.ends_with(".parquet") && !entry.name.contains("/."));
+            now.retain(|entry| has_extension(&entry.name, ".parquet"));
             return Ok(now);
         }
         before = now;
@@ -195,6 +195,10 @@ impl IndexFile {
         let metadata = ParquetMetaDataReader::decode_metadata(&footer[..footer.len() - 8]);
         let metadata = metadata.map_err(|error| Error::damaged(name, error))?;
         let summary = summary_of(&metadata).ok_or_else(|| damaged("its footer has no summary"))?;
+        // Lines of the filter that have moved still have right checksums, and would answer for other labels.
+        if summary.filter.end() + length != entry.bytes {
+            return Err(damaged("its length is wrong"));
+        }
         let span = |group: &Group| Some(ObjectName::parse(&group.first)?..=ObjectName::parse(&group.last)?);
         let spans: Vec<_> = summary.groups.iter().filter_map(span).collect();
         let is_of_day = |span: &RangeInclusive<ObjectName>| name.starts_with(&format!("{INDEX}/{}/", span.end().day()));

@@ -21,6 +21,12 @@ pub const ERASED: &str = "erased";
 const DAY_SECONDS: i64 = 86_400;
 const EXTENSION_BYTES_MAX: usize = 8;
 
+/// Whether a file in the index or among the lists counts. One that was renamed to `x.parquet.bak` does, so that it is
+/// reported. What file managers leave there does not.
+pub fn has_extension(name: &str, extension: &str) -> bool {
+    name.contains(extension) && !name.contains("/.")
+}
+
 /// A day in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Day(Date);

@@ -14,7 +14,7 @@ use crate::row::{Row, overlaps};
 use crate::store::{Entry, Store};
 
 /// It gives each image that was archived before it began once, in order, whatever is merged meanwhile. It goes on past
-/// unreadable index files, so look at `damage` in the end.
+/// unreadable index files, so look at `damage` in the end. Do not use it after an error: it would leave rows out.
 pub struct Search<'a> {
     store: &'a dyn Store,
     query: Query,

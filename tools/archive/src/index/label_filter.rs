@@ -52,6 +52,11 @@ impl LabelFilter {
         (LabelFilter { offset, lines, line_bytes: line_bytes as u64 }, bytes)
     }
 
+    /// The footer begins here.
+    pub fn end(&self) -> u64 {
+        self.offset + self.lines * self.line_bytes
+    }
+
     /// Removes the groups that certainly lack this label.
     pub fn narrow(
         &self,
@@ -69,7 +74,7 @@ impl LabelFilter {
     }
 
     pub fn is_intact(&self, read: impl FnOnce(Range<u64>) -> Result<Bytes, Error>) -> Result<bool, Error> {
-        let bytes = read(self.offset..self.offset + self.lines * self.line_bytes)?;
+        let bytes = read(self.offset..self.end())?;
         Ok(bytes.chunks(self.line_bytes.max(1) as usize).filter_map(blocks_of).count() as u64 == self.lines)
     }
 }
