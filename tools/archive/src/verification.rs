@@ -7,10 +7,10 @@ use std::time::Duration;
 use proto::finding::Query;
 
 use crate::archive::Archive;
-use crate::erasure_list::Erased;
+use crate::erasure_list::{self, Erased};
 use crate::error::{Damage, Error};
 use crate::index::{self, IndexFile};
-use crate::names::{Day, IMAGES, ObjectName};
+use crate::names::{Day, ERASED, IMAGES, INDEX, ObjectName};
 use crate::parallel::in_parallel;
 use crate::row::{Row, overlaps};
 use crate::search::Search;
@@ -29,14 +29,25 @@ pub enum Finding {
     Unreadable(Error),
     /// An object without a row: neither a search nor an erasure finds it.
     Unindexed(ObjectName),
-    /// An object that is listed as erased.
+    /// An image that is listed as erased, and still has its object or its row.
     Undeleted(ObjectName),
 }
 
 /// Of the query, only the times of acceptance count. Returns the index files and erasure lists that cannot be read.
 pub fn verify(archive: &Archive, query: &Query, report: &mut dyn FnMut(Finding)) -> Result<Damage, Error> {
-    let mut run = Verification { archive, query, report, doubtful: VecDeque::new(), damage: Damage::new() };
-    let days = BTreeSet::from_iter(archive.days()?.into_iter().chain(archive.store().days(IMAGES)?));
+    let mut run = Verification {
+        archive,
+        query,
+        report,
+        erased_before: Erased::default(),
+        erased_now: Erased::default(),
+        doubtful: VecDeque::new(),
+        damage: Damage::new(),
+    };
+    let mut days = BTreeSet::new();
+    for folder in [INDEX, IMAGES, ERASED] {
+        days.extend(archive.store().days(folder)?);
+    }
     for day in days.into_iter().filter(|day| overlaps(query, day.seconds())) {
         run.check_day(day).or_else(|error| error.note_in(&mut run.damage))?;
     }
@@ -51,6 +62,8 @@ struct Verification<'a> {
     archive: &'a Archive,
     query: &'a Query,
     report: &'a mut dyn FnMut(Finding),
+    erased_before: Erased, // when the check of the day began
+    erased_now: Erased,    // what a later erasure removes is no fault
     doubtful: VecDeque<Row>,
     damage: Damage,
 }
@@ -58,6 +71,9 @@ struct Verification<'a> {
 impl Verification<'_> {
     fn check_day(&mut self, day: Day) -> Result<(), Error> {
         let store = self.archive.store();
+        self.erased_now = Erased::default();
+        self.read_lists(day)?;
+        self.erased_before = self.erased_now.clone();
         for entry in index::list(store, day)? {
             match IndexFile::open(store, &entry).and_then(|file| file.check_filter(store)) {
                 Ok(()) | Err(Error::Missing(_)) => {}
@@ -80,25 +96,50 @@ impl Verification<'_> {
         let listed = store.list(&format!("{IMAGES}/{day}/{hour:02}"))?;
         let mut objects = BTreeSet::from_iter(listed.into_iter().filter_map(|entry| ObjectName::parse(&entry.name)));
         objects.retain(|name| overlaps(&query, name.accepted_s()..=name.accepted_s()));
-        let mut search = Search::new(store, &query, vec![day]);
+        let mut search = Search::new(store, &query, vec![day]).with_erased();
         while let rows = search.next_rows(ROWS_AT_ONCE)?
             && !rows.is_empty()
         {
-            for (finding, row) in read_all(self.archive, &rows)?.into_iter().zip(rows) {
+            let findings = read_all(self.archive, &rows)?;
+            if findings.iter().any(is_missing) {
+                self.read_lists(day)?;
+            }
+            for (finding, row) in findings.into_iter().zip(rows) {
                 objects.remove(&row.object);
-                self.note(finding, row);
+                if !self.note_if_erased(row.object) {
+                    self.note(finding, row);
+                }
             }
         }
         self.damage.extend(search.damage().clone());
-        let erased = if objects.is_empty() { Erased::default() } else { Erased::read(store, day)? };
+        if !objects.is_empty() {
+            self.read_lists(day)?;
+        }
         for name in objects {
-            (self.report)(if erased.contains(&name) { Finding::Undeleted(name) } else { Finding::Unindexed(name) });
+            if !self.note_if_erased(name) {
+                (self.report)(Finding::Unindexed(name));
+            }
         }
         Ok(())
     }
 
+    /// The images of a day are checked even if its lists are damaged.
+    fn read_lists(&mut self, day: Day) -> Result<(), Error> {
+        let store = self.archive.store();
+        let added = self.erased_now.add(store, &erasure_list::list(store, day)?);
+        added.map(drop).or_else(|error| error.note_in(&mut self.damage))
+    }
+
+    /// Returns whether it is erased.
+    fn note_if_erased(&mut self, name: ObjectName) -> bool {
+        if self.erased_before.contains(&name) {
+            (self.report)(Finding::Undeleted(name));
+        }
+        self.erased_now.contains(&name)
+    }
+
     fn note(&mut self, finding: Finding, row: Row) {
-        if !matches!(finding, Finding::Unreadable(Error::Missing(_))) {
+        if !is_missing(&finding) {
             return (self.report)(finding);
         }
         self.doubtful.push_back(row);
@@ -108,6 +149,10 @@ impl Verification<'_> {
             (self.report)(Finding::Unreadable(Error::Missing(oldest.object.to_string())));
         }
     }
+}
+
+fn is_missing(finding: &Finding) -> bool {
+    matches!(finding, Finding::Unreadable(Error::Missing(_)))
 }
 
 fn read_all(archive: &Archive, rows: &[Row]) -> Result<Vec<Finding>, Error> {
