@@ -69,6 +69,10 @@ impl Bucket {
         self.has_versions.fetch_or(version.is_some_and(|version| !version.is_empty()), Ordering::Relaxed);
     }
 
+    fn failure(&self, verb: &str, name: &str) -> String {
+        format!("cannot {verb} s3://{}/{}{name} at {}", self.name, self.prefix, self.server)
+    }
+
     async fn request<T>(
         &self,
         verb: &str,
@@ -77,7 +81,7 @@ impl Bucket {
         request: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T, Error> {
         let limit = self.timeout + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
-        let action = || format!("cannot {verb} s3://{}/{}{name} at {}", self.name, self.prefix, self.server);
+        let action = || self.failure(verb, name);
         match tokio::time::timeout(limit, request).await {
             Ok(answer) => answer.map_err(|error| explain(&action(), (verb == "read").then_some(name), &error)),
             Err(_) => Err(Error::Unavailable(format!("{}: no answer for {} s", action(), limit.as_secs()))),
@@ -101,14 +105,22 @@ impl Bucket {
         let prefix = if folder.is_empty() { self.prefix.clone() } else { format!("{}{folder}/", self.prefix) };
         let mut page_token = None;
         loop {
-            let options = PaginatedListOptions { delimiter: Some("/".into()), page_token, ..Default::default() };
+            let options = PaginatedListOptions {
+                delimiter: Some("/".into()),
+                page_token: page_token.clone(),
+                ..Default::default()
+            };
             let request = self.client.list_paginated(Some(&prefix), options);
             let page = self.runtime.block_on(self.request("list", folder, 0, request))?;
             take(page.result);
-            page_token = page.page_token;
-            if page_token.as_ref().is_none_or(String::is_empty) {
+            if page.page_token.as_ref().is_none_or(String::is_empty) {
                 return Ok(());
             }
+            if page.page_token == page_token {
+                let action = self.failure("list", folder);
+                return Err(Error::Unavailable(format!("{action}: it repeats the same page; check any proxy's cache")));
+            }
+            page_token = page.page_token;
         }
     }
 }
@@ -169,7 +181,8 @@ impl Store for Bucket {
         for some in names.chunks(DELETIONS_MAX) {
             let paths = some.iter().map(|name| self.path(name)).collect::<Result<Vec<_>, _>>()?;
             let answers = self.client.delete_stream(stream::iter(paths).map(Ok).boxed()).map(|answer| match answer {
-                Err(error) if code_of(&error.to_string()) != Some("NoSuchKey") => Err(error),
+                // The same code for the whole request would not say that any object is gone.
+                Err(error) if code_of_object(&error.to_string()) != Some("NoSuchKey") => Err(error),
                 _ => Ok(()),
             });
             self.runtime.block_on(self.request(
@@ -220,17 +233,24 @@ fn explain(action: &str, read: Option<&str>, error: &object_store::Error) -> Err
 
 /// The code of S3's error. The library passes it on only as a part of its text.
 fn code_of(text: &str) -> Option<&str> {
-    word_after(text, "<Code>").or_else(|| word_after(text, "(code: "))
+    word_after(text, "<Code>").or_else(|| code_of_object(text))
+}
+
+/// The same for one object of a bulk deletion.
+fn code_of_object(text: &str) -> Option<&str> {
+    word_after(text, "(code: ")
 }
 
 fn word_after<'a>(text: &'a str, start: &str) -> Option<&'a str> {
     text.split_once(start)?.1.split(|letter: char| !letter.is_ascii_alphanumeric()).next()
 }
 
-/// Without the markup that it may quote.
+/// Up to its first quotation, since parsers quote the answer. TLS quotes only host names.
 fn root_cause(mut error: &dyn std::error::Error) -> String {
     while let Some(source) = error.source() {
         error = source;
     }
-    error.to_string().chars().take_while(|letter| *letter != '<').take(300).collect()
+    let text = error.to_string();
+    let ends = if text.starts_with("invalid peer certificate") { "<" } else { "<\"`" };
+    text.chars().take_while(|letter| !ends.contains(*letter)).take(300).collect()
 }

@@ -115,7 +115,19 @@ impl FolderStore {
     }
 
     fn children(&self, folder: &str) -> io::Result<Vec<DirEntry>> {
-        if_present(fs::read_dir(self.root.join(folder)))?.into_iter().flatten().collect()
+        match if_present(fs::read_dir(self.root.join(folder)))? {
+            Some(children) => children.collect(),
+            None => self.check_links(Path::new(folder)).map(|()| Vec::new()),
+        }
+    }
+
+    /// A missing folder counts as empty, unless it was moved elsewhere and its link leads nowhere.
+    fn check_links(&self, folder: &Path) -> io::Result<()> {
+        let mut paths = folder.ancestors().map(|part| self.root.join(part));
+        match paths.find(|path| path.is_symlink() && !path.exists()) {
+            Some(link) => Err(io::Error::other(format!("the link {} leads nowhere: mount its drive", link.display()))),
+            None => Ok(()),
+        }
     }
 }
 
@@ -185,14 +197,19 @@ impl Store for FolderStore {
             drop(held);
             // Also for files that were missing: a killed process may have removed them without a sync.
             let folders = BTreeSet::from_iter(names.iter().filter_map(|name| Path::new(name).parent()));
-            folders.iter().try_for_each(|folder| if_present(sync_folder(&self.root.join(folder))).map(drop))
+            folders.iter().try_for_each(|folder| match if_present(sync_folder(&self.root.join(folder)))? {
+                Some(()) => Ok(()),
+                None => self.check_links(folder),
+            })
         })
     }
 
     fn remove_partials(&self) -> Result<(), Error> {
         self.guarded("clean", PARTIAL, || {
             for child in self.children(PARTIAL)? {
-                if let Some(file) = if_present(File::open(child.path()))?
+                // File servers add entries of their own, which cannot be removed.
+                if child.file_name().as_encoded_bytes().iter().all(u8::is_ascii_hexdigit)
+                    && let Some(file) = if_present(File::open(child.path()))?
                     && is_locked(file.try_lock_shared())?
                 {
                     if_present(fs::remove_file(child.path()))?;
