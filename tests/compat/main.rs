@@ -329,8 +329,8 @@ fn checksums(folder: &Path) -> Vec<String> {
 
 #[test]
 fn frozen_files_are_unchanged() {
-    let releases = ["238621f", "3dc9b88", "981ba18", "93aacb89", "fb2e7839"];
-    let found = releases.map(|release| checksums(&Path::new(COMPAT).join(release))).concat();
+    let folders = ["238621f", "3dc9b88", "981ba18", "93aacb89", "fb2e7839", "archive1"];
+    let found = folders.map(|folder| checksums(&Path::new(COMPAT).join(folder))).concat();
     let listed: Vec<String> = include_str!("SHA256SUMS").lines().map(str::to_owned).collect();
     let odd = found.iter().chain(&listed).filter(|line| !found.contains(line) || !listed.contains(line));
     let odd: Vec<&String> = odd.collect();

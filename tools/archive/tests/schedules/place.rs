@@ -1,0 +1,104 @@
+//! The real folder or prefix of a test.
+
+use std::collections::BTreeMap;
+use std::env;
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::{Archive, Bytes, Error, Intent, Location, Object, Store};
+use tempfile::TempDir;
+
+use crate::hooked::{Hook, Hooked, Listing, Request, Verdict};
+use crate::images::images;
+
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+
+pub type Files = BTreeMap<String, Bytes>;
+
+#[derive(Clone)]
+pub struct Place {
+    pub store: Arc<dyn Store>,
+    pub is_bucket: bool,
+    _folder: Arc<TempDir>,
+}
+
+impl Place {
+    pub fn empty() -> Place {
+        Place::in_bucket_of("HELIO_TEST_BUCKET")
+    }
+
+    /// A folder, if the variable is not set.
+    pub fn in_bucket_of(variable: &str) -> Place {
+        // The schedules sync tens of thousands of times.
+        let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+        let location = env::var(variable).map_or(Location::Folder(folder.path().into()), |bucket| {
+            let endpoint = env::var("AWS_ENDPOINT_URL_S3").or_else(|_| env::var("AWS_ENDPOINT_URL"));
+            assert!(endpoint.is_ok_and(|url| url.starts_with("http://127.0.0.1:")), "the server must be on loopback");
+            assert!(env::var_os("HELIO_INSTANCE_CREDENTIALS").is_none(), "tests need explicit credentials");
+            Location::Bucket { bucket, prefix: format!("schedules/é +%20&{:016x}", getrandom::u64().unwrap()) }
+        });
+        let store = location.connect(Intent::Create, TIMEOUT).unwrap().into();
+        Place { store, is_bucket: matches!(location, Location::Bucket { .. }), _folder: Arc::new(folder) }
+    }
+
+    /// An archive with an index file for each batch.
+    pub fn with(batches: &[&[u64]]) -> Place {
+        let place = Place::empty();
+        let archive = place.open(Intent::Create).unwrap();
+        for batch in batches {
+            archive.write(images(batch.iter().copied())).unwrap();
+        }
+        place
+    }
+
+    pub fn open(&self, intent: Intent) -> Result<Archive, Error> {
+        self.hooked(intent, Listing::Whole, |_: &Request<'_>| Verdict::Pass)
+    }
+
+    pub fn archive(&self) -> Archive {
+        self.open(Intent::Open).unwrap()
+    }
+
+    pub fn hooked(&self, intent: Intent, listing: Listing, hook: impl Hook) -> Result<Archive, Error> {
+        Archive::on(Box::new(Hooked::new(self.store.clone(), listing, hook)), "the archive", intent)
+    }
+
+    /// All objects below a folder, ascending.
+    pub fn names(&self, folder: &str) -> Vec<String> {
+        let mut names = Vec::from_iter(self.store.list(folder).unwrap().into_iter().map(|entry| entry.name));
+        for child in self.store.folders(folder).unwrap() {
+            names.extend(self.names(format!("{folder}/{child}").trim_start_matches('/')));
+        }
+        names.retain(|name| name != ".lock");
+        names.sort();
+        names
+    }
+
+    pub fn files(&self) -> Files {
+        self.names("").into_iter().map(|name| (name.clone(), self.get(&name))).collect()
+    }
+
+    /// Undoes creations and deletions.
+    pub fn restore(&self, files: &Files) {
+        let (kept, added): (Vec<_>, Vec<_>) = self.names("").into_iter().partition(|name| files.contains_key(name));
+        self.store.delete(&added).unwrap();
+        files.iter().filter(|(name, _)| !kept.contains(name)).for_each(|(name, bytes)| self.put(name, bytes));
+    }
+
+    pub fn get(&self, name: &str) -> Bytes {
+        self.store.read(name, 0..1 << 20).unwrap()
+    }
+
+    pub fn put(&self, name: &str, bytes: &[u8]) {
+        self.store.put(&[Object { name: name.to_owned(), bytes: Bytes::copy_from_slice(bytes) }]).unwrap();
+    }
+
+    pub fn delete(&self, name: &str) {
+        self.store.delete(&[name.to_owned()]).unwrap();
+    }
+
+    pub fn rename(&self, source: &str, target: &str) {
+        self.put(target, &self.get(source));
+        self.delete(source);
+    }
+}

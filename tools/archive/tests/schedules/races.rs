@@ -1,0 +1,315 @@
+//! Archivers, mergers, erasers and readers that are killed or frozen at each of their requests.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+
+use archive::{Archive, Damage, Error, Intent, ObjectName};
+use proto::checksum::crc64;
+use proto::ids::ClusterId;
+
+use self::Party::{Archiver, Eraser, Merger, OtherEraser, Reader, SingleMerger, Verifier};
+use crate::hooked::{Hook, Listing, Request, Verb, Verdict};
+use crate::images::*;
+use crate::place::Place;
+
+/// `Eraser` takes the multiples of three, and so empties one of these files. `OtherEraser` takes image 1.
+const BATCHES: &[&[u64]] = &[&[1, 3, 4], &[2], &[6]];
+const NEW: [u64; 2] = [8, 9];
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Party {
+    Archiver,
+    Merger,
+    /// It leaves two files alone, so no second merge mends its first.
+    SingleMerger,
+    Eraser,
+    OtherEraser,
+    Reader,
+    Verifier,
+}
+
+impl Party {
+    fn run(self, archive: &Archive) -> Result<(), Error> {
+        match self {
+            Archiver => _ = archive.write(images(NEW))?,
+            Merger => assert_eq!(archive.merge(first_day(), 2)?, Damage::new()),
+            SingleMerger => assert_eq!(archive.merge(first_day(), 3)?, Damage::new()),
+            Eraser => erase(archive, "lot=0", &[9])?,
+            OtherEraser => erase(archive, "serial=1", &[])?,
+            Reader => {
+                let found = numbers(&rows_of(archive.search(&query(&[]))?)?);
+                assert!(found.is_sorted_by(|one, other| one < other), "{found:?}");
+                assert!([1, 2, 4].iter().all(|number| found.contains(number)), "{found:?}");
+            }
+            Verifier => assert_eq!(verify(archive, &first_hour()).1, [""; 0]),
+        }
+        Ok(())
+    }
+
+    /// Returns whether it reports success.
+    fn attempt(self, place: &Place, listing: Listing, hook: impl Hook) -> bool {
+        match place.hooked(Intent::Open, listing, hook).and_then(|archive| self.run(&archive)) {
+            Err(Error::Unavailable(_)) => false,
+            outcome => outcome.map(|()| true).unwrap(),
+        }
+    }
+
+    fn erases(self, number: u64) -> bool {
+        self == Eraser && number.is_multiple_of(3) || self == OtherEraser && number == 1
+    }
+}
+
+/// The names in all rows, also erased ones, and those of all objects.
+fn contents(place: &Place) -> [BTreeSet<String>; 2] {
+    let rows = rows_of(place.archive().search(&query(&[])).unwrap().with_erased()).unwrap();
+    let objects = place.store.list(&format!("images/{}/00", first_day())).unwrap();
+    [rows.iter().map(|row| row.object.to_string()).collect(), objects.into_iter().map(|entry| entry.name).collect()]
+}
+
+/// Exactly those rows and objects exist that these parties leave when they run in turn.
+fn check_end(place: &Place, parties: &[Party], schedule: &str) {
+    let mut left = BATCHES.concat();
+    if parties.contains(&Archiver) {
+        left.extend(NEW);
+    }
+    left.retain(|number| !parties.iter().any(|party| party.erases(*number)));
+    let expected = BTreeSet::from_iter(left.into_iter().map(|number| name(number).to_string()));
+    let [rows, objects] = contents(place);
+    assert_eq!(rows, expected, "rows after {schedule}");
+    assert_eq!(objects, expected, "objects after {schedule}");
+}
+
+/// Calls `action` at one request. The cell stays empty if there are fewer requests.
+fn at_request(at: usize, action: impl Fn() -> Verdict + Send + 'static) -> (impl Hook, Arc<OnceLock<Verdict>>) {
+    let reached = Arc::new(OnceLock::new());
+    let shared = reached.clone();
+    let hook =
+        move |request: &Request<'_>| if request.number == at { *shared.get_or_init(&action) } else { Verdict::Pass };
+    (hook, reached)
+}
+
+/// Others cannot tell at which read a party was killed, so these are all kills that differ.
+fn kill_after(mut changes: usize) -> impl Hook {
+    move |request: &Request<'_>| {
+        if changes == 0 {
+            return Verdict::Kill;
+        }
+        changes -= usize::from(request.is_change());
+        Verdict::Pass
+    }
+}
+
+#[test]
+fn kill_outage_or_lost_answer_at_any_request_is_reported_and_mended_by_repeating() {
+    let place = Place::with(BATCHES);
+    let start = place.files();
+    for party in [Archiver, Merger, Eraser, Reader] {
+        for verdict in [Verdict::Kill, Verdict::Fail, Verdict::LoseAnswer] {
+            // Request 0 opens the archive.
+            for at in 1.. {
+                place.restore(&start);
+                let schedule = format!("{verdict:?} of {party:?} at request {at}");
+                let (hook, reached) = at_request(at, move || verdict);
+                let archive = place.hooked(Intent::Open, Listing::Paged, hook).unwrap();
+                let outcome = party.run(&archive);
+                assert_eq!(outcome.is_err(), reached.get().is_some(), "{schedule}");
+                if outcome.is_ok() {
+                    assert!(at > 5, "{schedule}");
+                    break;
+                }
+                let [rows, objects] = contents(&place);
+                assert!(objects.is_subset(&rows), "an object has no row after {schedule}");
+                party.run(&if verdict == Verdict::Kill { place.archive() } else { archive }).unwrap();
+                check_end(&place, &[party], &schedule);
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Victim {
+    Nobody,
+    /// The frozen party, once it has resumed.
+    Frozen,
+    Other,
+}
+
+/// Freezes one party at each request while the other runs. The victim is also killed after each of its changes.
+fn race(frozen: Party, other: Party, listing: Listing, victim: Victim) {
+    let place = Place::with(BATCHES);
+    let start = place.files();
+    for at in 1.. {
+        for changes in 1.. {
+            place.restore(&start);
+            let schedule = format!("{other:?} at request {at} of {frozen:?}, {victim:?} killed at change {changes}");
+            let hook_of = move |whose| kill_after(if whose == victim { changes } else { usize::MAX });
+            let other_succeeded = Arc::new(OnceLock::new());
+            let outcome = other_succeeded.clone();
+            let shared = place.clone();
+            let mut resumed = hook_of(Victim::Frozen);
+            let has_succeeded = frozen.attempt(&place, listing, move |request: &Request<'_>| {
+                if request.number < at {
+                    return Verdict::Pass;
+                }
+                outcome.get_or_init(|| other.attempt(&shared, Listing::Whole, hook_of(Victim::Other)));
+                resumed(request)
+            });
+            let Some(&other_succeeded) = other_succeeded.get() else {
+                return assert!(has_succeeded && at > 5, "{schedule}");
+            };
+            assert!(has_succeeded || victim == Victim::Frozen, "{schedule}");
+            assert!(other_succeeded || victim == Victim::Other, "{schedule}");
+            if !has_succeeded {
+                restart(&place, frozen, other, &schedule);
+            } else if !other_succeeded {
+                restart(&place, other, frozen, &schedule);
+            }
+            check_end(&place, &[frozen, other], &schedule);
+            if has_succeeded && other_succeeded {
+                break;
+            }
+        }
+    }
+}
+
+/// What a killed party has left of an erasure is hidden at once, and gone after the next start.
+fn restart(place: &Place, killed: Party, finished: Party, schedule: &str) {
+    let archive = place.archive();
+    assert!(!find(&archive, &query(&[])).iter().any(|row| finished.erases(row.place)), "{schedule}");
+    sweep(&archive).unwrap();
+    match killed {
+        // The cluster leases no erased image.
+        Archiver => _ = archive.write(images(NEW.into_iter().filter(|number| !finished.erases(*number)))).unwrap(),
+        Merger | SingleMerger => {}
+        _ => killed.run(&archive).unwrap(),
+    }
+}
+
+#[test]
+fn frozen_archiver_brings_nothing_erased_back() {
+    race(Archiver, Eraser, Listing::Paged, Victim::Frozen);
+    race(Archiver, Eraser, Listing::Paged, Victim::Other);
+}
+
+#[test]
+fn frozen_merger_brings_nothing_erased_back() {
+    race(SingleMerger, Eraser, Listing::Paged, Victim::Frozen);
+    race(Merger, Eraser, Listing::Whole, Victim::Other);
+}
+
+#[test]
+fn frozen_eraser_misses_nothing_and_brings_nothing_back() {
+    for other in [Archiver, Merger, Eraser, OtherEraser] {
+        race(Eraser, other, Listing::Paged, Victim::Nobody);
+    }
+    race(Eraser, Merger, Listing::Whole, Victim::Other);
+}
+
+#[test]
+fn rival_archivers_and_mergers_leave_each_image_once() {
+    for frozen in [Archiver, Merger] {
+        for other in [Archiver, Merger] {
+            race(frozen, other, Listing::Paged, Victim::Other);
+        }
+    }
+}
+
+#[test]
+fn merge_within_a_listing_hides_no_row() {
+    for listing in [Listing::Paged, Listing::NamesFirst] {
+        race(Reader, Merger, listing, Victim::Other);
+        race(Reader, Eraser, listing, Victim::Nobody);
+    }
+    race(Eraser, Merger, Listing::NamesFirst, Victim::Nobody);
+}
+
+#[test]
+fn verification_beside_other_work_raises_no_false_alarm() {
+    for other in [Archiver, Merger, Eraser] {
+        race(Verifier, other, Listing::Whole, Victim::Nobody);
+    }
+}
+
+#[test]
+fn output_of_a_merge_is_listed_after_its_inputs() {
+    let place = Place::with(&[&[1]]);
+    let archive = place.archive();
+    for number in 2..14 {
+        archive.write(images([1, number])).unwrap();
+        let inputs = place.names("index");
+        archive.merge(first_day(), 2).unwrap();
+        let [output] = place.names("index").try_into().unwrap();
+        assert!(inputs.iter().all(|input| *input < output), "{output} of {inputs:?}");
+        assert!(output.contains(&format!("-{number}-")), "{output} has duplicates");
+    }
+}
+
+#[test]
+fn merger_without_the_right_to_delete_adds_nothing() {
+    let place = Place::with(BATCHES);
+    let start = place.files();
+    let hook = |request: &Request<'_>| if request.verb == Verb::Delete { Verdict::Fail } else { Verdict::Pass };
+    assert!(!Merger.attempt(&place, Listing::Whole, hook));
+    assert_eq!(place.files(), start);
+}
+
+#[test]
+fn two_archivers_create_one_archive() {
+    for at in 0.. {
+        let place = Place::empty();
+        let shared = place.clone();
+        let (hook, reached) = at_request(at, move || {
+            Archiver.run(&shared.open(Intent::Create).unwrap()).unwrap();
+            Verdict::Pass
+        });
+        let archive = place.hooked(Intent::Create, Listing::Paged, hook).unwrap();
+        if reached.get().is_none() {
+            break;
+        }
+        assert_eq!(numbers(&find(&archive, &query(&[]))), NEW);
+    }
+}
+
+#[test]
+fn id_that_a_rebuilt_or_restored_cluster_reuses_overwrites_nothing() {
+    let place = Place::with(&[]);
+    let archive = place.archive();
+    let twins = [(1, 0, "image a"), (2, 0, "image a"), (1, 1000, "image a"), (1, 0, "image b")];
+    let twins = twins.map(|(cluster, later_ms, text)| {
+        let (mut row, _) = image(1);
+        let checksum = crc64(text.as_bytes());
+        row.object = ObjectName::new(ClusterId(cluster), row.object.image(), START_MS + later_ms, checksum, "a.jpg");
+        archive.write(vec![(row.clone(), text.into())]).unwrap();
+        (row, text)
+    });
+    archive.list_as_erased(&[twins[0].0.object]).unwrap();
+    sweep(&archive).unwrap();
+    Merger.run(&archive).unwrap();
+    assert_eq!(verify(&archive, &first_hour()), (3, vec![]));
+    for (row, text) in &twins[1..] {
+        assert_eq!(bytes_of(&archive, row).unwrap(), text.as_bytes());
+    }
+}
+
+#[test]
+fn erased_image_of_a_restored_cluster_is_never_written_again() {
+    let erased = [3, DAY_SECONDS];
+    let place = Place::with(&[&erased]);
+    Eraser.run(&place.archive()).unwrap();
+    let hook = |request: &Request<'_>| if request.verb == Verb::Put { Verdict::Fail } else { Verdict::Pass };
+    assert_eq!(place.hooked(Intent::Open, Listing::Whole, hook).unwrap().write(images(erased)).unwrap(), 2);
+    assert_eq!([place.names("images"), place.names("index")].concat(), [""; 0]);
+}
+
+#[test]
+fn versions_are_noticed_where_the_store_keeps_them() {
+    let versioned = Place::in_bucket_of("HELIO_TEST_VERSIONED_BUCKET");
+    for (has_versions, place) in [(false, Place::empty()), (versioned.is_bucket, versioned)] {
+        let archive = place.open(Intent::Create).unwrap();
+        archive.write(images(BATCHES.concat())).unwrap();
+        let parties = [Archiver, Merger, Eraser];
+        parties.iter().for_each(|party| party.run(&archive).unwrap());
+        check_end(&place, &parties, "one after the other");
+        assert_eq!(place.store.has_versions(), has_versions);
+    }
+}
