@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod ageing;
+mod archiving;
 mod cores;
 mod drives;
 mod files;
@@ -34,7 +35,8 @@ const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
 /// A name, the bytes of the filesystem, and what runs on it.
 type Test = (&'static str, u64, fn(&Path));
 
-const TESTS: [Test; 19] = [
+const TESTS: [Test; 20] = [
+    ("full_or_unmounted_archive_holds_images_up_and_fails_none", archiving::FILESYSTEM_BYTES, archiving::held_up),
     ("new_copies_pass_a_full_core", ageing::FILESYSTEM_BYTES, ageing::full_core),
     ("images_leave_the_data_directory_for_the_log_or_on_request", ageing::FILESYSTEM_BYTES, ageing::making_way),
     ("room_that_is_shown_takes_an_image_through_http", ageing::FILESYSTEM_BYTES, ageing::shown_room),
@@ -56,7 +58,8 @@ const TESTS: [Test; 19] = [
     ("sender_notices_a_writer_that_uses_another_mount", watching::FILESYSTEM_BYTES, watching::other_path),
 ];
 
-const ROOT_TESTS: [Test; 9] = [
+const ROOT_TESTS: [Test; 10] = [
+    ("power_cut_undoes_nothing_that_was_archived_or_erased", archiving::FILESYSTEM_BYTES, archiving::power_cuts),
     ("drive_or_share_is_known_again_under_another_device_number", mounts::FILESYSTEM_BYTES, mounts::devices),
     ("file_stays_unacknowledged_if_its_last_sync_fails_or_outlasts_its_path", mounts::FILESYSTEM_BYTES, mounts::syncs),
     ("mapped_file_on_overlayfs_is_neither_sent_nor_removed", watching::FILESYSTEM_BYTES, watching::mapped),

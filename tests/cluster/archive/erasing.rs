@@ -1,0 +1,83 @@
+//! `helio erase --archive`.
+
+use cluster::Setup;
+
+use crate::proxy::Fault;
+use crate::site::{Site, single};
+use crate::store::Kind;
+
+const ERASE: &str = "helio erase --everywhere --archive $A --label customer=acme";
+
+#[test]
+fn nothing_is_written_without_rights_consent_and_the_expected_count() {
+    let site = Site::with(Kind::Any, Setup { makes_keys: true, ..single() });
+    site.ok("helio keys client worker --receive '*'; helio keys client reader --read '*'");
+    site.ok("send 'archived both' --to records --label customer=acme; send other --to records; archive");
+    site.says("helio erase --everywhere --path archived --yes", 0, "every copy in an archive");
+    site.ok("send waiting --to records --label customer=acme");
+    let before = site.store.names("");
+    for (flags, code, part) in [
+        ("--dry-run", 0, "2 images would be erased in"),
+        ("--dry-run --yes", 0, "2 images would be erased from"),
+        ("", 3, "--yes"),
+        ("--yes --at-most 2", 3, "namely 3"),
+        ("--yes --key worker.pem", 3, "administrator"),
+        ("--yes --key reader.pem", 3, "administrator"),
+        ("--yes --state waiting", 2, "about inboxes"),
+    ] {
+        site.says(&format!("{ERASE} {flags}"), code, part);
+    }
+    for flags in ["--everywhere", "--archive-only", "--path both", "records --path both"] {
+        site.says(&format!("helio erase --archive $A --yes {flags}"), 2, "--archive needs");
+    }
+    assert_eq!(site.store.names(""), before);
+    assert_eq!(site.finds("records --label customer=acme"), "both waiting");
+    site.ok(&format!("{ERASE} --yes --at-most 3; archive"));
+    assert_eq!(site.finds("--everywhere --label customer=acme"), "");
+    assert_eq!(site.finds("--archive $A"), "other");
+    site.verify(1);
+}
+
+#[test]
+fn image_that_is_erased_during_its_upload_does_not_stay() {
+    let site = Site::new(Kind::Bucket);
+    site.ok("send 'a b' --to records --label customer=acme; send other --to records");
+    site.store.proxy().set(Fault::HoldsImages);
+    let archiver = site.spawn("helio archive records --to $A --jobs 1");
+    site.until(|| site.store.proxy().uploads() > 0);
+    site.ok(&format!("{ERASE} --yes --at-most 2"));
+    site.store.proxy().set(Fault::None);
+    site.join(archiver);
+    assert!(site.read("log").contains("left out"), "{}", site.read("log"));
+    assert_eq!(site.finds("--archive $A"), "other");
+    site.verify(1);
+}
+
+#[test]
+fn forwards_go_with_their_image_results_on_request_and_other_spellings_stay() {
+    let mut site = Site::new(Kind::Any);
+    site.ok(
+        "helio register detect --pool; send a --to records,detect --from one; send b --to records,detect --from two",
+    );
+    site.ok("helio replay detect --to records; helio work detect --result-to records --result-name {stem}.crop -- cat");
+    site.ok("send upper --to records --label ok=True; send lower --to records --label ok=true --label n=7.0; archive");
+    site.says("helio erase --everywhere --archive $A --sender one --yes", 0, "2 images erased in");
+    site.says("helio erase --everywhere --archive $A --sender two --derived --yes", 0, "3 images erased in");
+    site.cluster.kill(1).unwrap();
+    let erase = "helio erase --archive-only --archive $A";
+    assert_eq!(site.json(&format!("{erase} --label n=7 --dry-run"))[0]["archive"]["images"], 1);
+    site.says(&format!("{erase} --label ok=true --yes"), 0, "1 archived image with the other spelling");
+    assert_eq!(site.finds("--archive $A"), "a.crop upper");
+    site.verify(2);
+}
+
+#[test]
+fn erasure_in_a_versioned_bucket_only_hides_and_fails_each_time() {
+    let site = Site::new(Kind::Versioned);
+    site.ok("send a --to records --label customer=acme; send other --to records; archive");
+    for (flag, code) in [("--dry-run", 0), ("--yes", 3), ("--yes", 3)] {
+        site.says(&format!("{ERASE} {flag}"), code, "hidden, not destroyed");
+    }
+    assert_eq!(site.finds("--everywhere --label customer=acme"), "");
+    assert_eq!(site.finds("--archive $A"), "other");
+}
