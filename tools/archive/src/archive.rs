@@ -27,7 +27,8 @@ const PIECE_BYTES: u64 = 8 << 20;
 /// For so long, an erasure is applied again: a writer that was frozen and then killed may have left some of it.
 const RECENT: Duration = Duration::from_secs(31 * 86_400);
 
-/// Any number of threads and processes may use one archive at once. Every change may be repeated after an error or a kill.
+/// Any number of threads and processes may use one archive at once. Every change may be repeated after an error or a
+/// kill.
 pub struct Archive {
     store: Box<dyn Store>,
     name: String,
@@ -69,7 +70,8 @@ impl Archive {
             }
             Err(Error::Missing(_)) => {
                 return wrong(
-                    "holds other files, and no archive.json: check the address. A new archive needs an empty prefix or folder",
+                    "holds other files, and no archive.json: check the address. A new archive needs an empty prefix \
+                     or folder",
                 );
             }
             bytes => serde_json::from_slice(&bytes?).unwrap_or_default(),
@@ -124,7 +126,8 @@ impl Archive {
         self.store.days(INDEX)
     }
 
-    /// From now on these images are not found, and never archived again. `apply_erasures` removes them. The names ascend.
+    /// From now on these images are not found, and never archived again. `apply_erasures` removes them. The names
+    /// ascend.
     pub fn list_as_erased(&self, names: &[ObjectName]) -> Result<(), Error> {
         erasure_list::write(self.store(), names)
     }
