@@ -24,6 +24,8 @@ impl From<Error> for Failure {
 
 /// Of `nodes`, only the timeout counts.
 pub fn open(address: &Path, intent: Intent, nodes: &Nodes) -> Result<Archive, Error> {
+    // They pay in a node. Here each thread that waits for a request would hold several.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
     Archive::open(&Location::parse(address.as_os_str())?, intent, Duration::from_secs(nodes.timeout.max(1)))
 }
 

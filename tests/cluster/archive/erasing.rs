@@ -65,10 +65,23 @@ fn forwards_go_with_their_image_results_on_request_and_other_spellings_stay() {
     site.says("helio erase --everywhere --archive $A --sender two --derived --yes", 0, "3 images erased in");
     site.cluster.kill(1).unwrap();
     let erase = "helio erase --archive-only --archive $A";
-    assert_eq!(site.json(&format!("{erase} --label n=7 --dry-run"))[0]["archive"]["images"], 1);
+    assert_eq!(site.json(&format!("{erase} --label n=7 --dry-run"))[0]["archives"][0]["images"], 1);
     site.says(&format!("{erase} --label ok=true --yes"), 0, "1 archived image with the other spelling");
     assert_eq!(site.finds("--archive $A"), "a.crop upper");
     site.verify(2);
+}
+
+#[test]
+fn results_that_only_the_cluster_knows_go_from_every_archive_that_is_named() {
+    let site = Site::new(Kind::Any);
+    site.ok("helio register detect more --pool; send a --to detect --label customer=acme");
+    site.ok("helio work detect --result-to records,more --remove-label customer -- cat; archive");
+    site.says("helio archive more --to '~/second'", 2, "full path");
+    site.says("helio archive more --to second", 0, "is a new archive");
+    site.ok(&format!("{ERASE} --archive second --derived --yes --at-most 2"));
+    assert_eq!(site.finds("--archive second"), "");
+    site.verify(0);
+    site.says("rm second/archive.json; helio find --archive second", 2, "restore that");
 }
 
 #[test]

@@ -32,6 +32,7 @@ const RECENT: Duration = Duration::from_secs(31 * 86_400);
 pub struct Archive {
     store: Box<dyn Store>,
     name: String,
+    is_new: bool,
     erased: Mutex<Option<(Day, Erased)>>, // of the day that was last written to
 }
 
@@ -43,8 +44,9 @@ impl Archive {
 
     /// `name` is what messages call it.
     pub fn on(store: Box<dyn Store>, name: &str, intent: Intent) -> Result<Archive, Error> {
-        let archive = Archive { store, name: name.to_owned(), erased: Mutex::default() };
+        let mut archive = Archive { store, name: name.to_owned(), is_new: false, erased: Mutex::default() };
         if intent == Intent::Create && archive.is_empty()? {
+            archive.is_new = true;
             let text = format!("{}\n", json!({ "format": FORMAT, "version": VERSION }));
             archive.store.put(&[Object { name: MARKER.to_owned(), bytes: text.into() }])?;
         }
@@ -54,6 +56,11 @@ impl Archive {
     /// What messages call it.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Whether opening it has created it.
+    pub fn is_new(&self) -> bool {
+        self.is_new
     }
 
     /// Its bucket or folder.
@@ -67,6 +74,9 @@ impl Archive {
         let marker: Value = match self.store.read(MARKER, 0..MARKER_BYTES_MAX) {
             Err(Error::Missing(_)) if self.is_empty()? => {
                 return wrong("is empty, and no archive: check the address, and that its drive is mounted");
+            }
+            Err(Error::Missing(_)) if !self.days()?.is_empty() => {
+                return wrong("has an index, but no archive.json: restore that, or copy it from a new archive");
             }
             Err(Error::Missing(_)) => {
                 return wrong(

@@ -17,7 +17,7 @@ use crate::store::{Entry, Store};
 /// Of the inputs together. A file is small below half of each.
 const ROWS_MAX: u64 = 125_000;
 const BYTES_MAX: u64 = 32 << 20;
-const INPUTS_MAX: usize = 1000;
+const INPUTS_MAX: usize = 256;
 
 pub struct Merger<'a> {
     store: &'a dyn Store,

@@ -45,6 +45,9 @@ fn archive_pool(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Res
     // The pool comes first, so that a mistyped name creates no archive.
     let workers = open_workers(arguments, pool, &stop)?;
     let archive = Arc::new(open_archive(arguments, address, &progress, &mut reporter)?);
+    if archive.is_new() {
+        note!("helio: {location} was empty, and is a new archive");
+    }
     signals::on_stop(stop.clone(), Second::Exits)?;
     let upkeep = Upkeep::start(archive.clone(), progress.clone());
     let archiver = Archiver::new(arguments, &archive, &upkeep, &progress, &stop);

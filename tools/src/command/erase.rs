@@ -13,9 +13,9 @@ use crate::exit::Failure;
 
 /// Lists, asks, erases and reports.
 pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
-    if let Some(address) = &arguments.archive {
+    if !arguments.archive.is_empty() {
         #[cfg(feature = "engine")]
-        return archived::run(address, arguments);
+        return archived::run(arguments);
         #[cfg(not(feature = "engine"))]
         return Err(crate::exit::needs_full_program());
     }
@@ -30,5 +30,5 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     if !arguments.dry_run {
         cluster.carry_out()?;
     }
-    cluster.report(arguments, None)
+    cluster.report(arguments, &[])
 }

@@ -38,6 +38,9 @@ impl Location {
                      in AWS_ENDPOINT_URL",
                 );
             }
+            if first == "~" {
+                return wrong("the shell has not expanded ~ in the archive's path: write the full path");
+            }
             return Ok(Location::Folder(given.into()));
         };
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));

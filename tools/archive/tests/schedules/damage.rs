@@ -156,9 +156,9 @@ fn place_without_an_intact_marker_is_left_alone() {
     place.put("archive.json", br#"{"format":"heliograph-archive","version":2}"#);
     check("upgrade helio");
     place.rename("archive.json", "archive.old");
-    check("holds other files");
+    check("no archive.json");
     place.delete("archive.old");
-    check("holds other files");
+    check("no archive.json");
     assert!(matches!(Place::empty().open(Intent::Open), Err(Error::Setting(text)) if text.contains("is empty")));
 }
 

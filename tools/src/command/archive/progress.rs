@@ -180,7 +180,11 @@ impl Reporter {
             counted(bytes, "byte"),
             self.archive
         );
-        if erased == 0 { line } else { format!("{line}; {} left out", counted(erased, "erased image")) }
+        if erased == 0 {
+            line
+        } else {
+            format!("{line}; {} left out, whose bytes are included", counted(erased, "erased image"))
+        }
     }
 
     fn write_metrics(&mut self) {
@@ -189,7 +193,7 @@ impl Reporter {
         let counts = self.progress.lock();
         let all = [
             ("images_total", "Images that this process has archived", counts.images as f64),
-            ("bytes_total", "Their bytes", counts.bytes as f64),
+            ("bytes_total", "Bytes that it has taken from the pool", counts.bytes as f64),
             (
                 "last_success_timestamp_seconds",
                 "When a batch was last archived, or 0",

@@ -22,7 +22,7 @@ Name one image, or take the filters of `helio find` with a receiver or --everywh
 asks; a script needs --yes. It cannot be undone. If it is killed, run it again.
 
 With an administrator's key, or in a cluster without keys, an image leaves every inbox in which it waits or is retained, and \
-so do its original and all replayed copies. Any other key erases them only in the inboxes that it may manage.
+so do its original and all copies replayed from an inbox. Any other key erases them only in the inboxes that it may manage.
 
 Results and outputs of an image are named, and go only with --derived. What receivers and linked clusters have got stays, and so \
 does an archive that --archive does not name. \
@@ -42,9 +42,9 @@ pub struct EraseArguments {
     /// Erase what fits the filters in any inbox.
     #[arg(long, conflicts_with = "image")]
     pub everywhere: bool,
-    /// Also erase in this archive: s3://BUCKET/PREFIX or a folder. It needs --everywhere or --archive-only.
+    /// Also erase in this archive: s3://BUCKET/PREFIX or a folder; may be repeated. It needs --everywhere or --archive-only.
     #[arg(long, value_name = "ARCHIVE")]
-    pub archive: Option<PathBuf>,
+    pub archive: Vec<PathBuf>,
     /// Erase only in the archive. It needs no cluster.
     #[arg(long, requires = "archive", conflicts_with_all = ["image", "everywhere", "derived"])]
     pub archive_only: bool,

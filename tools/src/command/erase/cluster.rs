@@ -69,11 +69,11 @@ impl InCluster {
     }
 
     /// Fails if a place stays.
-    pub fn report(self, arguments: &EraseArguments, archive: Option<&ArchiveReport>) -> Result<(), Failure> {
+    pub fn report(self, arguments: &EraseArguments, archives: &[ArchiveReport]) -> Result<(), Failure> {
         let InCluster { mut client, erasure, query, sealed, traits, .. } = self;
         let other_spelling = query.map_or(Ok(0), |query| client.count_other_spelling(&query))?;
         let separated = traits.find_separated(&mut client);
-        Report { erasure: &erasure, sealed, other_spelling, separated, archive, is_dry: arguments.dry_run }
+        Report { erasure: &erasure, sealed, other_spelling, separated, archives, is_dry: arguments.dry_run }
             .print(arguments.json);
         match erasure.kept().len() as u64 {
             0 => Ok(()),

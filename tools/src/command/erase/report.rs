@@ -20,7 +20,7 @@ pub struct Report<'a> {
     /// The images that stay since they spell a truth value differently.
     pub other_spelling: u64,
     pub separated: Separated,
-    pub archive: Option<&'a ArchiveReport>,
+    pub archives: &'a [ArchiveReport],
     pub is_dry: bool,
 }
 
@@ -49,11 +49,11 @@ impl Report<'_> {
                 "other_spelling": self.other_spelling,
                 "separated": Vec::from_iter(self.separated.images.iter().map(ToString::to_string)),
                 "separated_incomplete": self.separated.is_incomplete,
-                "archive": self.archive,
+                "archives": self.archives,
             });
             return say!("{line}");
         }
-        if let Some(archive) = self.archive {
+        for archive in self.archives {
             say!("{}", archive.headline(self.is_dry));
         }
         let (images, places) = (counted(erasure.pictures(), "image"), counted(erased.len() as u64, "place"));
@@ -84,10 +84,7 @@ impl Report<'_> {
         for name in erasure.linked() {
             say!("  the copy for {name}, if it has crossed the link: erase it in that cluster");
         }
-        match self.archive {
-            Some(archive) => archive.print_remains(),
-            None => say!("  every copy in an archive: erase there with --everywhere --archive ARCHIVE"),
-        }
+        print_remains_in(self.archives);
         say!("  whatever senders, receivers, workers and linked clusters have got");
         say!(
             "  its bytes in freed disk blocks, and its path and labels in logs and snapshots, until those are overwritten"
@@ -102,8 +99,8 @@ impl Report<'_> {
             let more = if images.len() > NAMED_MAX { ", ..." } else { "" };
             let count = counted(images.len() as u64, "image");
             say!(
-                "  warning: {count} that may be copies or results ({named}{more}). A salvage or another upload has \
-                 separated them: {remedy}"
+                "  warning: {count} that may be copies or results ({named}{more}). A salvage, a replay from an \
+                 archive or another upload has separated them: {remedy}"
             );
         }
         if *is_incomplete {
@@ -125,21 +122,9 @@ pub struct ArchiveReport {
     pub versioned: bool,
     /// Files of its index.
     pub unreadable: Vec<String>,
-    #[serde(skip)]
-    pub is_derived: bool,
 }
 
 impl ArchiveReport {
-    /// For an erasure without the cluster.
-    pub fn print_alone(&self, is_dry: bool, is_json: bool) {
-        if is_json {
-            return say!("{}", json!({ "dry_run": is_dry, "archive": self }));
-        }
-        say!("{} {}", self.headline(is_dry), if is_dry { "What would remain:" } else { "What remains:" });
-        say!("  whatever the cluster has, including images that it has yet to archive: --everywhere erases those");
-        self.print_remains();
-    }
-
     fn headline(&self, is_dry: bool) -> String {
         let mood = if is_dry { "would be " } else { "" };
         let verb = if self.versioned { "hidden, not destroyed," } else { "erased" };
@@ -147,8 +132,9 @@ impl ArchiveReport {
     }
 
     fn print_remains(&self) {
+        let archive = &self.name;
         if self.versioned {
-            say!("  old versions of the objects and of the index, until the bucket expires them");
+            say!("  old versions of the objects and of the index in {archive}, until the bucket expires them");
         }
         for name in &self.unreadable {
             say!("  the images of {name}, which cannot be read");
@@ -160,10 +146,27 @@ impl ArchiveReport {
         if self.sealed {
             say!("  the archive's sealed images: only --since, --until, --sender and --image find those");
         }
-        let unknown = if self.is_derived { ", if the cluster no longer knows them" } else { "" };
-        say!("  archived results and replayed copies that do not fit the filters{unknown}");
-        say!("  every copy in other archives, and in replicas and backups of this one");
     }
+}
+
+pub fn print_without_cluster(archives: &[ArchiveReport], is_dry: bool, is_json: bool) {
+    if is_json {
+        return say!("{}", json!({ "dry_run": is_dry, "archives": archives }));
+    }
+    archives.iter().for_each(|archive| say!("{}", archive.headline(is_dry)));
+    say!("{}", if is_dry { "What would remain:" } else { "What remains:" });
+    say!("  whatever the cluster has, including images that it has yet to archive: --everywhere erases those");
+    print_remains_in(archives);
+}
+
+fn print_remains_in(archives: &[ArchiveReport]) {
+    if archives.is_empty() {
+        return say!("  every copy in an archive: erase there with --everywhere --archive ARCHIVE");
+    }
+    archives.iter().for_each(ArchiveReport::print_remains);
+    say!("  archived results and copies that neither fit the filters nor went from the cluster with this erasure");
+    say!("  objects whose index file was deleted, if any: `helio archive --verify` names them");
+    say!("  every copy in other archives, replicas and backups");
 }
 
 fn print_other_spelling(count: u64, noun: &str) {
