@@ -28,7 +28,7 @@ _RULES = ("max_images", "max_bytes", "drops_oldest", "keep_for_ms", "attempts", 
 
 @dataclass(frozen=True)
 class Receipt:
-    """An image that is safe: it arrives exactly once."""
+    """An image that the cluster has accepted and stored."""
 
     image: str
     record: int

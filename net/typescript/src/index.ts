@@ -108,7 +108,7 @@ export class Heliograph {
   }
 
   /**
-   * Calls `produce` with a stream that has many images under way. They arrive in order, and each once.
+   * Calls `produce` with a stream that has many images under way. The cluster accepts them in order, and each once.
    *
    * Returns what `produce` returns, once every image has its outcome. Throws the first failure for which nobody has called `result()`.
    */

@@ -31,7 +31,7 @@ export interface Sending extends Details {
   key?: string;
 }
 
-/** An image that is safe: it arrives exactly once. */
+/** An image that the cluster has accepted and stored. */
 export interface Receipt {
   image: string;
   record: number;
