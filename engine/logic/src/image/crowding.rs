@@ -50,7 +50,6 @@ impl Crowding {
 mod tests {
     use super::*;
 
-    /// Schedule S10.
     #[test]
     fn queue_that_is_spread_over_the_cores_counts_as_one() {
         for (data_cores, images, expected) in [(7, 3, true), (7, 2, false), (1, 3, false), (31, 1, false)] {

@@ -191,7 +191,6 @@ fn busy_holder_is_asked_again_soon_and_for_less() {
     assert_eq!(home.fetches(), [(1, 0)]);
 }
 
-/// Schedule S7.
 #[test]
 fn neighbouring_core_is_asked_first_and_another_node_if_its_copy_is_corrupt_or_its_drive_hangs() {
     let remote = Address { node: NodeId(2), core: CoreId(0) };
@@ -213,7 +212,6 @@ fn neighbouring_core_is_asked_first_and_another_node_if_its_copy_is_corrupt_or_i
     }
 }
 
-/// Schedule S4.
 #[test]
 fn receiver_on_another_core_than_that_of_its_name_is_served_and_hears_when_the_leader_is_lost() {
     let mut home = greeted();
@@ -226,7 +224,6 @@ fn receiver_on_another_core_than_that_of_its_name_is_served_and_hears_when_the_l
     assert!(home.says(|reply| matches!(reply, ClientReply::Failure { refusal: Refusal::NoLeader, .. })));
 }
 
-/// Schedule S11.
 #[test]
 fn name_of_a_route_leads_its_receiver_to_the_home_and_no_sender() {
     let mut home = greeted();

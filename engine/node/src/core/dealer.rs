@@ -128,7 +128,6 @@ mod tests {
         }
     }
 
-    /// Schedule S5.
     #[test]
     fn client_that_names_a_core_gets_it_and_counts_once_it_finds_its_receiver_there() {
         let dealer = Dealer::new(8);

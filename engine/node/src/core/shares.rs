@@ -121,7 +121,6 @@ mod tests {
         assert!(shares.connections.lock().is_empty());
     }
 
-    /// Schedule S9.
     #[test]
     fn connections_count_for_the_node_on_whichever_cores_they_are() {
         let connections = ConnectionCounts::new(4);

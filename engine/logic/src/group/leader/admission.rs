@@ -10,9 +10,11 @@ use proto::audit::Author;
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::history::{HistoryAction, HistoryChange};
-use proto::ids::{Address, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, SessionId, Term};
+use proto::ids::{
+    Address, Fingerprint, Holder, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, SessionId, Term,
+};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxRequest, InboxStatus};
-use proto::links::{self, LinkAction, LinkChange, OUTBOXES, link_of};
+use proto::links::{self, LinkAction, LinkChange, OUTBOXES};
 use proto::members::{ClusterChange, Leaving};
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::pools::{InboxAction, InboxChange, InboxChanged};
@@ -20,8 +22,6 @@ use proto::record::{Copies, Ready, Record, RecordBody};
 use proto::ring::Member;
 use proto::runs::Run;
 use proto::terms::SignInStep;
-use proto::timelines::Witness;
-use proto::tracks::is_track;
 use proto::versions::Version;
 
 use crate::group::consensus::{Desk, LogRoom, ProposeError, Request, group_address};
@@ -29,6 +29,7 @@ use crate::group::leader::answers::{Acceptances, Asker, answer, refuse, refuse_a
 use crate::group::leader::fence::Fence;
 use crate::group::leader::full_there::FullThere;
 use crate::group::leader::other_copies::{OtherCopies, text_of_doubted};
+use crate::group::leader::rules;
 use crate::group::leader::runs::{Proposed, hardest_of};
 use crate::group::leader::tidying::Tidying;
 use crate::group::leader::trimming::Trimming;
@@ -41,6 +42,9 @@ use crate::seam::io::{Effect, Now};
 use crate::seam::limits::{PENDING_MAX, PENDING_RESERVED, REQUEST_RETRY_US, RETURN_LAG_MAX, RING_PATIENCE_US, TICK_US};
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
+
+const TEXT_OF_CROWDED: &str = "the leader has too many images under way; try again";
+const TEXT_OF_OTHERS: &str = "the image is in the session of another sender";
 
 /// Requests and records that the leader is working on.
 #[derive(Debug, Default)]
@@ -104,11 +108,14 @@ impl Desk for LeaderDesk<'_> {
     }
 
     fn admit(&mut self, mut request: Request) {
+        if let Err((refusal, text)) = rules::check(self.state, self.admission.proposals(), &request) {
+            return self.refuse(request, refusal, &text);
+        }
         let asker = (request.origin, request.request);
         let by =
             request.by.take().filter(|_| self.state.enabled() >= Version::AUDIT && !self.merely_passes(&request.body));
         let first = self.admission.due.len();
-        self.take_up(request);
+        self.take_up(asker, request.body);
         for (waiter, body) in self.admission.due[first..].iter_mut().filter(|_| by.is_some()) {
             if waiter.origin == Some(asker) || matches!(body, RecordBody::Forward(_)) {
                 waiter.by.clone_from(&by);
@@ -127,202 +134,146 @@ impl LeaderDesk<'_> {
         !places.iter().any(|place| self.state.leases().is_reviewed((*inbox, *place)))
     }
 
-    /// Answers a request, or makes its records.
-    fn take_up(&mut self, request: Request) {
-        let asker = (request.origin, request.request);
-        // Requests that free images or change the ring have reserved room.
-        let frees = matches!(
-            request.body,
-            LeaderRequest::Ack { .. }
-                | LeaderRequest::Return { .. }
-                | LeaderRequest::Lost(_)
-                | LeaderRequest::Copied(..)
-                | LeaderRequest::Drop(..)
-                | LeaderRequest::ChangeHistory(_)
-        );
-        let room = if frees { PENDING_MAX } else { PENDING_MAX - PENDING_RESERVED };
-        let further = match &request.body {
-            LeaderRequest::Forward(forwarding) => forwarding.places.len(),
-            LeaderRequest::Batch { runs } => runs.iter().map(|run| 1 + run.further.len()).sum(),
-            _ => 0,
-        };
-        if self.admission.proposals() + further >= room {
-            return self.refuse(request, Refusal::Busy, "the leader has too many uncommitted records; try again");
-        }
-        if self.state.ring().members().is_empty() {
-            return self.refuse(request, Refusal::NotReady, "the cluster is being formed");
-        }
-        match request.body {
-            LeaderRequest::Register { ref name, .. }
-            | LeaderRequest::ChangeInbox(InboxChange { ref name, body: InboxAction::Configure { .. }, .. }, _)
-                if let (None, Err((refusal, text))) =
-                    (self.state.inboxes().inbox_of(name), self.state.check_memory(None)) =>
-            {
-                refuse(self.out, asker, refusal, &text)
-            }
+    /// Answers a request that has passed the rules, or makes its records.
+    fn take_up(&mut self, asker: Asker, request: LeaderRequest) {
+        let mut propose = |record| self.admission.propose(Some(asker), record);
+        match request {
             // Also a known name: this may be a leader that was deposed while it was paused, and the name may be gone.
-            LeaderRequest::Register { name, seal } => {
-                match link_of(&name).filter(|link| self.state.links().get(link).is_none()) {
-                    Some(link) => {
-                        let text =
-                            format!("this cluster has no link {link:?}: add it with `helio link add {link} HOST:PORT`");
-                        refuse(self.out, asker, Refusal::UnknownReceiver, &text);
-                    }
-                    None => self.admission.propose(Some(asker), RecordBody::Register { name, seal }),
-                }
-            }
-            LeaderRequest::OpenSession { sender, key, is_temporary } => {
-                match self.state.sessions().sender_of_key(key) {
-                    Some(other) if *other != *sender => {
-                        let text = "another sender uses this key for its images";
-                        refuse(self.out, asker, Refusal::NotPermitted, text);
-                    }
-                    None if let Err((refusal, text)) =
-                        self.state.check_session(&sender, is_temporary || is_track(key)) =>
-                    {
-                        refuse(self.out, asker, refusal, &text)
-                    }
-                    _ => self.admission.propose(Some(asker), RecordBody::OpenSession { sender, key }),
-                }
-            }
-            LeaderRequest::EndSession { session, key } if self.state.sessions().is_key_of(session, key) => {
-                self.admission.propose(Some(asker), RecordBody::EndSession { session });
-            }
-            LeaderRequest::EndSession { .. } => answer(self.out, asker, LeaderAnswer::Noted),
+            LeaderRequest::Register { name, seal } => propose(RecordBody::Register { name, seal }),
+            LeaderRequest::OpenSession { sender, key, .. } => propose(RecordBody::OpenSession { sender, key }),
+            LeaderRequest::Probe { payload } => propose(RecordBody::Probe { payload }),
+            LeaderRequest::ChangeRoute(change) => propose(RecordBody::ChangeRoute(change)),
+            LeaderRequest::RepairRate { bytes_per_second } => propose(RecordBody::RepairRate { bytes_per_second }),
+            LeaderRequest::Postpone(change) => propose(RecordBody::Postpone(change)),
+            LeaderRequest::SignIn(sign_in) => propose(RecordBody::SignIn(sign_in)),
+            LeaderRequest::EndSession { session, key } => self.end_session(asker, session, key),
             LeaderRequest::Intent(intent) => self.want(asker, intent),
             LeaderRequest::Batch { runs } => runs.into_iter().for_each(|run| self.want_run(asker.0, run)),
-            LeaderRequest::Withdraw { image, .. } if self.lags_behind(image) => self.mark(asker),
-            LeaderRequest::Withdraw { image, low_water, fingerprint, refusal, text, key } => {
-                let (description, receivers) = Default::default();
-                if key.is_some_and(|key| !self.state.sessions().is_key_of(image.session, key)) {
-                    return refuse(self.out, asker, Refusal::NotPermitted, TEXT_OF_OTHERS);
-                }
-                let intent = Intent {
-                    key: 0,
-                    image,
-                    low_water,
-                    fingerprint,
-                    description,
-                    receivers,
-                    origin: None,
-                    seals: 0,
-                    after: None,
-                    input: None,
-                    passes: false,
-                    output: 0,
-                    witness: 0,
-                };
-                if key.is_none() && (self.admission.undecided.is_wanted(image) || self.is_of_link(image)) {
-                    return answer(self.out, asker, LeaderAnswer::Noted);
-                }
-                if refusal == Refusal::NoSpace
-                    && !self.state.is_decided(image)
-                    && self.admission.trimming.makes_room(self.state, image, fingerprint.length, self.now.mono_us)
-                {
-                    return refuse(self.out, asker, Refusal::Busy, "history is making room for the image; try again");
-                }
-                self.refuse_image(asker, intent, refusal, text);
-            }
-            LeaderRequest::Ack { upto } => {
-                if !self.state.inboxes().acks_are_news(&upto) {
-                    let upto = self.state.inboxes().acked(&upto);
-                    answer(self.out, asker, LeaderAnswer::Acked { upto });
-                } else if self.now.mono_us < self.admission.riding_us {
-                    // A round of the log for it alone would hold up the next batch.
-                    self.admission.riders.push((asker, RecordBody::Acked { upto }));
-                } else {
-                    self.admission.propose(Some(asker), RecordBody::Acked { upto });
-                }
-            }
-            LeaderRequest::Probe { payload } => self.admission.propose(Some(asker), RecordBody::Probe { payload }),
-            LeaderRequest::Drop(InboxDrop { inbox, upto, .. }, digest @ 1..)
-                if self.state.contradicts(inbox, Witness { place: upto, digest }) =>
-            {
-                // This leader may be deposed, and only lack the image.
-                let is_sure = self.state.inboxes().is_waiting(inbox, upto);
-                refuse(self.out, asker, if is_sure { Refusal::NotWaiting } else { Refusal::Busy }, TEXT_OF_RESTORED);
-            }
+            LeaderRequest::Withdraw { .. } => self.withdraw(asker, request),
+            LeaderRequest::Ack { upto } => self.acknowledge(asker, upto),
             LeaderRequest::Drop(drop, _) => self.on_inbox_request(asker, &drop),
             LeaderRequest::ChangeInbox(change, worker) => self.change_inbox(asker, change, worker),
-            LeaderRequest::ChangeHistory(HistoryChange { body: HistoryAction::Trim { bytes }, .. }) => {
-                self.admission.trimming.on_repair(self.state, bytes);
-                answer(self.out, asker, LeaderAnswer::InboxChanged(InboxChanged::default()));
-            }
-            LeaderRequest::ChangeHistory(HistoryChange {
-                inbox,
-                body: HistoryAction::Retain { retention: Some(retention) },
-                ..
-            }) if let Err(text) = retention.check_meaning(self.state.inboxes().retention_of(inbox)) => {
-                refuse(self.out, asker, Refusal::BadRequest, text)
-            }
-            LeaderRequest::ChangeHistory(change) => {
-                self.admission.propose(Some(asker), RecordBody::ChangeHistory(change))
-            }
+            LeaderRequest::ChangeHistory(change) => self.change_history(asker, change),
             LeaderRequest::Forward(forwarding) => {
                 if let Err((refusal, text)) = self.forward_images(asker, forwarding) {
                     refuse(self.out, asker, refusal, &text);
                 }
             }
-            LeaderRequest::ChangeRoute(change) => self.admission.propose(Some(asker), RecordBody::ChangeRoute(change)),
-            LeaderRequest::RepairRate { bytes_per_second } => {
-                self.admission.propose(Some(asker), RecordBody::RepairRate { bytes_per_second })
-            }
-            LeaderRequest::Postpone(change) => self.admission.propose(Some(asker), RecordBody::Postpone(change)),
             LeaderRequest::ChangeLink(change) => self.change_link(asker, change),
-            LeaderRequest::Return { node, incarnation, cores, client_address, peer_address, applied, heals } => {
-                answer(self.out, asker, LeaderAnswer::Noted);
-                let is_level = !heals && applied.0 + RETURN_LAG_MAX >= self.state.applied().0;
-                let member = self.state.ring().member(node).filter(|member| member.incarnation == incarnation);
-                // The others must know where it is before it can be in step.
-                let has_moved = |member: &Member| {
-                    (&member.client_address, &member.peer_address) != (&client_address, &peer_address)
-                };
-                let is_right = |member: &Member| member.up && member.cores == cores && !has_moved(member);
-                let is_news = member.is_some_and(|member| !is_right(member) && (is_level || has_moved(member)));
-                if is_news && self.admission.may_change_ring(node, self.now) {
-                    let (up, rejoin) = (is_level, None);
-                    let change =
-                        RecordBody::RingChange { node, incarnation, cores, up, client_address, peer_address, rejoin };
-                    self.admission.propose(None, change);
-                }
-            }
-            LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies, _) | LeaderRequest::Yielding(copies)
-                if copies.holder.address != asker.0 =>
-            {
-                refuse(self.out, asker, Refusal::BadRequest, "speaks for another core");
-            }
-            LeaderRequest::Lost(mut lost) => {
-                answer(self.out, asker, LeaderAnswer::Noted);
-                lost.records.retain(|&index| self.state.images().is_holder(index, &lost.holder));
-                self.admission.propose_lost(self.state, lost);
-            }
-            LeaderRequest::Copied(mut copied, as_of) => {
-                copied.records.retain(|&index| self.state.images().is_coming(index, &copied.holder));
-                if !copied.records.is_empty() && !self.admission.fence.admits(asker.0, as_of) {
-                    return refuse(self.out, asker, Refusal::Busy, "the core may have freed these bytes since");
-                }
-                let mut records = self.admission.yielders.conclude(copied);
-                let Some(last) = records.pop() else { return answer(self.out, asker, LeaderAnswer::Noted) };
-                records.into_iter().for_each(|record| self.admission.propose(None, record));
-                self.admission.propose(Some(asker), last);
-            }
+            LeaderRequest::Return { .. } => self.on_return(asker, request),
+            LeaderRequest::Lost(copies) => self.on_lost(asker, copies),
+            LeaderRequest::Copied(copies, as_of) => self.on_copied(asker, copies, as_of),
             LeaderRequest::Yielding(copies) => {
                 answer(self.out, asker, LeaderAnswer::Noted);
                 self.admission.yielders.note(&copies);
             }
             LeaderRequest::ChangeCluster(change) => self.change_cluster(asker, change),
             LeaderRequest::Restrict(grant) => self.restrict(asker, grant),
-            LeaderRequest::SignIn(sign_in) => self.admission.propose(Some(asker), RecordBody::SignIn(sign_in)),
         }
     }
-}
 
-pub(super) const TEXT_OF_RESTORED: &str =
-    "that place does not have the image that was read there: the cluster was restored from an older copy";
-const TEXT_OF_CROWDED: &str = "the leader has too many images under way; try again";
-const TEXT_OF_OTHERS: &str = "the image is in the session of another sender";
+    fn end_session(&mut self, asker: Asker, session: SessionId, key: u128) {
+        if !self.state.sessions().is_key_of(session, key) {
+            return answer(self.out, asker, LeaderAnswer::Noted);
+        }
+        self.admission.propose(Some(asker), RecordBody::EndSession { session });
+    }
 
-impl LeaderDesk<'_> {
+    fn withdraw(&mut self, asker: Asker, request: LeaderRequest) {
+        let LeaderRequest::Withdraw { image, low_water, fingerprint, refusal, text, key } = request else {
+            unreachable!("the caller has matched it")
+        };
+        if self.lags_behind(image) {
+            return self.mark(asker);
+        }
+        let (description, receivers) = Default::default();
+        if key.is_some_and(|key| !self.state.sessions().is_key_of(image.session, key)) {
+            return refuse(self.out, asker, Refusal::NotPermitted, TEXT_OF_OTHERS);
+        }
+        let intent = Intent {
+            key: 0,
+            image,
+            low_water,
+            fingerprint,
+            description,
+            receivers,
+            origin: None,
+            seals: 0,
+            after: None,
+            input: None,
+            passes: false,
+            output: 0,
+            witness: 0,
+        };
+        if key.is_none() && (self.admission.undecided.is_wanted(image) || self.is_of_link(image)) {
+            return answer(self.out, asker, LeaderAnswer::Noted);
+        }
+        if refusal == Refusal::NoSpace
+            && !self.state.is_decided(image)
+            && self.admission.trimming.makes_room(self.state, image, fingerprint.length, self.now.mono_us)
+        {
+            return refuse(self.out, asker, Refusal::Busy, "history is making room for the image; try again");
+        }
+        self.refuse_image(asker, intent, refusal, text);
+    }
+
+    fn acknowledge(&mut self, asker: Asker, upto: Vec<(InboxId, InboxSeq)>) {
+        if !self.state.inboxes().acks_are_news(&upto) {
+            let upto = self.state.inboxes().acked(&upto);
+            answer(self.out, asker, LeaderAnswer::Acked { upto });
+        } else if self.now.mono_us < self.admission.riding_us {
+            // A round of the log for it alone would hold up the next batch.
+            self.admission.riders.push((asker, RecordBody::Acked { upto }));
+        } else {
+            self.admission.propose(Some(asker), RecordBody::Acked { upto });
+        }
+    }
+
+    fn change_history(&mut self, asker: Asker, change: HistoryChange) {
+        let HistoryAction::Trim { bytes } = change.body else {
+            return self.admission.propose(Some(asker), RecordBody::ChangeHistory(change));
+        };
+        self.admission.trimming.on_repair(self.state, bytes);
+        answer(self.out, asker, LeaderAnswer::InboxChanged(InboxChanged::default()));
+    }
+
+    fn on_return(&mut self, asker: Asker, request: LeaderRequest) {
+        let LeaderRequest::Return { node, incarnation, cores, client_address, peer_address, applied, heals } = request
+        else {
+            unreachable!("the caller has matched it")
+        };
+        answer(self.out, asker, LeaderAnswer::Noted);
+        let is_level = !heals && applied.0 + RETURN_LAG_MAX >= self.state.applied().0;
+        let member = self.state.ring().member(node).filter(|member| member.incarnation == incarnation);
+        // The others must know where it is before it can be in step.
+        let has_moved =
+            |member: &Member| (&member.client_address, &member.peer_address) != (&client_address, &peer_address);
+        let is_right = |member: &Member| member.up && member.cores == cores && !has_moved(member);
+        let is_news = member.is_some_and(|member| !is_right(member) && (is_level || has_moved(member)));
+        if is_news && self.admission.may_change_ring(node, self.now) {
+            let (up, rejoin) = (is_level, None);
+            let change = RecordBody::RingChange { node, incarnation, cores, up, client_address, peer_address, rejoin };
+            self.admission.propose(None, change);
+        }
+    }
+
+    fn on_lost(&mut self, asker: Asker, mut lost: Copies) {
+        answer(self.out, asker, LeaderAnswer::Noted);
+        lost.records.retain(|&index| self.state.images().is_holder(index, &lost.holder));
+        self.admission.propose_lost(self.state, lost);
+    }
+
+    fn on_copied(&mut self, asker: Asker, mut copied: Copies, as_of: LogIndex) {
+        copied.records.retain(|&index| self.state.images().is_coming(index, &copied.holder));
+        if !copied.records.is_empty() && !self.admission.fence.admits(asker.0, as_of) {
+            return refuse(self.out, asker, Refusal::Busy, "the core may have freed these bytes since");
+        }
+        let mut records = self.admission.yielders.conclude(copied);
+        let Some(last) = records.pop() else { return answer(self.out, asker, LeaderAnswer::Noted) };
+        records.into_iter().for_each(|record| self.admission.propose(None, record));
+        self.admission.propose(Some(asker), last);
+    }
+
     /// Whether the image's session may be in a log that this node does not know: it may be deposed.
     fn lags_behind(&self, image: ImageId) -> bool {
         image.session.0 > self.state.applied().0

@@ -14,8 +14,9 @@ use proto::timelines::Witness;
 use proto::versions::Version;
 use proto::workers::WorkerFacts;
 
-use super::admission::{Admission, LeaderDesk, TEXT_OF_RESTORED};
+use super::admission::{Admission, LeaderDesk};
 use super::answers::{Asker, answer, refuse};
+use super::rules::TEXT_OF_RESTORED;
 use crate::group::leader::workers::Idle;
 use crate::group::state::{Outcome, State};
 use crate::seam::io::{Effect, Now};

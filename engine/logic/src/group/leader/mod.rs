@@ -5,7 +5,8 @@
 //!
 //! | file | decides |
 //! |---|---|
-//! | `admission`, `undecided` | judges requests and turns them into records; images that wait for their bytes or their turn |
+//! | `rules` | what every request must pass |
+//! | `admission`, `undecided` | turns requests into records; images that wait for their bytes or their turn |
 //! | `runs`, `answers` | images of a batch that need not wait; one answer for many |
 //! | `inboxes`, `tidying` | judges changes of inboxes; when leases end and limits delete images |
 //! | `workers`, `roster` | workers that wait for an image; how well each does |
@@ -27,6 +28,7 @@ mod inboxes;
 pub mod joining;
 mod other_copies;
 mod roster;
+mod rules;
 mod runs;
 mod slowness;
 mod tidying;

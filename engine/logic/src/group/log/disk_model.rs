@@ -1,4 +1,4 @@
-//! For tests: the files of the log in memory, with the crash model of the blueprint. A sector is old or new, never
+//! For tests: the files of the log in memory, with a model of crashes. A sector is old or new, never
 //! mixed. Any subset of the sectors of the current flush survives.
 
 use std::collections::BTreeMap;

@@ -7,7 +7,7 @@
 //! empty, hears "minted" --> own nonce among them: it is a member. Otherwise its directory was emptied: it stays out.
 //! ```
 //! The nonce is drawn once for a data directory, and is durable before it is sent. So an emptied directory can never
-//! pass for the one that the member had (blueprint: an emptied node never silently rejoins).
+//! pass for the one that the member had (an emptied node never silently rejoins).
 
 use std::collections::BTreeMap;
 

@@ -47,7 +47,6 @@ impl Receivers {
 mod tests {
     use super::*;
 
-    /// Schedule S3.
     #[test]
     fn latest_connection_keeps_the_inbox_in_whichever_order_the_cores_report() {
         let mut receivers = Receivers::default();

@@ -65,7 +65,7 @@ fn node_that_campaigns_in_vain_draws_a_new_timeout_each_time() {
     assert!(pauses.len() > 3 && pauses.iter().all(|pause| (10..20).contains(pause)), "{pauses:?}");
 }
 
-/// Section 5.2, and a safeguard of the blueprint: the timeout is ours at every tick, so that a seed repeats.
+/// Section 5.2, and a safeguard of ours: the timeout is ours at every tick, so that a seed repeats.
 #[test]
 fn same_seed_gives_the_same_run_and_another_seed_another() {
     let run = |seed| {

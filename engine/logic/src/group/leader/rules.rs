@@ -1,0 +1,113 @@
+//! The rules that a request must pass before the leader takes it up.
+//!
+//! A rule changes nothing, and relies on no other one. Their order only decides which refusal a request hears if it
+//! breaks several.
+
+use proto::error::Refusal;
+use proto::history::{HistoryAction, HistoryChange};
+use proto::inboxes::InboxDrop;
+use proto::links::link_of;
+use proto::peer::LeaderRequest;
+use proto::pools::{InboxAction, InboxChange};
+use proto::timelines::Witness;
+use proto::tracks::is_track;
+
+use crate::group::consensus::Request;
+use crate::group::state::State;
+use crate::seam::limits::{PENDING_MAX, PENDING_RESERVED};
+
+pub(super) const TEXT_OF_RESTORED: &str =
+    "that place does not have the image that was read there: the cluster was restored from an older copy";
+
+type Verdict = Result<(), (Refusal, String)>;
+
+/// `proposals` are the records that are not applied yet.
+pub(super) fn check(state: &State, proposals: usize, request: &Request) -> Verdict {
+    let body = &request.body;
+    log_keeps_up(proposals, body)?;
+    cluster_is_formed(state)?;
+    new_inbox_fits_into_memory(state, body)?;
+    remote_name_has_its_link(state, body)?;
+    session_is_own_or_fits(state, body)?;
+    dropped_image_was_seen(state, body)?;
+    retention_has_a_meaning(state, body)?;
+    core_speaks_for_itself(request)
+}
+
+fn log_keeps_up(proposals: usize, request: &LeaderRequest) -> Verdict {
+    let needed = match request {
+        // These free images or change the ring, so they may use the reserve.
+        LeaderRequest::Ack { .. }
+        | LeaderRequest::Return { .. }
+        | LeaderRequest::Lost(_)
+        | LeaderRequest::Copied(..)
+        | LeaderRequest::Drop(..)
+        | LeaderRequest::ChangeHistory(_) => 0,
+        LeaderRequest::Forward(forwarding) => PENDING_RESERVED + forwarding.places.len(),
+        LeaderRequest::Batch { runs } => PENDING_RESERVED + runs.iter().map(|run| 1 + run.further.len()).sum::<usize>(),
+        _ => PENDING_RESERVED,
+    };
+    require(proposals + needed < PENDING_MAX, Refusal::Busy, "the leader has too many uncommitted records; try again")
+}
+
+fn cluster_is_formed(state: &State) -> Verdict {
+    require(!state.ring().members().is_empty(), Refusal::NotReady, "the cluster is being formed")
+}
+
+fn new_inbox_fits_into_memory(state: &State, request: &LeaderRequest) -> Verdict {
+    let (LeaderRequest::Register { name, .. }
+    | LeaderRequest::ChangeInbox(InboxChange { name, body: InboxAction::Configure { .. }, .. }, _)) = request
+    else {
+        return Ok(());
+    };
+    if state.inboxes().inbox_of(name).is_some() { Ok(()) } else { state.check_memory(None) }
+}
+
+fn remote_name_has_its_link(state: &State, request: &LeaderRequest) -> Verdict {
+    if let LeaderRequest::Register { name, .. } = request
+        && let Some(link) = link_of(name)
+        && state.links().get(link).is_none()
+    {
+        let text = format!("this cluster has no link {link:?}: add it with `helio link add {link} HOST:PORT`");
+        return Err((Refusal::UnknownReceiver, text));
+    }
+    Ok(())
+}
+
+fn session_is_own_or_fits(state: &State, request: &LeaderRequest) -> Verdict {
+    let &LeaderRequest::OpenSession { ref sender, key, is_temporary } = request else { return Ok(()) };
+    match state.sessions().sender_of_key(key) {
+        Some(own) => require(*own == **sender, Refusal::NotPermitted, "another sender uses this key for its images"),
+        None => state.check_session(sender, is_temporary || is_track(key)),
+    }
+}
+
+fn dropped_image_was_seen(state: &State, request: &LeaderRequest) -> Verdict {
+    if let &LeaderRequest::Drop(InboxDrop { inbox, upto, .. }, digest @ 1..) = request
+        && state.contradicts(inbox, Witness { place: upto, digest })
+    {
+        // This leader may be deposed, and only lack the image.
+        let refusal = if state.inboxes().is_waiting(inbox, upto) { Refusal::NotWaiting } else { Refusal::Busy };
+        return Err((refusal, TEXT_OF_RESTORED.to_owned()));
+    }
+    Ok(())
+}
+
+fn retention_has_a_meaning(state: &State, request: &LeaderRequest) -> Verdict {
+    let LeaderRequest::ChangeHistory(HistoryChange { inbox, body, .. }) = request else { return Ok(()) };
+    let HistoryAction::Retain { retention: Some(retention) } = body else { return Ok(()) };
+    retention.check_meaning(state.inboxes().retention_of(*inbox)).map_err(|text| (Refusal::BadRequest, text.to_owned()))
+}
+
+fn core_speaks_for_itself(request: &Request) -> Verdict {
+    match &request.body {
+        LeaderRequest::Lost(copies) | LeaderRequest::Copied(copies, _) | LeaderRequest::Yielding(copies) => {
+            require(copies.holder.address == request.origin, Refusal::BadRequest, "speaks for another core")
+        }
+        _ => Ok(()),
+    }
+}
+
+fn require(holds: bool, refusal: Refusal, text: &str) -> Verdict {
+    if holds { Ok(()) } else { Err((refusal, text.to_owned())) }
+}
