@@ -32,6 +32,7 @@ mod details;
 mod exit;
 mod expiry;
 mod health;
+mod help;
 mod history;
 mod init;
 #[cfg(feature = "engine")]
@@ -52,7 +53,7 @@ mod when;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::exit::{EXIT_CODES, Failure};
 use crate::logging::Logging;
@@ -236,7 +237,8 @@ fn main() -> ExitCode {
         disk::memory::keep_huge_pages();
         inspect::on_warning(exit::note);
     }
-    let arguments = Arguments::parse();
+    let matches = help::grouped(Arguments::command()).get_matches();
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let log = arguments.log.as_deref().unwrap_or(match arguments.command {
         #[cfg(feature = "engine")]
         Command::Node(_) | Command::Gateway(_) => NODE_LOG,
@@ -314,9 +316,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn program_of_the_readme_is_the_example_that_is_compiled() {
-        let readme = include_str!("../../README.md");
-        let shown = readme.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
+    fn program_of_the_manual_is_the_example_that_is_compiled() {
+        let page = include_str!("../../docs/rust.md");
+        let shown = page.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
         assert!(include_str!("../../net/client/examples/first_picture.rs").ends_with(shown));
     }
 
@@ -331,6 +333,14 @@ mod tests {
         let gated = variants.split("#[cfg(feature = \"engine\")]").skip(1);
         let names: Vec<String> = gated.map(|rest| rest.split('(').next().unwrap().trim().to_lowercase()).collect();
         assert_eq!(names, ENGINE_COMMANDS);
+    }
+
+    #[test]
+    fn help_lists_every_command_once() {
+        let help = help::grouped(Arguments::command()).render_help().to_string();
+        for command in Arguments::command().get_subcommands().filter(|command| !command.is_hide_set()) {
+            assert_eq!(help.matches(&format!("\n  {} ", command.get_name())).count(), 1, "{command}");
+        }
     }
 
     /// `helio` and all its subcommands.
