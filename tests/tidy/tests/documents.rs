@@ -11,6 +11,8 @@ use tidy::source::root;
 const INSTALLED: &str = "usr/share/doc/heliograph/";
 /// Folders that tools make.
 const MADE: &[&str] = &["target", "node_modules", "build", "dist", "__pycache__"];
+/// Names of things that a reader cannot find.
+const UNEXPLAINED: &[&str] = &["blueprint", "Blueprint", "BLUEPRINT", "`Outs`", "user chose", "main job"];
 
 /// Every file by its path from the root. A file that is not text has none.
 type Tree = BTreeMap<String, String>;
@@ -175,9 +177,20 @@ fn every_source_file_that_a_document_names_exists() {
 }
 
 #[test]
-fn readme_lists_every_page() {
+fn no_document_refers_to_what_a_reader_cannot_find() {
+    let mut findings = Vec::new();
+    for (path, text) in documents(&tree()) {
+        let found = UNEXPLAINED.iter().filter(|words| text.contains(**words));
+        findings.extend(found.map(|words| format!("{path}: {words}")));
+    }
+    complain(findings);
+}
+
+#[test]
+fn readme_lists_every_user_page_and_architecture_every_design_page() {
     let tree = tree();
-    let listed: BTreeSet<String> = links(&tree["README.md"]).collect();
+    let design = links(&tree["ARCHITECTURE.md"]).filter(|page| page.starts_with("docs/design/"));
+    let listed: BTreeSet<String> = links(&tree["README.md"]).chain(design).collect();
     let pages = documents(&tree).map(|(path, _)| path.clone()).filter(|path| path.starts_with("docs/"));
     complain(pages.filter(|page| !listed.contains(page)).collect());
 }
