@@ -1,4 +1,4 @@
-//! The schedules of `docs/design/batches.md` that concern the ingest.
+//! What can go wrong with a batch, at the ingest.
 
 use std::sync::Arc;
 
@@ -122,7 +122,7 @@ fn image_that_has_asked_alone_holds_up_no_batch() {
 }
 
 #[test]
-fn b7_any_two_nodes_with_these_bytes_count_and_none_counts_twice() {
+fn any_two_nodes_with_these_bytes_count_and_none_counts_twice() {
     with_ingest(|batching, cx| {
         begin(batching, cx, intent(1));
         report(batching, 1, &[1, 1]);
@@ -137,7 +137,7 @@ fn b7_any_two_nodes_with_these_bytes_count_and_none_counts_twice() {
 }
 
 #[test]
-fn b9_batch_of_the_largest_images_is_cut_into_frames() {
+fn batch_of_the_largest_images_is_cut_into_frames() {
     let labelled = |count: usize| {
         let label =
             |details: Details, number| details.with_label(&format!("k{number}"), &"v".repeat(60)).expect("it fits");

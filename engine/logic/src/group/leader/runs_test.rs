@@ -1,4 +1,4 @@
-//! The schedules of `docs/design/batches.md` that concern the leader.
+//! What can go wrong with a batch, at the leader.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -163,7 +163,7 @@ fn run_that_comes_early_waits_for_the_one_before_it() {
 }
 
 #[test]
-fn b1_report_of_a_holder_that_has_rejoined_since_does_not_count() {
+fn report_of_a_holder_that_has_rejoined_since_does_not_count() {
     for is_known in [false, true] {
         let mut leader = Leader::new();
         let (client_address, peer_address) = ("node2:1".to_owned(), "node2:2".to_owned());
@@ -194,7 +194,7 @@ fn b1_report_of_a_holder_that_has_rejoined_since_does_not_count() {
 }
 
 #[test]
-fn b2_b3_batch_that_overlaps_an_earlier_one_gets_the_same_records() {
+fn batch_that_overlaps_an_earlier_one_gets_the_same_records() {
     for (is_applied, is_new_leader) in [(false, false), (true, false), (false, true), (true, true)] {
         let mut leader = Leader::new();
         leader.send(1, leader.run(1..=4));
@@ -215,7 +215,7 @@ fn b2_b3_batch_that_overlaps_an_earlier_one_gets_the_same_records() {
 }
 
 #[test]
-fn b4_refused_image_in_the_middle_of_a_run_holds_up_no_other() {
+fn refused_image_in_the_middle_of_a_run_holds_up_no_other() {
     let expected = |refusal| (vec![1, 3], vec![None, Some(refusal), None]);
     let mut leader = Leader::new();
     let mut run = leader.run(1..=3);
@@ -239,7 +239,7 @@ fn b4_refused_image_in_the_middle_of_a_run_holds_up_no_other() {
 }
 
 #[test]
-fn b5_inbox_without_room_for_one_image_of_a_run_takes_the_others() {
+fn inbox_without_room_for_one_image_of_a_run_takes_the_others() {
     let mut leader = Leader::new();
     leader.propose(RecordBody::Set(Settings { inbox_bytes_max: Some(100), ..Settings::default() }));
     leader.send(1, leader.run(1..=1));
@@ -252,7 +252,7 @@ fn b5_inbox_without_room_for_one_image_of_a_run_takes_the_others() {
 }
 
 #[test]
-fn b6_run_is_judged_again_if_its_receiver_changes_before_it_is_applied() {
+fn run_is_judged_again_if_its_receiver_changes_before_it_is_applied() {
     for comes_back in [false, true] {
         let mut leader = Leader::new();
         let inbox = leader.state.inboxes().inbox_of("a").expect("it is registered").0;
