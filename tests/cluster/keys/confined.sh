@@ -61,6 +61,8 @@ helio inbox gallery --out pictures --wait 0
 helio find detect --since yesterday --out found
 has_mode 640 found/*cat.png
 XDG_STATE_HOME="$PWD/state" helio replay detect --to detect
+helio archive detect --to records
+helio archive --verify records
 helio where detect 1
 helio find --everywhere --out set --layout '{origin}/{path}' --sidecar json || [ $? -lt 128 ]
 helio erase detect 1 --yes
