@@ -30,6 +30,7 @@ COMMANDS = set(LINES) | {quoted for quoted in QUOTED if quoted.split()[0] in PRO
 #: These machines have no cargo.
 ELSEWHERE = {"cargo build --release"}
 SERVICES = Page(TOP / "docs/services.md")
+INSPECTING = Page(TOP / "docs/inspecting.md")
 DATA = "/var/lib/heliograph/node"
 HTTP = "http://127.0.0.1:7480"
 
@@ -185,6 +186,39 @@ def http_and_seals(alone: Machine) -> None:
     follow(alone, "helio inbox", "gallery --out opened", code=18)
     follow(alone, "helio inbox gallery --keep-sealed", "--out opened; mv opened/*.age sealed.tar.age; rm cat.png")
     follow(alone, "age -d -i gallery.seal-key sealed.tar.age | tar x", "; cmp cat.png copy.png")
+
+
+def wording(text: str) -> str:
+    """The text without its numbers and ids, which differ in each run."""
+    return " ".join(word for word in text.split() if not re.search(r"\d|[a-f]{8}|^\.\.\.$", word))
+
+
+def compare_with_sample(part: str, printed: str) -> None:
+    for line in INSPECTING.block(part).splitlines():
+        assert wording(line) in wording(printed), f"the guide shows:\n{line}\nbut the command printed:\n{printed}"
+
+
+def inspecting(alone: Machine) -> None:
+    start = Page(TOP / "docs/cluster.md").block("--member 1=")
+    start = start.replace("& done", "--segment-bytes 1M >/dev/null & echo $! >>pids; done")
+    image = re.search(r"accepted as (s[\d.]+)", alone.run(start))[1]
+    alone.run("helio inbox gallery --out inspected --nodes 127.0.0.1:7401")
+    # The samples show a committed acknowledgement, which only a later entry proves.
+    alone.run("helio register other --nodes 127.0.0.1:7401")
+    alone.until("helio log dump node-1 --client other | grep register")
+    compare_with_sample("signature", follow_block(alone, "log dump node-1"))
+    compare_with_sample("bytes each", follow_block(alone, "log stat node-1"))
+    compare_with_sample("chunk 0", follow_block(alone, "helio trace", {"s15.1": image}))
+    compare_with_sample("bad:", follow_block(alone, "printf oops"))
+    compare_with_sample("rot:", follow(alone, "helio log verify damaged", code=13))
+    assert "1 bad" in alone.run("helio log stat damaged")
+    assert "cuts the log" in follow(alone, "helio log repair damaged", code=13)
+    alone.run("mkdir many; seq 3000 | split -l 1 - many/; helio send many --to gallery --nodes 127.0.0.1:7401")
+    alone.until("helio snapshot inspect node-1")
+    alone.run("kill $(cat pids); for pid in $(cat pids); do tail --pid $pid -f /dev/null; done; rm pids")
+    compare_with_sample("whole;", follow_block(alone, "snapshot inspect"))
+    compare_with_sample("clean:", follow_block(alone, "log verify node-1"))
+    assert not INSPECTING.unused, f"samples that were not compared: {INSPECTING.unused}"
 
 
 def three_nodes(own: Machine, nodes: list[Machine]) -> None:
@@ -447,6 +481,7 @@ def main(base: str, package: str, work: str) -> None:
         chapter(watching, own)
         chapter(http_and_seals, own)
         own.run("systemctl stop heliograph; sed -i /^gallery/d .config/heliograph/known-receivers")
+        chapter(inspecting, own)
         chapter(three_nodes, own, nodes)
         chapter(watcher_with_its_own_user, own, nodes[0])
         chapter(python_worker, own, nodes[0])
