@@ -2,7 +2,7 @@
 """The shape of the clusters that scripts start: the line in tests/shape, with any words of HELIO_SHAPE in place of its own.
 
     shape.py                    prints the shape
-    shape.py flags DATA         prints the flags of a node with this data directory, one a line
+    shape.py flags N NET        prints the flags of node N, one a line; the nodes are at NET.1, NET.2 and so on
     shape.py discards LOG...    prints the unexpected discards in these logs, and exits with 1 if there are any
 
 tests/cluster/src/shape.rs reads the same for the tests in Rust.
@@ -43,9 +43,12 @@ class Shape(NamedTuple):
     def directories(self, data):
         return [str(data), *(f"{data}-drive{number}" for number in range(2, self.drives + 1))]
 
-    def flags(self, data):
-        """The flags of `helio node` for the cores and the directories."""
-        return [f"--cores={self.cores}", f"--data={data}", *(f"--drive={drive}" for drive in self.directories(data)[1:])]
+    def flags(self, number, hosts, port=7400, folder=Path(), keys=Path("heliograph-keys")):
+        """The flags of `helio node` that make it this member of a cluster in this shape."""
+        data, *drives = self.directories(folder / f"data-{number}")
+        members = [f"--member={other}={host}:{port},{host}:{port + 100}" for other, host in enumerate(hosts, 1)]
+        key = [f"--key={keys}/node-{number}.pem"] if self.keys else []
+        return [f"--id={number}", f"--cores={self.cores}", f"--data={data}", *(f"--drive={drive}" for drive in drives), *members, *key]
 
 
 def parse(text, source):
@@ -81,8 +84,9 @@ def discards(logs):
 def main(command=None, *arguments):
     if command is None:
         print(chosen())
-    elif command == "flags" and len(arguments) == 1:
-        print(*chosen().flags(arguments[0]), sep="\n")
+    elif command == "flags" and len(arguments) == 2:
+        hosts = [f"{arguments[1]}.{number + 1}" for number in range(chosen().nodes)]
+        print(*chosen().flags(arguments[0], hosts), sep="\n")
     elif command == "discards" and arguments:
         sys.exit("\n".join(discards(arguments)) or 0)
     else:

@@ -4,7 +4,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from cluster import equal
+from harness.checks import equal
 from plant import ADDRESS, ARCHIVE
 
 USAGE, REFUSED, UNREACHABLE = 2, 3, 4

@@ -7,7 +7,7 @@ import time
 from collections import Counter
 from pathlib import Path
 
-from cluster import equal
+from harness.checks import equal
 from plant import ARCHIVE
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/archive.md"

@@ -6,9 +6,9 @@ import socket
 import time
 from collections import Counter
 
-from cluster import equal, pause, until
+from harness.checks import equal, pause, until
 from plant import ARCHIVE, DETAILS, same
-from relay import Relay
+from harness.relay import Relay
 
 IMAGES = 20_000
 DAY_MS = 86_400_000
@@ -49,7 +49,7 @@ def frozen(plant):
     sent = plant.fill(2000, "--attempts=1")
     archiver = plant.archiver("--timeout=5", "--metrics-file=metrics.prom")
     drain(plant, len(sent) - 1)
-    plant.store.signal(signal.SIGSTOP)
+    plant.store.send_signal(signal.SIGSTOP)
     archiver.says(HELD_UP)
     late = plant.archiver("--timeout=5")
     pause(20)
@@ -57,7 +57,7 @@ def frozen(plant):
     assert plant.waiting() > 0
     metrics = (plant.folder / "metrics.prom").read_text().splitlines()
     equal([float(line.split()[-1]) for line in metrics if line.startswith("heliograph_archive_held_up")], [1])
-    plant.store.signal(signal.SIGCONT)
+    plant.store.send_signal(signal.SIGCONT)
     drain(plant)
     for process in (archiver, late):
         process.says("works again")
@@ -109,7 +109,7 @@ def kills(plant):
             archivers.pop(0).kill()
             archivers.append(plant.archiver(HELIO_KEY="archiver.pem"))
         if "node" in victim:
-            plant.cluster.kill_one(plant.cluster.nodes[step // 3])
+            plant.cluster.start_node(step // 3 + 1)
         if "cluster" in victim:
             plant.cluster.kill()
             plant.cluster.start()

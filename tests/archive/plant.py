@@ -6,9 +6,10 @@ import secrets
 import shutil
 import subprocess
 
-from cluster import Cluster, equal, until
+from harness.checks import equal, until
+from harness.cluster import Cluster
+from harness.process import Process
 from shape import chosen
-from stage import Process
 
 ARCHIVE = "s3://plant/images"
 #: The network namespace is ours alone.
@@ -55,11 +56,11 @@ class Plant:
             raise
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, *error):
         for process in self.processes:
             process.kill_session()
         if self.cluster:
-            self.cluster.kill()
+            self.cluster.__exit__(*error)
 
     def spawn(self, name, command, **environment):
         self.processes.append(Process(command, self.folder / f"{name}-{len(self.processes)}.log", {**self.environment, **environment}))
@@ -84,13 +85,12 @@ class Plant:
             self.s3("PUT", f"{name}?versioning=", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
 
     def start_cluster(self, nodes=1, **shape):
-        self.cluster = Cluster(self.helio, self.folder / "cluster", chosen().pinned(keys=True, nodes=nodes, **shape)).__enter__()
+        self.cluster = Cluster(self.helio, self.folder / "cluster", chosen().pinned(keys=True, nodes=nodes, **shape)).form()
         self.environment["HELIO_NODES"] = self.cluster.environment["HELIO_NODES"]
-        self.environment["HELIO_KEY"] = str(self.cluster.folder / "heliograph-keys/admin.pem")
+        self.environment |= self.cluster.admin
 
     def destroy_cluster(self):
-        self.cluster.kill()
-        equal(self.cluster.discards(), [])
+        self.cluster.__exit__()
         shutil.rmtree(self.cluster.folder)
         del self.environment["HELIO_KEY"]
 
@@ -143,5 +143,3 @@ class Plant:
     def check_logs(self):
         for log in self.folder.glob("archiver-*.log"):
             self.check_text(log.read_text())
-        if self.cluster:
-            equal(self.cluster.discards(), [])

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import cv2
 import numpy
-from cluster import TIMEOUT, equal, until
+from harness.checks import TIMEOUT, equal, until
 from heliograph import Heliograph, Output, Result, spool
 from heliograph.aio import AsyncHeliograph
 from studio import raises
@@ -134,7 +134,7 @@ def frames_arrive_once_through_frozen_nodes_a_cut_line_and_kills(studio):
     loop = start_loop()
     until_arriving(studio.name)
     # Each camera's node is among these, and so is the leader.
-    for node in cluster.nodes:
+    for node in cluster.nodes.values():
         node.send_signal(signal.SIGSTOP)
         try:
             until_arriving(studio.name)

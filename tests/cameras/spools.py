@@ -9,7 +9,8 @@ import time
 import uuid
 import zlib
 
-from cluster import TIMEOUT, Cluster, equal, until
+from harness.checks import TIMEOUT, equal, until
+from harness.cluster import Cluster
 from heliograph import Heliograph, HeliographError, SpoolFullError, spool
 from studio import raises
 

@@ -7,23 +7,17 @@ import signal
 import socket
 import subprocess
 import sys
-import threading
 from pathlib import Path
 
-from cluster import TIMEOUT
+from harness.checks import TIMEOUT
+from harness.relay import Relay
 from heliograph import Heliograph
 
 
-class Line:
+class Line(Relay):
     """Passes connections on to a gateway. While `cut` it swallows all bytes, and while `deaf` the answers."""
 
-    def __init__(self, host):
-        self.state = "open"
-        self._host = host
-        self._listener = socket.create_server(("127.0.0.1", 0))
-        self._sockets = []
-        self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
-        threading.Thread(target=self._accept, daemon=True).start()
+    state = "open"
 
     def mend(self):
         broken, self._sockets = self._sockets, []
@@ -31,24 +25,11 @@ class Line:
             hang_up(end)
         self.state = "open"
 
-    def close(self):
-        hang_up(self._listener)
-        self.mend()
-
-    def _accept(self):
-        with contextlib.suppress(OSError):
-            while True:
-                near, _ = self._listener.accept()
-                far = socket.create_connection((self._host, 7480))
-                self._sockets += [near, far]
-                threading.Thread(target=self._carry, args=(near, far, ("open", "deaf")), daemon=True).start()
-                threading.Thread(target=self._carry, args=(far, near, ("open",)), daemon=True).start()
-
-    def _carry(self, source, target, states):
+    def _copy(self, source, target, direction):
         with contextlib.suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(1 << 16):
-                if self.state in states:
+                if self.state == "open" or (self.state == "deaf" and direction == "up"):
                     target.sendall(data)
         hang_up(target)
 
@@ -68,7 +49,7 @@ class Studio(contextlib.ExitStack):
         self.name = f"n{secrets.token_hex(4)}"
         self.names = {"sender": self.name, "to": self.name}
         self.key = folder / "key.pem"
-        self.lines = [self.enter_context(contextlib.closing(Line(host))) for host in cluster.hosts]
+        self.lines = [self.enter_context(Line(url)) for url in cluster.urls]
         self.environment = {
             **cluster.environment,
             "PATH": os.pathsep.join([str(cluster.helio.parent), str(Path(sys.executable).parent), os.environ["PATH"]]),

@@ -20,10 +20,10 @@ import shutil
 import socket
 import subprocess
 import sys
-import tempfile
 import time
 import zlib
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -38,6 +38,9 @@ from urllib3 import encode_multipart_formdata
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 import shape  # noqa: E402
+from harness import checks  # noqa: E402
+from harness.cluster import Cluster, token_of  # noqa: E402
+from harness.process import Process  # noqa: E402
 
 SHAPE = shape.chosen()
 HELIO = str(Path(sys.argv[1]).resolve())
@@ -47,7 +50,8 @@ NET = f"127.{random.randrange(2, 252)}.{random.randrange(2, 252)}"
 PROXY, DIRECT, KEYLESS = f"http://{NET}.4:9000", f"https://{NET}.1:9000", f"http://{NET}.5:9000"
 NAMES = ["Größe + 100%.jpg", "東京/写真 1.jpg", "Москва/а&б=в?.jpg", "القاهرة/صورة.jpg", "दिल्ली/🐈 #1.jpg", "a'b\"<c>;~.jpg"]
 MEGABYTE = 1_000_000
-nodes = {}
+FLAGS = "--http=off --s3={host}:9000 --s3-secret=heliograph-keys/s3.secret --s3-domains=s3.test --upload-idle-seconds=15 --http-memory-bytes=32M"
+until = partial(checks.until, timeout=60, every=0.05)
 
 
 def run(*command, **more) -> str:
@@ -60,33 +64,14 @@ def helio(*arguments) -> str:
     return run(HELIO, *arguments)
 
 
-def spawn(name: str, *command, **more) -> subprocess.Popen:
-    with open(f"{name}.log", "ab") as log:
-        process = subprocess.Popen([str(part) for part in command], stdout=log, stderr=log, **more)
-    running.callback(process.wait)
+def spawn(name: str, *command, **more) -> Process:
+    process = Process(command, Path(f"{name}.log"), start_new_session=False, **more)
     running.callback(process.kill)
     return process
 
 
-def start_node(number: int) -> None:
-    members = [f"--member={n}={NET}.{n}:7400,{NET}.{n}:7500" for n in (1, 2, 3)]
-    flags = f"--id {number} --http off --s3 {NET}.{number}:9000 --upload-idle-seconds 15 --http-memory-bytes 32M"
-    flags += f" --key heliograph-keys/node-{number}.pem --s3-secret heliograph-keys/s3.secret --s3-domains s3.test"
-    nodes[number] = spawn(f"n{number}", HELIO, "node", *members, *SHAPE.flags(f"n{number}"), *flags.split())
-
-
-def until(what: str, condition) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline, f"waited in vain until {what}"
-        time.sleep(0.05)
-
-
-def is_ready(endpoint: str) -> bool:
-    try:
-        return plain("GET", f"{endpoint}/readyz").status == 200
-    except OSError:
-        return False
+def await_ready(endpoint: str) -> None:
+    until(f"{endpoint} is ready", lambda: plain("GET", f"{endpoint}/readyz").status == 200, despite=OSError)
 
 
 def make_key(name: str, *rights) -> tuple:
@@ -203,11 +188,10 @@ def kills() -> None:
     while copying.poll() is None:
         time.sleep(random.uniform(0.3, 1.5))
         number, count = count % 3 + 1, count + 1
-        nodes[number].kill()
-        nodes[number].wait()
+        cluster.nodes[number].kill()
         time.sleep(random.uniform(0, 0.5))
-        start_node(number)
-        until("the node is back", lambda number=number: is_ready(f"http://{NET}.{number}:9000"))
+        cluster.start_node(number)
+        await_ready(f"http://{NET}.{number}:9000")
     assert copying.returncode == 0, Path("rclone.log").read_text()[-3000:]
     receiver.terminate()
     receiver.wait()
@@ -294,9 +278,9 @@ def refusals() -> None:
     assert chunked(user, chunks, checksum).status == 200
     assert door.get_object(Bucket="strict", Key="chunked")["Body"].read() == b"onetwo"
 
-    token = re.search(r"Token: (\w+)", Path("user.pem").read_text())[1]
+    token = token_of(Path("user.pem"))
     secrets = [user[1].encode(), token.encode(), bytes.fromhex(token), bytes.fromhex(user[1])]
-    for path in [*Path("n1/log").rglob("*"), *Path().glob("n?.log")]:
+    for path in [*Path("data-1/log").rglob("*"), *(node.log for node in cluster.nodes.values())]:
         assert not any(secret in (path.read_bytes() if path.is_file() else b"") for secret in secrets), path
 
 
@@ -338,7 +322,7 @@ def objects() -> None:
 
     def spooled() -> int:
         count = 0
-        for link in Path(f"/proc/{nodes[1].pid}/fd").iterdir():
+        for link in Path(f"/proc/{cluster.nodes[1].pid}/fd").iterdir():
             with suppress(FileNotFoundError):  # It was closed meanwhile.
                 count += "(deleted)" in os.readlink(link)
         return count
@@ -352,15 +336,10 @@ def objects() -> None:
 
 def keyless() -> None:
     """Without keys any credentials work, also at a gateway on its own."""
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("HELIO_")}
-    numbers = range(1, SHAPE.nodes + 1)
-    members = [f"--member={n}={NET}.{4 + n}:7400,{NET}.{4 + n}:7500" for n in numbers]
-    for n in numbers:
-        spawn(f"keyless{n}", HELIO, "node", f"--id={n}", *SHAPE.flags(f"keyless{n}"), "--http=off", *members, env=environment)
-    spawn("gateway", HELIO, "gateway", "--http=off", f"--nodes={NET}.5:7400", f"--s3={NET}.5:9000", env=environment)
-    until("the gateway is ready", lambda: is_ready(KEYLESS))
-    if not SHAPE.history:
-        run(HELIO, "cluster", "set", "--retain-for=off", f"--nodes={NET}.5:7400", env=environment)
+    hosts = [f"{NET}.{5 + number}" for number in range(SHAPE.nodes)]
+    other = running.enter_context(Cluster(HELIO, work / "keyless", SHAPE.pinned(keys=False), "--http=off", hosts))
+    spawn("gateway", HELIO, "gateway", "--http=off", f"--nodes={NET}.5:7400", f"--s3={NET}.5:9000", env=other.environment)
+    await_ready(KEYLESS)
     key, picture = ("anybody", "any-secret"), PICTURES / "chelsea.png"
     tool(KEYLESS, key, "mc", "mb", "door/pool")
     tool(KEYLESS, key, "mc", "cp", picture, "door/pool/mc.png")
@@ -586,8 +565,6 @@ def auditor() -> None:
 
 
 PARTS = [tools, kills, refusals, objects, keyless, javascript, s3cmd, cameras, forms, model, routes, auditor]
-if not set(sys.argv[2:]) <= {part.__name__ for part in PARTS}:
-    sys.exit(f"no such part: the parts are {', '.join(part.__name__ for part in PARTS)}")
 HAPROXY = f"""defaults
     mode http
     timeout connect 5s
@@ -601,27 +578,24 @@ listen door
     default-server check inter 200ms fall 2 rise 1
 """ + "".join(f"    server n{number} {NET}.{number}:9000\n" for number in (1, 2, 3))
 
-with tempfile.TemporaryDirectory() as work, ExitStack() as running:
+with checks.workspace("s3") as site, ExitStack() as running:
+    work = site / "cluster"
+    cluster = Cluster(HELIO, work, SHAPE.pinned(keys=True, nodes=3), FLAGS, [f"{NET}.{number}" for number in (1, 2, 3)])
+    running.push(cluster.form("--hosts", ",".join(cluster.hosts)))
     os.chdir(work)
     for variable in [name for name in os.environ if re.match("(?i)(aws|rclone|mc|helio|xdg)_|.*_proxy$", name)]:
         del os.environ[variable]
+    os.environ |= cluster.environment | cluster.admin
     # The tools must not look for credentials or updates anywhere else.
-    os.environ |= {"HOME": work, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "AWS_EC2_METADATA_DISABLED": "true", "MC_UPDATE": "off"}
-    os.environ |= {"HELIO_NODES": ",".join(f"{NET}.{number}:7400" for number in (1, 2, 3)), "HELIO_KEY": "heliograph-keys/admin.pem"}
-    helio("keys", "init", "--nodes", "3", "--hosts", ",".join(f"{NET}.{number}" for number in (1, 2, 3)))
-    for number in (1, 2, 3):
-        start_node(number)
+    os.environ |= {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "AWS_EC2_METADATA_DISABLED": "true", "MC_UPDATE": "off"}
     Path("haproxy.cfg").write_text(HAPROXY)
     user = make_key("user", "--send-to", "*", "--receive", "*")
     os.environ |= {"AWS_CA_BUNDLE": f"{work}/user.pem", "SSL_CERT_FILE": f"{work}/user.pem"}
-    until("all nodes are ready", lambda: all(is_ready(f"http://{NET}.{number}:9000") for number in (1, 2, 3)))
-    if not SHAPE.history:
-        helio("cluster", "set", "--retain-for=off")
+    for host in cluster.hosts:
+        await_ready(f"http://{host}:9000")
     spawn("haproxy", "haproxy", "-f", "haproxy.cfg")
-    until("haproxy is ready", lambda: is_ready(PROXY))
-    for part in [part for part in PARTS if part.__name__ in sys.argv[2:] or not sys.argv[2:]]:
-        since = time.monotonic()
-        part()
-        discards = shape.discards(Path().glob("*.log"))
-        assert not discards, discards
-        print(f"ok: S3, {part.__name__} ({time.monotonic() - since:.0f} s)", flush=True)
+    await_ready(PROXY)
+    for part in checks.select(PARTS, sys.argv[2:]):
+        with checks.check(f"S3, {part.__name__}"):
+            part()
+sys.exit(checks.summary())

@@ -6,10 +6,12 @@ import os
 import re
 import shlex
 import signal
-import subprocess
 import time
 from contextlib import contextmanager, suppress
 from pathlib import Path
+
+import harness.checks
+import harness.process
 
 # For what must happen. Only a failing seed waits this long.
 WAIT_SECONDS_MAX = 180
@@ -28,13 +30,11 @@ def note(text):
     print(f"      {text}")
 
 
-class Process(subprocess.Popen):
+class Process(harness.process.Process):
     def __init__(self, name, *command):
         words = [str(word) for word in command]
-        self.log = Path(f"logs/{next(numbers):02}-{name}.log")
+        super().__init__(words, Path(f"logs/{next(numbers):02}-{name}.log"), cwd=None)
         note(f"{self.log.stem}: {shlex.join(words)}")
-        with open(self.log, "w") as log:
-            super().__init__(words, stdout=log, stderr=log, start_new_session=True)
 
     def end(self, how=signal.SIGKILL):
         self.send_signal(how)
@@ -44,10 +44,6 @@ class Process(subprocess.Popen):
         """Kills the process unless it ends by itself in time."""
         pause(seconds, until=self.has_ended)
         self.kill()
-        self.wait()
-
-    def has_ended(self):
-        return self.poll() is not None
 
 
 @contextmanager
@@ -73,12 +69,7 @@ def check_command_lines():
 
 
 def wait_for(what, condition):
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not condition():
-        check_command_lines()
-        if time.monotonic() > deadline:
-            raise Failure(f"waited {WAIT_SECONDS_MAX} s for {what}")
-        time.sleep(TICK_SECONDS)
+    harness.checks.until(what, lambda: condition() or check_command_lines(), WAIT_SECONDS_MAX, TICK_SECONDS)
 
 
 def is_busy():

@@ -124,7 +124,7 @@ def mistype_a_limit(world, random):
         program.stop()
     for number in range(8):
         picture = world.pictures.new(3000, f"sent to {inbox}")
-        cluster.request("POST", f"/v1/images?from=scanner&to={inbox}&name=scan{number}.jpg", picture)
+        cluster.fetch("POST", f"/v1/images?from=scanner&to={inbox}&name=scan{number}.jpg", picture)
     if "--keep-for" in typed:
         pause(2)
         wait_for("the backlog to age", lambda: cluster.page(inbox)["oldest_ms"] >= 2000)

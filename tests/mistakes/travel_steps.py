@@ -86,7 +86,7 @@ def back_up_the_cluster(world, random):
     with consumers_delayed(world, random):
         world.scan(random.randint(0, 3))
         # Whatever waits now is in the backup, or reaches its target before.
-        world.backups["cluster"].append(copy_nodes(cluster, random, list(cluster.hosts), world.waiting()))
+        world.backups["cluster"].append(copy_nodes(cluster, random, cluster.numbers, world.waiting()))
 
 
 def restore_the_cluster(world, random):
@@ -103,7 +103,7 @@ def restore_the_cluster(world, random):
         if world.watcher:
             world.watcher.photograph(random)
             pause(0.7)
-        cluster.stop(list(cluster.hosts), random.choice([signal.SIGTERM, signal.SIGKILL]))
+        cluster.stop(cluster.numbers, random.choice([signal.SIGTERM, signal.SIGKILL]))
         pause(LAST_REMOVAL_SECONDS)
         backup.restore(tool)
         world.pictures.undone.update(world.pictures.missing(world.unsent() | world.delivered()))
@@ -159,7 +159,7 @@ def restore_the_target(world, random):
 def start_with_an_outdated_directory(world, random):
     """One of a node's directories is older than the others, until the person notices."""
     cluster = world.cluster()
-    number = random.choice(list(cluster.hosts))
+    number = random.choice(cluster.numbers)
     data, *drives = cluster.directories(number)
     directory = random.choice([data, *drives, *drives])
     compared = drives if directory == data else [directory]
@@ -193,7 +193,7 @@ def start_with_an_outdated_directory(world, random):
 
 def start_without_a_chunk_file(world, random):
     cluster = world.cluster()
-    number = random.choice(list(cluster.hosts))
+    number = random.choice(cluster.numbers)
     with consumers_stopped(world, random):
         world.scan(6, 20_000)
         cluster.stop([number])
@@ -219,7 +219,7 @@ def start_without_a_chunk_file(world, random):
 def start_clones(world, random):
     """Copies of one or all nodes run at other ports, and a test receives from them."""
     cluster = world.cluster()
-    numbers = random.choice([list(cluster.hosts), list(cluster.hosts), [random.choice(list(cluster.hosts))]])
+    numbers = random.choice([cluster.numbers, cluster.numbers, [random.choice(cluster.numbers)]])
     folder = copy_nodes(cluster, random, numbers).folder
     with consumers_stopped(world, random):
         later = world.scan(6)
@@ -261,7 +261,7 @@ def rejoin(cluster, number, snapshot=None):
 
 def rejoin_from_a_snapshot(world, random):
     cluster = world.cluster()
-    number = random.choice(list(cluster.hosts))
+    number = random.choice(cluster.numbers)
     snapshot = copy_nodes(cluster, random, [number])
     with consumers_delayed(world, random):
         world.scan(6)
@@ -272,7 +272,7 @@ def replace_machines_in_turn(world, random):
     cluster = world.cluster()
     with consumers_stopped(world, random):
         world.scan(6)
-        for number in random.sample(list(cluster.hosts), 2):
+        for number in random.sample(cluster.numbers, 2):
             rejoin(cluster, number)
 
 

@@ -72,7 +72,7 @@ class TravelWorld(World):
         pictures = [self.pictures.new(size, "sent to first") for _ in range(count)]
         for picture in pictures:
             name = f"scan{next(self.scans)}.jpg"
-            self.cluster().request("POST", f"/v1/images?from=scanner&to=first&name={name}", picture)
+            self.cluster().fetch("POST", f"/v1/images?from=scanner&to=first&name={name}", picture)
         return pictures
 
     def send_and_wait(self, random):

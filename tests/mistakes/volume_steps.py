@@ -91,7 +91,7 @@ def listed_in_fstab(point: Path) -> Iterator[None]:
 
 def mount_a_volume_late(world: TravelWorld, random: Random) -> None:
     cluster = world.cluster()
-    number = random.choice(list(cluster.hosts))
+    number = random.choice(cluster.numbers)
     cluster.stop([number], random.choice([signal.SIGTERM, signal.SIGKILL]))
     volumes = Volumes(cluster, number)
     with listed_in_fstab(volumes.places[0]) if random.random() < 0.5 else nullcontext():
@@ -114,13 +114,13 @@ def last_stored_ns(cluster: Cluster, number: int) -> int:
 def start_on_empty_volumes(world: TravelWorld, random: Random) -> None:
     """One or two nodes get empty volumes, and the former ones turn up afterwards."""
     cluster = world.cluster()
-    numbers = random.sample(list(cluster.hosts), 2 if SHAPE.nodes > 3 else random.choice([1, 1, 2]))
+    numbers = random.sample(cluster.numbers, 2 if SHAPE.nodes > 3 else random.choice([1, 1, 2]))
     for program in world.programs:
         stop(program, random)
     world.scan(6)
     if random.random() < 0.7:
         # The holders of the last picture.
-        numbers = sorted(cluster.hosts, key=lambda number: last_stored_ns(cluster, number))[-len(numbers):]
+        numbers = sorted(cluster.numbers, key=lambda number: last_stored_ns(cluster, number))[-len(numbers):]
     owed = world.waiting()
     cluster.await_dispensable(numbers[0])
     cluster.stop(numbers, random.choice([signal.SIGTERM, signal.SIGKILL]))

@@ -5,9 +5,12 @@ The caller must have a network and mounts of its own (`unshare --net --mount`), 
 
 import os
 import subprocess
-import time
+import sys
 from pathlib import Path
 from typing import Optional
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness.checks import until  # noqa: E402
 
 #: Seconds that anything may take.
 PATIENCE = 120
@@ -18,12 +21,7 @@ def host(command: str) -> None:
 
 
 def wait_for(what: str, condition):
-    """The first true value of `condition`."""
-    until = time.monotonic() + PATIENCE
-    while not (value := condition()):
-        assert time.monotonic() < until, f"waited in vain until {what}"
-        time.sleep(0.1)
-    return value
+    return until(what, condition, PATIENCE, every=0.1)
 
 
 def make_network() -> None:

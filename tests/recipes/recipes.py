@@ -20,6 +20,7 @@ from pathlib import Path
 from urllib.parse import parse_qs, urlencode, urlsplit
 from urllib.request import urlopen
 
+from harness import checks
 from machines import PATIENCE, Machine, Page, host, make_network, wait_for
 
 TOP = Path(__file__).resolve().parents[2]
@@ -361,8 +362,7 @@ def monitoring(server: Machine) -> None:
 
 
 def main(names: list[str]) -> None:
-    recipes = {recipe.__name__: recipe for recipe in (ftp, share, rclone, webhook, monitoring)}
-    assert set(names) <= set(recipes), f"the recipes are {', '.join(recipes)}"
+    recipes = checks.select([ftp, share, rclone, webhook, monitoring], names)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     os.environ["no_proxy"] = "*"
     make_network()
@@ -371,19 +371,16 @@ def main(names: list[str]) -> None:
     with ExitStack() as cleanup:
         server = Machine(None, str(WORK), "server", SERVER)
         cleanup.callback(server.close)
-        try:
-            start_node(server)
-            for name, recipe in recipes.items():
-                if name in names or not names:
-                    recipe(server)
-                    print(f"ok: {name}", flush=True)
-        except Exception:
-            print(server.run("journalctl --lines 40"))
-            host(f"touch {WORK}/outside.log; tail {WORK}/outside.log")
-            raise
-    if not names:
-        assert not PAGE.unused, f"blocks that were not used: {PAGE.unused}"
-        print("ok: every block of the page was used")
+        for step in [start_node, *recipes]:
+            with checks.check(step.__name__):
+                try:
+                    step(server)
+                except Exception:
+                    print(server.run("journalctl --lines 40"))
+                    host(f"touch {WORK}/outside.log; tail {WORK}/outside.log")
+                    raise
+    assert names or not PAGE.unused, f"blocks that were not used: {PAGE.unused}"
+    sys.exit(checks.summary())
 
 
 main(sys.argv[3:])

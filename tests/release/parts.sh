@@ -1,18 +1,14 @@
-# shellcheck shell=bash disable=SC2034 # The parts use these variables.
+# shellcheck shell=bash disable=SC2034,SC2153 # The parts use these variables, and `run` sets WORK.
 # What the parts share. Each runs in `sandbox`, in the folder WORK, and ends at its first failure.
 set -euo pipefail
+# shellcheck source=tests/harness.sh
+. "$TOP/tests/harness.sh"
+work=$WORK
 helio=$RELEASE/helio-$VERSION-linux-amd64
 archive=$RELEASE/heliograph-$VERSION.oci.tar
 images=$TOP/tools/images
 
 fail() { echo "WRONG: $1" >&2; exit 1; }
-
-needs() { # needs PROGRAM...
-    local program
-    for program; do
-        command -v "$program" >/dev/null || { echo "not run: ${0##*/} needs $program"; exit 77; }
-    done
-}
 
 says() { # says TEXT COMMAND...: it succeeds, and prints this text
     local said
@@ -20,23 +16,15 @@ says() { # says TEXT COMMAND...: it succeeds, and prints this text
     [[ $said == *"$1"* ]] || fail "${*:2}: no '$1' in: $said"
 }
 
-soon() { # soon COMMAND...: it succeeds within two minutes
-    local end=$((SECONDS + 120))
-    until "$@" >"$WORK/soon.log" 2>&1; do
-        [ "$SECONDS" -lt "$end" ] || fail "$*: $(tail "$WORK/soon.log")"
-        sleep 0.5
-    done
-}
+soon() { within 120 "$@" || exit 1; }
 
 has_the_images() { # has_the_images FOLDER: each of the sample images once, and nothing else
     sums() { find "$1" -type f \( -name '*.png' -o -name '*.jpg' \) -exec sha256sum {} + | cut -c 1-64 | sort; }
     [ "$(sums "$1")" = "$(sums "$images")" ] || fail "$1 has other images: $(ls "$1")"
 }
 
-start_node() { # One node with keys on loopback, and the inbox `gallery`.
-    "$helio" keys init >/dev/null
-    export HELIO_KEY=$WORK/heliograph-keys/admin.pem
-    "$helio" node --id 1 --data data --cores 2 --key heliograph-keys/node-1.pem 2>node.log &
+start_gallery() { # One node with keys at the default address, and the inbox `gallery`.
+    net=127.0.0 start_cluster 'cores=2 keys=on drives=1 history=on nodes=1'
     soon "$helio" register gallery
 }
 

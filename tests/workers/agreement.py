@@ -6,7 +6,7 @@ import random
 import re
 import unicodedata
 
-from cluster import equal
+from harness.checks import equal
 from scenarios import scenario
 
 SEED = int(os.environ.get("HELIO_SEED") or random.randrange(1 << 32))

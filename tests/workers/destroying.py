@@ -10,7 +10,8 @@ import shlex
 from collections.abc import Iterator
 from string import Template
 
-from cluster import Cluster, equal
+from harness.checks import equal
+from harness.cluster import Cluster
 from scenarios import MODULES, scenario
 from stage import Stage
 

@@ -3,7 +3,7 @@
 import time
 from collections import Counter
 
-from cluster import equal, pause
+from harness.checks import equal, pause
 
 IMAGES = 10_000
 OUTAGE_SECONDS = 120

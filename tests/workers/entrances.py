@@ -7,7 +7,8 @@ import unicodedata
 from collections import namedtuple
 from urllib.parse import urlencode
 
-from cluster import Cluster, equal
+from harness.checks import equal
+from harness.cluster import Cluster
 from scenarios import BATCHING, numbered, scenario
 from stage import tag_of
 

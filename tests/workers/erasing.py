@@ -5,7 +5,7 @@ import json
 import re
 import secrets
 
-from cluster import equal
+from harness.checks import equal
 from scenarios import MODULES, matches, scenario
 
 #: More than one answer of a search holds.

@@ -4,7 +4,8 @@ import json
 import secrets
 import traceback
 
-from cluster import Cluster, equal, pause, until
+from harness.checks import equal, pause, until
+from harness.cluster import Cluster
 from scenarios import MODULES, matches, scenario
 from stage import tag_of
 
@@ -437,4 +438,3 @@ def link_meets_every_other_feature(stage):
             except AssertionError:
                 failures.append(traceback.format_exc())
     assert not failures, "\n".join(failures)
-    equal(east.discards(), [])

@@ -10,7 +10,7 @@ import shutil
 import signal
 import subprocess
 
-from cluster import equal
+from harness.checks import equal
 from scenarios import Scenario
 
 #: What the examples import besides the module.
@@ -71,7 +71,7 @@ def check_worker(stage, command, code, picture):
     if "PassOn(" in code:
         assert stage.cluster.request("GET", f"inboxes/review/{place + 1}") == picture
         equal(stage.cluster.images("review")[-1]["labels"]["score"], "0.9")
-    process.signal(signal.SIGINT)
+    process.send_signal(signal.SIGINT)
     assert process.exit_code() in (0, -signal.SIGINT)
 
 

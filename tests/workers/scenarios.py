@@ -9,7 +9,7 @@ import socket
 import time
 from collections import namedtuple
 
-from cluster import equal, pause
+from harness.checks import equal, pause
 from stage import KINDS
 
 MODULES = ("python", "asyncio", "typescript")
@@ -253,10 +253,10 @@ def lease_that_ran_out_is_logged_and_its_job_still_counts(stage):
     stage.send_alone("good.wait", "bad.wait.reject")
     worker = stage.start(jobs=2, worker="frozen")
     stage.begun("good", "bad")
-    worker.signal(signal.SIGSTOP)
+    worker.send_signal(signal.SIGSTOP)
     stage.until("the end of the leases", lambda: not stage.leased())
     matches(stage.work()["good"]["reason"], r"lease ran out.*\(worker frozen\)$")
-    worker.signal(signal.SIGCONT)
+    worker.send_signal(signal.SIGCONT)
     worker.says("lease ran out")
     stage.release("bad")
     matches(stage.failed("bad"), "not a cat")
@@ -370,7 +370,7 @@ def system_exit_costs_an_attempt_and_ctrl_c_none(stage):
     matches(stage.failed("bad"), "SystemExit")
     worker = stage.start()
     stage.begun("left")
-    worker.signal(signal.SIGINT)
+    worker.send_signal(signal.SIGINT)
     equal(worker.exit_code(), -signal.SIGINT)
     stage.untouched("left")
 
@@ -430,7 +430,7 @@ def stop_lets_running_jobs_finish(stage):
     stage.send_alone("a.wait", "b.lazy.wait", "left")
     worker = stage.start(jobs=2)
     stage.begun("a", "b")
-    worker.signal(signal.SIGTERM)
+    worker.send_signal(signal.SIGTERM)
     pause(3)
     stage.release("a", "b")
     equal(worker.exit_code(), 0)
@@ -444,7 +444,7 @@ def stop_lets_a_receiver_finish_its_image(stage):
     stage.send("a.wait", "left", to=stage.receiver)
     receiver = stage.start_receiver()
     stage.begun("a")
-    receiver.signal(signal.SIGTERM)
+    receiver.send_signal(signal.SIGTERM)
     pause(3)
     stage.release("a")
     equal(receiver.exit_code(), 0)
@@ -629,7 +629,7 @@ def stop_in_a_pipeline_commits_results_and_gives_back_the_rest(stage):
     _, after = send_amid(stage, "last.wait")
     worker = stage.start()
     stage.begun("last")
-    worker.signal(signal.SIGTERM)
+    worker.send_signal(signal.SIGTERM)
     pause(0.5)
     stage.release("last")
     equal(worker.exit_code(), 0)

@@ -5,8 +5,8 @@ import http.server
 import socket
 import threading
 
-from cluster import equal, pause
-from relay import Relay
+from harness.checks import equal, pause
+from harness.relay import Relay
 from scenarios import MODULES, scenario
 
 LARGE = bytes(range(256)) * 1200

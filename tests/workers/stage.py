@@ -22,16 +22,11 @@ $CALLS, before it takes any steps. The errors of fail, ramble and reject are ele
 With TAKING, it takes its list apart: shift (from the front), pop, sort, or keyed (from the back, and returns outcomes by image).
 """
 
-import contextlib
-import os
-import re
 import secrets
-import signal
-import subprocess
 from collections import namedtuple
-from pathlib import Path
 
-from cluster import equal, until
+from harness.checks import equal, until
+from harness.process import Process
 
 KINDS = ("command", "rust", "python", "asyncio", "typescript")
 Call = namedtuple("Call", "tag attempt pid")
@@ -43,62 +38,6 @@ def tag_of(name):
 
 def rust_worker(helio):
     return helio.parent / "examples/scripted_worker"
-
-
-class Process:
-    """A program in a session of its own. It must keep running until the scenario expects its end."""
-
-    def __init__(self, command, log, environment):
-        self.log = log
-        self.may_end = False
-        with open(log, "w") as file:
-            self.child = subprocess.Popen(
-                command, cwd=log.parent, env=environment, stdin=subprocess.DEVNULL, stdout=file, stderr=file, start_new_session=True
-            )
-        self.pid = self.child.pid
-
-    def output(self):
-        return self.log.read_text(errors="replace")
-
-    def has_ended(self):
-        return self.child.poll() is not None
-
-    def says(self, pattern, after=0):
-        until(f"{pattern!r} in {self.log.name}", lambda: self.has_ended() or re.search(pattern, self.output()[after:]))
-        assert re.search(pattern, self.output()[after:]), f"it ended without saying {pattern!r}"
-
-    def signal(self, number):
-        self.child.send_signal(number)
-
-    def exit_code(self):
-        self.may_end = True
-        until(f"the end of the process of {self.log.name}", self.has_ended)
-        return self.child.returncode
-
-    def stop(self):
-        assert not self.has_ended(), "it ended before it was stopped"
-        self.signal(signal.SIGTERM)
-        equal(self.exit_code(), 0)
-
-    def kill(self):
-        self.may_end = True
-        self.child.kill()
-        self.child.wait()
-
-    def session(self):
-        """The ids of this process and of all that it has started, as far as they live."""
-        found = []
-        for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
-            with contextlib.suppress(OSError):
-                if os.getsid(pid) == self.pid and ") Z " not in Path(f"/proc/{pid}/stat").read_text():
-                    found.append(pid)
-        return found
-
-    def kill_session(self):
-        for pid in self.session():
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
-        self.kill()
 
 
 class Stage:
@@ -231,7 +170,7 @@ class Stage:
     def until(self, what, condition, **timeout):
         def look():
             for process in self.processes:
-                assert process.may_end or not process.has_ended(), f"exit code {process.child.returncode} while waiting for {what}"
+                assert process.may_end or not process.has_ended(), f"exit code {process.returncode} while waiting for {what}"
             return condition()
 
         return until(what, look, **timeout)

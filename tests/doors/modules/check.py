@@ -22,13 +22,15 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
-import traceback
 import uuid
 from pathlib import Path
 
 from heliograph import Heliograph, HeliographError, Output, Result
 from proxy import Proxy
+
+sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from harness import checks  # noqa: E402
 
 PATIENCE = 60
 OWN_MOUNTS = ["unshare", "--mount", *(["--map-root-user"] if os.getuid() else [])]
@@ -156,10 +158,7 @@ class User:
 
 
 def until(is_true):
-    began = time.monotonic()
-    while not is_true():
-        assert time.monotonic() - began < PATIENCE, "it did not happen"
-        time.sleep(0.02)
+    checks.until("the condition", is_true, PATIENCE, every=0.02)
 
 
 def test_send_takes_every_kind_of_source_whole(ground):
@@ -999,17 +998,10 @@ def main():
     if "python_notices_another_mount" in tests and subprocess.run([*OWN_MOUNTS, "true"], capture_output=True).returncode:
         print("  not run: mounts need `unshare`")
         del tests["python_notices_another_mount"]
-    failed = 0
     for name, test in tests.items():
-        began = time.monotonic()
-        try:
-            with contextlib.ExitStack() as stack:
-                test(Ground(stack))
-            print(f"  ok: {name.replace('_', ' ')} ({time.monotonic() - began:.1f} s)", flush=True)
-        except (AssertionError, queue.Empty, subprocess.TimeoutExpired):
-            failed += 1
-            print(f"  FAILED: {name.replace('_', ' ')}\n{traceback.format_exc()}", flush=True)
-    return 1 if failed or not tests else 0
+        with checks.check(name.replace("_", " ")), contextlib.ExitStack() as stack:
+            test(Ground(stack))
+    return checks.summary()
 
 
 sys.exit(main())

@@ -15,20 +15,22 @@ import os
 import random
 import subprocess
 import sys
-import tempfile
-import time
 import urllib.error
 import urllib.request
 from pathlib import Path
 
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[2]))
-from shape import discards  # noqa: E402
+from harness.checks import until, workspace  # noqa: E402
+from harness.cluster import Cluster  # noqa: E402
+from harness.process import Process  # noqa: E402
+from shape import Shape  # noqa: E402
 
 helio, released, folder = sys.argv[1:]
 ip = f"127.253.{random.randrange(2, 250)}.{random.randrange(2, 250)}"  # Of this run alone.
 NODE, GATEWAY = f"http://{ip}:7480", f"http://{ip}:7481"
 USERS = [[sys.executable, Path(__file__).with_name("user.py")], ["node", Path(folder, "user.mjs")]]
+SHAPE = Shape(cores=1, keys=False, drives=1, history=True, nodes=1)
 LABELS = {"labels": {"line": "3"}}
 
 
@@ -42,25 +44,14 @@ def ask(address, method, path, headers=None, body=None):
 
 
 @contextlib.contextmanager
-def serving(address, *command):
-    with open("servers.log", "a") as log, subprocess.Popen([*command, "--http", address.removeprefix("http://")], stderr=log) as process:
-        try:
-            for _ in range(600):
-                with contextlib.suppress(OSError):
-                    if ask(address, "GET", "/readyz")[0] == 200:
-                        break
-                time.sleep(0.1)
-            yield
-        finally:
-            process.terminate()
-
-
-def node(program):
-    return serving(NODE, program, "node", "--id=1", "--data=data", "--cores=1", f"--client={ip}:7400", f"--peer={ip}:7500")
-
-
 def gateway(program):
-    return serving(GATEWAY, program, "gateway", f"--nodes={ip}:7400")
+    until("the node", cluster.is_ready, 60)
+    process = Process([program, "gateway", f"--http={ip}:7481"], Path("gateway.log"), cluster.environment)
+    try:
+        until("the gateway", lambda: cluster.is_ready(port=7481), 60)
+        yield
+    finally:
+        process.kill()
 
 
 def use(user, addresses, do, **job):
@@ -103,7 +94,7 @@ def before_the_upgrade():
 
 
 def after_the_upgrade():
-    subprocess.run([helio, "cluster", "upgraded", f"--nodes={ip}:7400"], check=True, stdout=subprocess.DEVNULL)
+    cluster.run("cluster", "upgraded")
     for key in "old", "mixed":
         send_as_ever(NODE, key)
     for number, user in enumerate(USERS):
@@ -116,12 +107,14 @@ def after_the_upgrade():
         assert [image["is_known"] for image in use(user, [GATEWAY], "waiting")["result"]] == [False] * (8 + count)
 
 
-with tempfile.TemporaryDirectory() as work:
-    os.chdir(work)
-    os.environ["XDG_CONFIG_HOME"] = work
+with workspace("released") as site, Cluster(released, site / "cluster", SHAPE, "--http={host}:7480", [ip]) as cluster:
+    os.chdir(cluster.folder)
+    os.environ["XDG_CONFIG_HOME"] = str(site)
     Path("cat.png").write_bytes(os.urandom(300_000))
-    with node(released), gateway(helio):
+    with gateway(helio):
         before_the_upgrade()
-    with node(helio), gateway(released):
+    cluster.stop([1])
+    cluster.helio = helio
+    cluster.start()
+    with gateway(released):
         after_the_upgrade()
-    assert not discards(["servers.log"]), discards(["servers.log"])

@@ -41,10 +41,9 @@ export function background(...words) {
 }
 
 export function start(node) {
-  const members = [1, 2, 3].map((id) => `--member=${id}=${net}.${id}:7400,${net}.${id}:7500`);
-  const flags = execFileSync(shape, ["flags", `n${node}`], { encoding: "utf8" }).trim().split("\n");
-  const own = [`--id=${node}`, ...flags, `--key=heliograph-keys/node-${node}.pem`, `--http=${net}.${node}:7480`];
-  processes[node] = spawn(program, ["node", "--log=error", ...own, ...members], { cwd: work, stdio: ["ignore", "inherit", "pipe"] });
+  const pinned = { ...process.env, HELIO_SHAPE: `${process.env.HELIO_SHAPE ?? ""} keys=on nodes=3` };
+  const flags = execFileSync(shape, ["flags", node, net], { encoding: "utf8", env: pinned }).trim().split("\n");
+  processes[node] = spawn(program, ["node", "--log=error", ...flags, `--http=${net}.${node}:7480`], { cwd: work, stdio: ["ignore", "inherit", "pipe"] });
   createInterface({ input: processes[node].stderr }).on("line", (line) => {
     console.error(line);
     if (line.includes("unexpected discard")) faults.push(line);

@@ -2,28 +2,20 @@
 
 from __future__ import annotations
 
-import os
-import random
 import shlex
-import subprocess
-import tempfile
 import time
 from collections.abc import Callable
-from contextlib import closing
-from http.client import HTTPConnection, HTTPException
+from contextlib import ExitStack
+from http.client import HTTPException
 from pathlib import Path
 
+from harness.checks import TIMEOUT, until
+from harness.cluster import Cluster, token_of
+from harness.process import Process
+from shape import Shape
 from timeline import Scrape
 
-PATIENCE = 90
 PICTURE = b"\xff\xd8\xff\xe0" + bytes(5000)
-
-
-def until(what: str, holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not holds():
-        assert time.monotonic() < deadline, f"waited in vain until {what}"
-        time.sleep(0.3)
 
 
 def samples(page: str, labels: str) -> dict[str, float]:
@@ -36,63 +28,33 @@ def samples(page: str, labels: str) -> dict[str, float]:
     return values
 
 
-class Plant:
-    def __init__(self, program: str, nodes: int) -> None:
-        self.program = program
-        self.temporary = tempfile.TemporaryDirectory()
-        self.folder = Path(self.temporary.name)
-        net = f"127.{random.randint(2, 250)}.{random.randint(2, 250)}"
-        self.hosts = {node: f"{net}.{node}" for node in range(1, nodes + 1)}
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        self.watcher_file = self.folder / "heliograph-card.prom"
-        self.archiver_file = self.folder / "helio-archive-records.prom"
-        self.environment = {
-            "PATH": os.environ["PATH"],
-            "HOME": str(self.folder),
-            "HELIO_KEY": "heliograph-keys/admin.pem",
-            "HELIO_NODES": ",".join(f"{host}:7400" for host in self.hosts.values()),
-        }
+class Plant(ExitStack):
+    def __init__(self, program: Path, folder: Path, nodes: int) -> None:
+        super().__init__()
+        shape = Shape(cores=2, keys=True, drives=1, history=True, nodes=nodes)
+        self.cluster = Cluster(program, folder, shape, "--http={host}:7480 --metrics-inboxes=100 --image-bytes-max=1M")
+        self.folder = folder
+        self.processes: dict[str, Process] = {}
+        self.watcher_file = folder / "heliograph-card.prom"
+        self.archiver_file = folder / "helio-archive-records.prom"
 
     def open(self) -> None:
         (self.folder / "a.jpg").write_bytes(PICTURE)
-        self.helio(f"keys init --nodes {len(self.hosts)}")
-        for node in self.hosts:
-            self.start(node)
-        self.helio(f"register archive --timeout {PATIENCE}")
+        self.enter_context(self.cluster)
+        self.cluster.headers = {}  # Each request names its key, or has none.
+        self.helio("register archive")
         self.helio("keys client prometheus --receive prometheus")
         self.helio("keys client camera --send-to '*' --s3")
         self.helio("route add line --to archive")
 
-    def close(self) -> None:
-        for name in list(self.processes):
-            self.kill(name)
-        self.temporary.cleanup()
-
     def helio(self, line: str, succeeds: bool = True) -> str:
-        command = [self.program, *shlex.split(line)]
-        ran = subprocess.run(command, cwd=self.folder, env=self.environment, capture_output=True, text=True, timeout=2 * PATIENCE)
+        ran = self.cluster.attempt(*shlex.split(line), timeout=2 * TIMEOUT)
         assert (ran.returncode == 0) == succeeds, f"{line}: {ran.stdout}{ran.stderr}"
         return ran.stdout
 
     def spawn(self, name: str, line: str) -> None:
-        with (self.folder / f"{name}.log").open("a") as log:
-            command = [self.program, *shlex.split(line)]
-            self.processes[name] = subprocess.Popen(command, cwd=self.folder, env=self.environment, stdout=log, stderr=log)
-
-    def kill(self, name: str) -> None:
-        if process := self.processes.pop(name, None):
-            process.kill()
-            process.wait()
-
-    def stop(self, node: int) -> None:
-        self.processes[f"n{node}"].terminate()
-        self.processes[f"n{node}"].wait(PATIENCE)
-
-    def start(self, node: int, flags: str = "") -> None:
-        self.kill(f"n{node}")
-        flags += "".join(f" --member {number}={host}:7400,{host}:7500" for number, host in self.hosts.items())
-        flags += f" --key heliograph-keys/node-{node}.pem --http {self.hosts[node]}:7480 --metrics-inboxes 100"
-        self.spawn(f"n{node}", f"node --id {node} --data n{node} --cores 2 --image-bytes-max 1M {flags}")
+        self.processes[name] = self.cluster.spawn(name, *shlex.split(line))
+        self.callback(self.processes[name].kill)
 
     def watch(self, receiver: str) -> None:
         (self.folder / "card").mkdir()
@@ -108,13 +70,10 @@ class Plant:
         """The status is 0 if there is no answer."""
         headers = dict(headers or {})
         if key:
-            headers["Authorization"] = "Bearer " + (self.folder / f"{key}.pem").read_text().partition("Token: ")[2].split()[0]
-        method, path = request.split()
+            headers["Authorization"] = "Bearer " + token_of(self.folder / f"{key}.pem")
         try:
-            with closing(HTTPConnection(self.hosts[node], port, timeout=PATIENCE)) as connection:
-                connection.request(method, path, body, headers)
-                answer = connection.getresponse()
-                return answer.status, answer.read().decode()
+            status, answer = self.cluster.exchange(*request.split(), body, headers.items(), port, node)
+            return status, answer.decode()
         except (OSError, HTTPException):
             return 0, ""
 
@@ -123,7 +82,7 @@ class Plant:
 
     def scrape(self) -> Scrape:
         values = {}
-        for node in self.hosts:
+        for node in self.cluster.numbers:
             status, page = self.ask("GET /metrics", "prometheus", node=node)
             labels = f'job="heliograph",instance="n{node}"'
             values |= samples(page, labels) | {f"up{{{labels}}}": float(status == 200)}
@@ -134,15 +93,7 @@ class Plant:
         return Scrape(time.time(), values)
 
     def scrape_when(self, what: str, holds: Callable[[Scrape], object]) -> Scrape:
-        last = Scrape(0, {})
-
-        def look() -> object:
-            nonlocal last
-            last = self.scrape()
-            return holds(last)
-
-        until(what, look)
-        return last
+        return until(what, lambda: holds(scrape := self.scrape()) and scrape)
 
     def is_healthy(self, scrape: Scrape) -> bool:
-        return scrape.sum("health", '"healthy"') == len(self.hosts)
+        return scrape.sum("health", '"healthy"') == len(self.cluster.numbers)

@@ -11,11 +11,13 @@ import sys
 import time
 from base64 import b64encode
 from collections.abc import Callable
-from contextlib import closing
 from pathlib import Path
 
-from plant import PICTURE, Plant, until
-from timeline import RULES, Scrape, Timeline
+sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[2]))
+from harness.checks import check, select, summary, until, workspace  # noqa: E402
+from plant import PICTURE, Plant  # noqa: E402
+from timeline import RULES, Scrape, Timeline  # noqa: E402
 
 FIRED: set[str] = set()
 
@@ -67,7 +69,7 @@ def ordinary_day(plant: Plant) -> None:
         senders = [key for key in scrape.values if "sender_last" in key and "trial" not in key]
         return (
             plant.is_healthy(scrape)
-            and len(senders) == 2 * len(plant.hosts)
+            and len(senders) == 2 * len(plant.cluster.numbers)
             and all(scrape.values[key] > day.last.values.get(key, 0) for key in senders)
             and scrape.sum("watch_accepted_total") > day.last.sum("watch_accepted_total")
             and scrape.sum("watch_backlog_files") + scrape.sum("watch_held_up") == 0
@@ -104,10 +106,10 @@ def ordinary_day(plant: Plant) -> None:
     add(10, "it waits for the reviewer", plant.is_healthy)
     reject(plant, 1)
     mishap()
-    for node in plant.hosts:
-        plant.stop(node)
+    for node in plant.cluster.numbers:
+        plant.cluster.stop([node])
         add(3, "it is down", lambda scrape: scrape.sum("nodes_down") == scrape.sum("has_leader") == 2)
-        plant.start(node)
+        plant.cluster.start_node(node)
         add(1, "it is back", plant.is_healthy)
     mishap()
     work(240)
@@ -115,7 +117,7 @@ def ordinary_day(plant: Plant) -> None:
 
 
 def refused_cameras(plant: Plant) -> None:
-    plant.start(1, f"--s3 {plant.hosts[1]}:7490 --s3-secret heliograph-keys/s3.secret")
+    plant.cluster.start_node(1, f"--s3={plant.cluster.hosts[0]}:7490", "--s3-secret=heliograph-keys/s3.secret")
     for line in (
         "register full --pool --max-images 1",
         "send a.jpg --to full",
@@ -128,7 +130,7 @@ def refused_cameras(plant: Plant) -> None:
     ):
         plant.helio(line)
     (plant.folder / "large.jpg").write_bytes(bytes(2_000_000))
-    plant.spawn("gateway", f"gateway --http {plant.hosts[1]}:7481")
+    plant.spawn("gateway", f"gateway --http {plant.cluster.hosts[0]}:7481")
     until("the separate gateway listens", lambda: plant.ask("GET /livez", port=7481)[0] == 200)
     unknown = {"Authorization": "Bearer " + "5" * 64}
     metadata = f"from {b64encode(b'camera').decode()},to {b64encode(b'line').decode()}"
@@ -199,11 +201,11 @@ def refused_cameras(plant: Plant) -> None:
 def lost_nodes(plant: Plant) -> None:
     plant.helio("cluster set --copies 3")
     plant.helio("send a.jpg --to archive")
-    plant.kill("n3")
+    plant.cluster.nodes[3].kill()
     lasts(plant, "NodeSilent NodeDown CopiesMissing NotHealthy", lambda scrape: scrape.sum("images_with_copy_down"))
-    plant.kill("n2")
+    plant.cluster.nodes[2].kill()
     lasts(plant, "NoLeader Stopped", lambda scrape: scrape.sum("health") and not scrape.sum("has_leader"))
-    plant.kill("n1")
+    plant.cluster.nodes[1].kill()
     lasts(plant, "NoNodeAnswers", lambda scrape: True)
 
 
@@ -228,26 +230,25 @@ def neglected_inboxes(plant: Plant) -> None:
 def shortages(plant: Plant) -> None:
     plant.helio("keys renew --days 9")
     plant.helio(f"send {'a.jpg ' * 900} --to archive")
-    plant.start(1, "--memory-bytes 64K --reserve-bytes 1000000G")
+    plant.cluster.start_node(1, "--memory-bytes=64K", "--reserve-bytes=1000000G")
     lasts(plant, "KeyExpires LittleMemory LittleRoom", lambda scrape: scrape.sum("troubles", "image_memory"))
 
 
 def lost_files(plant: Plant) -> None:
     plant.helio("cluster set --copies 2")
     plant.helio("send a.jpg --to archive")
-    for node in plant.hosts:
-        plant.stop(node)
-    for file in plant.folder.glob("n?/core-*/*.chk"):
+    for node in plant.cluster.numbers:
+        plant.cluster.stop([node])
+    for file in plant.folder.glob("data-?/core-*/*.chk"):
         file.unlink()
-    for node in plant.hosts:
-        plant.start(node)
+    plant.cluster.start()
     plant.spawn("archive", "inbox archive --out out --follow")
     lasts(plant, "DriveFailed ImagesStranded Stalled", lambda scrape: scrape.sum("images_stranded") == 2 and scrape.sum("stalled"))
-    plant.kill("archive")
-    for node in plant.hosts:
+    plant.processes["archive"].kill()
+    for node in plant.cluster.numbers:
         plant.helio(f"cluster give-up {node} --yes")
     lasts(plant, "ImagesDamaged", lambda scrape: scrape.sum("images_damaged"))
-    for file in plant.folder.glob("n1/log/*.seg"):
+    for file in plant.folder.glob("data-1/log/*.seg"):
         file.unlink()
     lasts(plant, "CannotRestart", lambda scrape: scrape.sum("troubles", "files_deleted"))
 
@@ -267,7 +268,7 @@ def troubled_watcher(plant: Plant) -> None:
     fires(timeline, "WatcherBacklogGrows")
     (plant.folder / "card").rename(plant.folder / "away")
     lasts(plant, "WatcherFolderMissing", lambda scrape: scrape.sum("watch_folder_missing"))
-    plant.kill("watcher")
+    plant.processes["watcher"].kill()
     lasts(plant, "WatcherDown", lambda scrape: True)
     plant.watcher_file.unlink()
     timeline.add(plant.scrape(), 10)
@@ -288,7 +289,7 @@ def troubled_archiver(plant: Plant) -> None:
     (plant.folder / "store").rename(plant.folder / "away")
     plant.helio("send a.jpg --to records")
     lasts(plant, "ArchiverHeldUp", lambda scrape: scrape.sum("archive_held_up"))
-    plant.kill("archiver")
+    plant.processes["archiver"].kill()
     lasts(plant, "ArchiverDown", lambda scrape: True)
     timeline = Timeline(plant.scrape())
     timeline.add(plant.scrape(), 5)
@@ -311,19 +312,14 @@ STORIES = {
 
 
 def main(program: str, *chosen: str) -> None:
-    by_name = {story.__name__: story for story in STORIES}
-    for name in chosen or by_name:
-        with closing(Plant(str(Path(program).resolve()), STORIES[by_name[name]])) as plant:
-            try:
+    for story in select(STORIES, chosen):
+        with workspace("scrapes") as site, check(story.__name__, site):
+            with Plant(Path(program).resolve(), site / "plant", STORIES[story]) as plant:
                 plant.open()
-                by_name[name](plant)
-            except AssertionError:
-                for log in sorted(plant.folder.glob("*.log")):
-                    print(log.name, *log.read_text().splitlines()[-3:], sep="\n  ")
-                raise
-        print(f"ok: {name}", flush=True)
+                story(plant)
     untested = set(re.findall(r"alert: (?:Heliograph)?(\S+)", RULES.read_text())) - FIRED
     assert chosen or not untested, f"no story causes {untested}"
+    sys.exit(summary())
 
 
 if __name__ == "__main__":

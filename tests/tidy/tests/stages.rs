@@ -53,12 +53,14 @@ fn scripts(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Whether a script names another: by its path, or within one suite by its name.
+/// Whether a script names another: by its path, as a Python module, or within one suite by its name.
 fn names(caller: &Path, text: &str, called: &Path) -> bool {
     // Commands have names such as `run`, which are also common words. Only tests/release calls its parts by those.
     let needs_path = called.extension().is_none() && !called.starts_with("tests/release");
     let is_near = !needs_path && caller.iter().nth(1) == called.iter().nth(1);
-    words(text).map(Path::new).any(|word| word.ends_with(called) || is_near && word.file_stem() == called.file_stem())
+    let is_named = |word: &Path| word.ends_with(called) || is_near && word.file_stem() == called.file_stem();
+    let is_imported = |word: &str| called == Path::new(&format!("tests/{}.py", word.replace('.', "/")));
+    words(text).any(|word| is_named(Path::new(word)) || is_imported(word))
 }
 
 #[test]

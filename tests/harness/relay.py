@@ -12,19 +12,20 @@ class Relay:
     def __init__(self, url):
         self._target = urlsplit(url)
         self._listener = socket.create_server((self._target.hostname, 0))
-        self._sockets = [self._listener]
+        self._sockets = []
         self._thawed = threading.Event()
         self._limits = {}
         self._is_whole = True
         self.is_silent = False
-        self.url = f"{self._target.scheme}://{self._target.hostname}:{self._listener.getsockname()[1]}"
+        self.address = f"{self._target.hostname}:{self._listener.getsockname()[1]}"
+        self.url = f"{self._target.scheme}://{self.address}"
 
     def __enter__(self):
         threading.Thread(target=self._accept, daemon=True).start()
         return self
 
     def __exit__(self, *_):
-        for connection in self._sockets:
+        for connection in [self._listener, *self._sockets]:
             with connection, contextlib.suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)
         self.thaw()
