@@ -279,8 +279,9 @@ def check_plain_calls(cluster: Cluster, names: dict[str, object]) -> None:
 @scenario(("command", *MODULES))
 def destructive_call_uses_all_of_its_input_or_refuses(stage: Stage) -> None:
     # Without keys, S3 needs no signature.
+    # An undo needs the history.
     with Cluster(
-        stage.cluster.helio, stage.folder / "cluster", stage.cluster.shape.pinned(nodes=1, keys=False)
+        stage.cluster.helio, stage.folder / "cluster", stage.cluster.shape.pinned(history=True, nodes=1, keys=False)
     ) as cluster:
         names = fill(cluster)
         before = state_of(cluster)
