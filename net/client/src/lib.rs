@@ -64,6 +64,8 @@ pub mod shell;
 pub mod sidecar;
 pub mod text_file;
 pub mod troubles;
+#[doc(hidden)]
+pub mod worker;
 
 pub use credentials::{Credentials, KeyError, KeySource, read_key_file, warn_if_public};
 pub use error::{ClientError, SendError};
@@ -79,7 +81,6 @@ pub use shell::administration::erasure::{Erasure, Reach, order_of};
 pub use shell::administration::history::inbox_address_id;
 pub use shell::administration::keys::{KnownKey, SignInKey};
 pub use shell::administration::one_node::{NodeReport, count_refusals, give_up_unreadable, report_of, timelines_of};
-pub use shell::administration::pools::Taken;
 pub use shell::administration::postponing::{LimitsPreview, PostponedLimits};
 pub use shell::administration::replay::{Forward, Replay};
 pub use shell::administration::taking_back::TakingBack;
@@ -112,3 +113,4 @@ pub use shell::{
     worker::AsyncWorker,
 };
 pub use troubles::Troubles;
+pub use worker::job::Taken;

@@ -189,7 +189,9 @@ pub(crate) const RATE_STEPS: u64 = 50;
 pub const PREFETCH: u32 = 64;
 /// It leases no more than its function does in this time.
 pub(crate) const PREFETCH_TIME: Duration = Duration::from_millis(250);
-/// Bytes that it fetches ahead.
+/// A folder's batch should take about this long. So a slow disk or connection keeps few images from other workers.
+pub(crate) const STORED_BATCH_TIME: Duration = Duration::from_millis(500);
+/// Bytes that a worker fetches ahead.
 pub(crate) const PREFETCH_BYTES_MAX: u64 = 8 << 20;
 /// Images that wait behind a job go back to the pool once that has taken so long.
 pub(crate) const HOARD_MAX: Duration = Duration::from_secs(1);

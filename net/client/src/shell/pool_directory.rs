@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_lite::future::block_on;
 use proto::batches::BATCH_MAX;
@@ -22,9 +22,8 @@ use crate::shell::receiving::store::{Store, StoredFile};
 use crate::shell::transport::options::Options;
 use crate::shell::worker::batches::{Piece, READ_AHEAD};
 use crate::shell::worker::{Ending, Job, Worker};
+use crate::worker::Goal;
 
-/// A batch should take about this long. So a slow disk or line keeps few images from other workers.
-const BATCH_TIME: Duration = Duration::from_millis(500);
 /// So much of a batch is made durable while the next part is written.
 const PART_BYTES: u64 = 8 << 20;
 const _: () = assert!(BATCH_MAX as usize <= BATCH_IMAGES_MAX);
@@ -37,7 +36,6 @@ pub struct PoolDirectory {
     store: Store,
     unopened: u64,
     damaged: u64,
-    batch: u32, // the images to ask for next
 }
 
 impl PoolDirectory {
@@ -59,7 +57,7 @@ impl PoolDirectory {
             _ => store.bind(Owner { cluster, inbox, receiver: name.to_owned() })?,
         }
         store.naming = naming;
-        Ok(PoolDirectory { worker, store, unopened: 0, damaged: 0, batch: 1 })
+        Ok(PoolDirectory { worker, store, unopened: 0, damaged: 0 })
     }
 
     /// `receive` outlasts an outage or a refused key, until `stop` is set.
@@ -86,12 +84,12 @@ impl PoolDirectory {
     /// The next image as a file, durable and done; `None` if no new one came within `timeout`, or if the attempt failed because
     /// of the image. That one stays in the pool: see `unopened_attempts` and `damaged_attempts`.
     pub fn receive(&mut self, timeout: Duration) -> Result<Option<StoredFile>, ClientError> {
-        Ok(self.receive_upto(1, timeout)?.pop())
+        Ok(self.receive_upto(Some(1), timeout)?.pop())
     }
 
     /// As `receive`, for several images that wait. They share their records and syncs, which is several times as fast.
     pub fn receive_many(&mut self, timeout: Duration) -> Result<Vec<StoredFile>, ClientError> {
-        self.receive_upto(self.batch, timeout)
+        self.receive_upto(None, timeout)
     }
 
     /// See `Worker::is_drained`.
@@ -119,14 +117,13 @@ impl PoolDirectory {
         Ok(())
     }
 
-    fn receive_upto(&mut self, count: u32, timeout: Duration) -> Result<Vec<StoredFile>, ClientError> {
+    fn receive_upto(&mut self, count: Option<u32>, timeout: Duration) -> Result<Vec<StoredFile>, ClientError> {
         self.store.check_path()?;
-        let jobs = block_on(self.worker.0.take_batch(count, timeout))?;
+        let jobs = block_on(self.worker.0.pursue(Goal::Take(count, timeout)))?;
         if jobs.is_empty() {
             return Ok(Vec::new());
         }
         self.store.acceptances = Acceptances::of_batch(jobs.iter().map(|job| (&job.head, job.accepted_ms())));
-        let began = Instant::now();
         let mut done = Vec::new();
         let mut stored = Vec::new();
         let mut new = Vec::new();
@@ -146,7 +143,6 @@ impl PoolDirectory {
             None
         });
         done.extend(stored.iter().map(|file| file.head.seq));
-        self.batch = ((jobs.len() as f64 * BATCH_TIME.div_duration_f64(began.elapsed())) as u32).clamp(1, BATCH_MAX);
         let outcome = unwritten.map_or(Ok(()), |(job, error)| self.on_unstored(job, error)).and(kept);
         block_on(self.worker.0.end_batch(&jobs, done))?;
         // The image that failed is the first of the next call, which reports the error if it lasts.

@@ -7,6 +7,7 @@ use proto::batches::BATCH_MAX;
 
 use crate::error::ClientError;
 use crate::shell::worker::{Ending, Job, Worker};
+use crate::worker::{Activity, Goal};
 
 /// Leased images of a pool. Sealed ones stay sealed. The leases are renewed until the batch ends, however long that takes.
 #[derive(Debug)]
@@ -21,8 +22,8 @@ pub struct RawBatch<'a> {
 impl<'a> RawBatch<'a> {
     /// Up to 128 images and 32 MiB, or one larger image; `None` if none came within `timeout`.
     pub fn take(worker: &'a mut Worker, timeout: Duration) -> Result<Option<RawBatch<'a>>, ClientError> {
-        let jobs = block_on(worker.0.take_batch(BATCH_MAX, timeout))?;
-        worker.0.stop_attempt_time();
+        let jobs = block_on(worker.0.pursue(Goal::Take(Some(BATCH_MAX), timeout)))?;
+        worker.0.on_activity(Activity::Waiting);
         Ok((!jobs.is_empty()).then_some(RawBatch { worker, jobs, read: 0, unread: None }))
     }
 

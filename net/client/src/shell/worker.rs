@@ -1,60 +1,51 @@
 //! A worker of a pool: it leases images, and says how their jobs ended.
 
+mod background;
 pub(super) mod batches;
 mod content_type;
 mod describing;
-mod feeding;
-mod job;
 mod outcome;
-mod pace;
 mod pipeline;
-mod renewing;
 mod results;
 mod retrying;
 mod running;
 mod shift;
 mod shipment;
-mod standing;
-mod stock;
 mod unsealing;
-mod witnesses;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use client_macros::blocking;
 use futures_lite::future::block_on;
 use proto::error::Refusal;
-use proto::ids::{ClusterId, InboxId, InboxSeq};
+use proto::ids::{ClusterId, InboxId};
 use proto::inboxes::InboxStatus;
 use proto::pools::{Back, InboxAction, reason_of};
-use proto::workers::fault_of_name;
+use proto::workers::{WORKER_NAME_BYTES_MAX, fault_of_name};
 
+use self::background::SharedSession;
 pub use self::content_type::{TYPE_BYTES, content_type_of};
 pub use self::describing::{
     Changes, DescribeError, INPUT_LABEL, Lineage, OUTPUT_LABEL, OUTPUT_OF_LABEL, OUTPUTS_MAX, REMOVE_KEY,
     description_of_result,
 };
-pub use self::job::{Ending, Fault, Job};
-use self::job::{jobs_of, new_lease, span_of};
 pub use self::outcome::{Outcome, Output};
-pub use self::pace::Batching;
-use self::pace::Pace;
-use self::renewing::{Leased, Renewing};
 use self::retrying::Retrying;
 pub use self::shift::Shift;
-use self::standing::Standing;
-use self::stock::Stock;
 use crate::error::ClientError;
-use crate::limits::{LEASE_WAIT, WORKER_DEADLINE};
+use crate::limits::WORKER_DEADLINE;
 use crate::shell::administration::client::AsyncClient;
-use crate::shell::administration::pools::Taken;
 use crate::shell::administration::reading::Pieces;
 use crate::shell::sending::sender::{AsyncSender, PendingImage};
 use crate::shell::transport::options::{Options, random_u64};
 use crate::shell::transport::runtime::Runtime;
+use crate::worker::job::Taken;
+pub use crate::worker::job::{Ending, Fault, Job};
+pub use crate::worker::pace::Batching;
+use crate::worker::{Activity, End, Goal, Request, Standing, WorkerSession};
 
 /// What the cluster hears instead of a reason that may quote a sealed image.
 const HIDDEN_REASON: &str = "the image is sealed, so only the worker's log says more";
@@ -78,29 +69,23 @@ pub struct Worker(pub(super) AsyncWorker);
 #[derive(Debug)]
 pub struct AsyncWorker {
     runtime: Runtime,
-    id: u64, // among those that share a standing
     options: Options,
     client: AsyncClient,
     pool: InboxStatus,
-    lease: u64, // for the next job; kept until it gets one, so a repeated request takes no second image
-    renewing: Renewing,
-    pace: Pace,
-    stock: Arc<Stock>,
-    fetched: BTreeMap<InboxSeq, Vec<u8>>, // of the jobs in hand
+    session: SharedSession,
     behind: VecDeque<Behind>,
     results: Option<Results>,
-    standing: Arc<Standing>,
     retrying: Retrying,
     warns_of_no_result: bool,
     reveals_details: bool,
 }
 
-/// A job whose end is not committed yet.
+/// A job that the session has deferred.
 #[derive(Debug)]
 struct Behind {
     job: Job,
     outcome: Outcome,
-    result: Option<PendingImage>, // otherwise it is in `Holdings::done`
+    result: Option<PendingImage>,
 }
 
 #[derive(Debug)]
@@ -130,8 +115,9 @@ impl AsyncWorker {
     }
 
     /// It runs the same function as `other`, in another task: they have one name, and slow down together.
-    pub fn beside(mut self, other: &AsyncWorker) -> AsyncWorker {
-        self.standing = other.standing.clone();
+    pub fn beside(self, other: &AsyncWorker) -> AsyncWorker {
+        let standing = other.session.step(|session, _| session.standing().clone());
+        self.session.step(|session, _| *session.standing() = standing);
         self
     }
 }
@@ -163,21 +149,17 @@ impl AsyncWorker {
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
         options.cluster = client.cluster();
-        let stock = Arc::<Stock>::default();
+        let standing = Standing::named(default_name());
+        let mut session = WorkerSession::new(&pool.name, (options.cluster, pool.inbox), standing, random_u64());
+        session.on_attempt_time(Duration::from_millis(pool.rules.attempt_ms()));
         Ok(AsyncWorker {
             runtime,
-            id: random_u64(),
-            renewing: Renewing::start(runtime, &options, &pool, stock.clone())?,
-            pace: Pace::default(),
-            stock,
-            fetched: BTreeMap::new(),
+            session: SharedSession::start(runtime, &options, &pool, session)?,
             behind: VecDeque::new(),
             options,
             client,
             pool,
-            lease: new_lease(),
             results: None,
-            standing: Arc::new(Standing::of_this_process()),
             retrying,
             warns_of_no_result: true,
             reveals_details: false,
@@ -185,11 +167,11 @@ impl AsyncWorker {
     }
 
     /// Its name in the reasons of failed attempts, instead of `HOST:PID`. Retries prefer workers of other names.
-    pub fn with_name(mut self, name: &str) -> Result<Self, ClientError> {
+    pub fn with_name(self, name: &str) -> Result<Self, ClientError> {
         if let Some(text) = fault_of_name(name) {
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
-        self.standing = Arc::new(Standing::named(name.to_owned()));
+        self.session.step(|session, _| *session.standing() = Standing::named(name.to_owned()));
         Ok(self)
     }
 
@@ -230,7 +212,7 @@ impl AsyncWorker {
 
     /// The pool's present time for an attempt, once the job has used it up. Then end its work, and `fail` it.
     pub fn overtime(&self) -> Option<Duration> {
-        self.renewing.overtime()
+        self.session.step(|session, now| session.overtime(now))
     }
 
     /// Whether only failed images are left.
@@ -244,7 +226,7 @@ impl AsyncWorker {
 
     /// Leases the next image; `None` if there was none within `timeout`. After an error it may be called again.
     pub async fn take(&mut self, timeout: Duration) -> Result<Option<Job>, ClientError> {
-        Ok(self.take_after(InboxSeq(0), 0, timeout).await?.pop())
+        Ok(self.pursue(Goal::Take(Some(1), timeout)).await?.pop())
     }
 
     /// The image is done, without a result. If `read` has failed, it stays, and this returns how the job ended then.
@@ -253,8 +235,7 @@ impl AsyncWorker {
         if let Some(ending) = &job.unread {
             return Ok(ending.clone());
         }
-        self.standing.on_finished();
-        self.end(&InboxAction::Done { places: vec![job.head.seq] }).await?;
+        self.end(job, End::Done).await?;
         Ok(Ending::Done)
     }
 
@@ -272,21 +253,24 @@ impl AsyncWorker {
 
     /// Gives the image back untouched. That counts as no attempt.
     pub async fn give_back(&mut self, job: &Job) -> Result<(), ClientError> {
-        self.end(&InboxAction::GiveBack { lease: job.lease, how: Back::Untouched, reason: String::new() }).await
+        self.end(job, End::Untouched).await
+    }
+
+    pub(super) fn on_activity(&self, activity: Activity) {
+        self.session.step(|session, now| session.on_activity(now, activity));
     }
 
     /// The bytes of a job as the cluster has them.
     pub(super) fn pieces(&mut self, job: &Job) -> Pieces<'_> {
         Pieces::new(&mut self.client, &self.pool.name, job.head.seq, job.head.fingerprint)
-            .with_whole(self.fetched.remove(&job.head.seq))
+            .with_whole(self.session.step(|session, _| session.take_bytes(job)))
     }
 
     /// Ends a job that could not be read. It is an error unless the image itself is the cause.
     pub(super) async fn on_unread(&mut self, job: &Job, error: ClientError) -> Result<Ending, ClientError> {
         match error {
             ClientError::Refused { refusal: Refusal::NotWaiting, .. } => {
-                self.renewing.release();
-                Ok(Ending::Superseded)
+                self.end(job, End::Gone).await.map(|()| Ending::Superseded)
             }
             ClientError::Refused { refusal: Refusal::Damaged, .. } | ClientError::Unopened { error: Some(_), .. } => {
                 self.fail(job, Fault::Failed(error.to_string())).await
@@ -318,76 +302,39 @@ impl AsyncWorker {
             Fault::Failed(reason) => (Back::Retry, reason),
             Fault::Rejected(reason) => (Back::Reject, reason),
         };
-        let was_counted = self.renewing.release();
-        if how == Back::Retry && !was_counted {
-            self.standing.on_failed(job.attempt);
-            self.pace.on_failed();
-        }
-        self.end(&InboxAction::GiveBack { lease: job.lease, how, reason: reason_of(instead.unwrap_or(reason)) })
-            .await?;
+        self.end(job, End::Fault(how, reason_of(instead.unwrap_or(reason)))).await?;
         Ok(Ending::Fault(fault))
     }
 
-    /// Finishes one image and asks for the next one or a `batch`, with one record.
-    async fn take_after(&mut self, mut done: InboxSeq, batch: u32, timeout: Duration) -> Result<Vec<Job>, ClientError> {
-        let began = Instant::now();
-        self.renewing.release();
-        loop {
-            let wait_ms = self.client.wait_ms(timeout.saturating_sub(began.elapsed()).min(LEASE_WAIT));
-            let (lease, done) = (self.lease, std::mem::take(&mut done));
-            let changed = self
-                .change(&InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done, wait_ms }, batch)
-                .await?
-                .unwrap_or_default();
-            if changed.is_over || !changed.images.is_empty() {
-                self.lease = new_lease();
-            }
-            let Taken { lease_ms, is_over, .. } = changed;
-            let jobs = jobs_of(self.place(), changed);
-            self.stock.lock().witnesses.note(&jobs);
-            if let Some(job) = jobs.first() {
-                self.stock.lock().lease_ms = lease_ms;
-                self.hold(job, span_of(&jobs));
-                return Ok(jobs);
-            }
-            // The answer to a wait may be the call to ask again, so the last request does not wait.
-            if self.retrying.is_stopped() || wait_ms == 0 && !is_over {
-                return Ok(jobs);
+    async fn end(&mut self, job: &Job, end: End) -> Result<(), ClientError> {
+        self.ask_all(self.session.step(|session, now| session.on_end(now, job, end))).await
+    }
+
+    async fn ask_all(&mut self, requests: Vec<Request>) -> Result<(), ClientError> {
+        for mut request in requests {
+            match self.ask(&mut request).await {
+                Ok(taken @ Some(_)) => self.session.step(|session, now| session.on_answer(now, &request, taken)),
+                unanswered => {
+                    self.session.step(|session, now| session.on_answer(now, &request, None));
+                    return unanswered.map(drop);
+                }
             }
         }
-    }
-
-    /// Renews the lease of this job, or those of its `batch`, and starts the attempt's time.
-    fn hold(&self, job: &Job, batch: u32) {
-        let standing = self.standing.clone();
-        let lease_ms = self.stock.lock().lease_ms;
-        self.renewing
-            .hold(Leased { lease: job.lease, batch, place: job.head.seq, attempt: job.attempt, standing }, lease_ms);
-    }
-
-    async fn end(&mut self, action: &InboxAction) -> Result<(), ClientError> {
-        self.renewing.set_shift(None);
-        self.renewing.set_waiting(true);
-        let ended = self.change(action, 0).await;
-        self.renewing.release();
-        ended.map(drop)
+        Ok(())
     }
 
     /// `None` after a stop in an outage, which is no error: the image comes back when its lease runs out.
-    async fn change(&mut self, action: &InboxAction, batch: u32) -> Result<Option<Taken>, ClientError> {
+    async fn ask(&mut self, request: &mut Request) -> Result<Option<Taken>, ClientError> {
+        let Request { action, worker, .. } = request;
+        if let InboxAction::Lease { wait_ms, .. } = action {
+            *wait_ms = self.client.wait_ms(Duration::from_millis(u64::from(*wait_ms)));
+        }
         loop {
             if self.retrying.is_endless {
                 self.client.set_deadline(Some(WORKER_DEADLINE));
             }
-            let mut worker = self.standing.facts();
             worker.avoids_suspects = Shift::any_has_suspect();
-            worker.batch = batch;
-            let witnesses = self.stock.lock().witnesses.take(action);
-            worker.witnesses.clone_from(&witnesses);
-            let changed = self.client.work(&self.pool.name, self.pool.inbox, action.clone(), worker).await;
-            if changed.is_err() {
-                self.stock.lock().witnesses.put_back(witnesses);
-            }
+            let changed = self.client.work(&self.pool.name, self.pool.inbox, action.clone(), *worker.clone()).await;
             self.client.set_deadline(self.options.deadline);
             let error = match changed {
                 Err(error) if self.retrying.bears(&error) => error,
@@ -405,4 +352,16 @@ impl AsyncWorker {
             }
         }
     }
+}
+
+/// `HOST:PID`, with a number from the second one on.
+fn default_name() -> String {
+    static COUNT: AtomicU64 = AtomicU64::new(1);
+    let end = match COUNT.fetch_add(1, Ordering::Relaxed) {
+        1 => format!(":{}", std::process::id()),
+        number => format!(":{}/{number}", std::process::id()),
+    };
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let host = host.chars().filter(char::is_ascii_graphic).take(WORKER_NAME_BYTES_MAX - end.len());
+    host.chain(end.chars()).collect()
 }

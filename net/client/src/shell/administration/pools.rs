@@ -1,7 +1,6 @@
 //! The calls of a `Client` that change an inbox: its rules, and single images of a pool.
 
 use client_macros::blocking;
-use proto::batches::{LeasedImage, Leases};
 use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::InboxStatus;
@@ -14,23 +13,10 @@ use proto::workers::WorkerFacts;
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
 use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+use crate::worker::job::Taken;
 
 pub(in crate::shell) const TEXT_OF_NO_POOLS: &str =
     "pools and limits of inboxes need a newer version on all nodes: upgrade those that `helio status` names";
-
-/// What a worker's request has leased.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Taken {
-    /// In the order of their leases.
-    pub images: Vec<LeasedImage>,
-    /// How long the leases last from now.
-    pub lease_ms: u64,
-    /// The first lease has no image any more, and never gets another.
-    pub is_over: bool,
-    /// If the leases run out, that costs no attempt. Only such images should wait behind others.
-    pub is_shared: bool,
-}
 
 #[blocking(Client)]
 impl AsyncClient {
@@ -94,19 +80,8 @@ impl AsyncClient {
         body: InboxAction,
         worker: WorkerFacts,
     ) -> Result<Taken, ClientError> {
-        let lease = if let InboxAction::Lease { lease, .. } = body { lease } else { 0 };
-        match self.ask_to_change(name, inbox, body, Some(worker)).await? {
-            Answer::Leased(Leases { images, lease_ms, is_over }) => {
-                let work = images.first().and_then(|first| first.image.work.as_ref());
-                let is_shared = work.is_some_and(|work| work.attempts == 1 && work.reason.is_empty());
-                Ok(Taken { images, lease_ms, is_over, is_shared })
-            }
-            Answer::InboxChanged(InboxChanged { leased, lease_ms, is_over, .. }) => {
-                let images = Vec::from_iter(leased.map(|image| LeasedImage { lease, image: *image }));
-                Ok(Taken { images, lease_ms, is_over, is_shared: false })
-            }
-            _ => unmatched(),
-        }
+        let answer = self.ask_to_change(name, inbox, body.clone(), Some(worker)).await?;
+        Ok(Taken::of(&body, answer).unwrap_or_else(|| unmatched()))
     }
 
     async fn ask_to_change(

@@ -13,6 +13,7 @@ use crate::error::{ClientError, SendError};
 use crate::session::SessionFailure;
 use crate::shell::sending::sender::{AsyncSender, PendingImage};
 use crate::shell::sending::source::ImageSource;
+use crate::worker::{Activity, End};
 
 #[blocking(Worker)]
 impl AsyncWorker {
@@ -75,8 +76,7 @@ impl AsyncWorker {
 
     /// `None` if the outputs are accepted, but the image cannot be passed on without an upload.
     async fn ship(&mut self, job: &Job, outcome: &Outcome) -> Result<Option<Ending>, SendError> {
-        self.renewing.set_shift(None);
-        self.renewing.set_waiting(true);
+        self.on_activity(Activity::Ending);
         let mut shipment = match self.shipment_of(job, outcome).await {
             Ok(shipment) => shipment,
             Err(fault) => {
@@ -109,11 +109,8 @@ impl AsyncWorker {
             self.retrying.wait(self.runtime, &self.pool.name, &why).await;
         };
         self.retrying.on_success(&self.pool.name);
-        if ending == Ending::Done && matches!(outcome.body, Body::Nothing) {
-            return Ok(Some(self.done(job).await?));
-        }
-        self.renewing.release();
-        self.standing.on_finished();
+        let has_only_outputs = ending == Ending::Done && matches!(outcome.body, Body::Nothing);
+        self.end(job, if has_only_outputs { End::Done } else { End::Sent }).await?;
         Ok(Some(ending))
     }
 

@@ -3,19 +3,18 @@
 use std::any::Any;
 use std::future::ready;
 use std::panic::AssertUnwindSafe;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_lite::FutureExt;
 use futures_lite::future::block_on;
 use proto::batches::BATCH_MAX;
 use proto::error::Refusal;
-use proto::ids::InboxSeq;
-use proto::pools::{Back, InboxAction};
 
 use super::pipeline::OnEnd;
-use super::{AsyncWorker, Batching, Ending, Fault, Job, Outcome, Shift, Worker};
+use super::{AsyncWorker, Batching, Ending, Fault, Job, Outcome, Worker};
 use crate::error::SendError;
-use crate::limits::{LEASE_WAIT, RENEWAL_LOOK};
+use crate::limits::RENEWAL_LOOK;
+use crate::worker::Goal;
 
 impl Worker {
     /// Calls `work` with each image until it is stopped, and outlasts any outage. `work` returns the bytes of the result, or `None` if
@@ -169,41 +168,23 @@ impl AsyncWorker {
         mut work: impl FnMut(Vec<(Job, Vec<u8>)>) -> F,
         on_end: OnEnd<'_>,
     ) -> Result<(), SendError> {
-        let idle = batching.idle.unwrap_or(Duration::MAX);
-        let mut done = InboxSeq(0);
-        let mut since = Instant::now();
-        loop {
-            let is_stopped = self.retrying.is_stopped();
-            let may_take = self.standing.may_take(self.id);
-            if done.0 > 0 && (is_stopped || !may_take || Shift::must_wait()) {
-                self.end(&InboxAction::Done { places: vec![std::mem::take(&mut done)] }).await?;
+        while !self.retrying.is_stopped() {
+            self.runtime.yield_now().await;
+            let jobs = Box::pin(self.pursue_confirming(Goal::Call(batching), on_end)).await?;
+            if jobs.is_empty() {
+                break;
             }
-            if is_stopped {
-                return Ok(());
-            }
-            if may_take {
-                let wait = idle.saturating_sub(since.elapsed()).min(LEASE_WAIT);
-                let batching = if self.standing.is_slowed() { Batching::of(1) } else { batching };
-                match Box::pin(self.next_jobs(std::mem::take(&mut done), batching, wait, on_end)).await? {
-                    jobs if !jobs.is_empty() => done = self.call(jobs, &mut work, on_end).await?,
-                    _ if since.elapsed() >= idle => return Ok(()),
-                    _ => continue,
-                }
-            } else {
-                self.settle(on_end).await?;
-                self.runtime.sleep(RENEWAL_LOOK).await;
-            }
-            since = Instant::now();
+            self.call(jobs, &mut work, on_end).await?;
         }
+        Ok(())
     }
 
-    /// Returns the place of an image that was leased alone, if it is done and the cluster does not know that yet; otherwise 0.
     async fn call<F: Future<Output = Worked<Vec<Worked<Outcome>>>>>(
         &mut self,
         leased: Vec<Job>,
         work: impl FnOnce(Vec<(Job, Vec<u8>)>) -> F,
         on_end: OnEnd<'_>,
-    ) -> Result<InboxSeq, SendError> {
+    ) -> Result<(), SendError> {
         let count = leased.len();
         let mut images = Vec::new();
         for mut job in leased {
@@ -215,71 +196,56 @@ impl AsyncWorker {
         }
         let jobs: Vec<Job> = images.iter().map(|(job, _)| job.clone()).collect();
         if jobs.is_empty() {
-            return Ok(InboxSeq(0));
+            return Ok(());
         }
         if jobs.len() < count {
-            self.attend(&jobs).await;
+            self.admit(&jobs, None).await?;
         }
         let worked = self.supervise(async { work(images).await }).await;
-        self.pace.on_returned(Instant::now());
-        let fault = match worked {
-            Ok(outcomes) if outcomes.len() == jobs.len() => return self.end_all(&jobs, outcomes, on_end).await,
-            Ok(outcomes) => {
-                Fault::Failed(format!("the function returned {} outcomes for {} images", outcomes.len(), jobs.len()))
+        let is_shared = self.session.step(|session, now| session.on_returned(now, &jobs[0]));
+        let outcomes = match worked.and_then(|outcomes| one_for_each(outcomes, jobs.len())) {
+            Ok(outcomes) => outcomes,
+            Err(fault) if jobs.len() == 1 => vec![Err(fault)],
+            Err(fault) => {
+                let images = jobs.len();
+                tracing::warn!(pool = self.pool.name, images, ?fault, "a batch has failed: each image is tried alone");
+                return Ok(self.ask_all(self.session.step(|session, _| session.on_call_failed(&jobs))).await?);
             }
-            Err(fault) => fault,
         };
-        if jobs.len() == 1 {
-            return self.end_all(&jobs, vec![Err(fault)], on_end).await;
-        }
-        tracing::warn!(
-            pool = self.pool.name,
-            images = jobs.len(),
-            ?fault,
-            "a batch has failed: each image is tried alone"
-        );
-        self.renewing.release();
-        let leases: Vec<u64> = jobs.iter().map(|job| job.lease).collect();
-        self.give_back_all(&leases, Back::Retry).await?;
-        Ok(InboxSeq(0))
-    }
-
-    async fn end_all(
-        &mut self,
-        jobs: &[Job],
-        outcomes: Vec<Worked<Outcome>>,
-        on_end: OnEnd<'_>,
-    ) -> Result<InboxSeq, SendError> {
         for (job, outcome) in jobs.iter().zip(outcomes) {
-            if outcome.as_ref().is_ok_and(Outcome::is_empty) {
+            let is_empty = outcome.as_ref().is_ok_and(Outcome::is_empty);
+            if is_empty {
                 self.warn_of_no_result(job);
             }
             match outcome {
-                Ok(outcome) if outcome.is_empty() && !job.is_shared => {
-                    self.renewing.set_waiting(true);
-                    self.standing.on_finished();
-                    return Ok(job.head.seq);
-                }
+                Ok(_) if is_empty && !is_shared => self.session.step(|session, now| session.defer(now, job, None)),
                 Ok(outcome) => Box::pin(self.finish_behind(job, outcome, on_end)).await?,
                 Err(fault) => on_end(job, &self.fail(job, fault).await?),
             }
         }
-        Ok(InboxSeq(0))
+        Ok(())
     }
 
     /// A blocking function has ended before its time is looked at.
     async fn supervise<T>(&mut self, work: impl Future<Output = Worked<T>>) -> Worked<T> {
-        let AsyncWorker { renewing, runtime, .. } = self;
+        let AsyncWorker { session, runtime, .. } = self;
         let hung = async {
             loop {
                 runtime.sleep(RENEWAL_LOOK).await;
-                if let Some(time) = renewing.overtime() {
+                if let Some(time) = session.step(|session, now| session.overtime(now)) {
                     return Ok(Err(Fault::Failed(format!("cancelled after {time:?}, the pool's time for an attempt"))));
                 }
             }
         };
         AssertUnwindSafe(work).catch_unwind().or(hung).await.unwrap_or_else(|panic| Err(fault_of(&*panic)))
     }
+}
+
+fn one_for_each<T>(outcomes: Vec<T>, images: usize) -> Worked<Vec<T>> {
+    if outcomes.len() != images {
+        return Err(Fault::Failed(format!("the function returned {} outcomes for {images} images", outcomes.len())));
+    }
+    Ok(outcomes)
 }
 
 fn ordered_by(leases: &[u64], mut outcomes: Vec<(Job, Worked<Outcome>)>) -> Worked<Vec<Worked<Outcome>>> {

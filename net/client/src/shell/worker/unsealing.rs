@@ -12,6 +12,7 @@ use super::{AsyncWorker, Ending, Job, Worker};
 use crate::error::ClientError;
 use crate::shell::receiving::inbox::opened_head;
 use crate::shell::receiving::store::load_keys;
+use crate::worker::Activity;
 
 impl Worker {
     /// Writes the picture to `out`, and flushes that; a sealed one is opened with `SealOptions::own`. Returns `None` if it is whole.
@@ -59,13 +60,13 @@ impl AsyncWorker {
     /// If the reading is cancelled, the job stays unread.
     fn begin_reading(&self, job: &mut Job) -> Result<(), ClientError> {
         self.check_own(job)?;
-        self.renewing.set_waiting(true);
+        self.on_activity(Activity::Waiting);
         job.unread = Some(Ending::Superseded);
         Ok(())
     }
 
     async fn end_reading(&mut self, job: &mut Job, copied: Copied) -> Result<Option<Ending>, ClientError> {
-        self.renewing.set_waiting(false);
+        self.on_activity(Activity::Working);
         job.unread = match copied {
             Ok(None) => None,
             Ok(Some(opened)) => {

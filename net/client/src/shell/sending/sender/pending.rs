@@ -75,6 +75,10 @@ impl PendingImage {
         self.slot.lock().outcome.take()
     }
 
+    pub(crate) fn has_outcome(&self) -> bool {
+        self.slot.lock().done
+    }
+
     /// Durable bytes so far, as last reported by the cluster.
     pub fn durable_end(&self) -> u64 {
         self.slot.lock().durable_end

@@ -1,14 +1,13 @@
 //! A leased image, and how its job can end.
 
-use proto::batches::LeasedImage;
+use proto::batches::{LeasedImage, Leases};
 use proto::client::ImageHead;
 use proto::ids::{ClusterId, InboxId, LogIndex};
 use proto::inboxes::WaitingImage;
-use proto::pools::Work;
+use proto::pools::{InboxAction, InboxChanged, Work};
 use proto::timelines::Witness;
 
-use crate::shell::administration::pools::Taken;
-use crate::shell::transport::options::random_u64;
+use crate::request::Answer;
 
 /// A leased image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,12 +20,12 @@ pub struct Job {
     /// It may have crashed its last worker: see `Shift`.
     pub is_suspect: bool,
     accepted_ms: u64,
-    pub(super) lease: u64,
-    pub(super) witness: Witness,
-    pub(in crate::shell) is_shared: bool, // see `Taken::is_shared`
-    pub(super) pool: (ClusterId, InboxId),
-    pub(super) outer: Option<Box<ImageHead>>, // what the nodes know, once a sealed image is opened
-    pub(super) unread: Option<Ending>,        // how it ended, if the last attempt to read it failed
+    pub(crate) lease: u64,
+    pub(crate) witness: Witness,
+    pub(crate) is_shared: bool, // see `Taken::is_shared`
+    pub(crate) pool: (ClusterId, InboxId),
+    pub(crate) outer: Option<Box<ImageHead>>, // what the nodes know, once a sealed image is opened
+    pub(crate) unread: Option<Ending>,        // how it ended, if the last attempt to read it failed
 }
 
 impl Job {
@@ -67,8 +66,38 @@ pub enum Ending {
     Fault(Fault),
 }
 
-pub(super) fn new_lease() -> u64 {
-    random_u64().max(1)
+/// What a worker's request has leased.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Taken {
+    /// In the order of their leases.
+    pub images: Vec<LeasedImage>,
+    /// How long the leases last from now.
+    pub lease_ms: u64,
+    /// The first lease has no image any more, and never gets another.
+    pub is_over: bool,
+    /// If the leases run out, that costs no attempt. Only such images should wait behind others.
+    pub is_shared: bool,
+}
+
+impl Taken {
+    /// `None` if that is no answer to a worker.
+    #[doc(hidden)]
+    pub fn of(action: &InboxAction, answer: Answer) -> Option<Taken> {
+        let lease = if let InboxAction::Lease { lease, .. } = *action { lease } else { 0 };
+        match answer {
+            Answer::Leased(Leases { images, lease_ms, is_over }) => {
+                let work = images.first().and_then(|first| first.image.work.as_ref());
+                let is_shared = work.is_some_and(|work| work.attempts == 1 && work.reason.is_empty());
+                Some(Taken { images, lease_ms, is_over, is_shared })
+            }
+            Answer::InboxChanged(InboxChanged { leased, lease_ms, is_over, .. }) => {
+                let images = Vec::from_iter(leased.map(|image| LeasedImage { lease, image: *image }));
+                Some(Taken { images, lease_ms, is_over, is_shared: false })
+            }
+            _ => None,
+        }
+    }
 }
 
 pub(super) fn jobs_of(pool: (ClusterId, InboxId), taken: Taken) -> Vec<Job> {

@@ -35,17 +35,21 @@ impl Witnesses {
     }
 
     /// Those for the places that the action finishes.
-    pub fn take(&mut self, action: &InboxAction) -> Vec<Witness> {
+    pub fn of(&self, action: &InboxAction) -> Vec<Witness> {
         let places = match action {
             InboxAction::Done { places } => &places[..],
             InboxAction::Lease { done, .. } => std::slice::from_ref(done),
             _ => &[],
         };
-        places.iter().filter_map(|&place| Some(Witness { place, digest: self.0.remove(&place)? })).collect()
+        places.iter().filter_map(|&place| Some(Witness { place, digest: *self.0.get(&place)? })).collect()
     }
 
-    /// The action has failed, and may be repeated.
-    pub fn put_back(&mut self, witnesses: Vec<Witness>) {
-        self.0.extend(witnesses.into_iter().map(|witness| (witness.place, witness.digest)));
+    /// The cluster has heard them.
+    pub fn forget(&mut self, witnesses: &[Witness]) {
+        for Witness { place, digest } in witnesses {
+            if self.0.get(place) == Some(digest) {
+                self.0.remove(place);
+            }
+        }
     }
 }
