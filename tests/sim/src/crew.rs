@@ -1,6 +1,11 @@
-//! Two pools in a row, a sender that feeds the first, and workers who are slow, fail, vanish and repeat old requests.
+//! Two pools in a row, a sender that feeds the first, and a real worker for each. Beside them, rogues overstay their
+//! leases, vanish, repeat old requests and play the operator.
 //!
-//! `PoolChecks` judges the records. Here: workers get the right bytes, no input has two accepted results, and the pools drain.
+//! `PoolChecks` judges the records, and `ledger` the workers. Here: no input has two accepted results, and the real
+//! workers drain the pools.
+
+pub(crate) mod ledger;
+mod worker;
 
 use std::collections::BTreeSet;
 
@@ -9,10 +14,7 @@ use client::session::Routing;
 use proto::batches::LeasedImage;
 use proto::client::ClientRequest;
 use proto::error::Refusal;
-use proto::history::ERASED_TYPE;
 use proto::ids::{InboxId, InboxSeq, RequestId};
-use proto::inboxes::WaitingImage;
-use proto::limits::CHUNK_BYTES_MAX;
 use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolPlace, Stage};
 use proto::postponing::{ALL_INBOXES, Postponement, Tally};
 use proto::rules::Rules;
@@ -20,15 +22,17 @@ use proto::slips::WITHDRAWAL;
 use proto::versions::Version;
 use proto::workers::WorkerFacts;
 
+use self::worker::Worker;
 use crate::caller::Caller;
 use crate::random::Random;
 use crate::routes::administrator::LINE;
-use crate::user::{Outcome, SenderUser, chunk_facts};
+use crate::user::{Outcome, SenderUser};
 use crate::world::{Heard, World};
 
 pub(crate) const POOLS: [&str; 2] = ["detect", "review"];
 const FEEDER: &str = "feeder";
-const WORKERS: usize = 4;
+const ROGUES: usize = 3;
+const ATTEMPT_MS: u64 = 6000;
 /// Above the contents of the images for galleries.
 const CONTENT_FIRST: u64 = 1 << 20;
 
@@ -36,7 +40,8 @@ const CONTENT_FIRST: u64 = 1 << 20;
 pub(crate) struct Crew {
     feeder: SenderUser,
     feed_us: u64,
-    workers: Vec<Worker>,
+    workers: [Worker; 2],
+    rogues: Vec<Rogue>,
     common: Common,
 }
 
@@ -47,10 +52,10 @@ struct Common {
     rules: [Rules; 2],
     content: u64,
     finished: BTreeSet<InboxSeq>, // places of the first pool whose result was accepted
-    is_ending: bool,              // nothing new is sent, and workers behave
+    is_ending: bool,              // nothing new is sent, functions succeed, and rogues only tidy up
 }
 
-struct Worker {
+struct Rogue {
     pool: usize,
     who: Option<WorkerFacts>, // none, as in protocol 8
     caller: Caller,
@@ -66,7 +71,6 @@ enum Doing {
     Resting { until_us: u64 },
     Registering,
     Leasing,
-    Reading(Box<WaitingImage>),
     Working { place: InboxSeq, until_us: u64 },
     Renewing(InboxSeq),
     Sending(InboxSeq),
@@ -79,7 +83,7 @@ impl Crew {
         let mut random = Random::new(seed ^ 0x0070_6f6f_6c73);
         let rules = [(); 2].map(|()| Rules {
             lease_ms: Some(random.within(1000, 2500)),
-            attempt_ms: Some(6000),
+            attempt_ms: Some(ATTEMPT_MS),
             attempts: Some(random.within(1, 4) as u32),
             delay_ms: Some(random.within(1, 200)),
             keep_ms: random.chance(40).then(|| random.within(1000, 5000)),
@@ -87,10 +91,11 @@ impl Crew {
             drops_oldest: Some(random.chance(50)),
             max_bytes: None,
         });
-        let workers = (0..WORKERS).map(|number| Worker::new(world, number, &mut random)).collect();
+        let workers = [0, 1].map(|pool| Worker::new(world, pool));
+        let rogues = (0..ROGUES).map(|number| Rogue::new(world, number, &mut random)).collect();
         let (pools, finished) = ([InboxId(0); 2], BTreeSet::new());
         let common = Common { random, pools, rules, content: CONTENT_FIRST, finished, is_ending: false };
-        Crew { feeder: SenderUser::new(world, FEEDER, Routing::Any), feed_us: 0, workers, common }
+        Crew { feeder: SenderUser::new(world, FEEDER, Routing::Any), feed_us: 0, workers, rogues, common }
     }
 
     /// From now on the pools must drain.
@@ -99,14 +104,17 @@ impl Crew {
     }
 
     pub fn is_idle(&self, world: &World) -> bool {
-        let rests = |worker: &Worker| matches!(worker.doing, Doing::Resting { .. });
-        self.workers.iter().all(rests) && self.feeder.is_idle() && world.checks.pools.is_drained()
+        self.rogues.iter().all(|rogue| matches!(rogue.doing, Doing::Resting { .. }))
+            && self.workers.iter().all(|worker| worker.doing() == worker::Doing::Absent)
+            && self.feeder.is_idle()
+            && world.checks.pools.is_drained()
     }
 
     /// Where it stands, for reports.
     pub fn progress(&self, world: &World) -> String {
-        let doings: Vec<&Doing> = self.workers.iter().map(|worker| &worker.doing).collect();
-        format!("workers: {doings:?}; in pools: {:?}", world.checks.pools.images())
+        let workers = self.workers.each_ref().map(Worker::doing);
+        let rogues: Vec<&Doing> = self.rogues.iter().map(|rogue| &rogue.doing).collect();
+        format!("workers: {workers:?}; rogues: {rogues:?}; in pools: {:?}", world.checks.pools.images())
     }
 
     pub fn go_on(&mut self, world: &mut World, heard: &[Heard]) {
@@ -130,9 +138,10 @@ impl Crew {
             let count = if common.pools[1].0 > 0 && common.random.chance(20) { 2 } else { 1 };
             self.feeder.submit(world, content, &POOLS.map(str::to_owned)[..count], length);
         }
-        for worker in &mut self.workers {
-            worker.listen(world, heard);
-            worker.go_on(world, common);
+        self.workers.iter_mut().for_each(|worker| worker.go_on(world, common, heard));
+        for rogue in &mut self.rogues {
+            rogue.listen(world, heard);
+            rogue.go_on(world, common);
         }
     }
 }
@@ -149,6 +158,23 @@ impl Common {
         if world.checks.routes.route(LINE).is_some() && self.random.chance(30) { LINE } else { pool }
     }
 
+    /// Returns its content.
+    fn send_result(&mut self, world: &mut World, sender: &mut SenderUser, place: InboxSeq) -> u64 {
+        let receiver = self.line_or(POOLS[1], world);
+        let (content, length) = self.next_image();
+        sender.input = Some(self.input(place));
+        sender.submit(world, content, &[receiver.to_owned()], length);
+        content
+    }
+
+    fn on_result(&mut self, place: InboxSeq, is_accepted: bool) {
+        assert!(!is_accepted || self.finished.insert(place), "two results were accepted for place {place}");
+    }
+
+    fn input(&self, place: InboxSeq) -> PoolPlace {
+        PoolPlace { name: POOLS[0].to_owned(), inbox: self.pools[0], place }
+    }
+
     fn next_image(&mut self) -> (u64, u64) {
         self.content += 1;
         let length_max = if self.random.chance(10) { 2 << 20 } else { 50_000 };
@@ -156,11 +182,11 @@ impl Common {
     }
 }
 
-impl Worker {
-    fn new(world: &mut World, number: usize, random: &mut Random) -> Worker {
-        Worker {
+impl Rogue {
+    fn new(world: &mut World, number: usize, random: &mut Random) -> Rogue {
+        Rogue {
             pool: usize::from(number == 0),
-            who: (number != 1).then(|| WorkerFacts::new(&format!("worker-{number}"), 0)),
+            who: (number != 1).then(|| WorkerFacts::new(&format!("rogue-{number}"), 0)),
             caller: Caller::new(world),
             sender: SenderUser::new(world, "worker", Routing::Any),
             doing: Doing::Resting { until_us: 0 },
@@ -188,8 +214,7 @@ impl Worker {
             }
             (Doing::Sending(place), _) => {
                 let Some(outcome) = self.sender.outcomes.pop() else { return };
-                let is_accepted = matches!(outcome, Outcome::Accepted(_));
-                assert!(!is_accepted || common.finished.insert(*place), "two results were accepted for place {place}");
+                common.on_result(*place, matches!(outcome, Outcome::Accepted(_)));
                 rest(common)
             }
             (&Doing::SendingOutput(place), _) if self.sender.outcomes.pop().is_some() => {
@@ -204,13 +229,7 @@ impl Worker {
                 if is_over || leased.is_some() {
                     self.former = std::mem::replace(&mut self.lease, common.random.draw() | 1);
                 }
-                leased.map_or_else(
-                    || rest(common),
-                    |image| {
-                        self.caller.ask(world, Question::Peek(POOLS[self.pool].to_owned(), image.seq, 0));
-                        Doing::Reading(image)
-                    },
-                )
+                if let Some(image) = leased { Rogue::work(image.seq, now_us, common) } else { rest(common) }
             }
             (Doing::Leasing, Some(Ok(Answer::Leased(leases)))) => {
                 if leases.is_over || !leases.images.is_empty() {
@@ -219,22 +238,10 @@ impl Worker {
                 self.rest = leases.images.into_iter().rev().collect();
                 Doing::Resting { until_us: now_us }
             }
-            (Doing::Reading(image), Some(Ok(Answer::Peeked))) => {
-                // The image may have been erased since it was leased, and then its lease has no name.
-                let name = world.checks.history.image_at((common.pools[self.pool], image.seq)).description.name();
-                assert!(
-                    image.name == name || image.details.content_type() == Some(ERASED_TYPE),
-                    "{image:?} is not {name}"
-                );
-                let content = name.trim_end_matches(".img").parse().expect("a name of this world");
-                let length = image.fingerprint.length.min(CHUNK_BYTES_MAX as u64) as u32;
-                assert_eq!(self.caller.facts, Some(chunk_facts(content, 0, length)), "a worker got wrong bytes");
-                Worker::work(image.seq, now_us, common)
-            }
-            (&Doing::Renewing(place), Some(_)) => Worker::work(place, now_us, common),
+            (&Doing::Renewing(place), Some(_)) => Rogue::work(place, now_us, common),
             (Doing::Telling, Some(Ok(_))) => rest(common),
             (_, Some(Err(Refusal::NoSpace | Refusal::NotWaiting | Refusal::Damaged))) => rest(common),
-            (doing, Some(answer)) => panic!("a worker that is {doing:?} was told {answer:?}"),
+            (doing, Some(answer)) => panic!("a rogue that is {doing:?} was told {answer:?}"),
         };
     }
 
@@ -247,8 +254,7 @@ impl Worker {
     fn begin(&mut self, world: &mut World, common: &mut Common) -> Option<Doing> {
         if let Some(LeasedImage { lease, image }) = self.rest.pop() {
             self.former = lease;
-            self.caller.ask(world, Question::Peek(POOLS[self.pool].to_owned(), image.seq, 0));
-            return Some(Doing::Reading(image.into()));
+            return Some(Rogue::work(image.seq, world.now_us, common));
         }
         let inbox = common.pools[self.pool];
         let mut images = world.checks.pools.images();
@@ -278,6 +284,7 @@ impl Worker {
             99 if !failed.is_empty() => {
                 (InboxAction::Discard { places: failed, is_received: false, lease: 0 }, Doing::Telling)
             }
+            99 => return None,
             0 => (InboxAction::Revive { places: vec![some] }, Doing::Telling),
             1 => {
                 let (is_received, lease) =
@@ -340,52 +347,39 @@ impl Worker {
         self.caller.ask(world, question);
     }
 
-    /// `None`: the worker vanishes with its image.
+    /// `None`: it vanishes with its image.
     fn finish(&mut self, world: &mut World, common: &mut Common, place: InboxSeq) -> Option<Doing> {
         let lease = self.former;
-        let (action, doing) = match common.random.within(if common.is_ending { 6 } else { 0 }, 16) {
+        let (action, doing) = match common.random.within(0, 16) {
+            _ if common.is_ending => return None,
             0 => return None,
             how @ 1..=3 => {
                 (InboxAction::GiveBack { lease, how: Back::ALL[how as usize - 1], reason: "no".into() }, Doing::Telling)
             }
             4 | 5 => (InboxAction::Renew { lease, lease_ms: 0 }, Doing::Renewing(place)),
-            6 => (
-                InboxAction::Lease { lease: self.lease, lease_ms: 0, place: InboxSeq(0), done: place, wait_ms: 0 },
-                Doing::Leasing,
-            ),
             7 if place.0.is_multiple_of(2) => {
                 (InboxAction::Discard { places: vec![place], is_received: false, lease }, Doing::Telling)
             }
-            13.. if self.pool == 0
-                && common.pools[1].0 > 0
-                && !common.is_ending
-                && world.checks.enabled() >= Version::ROUTES =>
-            {
+            13.. if self.pool == 0 && common.pools[1].0 > 0 && world.checks.enabled() >= Version::ROUTES => {
                 let (content, length) = common.next_image();
-                self.sender.input = Some(PoolPlace { name: POOLS[0].to_owned(), inbox: common.pools[0], place });
+                self.sender.input = Some(common.input(place));
                 self.sender.output = 1 + u32::from(common.random.chance(30));
                 self.sender.submit(world, content, &[POOLS[1].to_owned()], length);
                 return Some(Doing::SendingOutput(place));
             }
             8.. if self.pool == 0 && common.pools[1].0 > 0 => {
-                self.send_result(world, common, place);
+                if world.checks.enabled() >= Version::ROUTES && common.random.chance(70) {
+                    let receiver = common.line_or(POOLS[1], world);
+                    self.sender.pass_on(world, common.input(place), receiver);
+                } else {
+                    common.send_result(world, &mut self.sender, place);
+                }
                 return Some(Doing::Sending(place));
             }
             _ => (InboxAction::Done { places: vec![place] }, Doing::Telling),
         };
         self.change(world, common, action);
         Some(doing)
-    }
-
-    fn send_result(&mut self, world: &mut World, common: &mut Common, place: InboxSeq) {
-        let input = PoolPlace { name: POOLS[0].to_owned(), inbox: common.pools[0], place };
-        let receiver = common.line_or(POOLS[1], world);
-        if world.checks.enabled() >= Version::ROUTES && common.random.chance(50) {
-            return self.sender.pass_on(world, input, receiver);
-        }
-        let (content, length) = common.next_image();
-        self.sender.input = Some(input);
-        self.sender.submit(world, content, &[receiver.to_owned()], length);
     }
 
     fn change(&mut self, world: &mut World, common: &Common, body: InboxAction) {

@@ -5,6 +5,7 @@ use std::ops::Range;
 pub use logic::seam::mutant::Mutant;
 use logic::seam::mutant::with_tiny_pages;
 
+pub use crate::crew::ledger::WorkerMutant;
 use crate::cuts::Cut;
 use crate::faults::{Fault, Mask};
 use crate::scenario::{Limits, Run, plan};

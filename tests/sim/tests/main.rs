@@ -11,3 +11,4 @@ mod rot;
 mod slow;
 mod versions;
 mod walk;
+mod workers;

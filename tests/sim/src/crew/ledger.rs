@@ -1,0 +1,129 @@
+//! Judges a real worker's requests by what its function has done, with a memory of its own.
+//!
+//! - It finishes an image only if the function has returned without a result, and names the image that it saw.
+//! - It charges no image that the function has not seen.
+//! - It renews each lease in time, and holds none once it has stopped.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use client::worker::Request;
+use client::{Job, Taken};
+use proto::batches::leases_from;
+use proto::ids::InboxSeq;
+use proto::pools::{Back, InboxAction};
+
+thread_local! {
+    static PLANTED: Cell<Option<WorkerMutant>> = const { Cell::new(None) };
+}
+
+/// A wrong decision of a worker. It is planted at the session's boundary, so the client has no switch for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WorkerMutant {
+    /// An image is finished while its result is still under way.
+    DoneBeforeResult,
+    /// No lease is renewed.
+    NoRenewal,
+    /// An untouched image is charged an attempt.
+    UntouchedIsCharged,
+}
+
+impl WorkerMutant {
+    /// The real workers on this thread have it during `runs`.
+    pub fn while_planted<T>(self, runs: impl FnOnce() -> T) -> T {
+        PLANTED.set(Some(self));
+        let outcome = runs();
+        PLANTED.set(None);
+        outcome
+    }
+
+    pub(super) fn is_planted(self) -> bool {
+        PLANTED.get() == Some(self)
+    }
+
+    pub(super) fn distort(mut request: Request) -> Option<Request> {
+        match &mut request.action {
+            InboxAction::Renew { .. } if WorkerMutant::NoRenewal.is_planted() => return None,
+            InboxAction::GiveBack { how: how @ Back::Untouched, .. } if Self::UntouchedIsCharged.is_planted() => {
+                *how = Back::Retry;
+                request.worker.batch = 0;
+            }
+            _ => {}
+        }
+        Some(request)
+    }
+}
+
+/// See the top of this file.
+#[derive(Default)]
+pub(super) struct Ledger {
+    leases: BTreeMap<u64, Lease>,
+    done: BTreeSet<InboxSeq>,
+}
+
+#[derive(Debug)]
+struct Lease {
+    place: InboxSeq,
+    renewed: Duration,
+    is_tried: bool,
+}
+
+impl Ledger {
+    pub fn on_tried(&mut self, job: &Job) {
+        self.leases.values_mut().for_each(|lease| lease.is_tried |= lease.place == job.head.seq);
+    }
+
+    pub fn on_done(&mut self, job: &Job) {
+        self.done.insert(job.head.seq);
+    }
+
+    pub fn on_gone(&mut self, place: InboxSeq) {
+        self.leases.retain(|_, lease| lease.place != place);
+    }
+
+    pub fn on_request(&mut self, request: &Request) {
+        match request.action {
+            InboxAction::Done { ref places } => places.iter().for_each(|place| self.on_finish(*place, request)),
+            InboxAction::Lease { done, .. } if done.0 > 0 => self.on_finish(done, request),
+            InboxAction::GiveBack { lease, how, .. } => {
+                for lease in leases_from(lease, request.worker.batch).filter_map(|id| self.leases.remove(&id)) {
+                    assert!(lease.is_tried || how == Back::Untouched, "a worker charges the untouched {lease:?}");
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub fn on_answer(&mut self, now: Duration, request: &Request, taken: Option<&Taken>) {
+        for leased in taken.iter().flat_map(|taken| &taken.images) {
+            self.leases.insert(leased.lease, Lease { place: leased.image.seq, renewed: now, is_tried: false });
+        }
+        let InboxAction::Renew { lease, .. } = request.action else { return };
+        for id in leases_from(lease, request.worker.batch) {
+            self.leases.entry(id).and_modify(|lease| lease.renewed = now);
+            if taken.is_some_and(|taken| taken.is_over) {
+                self.leases.remove(&id);
+            }
+        }
+    }
+
+    /// While the keeper sees nothing to do.
+    pub fn check_renewed(&self, now: Duration, lease_time: Duration) {
+        for lease in self.leases.values() {
+            assert!(now < lease.renewed + lease_time, "a worker does not renew {lease:?}");
+        }
+    }
+
+    pub fn check_settled(&self) {
+        assert!(self.leases.is_empty(), "a stopped worker keeps {:?}", self.leases);
+    }
+
+    fn on_finish(&mut self, place: InboxSeq, request: &Request) {
+        assert!(self.done.contains(&place), "a worker finishes place {place}, which is not done");
+        let is_held = self.leases.values().any(|lease| lease.place == place);
+        let is_named = request.worker.witnesses.iter().any(|witness| witness.place == place);
+        assert!(is_named || !is_held, "{request:?} has no witness for place {place}");
+        self.on_gone(place);
+    }
+}
