@@ -1,4 +1,4 @@
-//! What must hold after every step, whatever happens (Raft paper, figure 3; blueprint, sections 2 and 6).
+//! What must hold after every step, whatever happens (Raft paper, figure 3).
 //!
 //! - One leader per term.
 //! - All nodes apply the same record at an index.

@@ -1,6 +1,6 @@
 //! The disk of one simulated node: real bytes for files that logic encodes, only facts for the payload of images.
 //!
-//! Crash model (blueprint, section 5): the unit is the sector, of 512 or 4096 bytes. After a power cut, any subset of the sectors
+//! Crash model: the unit is the sector, of 512 or 4096 bytes. After a power cut, any subset of the sectors
 //! that were written but not synced may be on disk. A killed process loses less: what its way of flushing had already
 //! given to the kernel survives (`Tear`). Rot is garbage in a sector; a large sector of the log is lost as a whole.
 
