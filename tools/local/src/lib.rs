@@ -8,8 +8,9 @@ mod nodes;
 mod problem;
 pub mod process;
 pub mod readiness;
+pub mod wait;
 
 pub use ledger::{Ledger, Received, receive};
 pub use nodes::{Cluster, Setup};
-pub use problem::{Problem, problem};
+pub use problem::{Problem, ensure, problem};
 pub use process::Process;

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::{Client, Options, Routing};
 use proto::client::NodeStatus;
@@ -17,9 +16,10 @@ use proto::ids::NodeId;
 use tempfile::TempDir;
 
 use crate::address::{free_ports, own_address};
-use crate::problem::{Problem, problem};
+use crate::problem::{Problem, ensure, problem};
 use crate::process::Process;
 use crate::readiness::{POLL, STATUS_PATIENCE, leader_of_all, leader_of_most, wait_for_ports};
+use crate::wait::wait_for;
 
 const NODES: u64 = 3;
 /// Of a node's log, quoted when it has ended by itself.
@@ -153,21 +153,14 @@ impl Cluster {
         patience: Duration,
         leader_of: impl Fn(&Cluster) -> Result<NodeId, Problem>,
     ) -> Result<NodeId, Problem> {
-        let start = Instant::now();
-        loop {
-            let error = match leader_of(self) {
-                Ok(leader) => return Ok(leader),
-                Err(error) => error,
-            };
-            if self.setup.interrupt.load(Ordering::Acquire) {
-                return Err(Problem(format!("{what}: interrupted")));
+        wait_for(what, patience, POLL, || {
+            let found = leader_of(self);
+            if found.is_err() {
+                ensure(!self.setup.interrupt.load(Ordering::Acquire), || format!("{what}: interrupted"))?;
+                self.check_alive()?;
             }
-            self.check_alive()?;
-            if start.elapsed() > patience {
-                return Err(Problem(format!("{what}: not within {patience:?}; last: {error}")));
-            }
-            thread::sleep(POLL);
-        }
+            Ok(found)
+        })
     }
 
     fn check_alive(&mut self) -> Result<(), Problem> {

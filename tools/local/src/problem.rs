@@ -16,3 +16,8 @@ impl std::error::Error for Problem {}
 pub fn problem<E: std::fmt::Display>(context: impl std::fmt::Display) -> impl FnOnce(E) -> Problem {
     move |error| Problem(format!("{context}: {error}"))
 }
+
+/// Checks a fact.
+pub fn ensure(is_true: bool, otherwise: impl FnOnce() -> String) -> Result<(), Problem> {
+    if is_true { Ok(()) } else { Err(Problem(otherwise())) }
+}

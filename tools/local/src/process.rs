@@ -8,9 +8,11 @@ use std::io;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
+
+use crate::wait::poll;
 
 /// How often a process that is ending is checked.
 const WAIT_POLL: Duration = Duration::from_millis(2);
@@ -84,16 +86,7 @@ impl Process {
 
     /// Waits for its end, at most for `patience`. `None`: still running.
     pub fn wait(&mut self, patience: Duration) -> io::Result<Option<ExitStatus>> {
-        let start = Instant::now();
-        loop {
-            if let Some(status) = self.child.try_wait()? {
-                return Ok(Some(status));
-            }
-            if start.elapsed() > patience {
-                return Ok(None);
-            }
-            thread::sleep(WAIT_POLL);
-        }
+        poll(patience, WAIT_POLL, || self.ended(), |ended| !matches!(ended, Ok(None)))
     }
 
     fn signal(&self, signal: Signal) -> io::Result<()> {

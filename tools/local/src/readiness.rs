@@ -1,13 +1,13 @@
 //! When nodes that were just started or killed can be used again.
 
 use std::io;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use proto::client::{NodeStatus, RoleKind};
 use proto::ids::NodeId;
 
-use crate::problem::Problem;
+use crate::problem::{Problem, problem};
+use crate::wait::poll;
 
 /// How long a whole cluster may take until it is ready. Bootstrap zeroes segments first; a loaded machine is slow.
 pub const READY_PATIENCE: Duration = Duration::from_secs(40);
@@ -47,12 +47,6 @@ pub fn leader_of_most(told: &[NodeStatus], nodes: u64) -> Result<NodeId, Problem
 /// Waits until a killed node's ports pass the `check`. The kernel ends its io_uring, and with it the listening sockets
 /// that had an accept under way, some milliseconds after the process itself.
 pub fn wait_for_ports(number: u64, check: impl Fn() -> io::Result<()>) -> Result<(), Problem> {
-    let start = Instant::now();
-    while let Err(error) = check() {
-        if start.elapsed() > PORTS_PATIENCE {
-            return Err(Problem(format!("ports of node {number} stay taken after its end: {error}")));
-        }
-        thread::sleep(Duration::from_millis(1));
-    }
-    Ok(())
+    poll(PORTS_PATIENCE, Duration::from_millis(1), check, Result::is_ok)
+        .map_err(problem(format!("ports of node {number} stay taken after its end")))
 }
