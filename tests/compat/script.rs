@@ -10,15 +10,16 @@ mod pattern;
 mod signature;
 
 use std::collections::BTreeMap;
+use std::env;
 use std::fs::{self, File};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
-use std::{env, thread};
+use std::time::Duration;
 
 use cluster::Process;
 use cluster::address::{free_ports, own_address};
+use cluster::wait::poll;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -121,15 +122,14 @@ impl Site {
                 details.push(self.expand(detail.trim()));
             }
             let details: Vec<(&str, &str)> = details.iter().map(|detail| first_word(detail)).collect();
-            let (step, start) = (self.expand(step), Instant::now());
-            let (outcome, verdict) = loop {
+            let step = self.expand(step);
+            let attempt = || {
                 let outcome = self.act(&step, &details);
                 let verdict = self.judge(&outcome, &details);
-                if verdict.is_ok() || !details.contains(&("soon", "")) || start.elapsed() > PATIENCE {
-                    break (outcome, verdict);
-                }
-                thread::sleep(REPEAT_GAP);
+                (outcome, verdict)
             };
+            let is_once = !details.contains(&("soon", ""));
+            let (outcome, verdict) = poll(PATIENCE, REPEAT_GAP, attempt, |(_, verdict)| verdict.is_ok() || is_once);
             println!("line {}: {step}\n{}", at + 1, shown(&outcome.output));
             if let Err(wrong) = verdict {
                 for name in self.servers.keys() {

@@ -12,9 +12,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
+use clap::Parser;
 use cluster::ledger::{Findings, bytes_of};
 use cluster::nodes::READY_PATIENCE;
-use cluster::{Cluster, Ledger, Problem, Process, Received, Setup, problem};
+use cluster::runner::{Completion, EXIT_NOT_RUN, Runner, strict_exit_code, trial};
+use cluster::{Cluster, Ledger, Problem, Process, Received, Setup, ensure, problem, run};
 use proto::ids::InboxSeq;
 use proto::versions::Version;
 use serde_json::Value;
@@ -40,47 +42,37 @@ struct Released {
     is_ending: AtomicBool,
 }
 
+#[derive(Parser)]
+#[group(skip)]
+struct Arguments {
+    /// The program `helio` of a release.
+    #[arg(long)]
+    released: Option<PathBuf>,
+    #[command(flatten)]
+    runner: Runner,
+}
+
 fn main() -> ExitCode {
-    let Some(program) = env::args().skip_while(|word| word != "--released").nth(1) else {
+    let Arguments { released: Some(program), runner } = Arguments::parse() else {
         eprintln!("not run: the upgrade needs the released program: run tests/compat/upgrade");
-        return ExitCode::from(77);
+        return ExitCode::from(EXIT_NOT_RUN);
     };
-    let program = Path::new(&program);
-    let outcomes = [
-        ("released clients, today's nodes", trial(program, false, restart_each)),
-        ("rolling upgrade", trial(program, true, upgrade_each)),
+    let test = |name, check: fn(&Path) -> Result<(), Problem>| {
+        let program = program.clone();
+        trial(name, move || check(&program).map(|()| Completion::Completed))
+    };
+    let details = if knows_pools(&program) { upgrade_details::check_kept } else { upgrade_details::check_left_out };
+    let trials = [
+        test("released-clients", |program| under_load(program, false, restart_each)),
+        test("rolling-upgrade", |program| under_load(program, true, upgrade_each)),
+        test("paths-and-labels", details),
     ];
-    let mut code = ExitCode::SUCCESS;
-    for (name, outcome) in outcomes {
-        let wrong = outcome.map_or_else(Some, |found| {
-            let Findings { received, lost, twice, out_of_order, wrong_bytes, .. } = found;
-            println!(
-                "{name}: {received} images, lost {lost}, duplicates {twice}, out of order {out_of_order}, \
-                 wrong bytes {wrong_bytes}"
-            );
-            found.first.map(Problem)
-        });
-        if let Some(wrong) = wrong {
-            println!("FAILED: {name}: {wrong}");
-            code = ExitCode::FAILURE;
-        }
-    }
-    let check = if knows_pools(program) { upgrade_details::check_kept } else { upgrade_details::check_left_out };
-    match check(program) {
-        Ok(()) => println!("paths and labels beside the release: as described"),
-        Err(wrong) => {
-            println!("FAILED: paths and labels beside the release: {wrong}");
-            code = ExitCode::FAILURE;
-        }
-    }
-    code
+    strict_exit_code(&runner.run(trials, Some(1)))
 }
 
 /// The first release has neither pools nor details.
 fn knows_pools(program: &Path) -> bool {
-    let mut command = cluster::command(program.to_str().unwrap());
-    command.args(["work", "--help"]);
-    output_of(command).is_ok()
+    run(cluster::command(program.to_str().unwrap()).args(["work", "--help"])).code == 0
 }
 
 /// Kills each of today's nodes in turn.
@@ -141,20 +133,15 @@ fn check_upgraded(released: &Released) -> Result<(), Problem> {
 
 /// What a command prints. It must succeed.
 fn output_of(mut command: Command) -> Result<String, Problem> {
-    let output = command.output().map_err(problem(command.get_program().display()))?;
-    if !output.status.success() {
-        let (words, said) = (command.get_args().collect::<Vec<_>>(), String::from_utf8_lossy(&output.stderr));
-        return Err(Problem(format!("{words:?} ended with {}: {said}", output.status)));
-    }
-    Ok(String::from_utf8(output.stdout).unwrap())
+    run(&mut command).result().map_err(problem(format!("{:?}", Vec::from_iter(command.get_args()))))
 }
 
-/// Runs `change` on a cluster under load, and counts what went wrong.
-fn trial(
+/// Runs `change` on a cluster under load, and checks every image.
+fn under_load(
     program: &Path,
     begins_released: bool,
     change: fn(&mut Cluster, &Released) -> Result<(), Problem>,
-) -> Result<Findings, Problem> {
+) -> Result<(), Problem> {
     let folder = tempfile::tempdir().unwrap();
     let mut setup = Setup::new(TODAY);
     setup.others = vec![program.to_owned(); if begins_released { 3 } else { 0 }];
@@ -194,7 +181,9 @@ fn trial(
     for (receiver, ledger) in RECEIVERS.into_iter().zip(ledgers) {
         found.add(ledger.judge(receiver, &released.receive_rest(receiver)?));
     }
-    cluster.check_alive().map(|()| found)
+    cluster.check_alive()?;
+    println!("{} images", found.received);
+    ensure(found.first.is_none(), || format!("{found:?}"))
 }
 
 impl Released {

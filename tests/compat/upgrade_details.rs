@@ -67,9 +67,8 @@ pub fn check_left_out(released: &Path) -> Result<(), Problem> {
     for to in ["gallery", "vault"] {
         user.released(&old, &send(to, &format!("--idempotency-key before-{to}")))?;
     }
-    let output = user.command(Path::new(TODAY), &old, &send("gallery", "--idempotency-key during")).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && said.contains("upgrade"), "{said}");
+    let said = cluster::run(user.command(Path::new(TODAY), &old, &send("gallery", "--idempotency-key during"))).ok();
+    assert!(said.stderr.contains("upgrade"), "{said:?}");
     let refused = user.today(&old, &send("gallery", "--label line=3")).unwrap_err();
     assert!(refused.0.contains("upgraded"), "{refused}");
     user.today(&old, &send("vault", "--label line=3"))?;

@@ -18,7 +18,7 @@ fn two_archivers_with_a_workers_key_create_one_archive_and_share_the_pool() {
         site.join(archiver);
     }
     site.verify(400);
-    site.until(|| site.waiting("records") == 0);
+    site.until(|| site.cluster.waiting("records") == 0);
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn bucket_that_is_down_hangs_or_loses_answers_fails_no_image() {
     assert!(site.metric("last_success_timestamp_seconds") > Some(0));
     archiver.terminate().unwrap();
     site.join(archiver);
-    assert_eq!(site.waiting("records"), 0);
+    assert_eq!(site.cluster.waiting("records"), 0);
     site.verify(3);
 }
 
@@ -74,13 +74,13 @@ fn folder_that_is_moved_or_takes_no_more_bytes_fails_no_image() {
     site.says("trap '' XFSZ; ulimit -f 100; archive --timeout 2", 10, "cannot write");
     assert_eq!(site.store.names(".partial").len() + site.store.names("images").len(), 0);
     let _archiver = site.spawn(FOLLOW);
-    site.until(|| site.waiting("records") == 0 && site.metric("held_up") == Some(0));
+    site.until(|| site.cluster.waiting("records") == 0 && site.metric("held_up") == Some(0));
     site.ok("mv store moved; mkdir store; send 'a b' --to records");
     site.until(|| site.metric("held_up") == Some(1));
     thread::sleep(Duration::from_secs(3)); // The outage.
     assert_eq!(site.finds("records --state waiting,leased"), "a b");
     site.ok("rmdir store; mv moved store");
-    site.until(|| site.waiting("records") == 0 && site.metric("held_up") == Some(0));
+    site.until(|| site.cluster.waiting("records") == 0 && site.metric("held_up") == Some(0));
     site.verify(3);
 }
 

@@ -84,7 +84,7 @@ fn running_archiver_goes_on_after_a_restart_and_ends_at_another_cluster() {
     let mut archiver = site.spawn(FOLLOW);
     for script in ["true", "rm -r $D"] {
         site.ok("send \"$(seq 20)\" --to records");
-        site.until(|| site.waiting("records") == 0);
+        site.until(|| site.cluster.waiting("records") == 0);
         site.restart_after(script);
     }
     site.ok(&format!("{REGISTER}; send new --to records"));

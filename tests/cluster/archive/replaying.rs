@@ -14,18 +14,18 @@ fn killed_replay_into_a_full_receiver_continues_in_order_and_without_duplicates(
     site.ok("helio keys client operator --send-to gallery; helio register gallery --max-images 20");
     let replay = format!("{REPLAY} --key operator.pem");
     assert_eq!(site.json(&format!("{replay} --dry-run"))[0]["images"], 400);
-    assert_eq!(site.waiting("gallery"), 0);
+    assert_eq!(site.cluster.waiting("gallery"), 0);
     site.says(&format!("{replay} --timeout 2"), 9, "the same command continues");
     site.ok("send late --to records; archive; helio register gallery --max-images 300");
     for images in [21, 150, 300] {
         let killed = site.spawn(&replay);
-        site.until(|| site.waiting("gallery") >= images);
+        site.until(|| site.cluster.waiting("gallery") >= images);
         killed.kill().unwrap();
     }
     site.ok("helio register gallery --max-images 20");
     let _receiver = site.spawn("helio inbox gallery --follow --out received");
     assert_eq!(site.json(&replay)[0]["replayed"], 400);
-    site.until(|| site.waiting("gallery") == 0);
+    site.until(|| site.cluster.waiting("gallery") == 0);
     assert_eq!(site.ok("cat received/*"), site.ok("seq 400"));
 }
 
@@ -88,7 +88,7 @@ fn sealed_image_stays_sealed_and_is_replayed_only_with_its_key_to_a_sealed_recei
     site.says("helio find --archive $A --out found", 18, "--seal-key");
     site.ok("helio find --archive $A --out found --seal-key private; cmp secret.jpg found/*-secret.jpg");
     site.says(&format!("{REPLAY} --seal-key private"), 18, "register the receivers with --seal");
-    assert_eq!(site.waiting("gallery"), 0);
+    assert_eq!(site.cluster.waiting("gallery"), 0);
     let replay = "helio replay --archive $A --to vault --idempotency-key once";
     site.says(replay, 18, "--seal-key");
     site.ok(&format!("{replay} --seal-key private; rm -r .local; {replay} --seal-key private"));

@@ -1,12 +1,11 @@
 //! A user with a shell, a cluster with the pool `records` and the inbox `gallery`, and a place for an archive in `$A`.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
-use std::{fs, thread};
 
-use client::{Client, Routing};
-use cluster::{Cluster, Process, Setup};
+use cluster::wait::soon;
+use cluster::{Cluster, Process, Setup, json_lines};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -64,7 +63,7 @@ impl Site {
 
     pub fn json(&self, script: &str) -> Vec<Value> {
         let ran = self.shell(&format!("{script} --json")).ok();
-        ran.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+        json_lines(&ran.stdout)
     }
 
     /// One field of each image that `helio find` finds, with spaces between them.
@@ -95,17 +94,8 @@ impl Site {
     }
 
     #[track_caller]
-    pub fn until(&self, mut is_so: impl FnMut() -> bool) {
-        let began = Instant::now();
-        while !is_so() {
-            assert!(began.elapsed() < PATIENCE, "waited in vain: {}", self.read("log"));
-            thread::sleep(Duration::from_millis(20));
-        }
-    }
-
-    /// Failed images count, too.
-    pub fn waiting(&self, name: &str) -> u64 {
-        Client::new(self.cluster.options(Routing::Any, PATIENCE)).unwrap().inbox(name).unwrap().images
+    pub fn until(&self, is_so: impl FnMut() -> bool) {
+        assert!(soon(is_so), "waited in vain: {}", self.read("log"));
     }
 
     /// Of the archiver that `FOLLOW` starts.
@@ -123,8 +113,7 @@ impl Site {
     pub fn restart_after(&mut self, script: &str) {
         self.cluster.stop(1).unwrap();
         self.ok(&format!("D='{}'; {script}", self.cluster.data_path(1).display()));
-        self.cluster.start_node(1).unwrap();
-        self.cluster.wait_ready(PATIENCE).unwrap();
+        self.cluster.bring_up(1, &[]);
         wait_enabled(&mut self.cluster, 1);
     }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! cargo test -p tools --test bed -- --short                  every scenario, side by side
 //! cargo test -p tools --test bed -- --full                   the same with larger pictures
-//! cargo test -p tools --test bed -- --only satellite-send    one scenario; --short --list names them
+//! cargo test -p tools --test bed -- --only satellite-send    one scenario; --list names them
 //! cargo test --release -p tools --test bed -- --soak         30 minutes on every route at every node
 //! ```
 //!
@@ -25,7 +25,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use cluster::Problem;
+use cluster::runner::{EXIT_USAGE, Runner};
+use cluster::{Problem, ensure};
 
 use crate::line::Shape;
 use crate::slow::{Break, Way};
@@ -33,19 +34,10 @@ use crate::slow::{Break, Way};
 /// Runs real nodes and clients in network namespaces, and checks each image.
 #[derive(Parser, Debug)]
 #[command(name = "bed")]
+#[group(skip)]
 pub struct Arguments {
-    /// Small pictures. This is the default with --only.
-    #[arg(long)]
-    short: bool,
-    /// Larger pictures, and longer loads.
-    #[arg(long, conflicts_with = "short")]
-    full: bool,
-    /// Only the scenarios whose names contain one of these.
-    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
-    only: Vec<String>,
-    /// Names the scenarios.
-    #[arg(long)]
-    list: bool,
+    #[command(flatten)]
+    runner: Runner,
     /// Runs the soak instead of the scenarios.
     #[arg(long, conflicts_with_all = ["short", "full", "only"])]
     soak: bool,
@@ -83,7 +75,7 @@ pub struct Bed {
 impl Bed {
     /// The value for the form that runs.
     pub fn short_or_full<T>(&self, short: T, full: T) -> T {
-        if self.arguments.full { full } else { short }
+        if self.arguments.runner.full { full } else { short }
     }
 }
 
@@ -131,45 +123,21 @@ const SCENARIOS: &[Scenario] = &[
 const SOAK: Scenario = fast("soak", soak::soak);
 
 fn main() -> ExitCode {
-    let ours = ["--full", "--short", "--only", "--soak", "--helio", "--help", "-h"];
-    let is_ours = |argument: String| ours.iter().any(|own| argument.split('=').next() == Some(own));
-    // `cargo test --test '*'` runs every test program, perhaps with arguments for the usual ones.
-    if !std::env::args().skip(1).any(is_ours) {
-        println!("\nnot run: the test bed runs only on request:");
-        println!("    cargo test -p tools --test bed -- --short   (or --full, --soak, --help)\n");
-        return ExitCode::from(2);
-    }
     let arguments = Arguments::parse();
-    if arguments.list {
-        SCENARIOS.iter().for_each(|scenario| println!("{}", scenario.name));
-        return ExitCode::SUCCESS;
+    if !(arguments.runner.is_requested() || arguments.soak || std::env::args().any(|word| word.starts_with("--helio")))
+    {
+        println!("not run: the test bed runs only on request: use --short, --full, --soak or --help");
+        return ExitCode::from(EXIT_USAGE);
     }
     let outcome = match arguments.inside.clone() {
         Some(folder) => {
             let named = SCENARIOS.iter().chain([&SOAK]).find(|scenario| folder.ends_with(scenario.name));
             runs::inside(named.expect("the folder has the name of its scenario"), &Bed { arguments, folder })
         }
-        None => chosen(&arguments).and_then(|scenarios| runs::outside(&scenarios, &arguments)),
+        None => runs::outside(if arguments.soak { &[SOAK] } else { SCENARIOS }, &arguments),
     };
     outcome.unwrap_or_else(|problem| {
         eprintln!("bed: {problem}");
         ExitCode::FAILURE
     })
-}
-
-fn chosen(arguments: &Arguments) -> Result<Vec<&'static Scenario>, Problem> {
-    if arguments.soak {
-        return Ok(vec![&SOAK]);
-    }
-    for part in &arguments.only {
-        let is_known = SCENARIOS.iter().any(|scenario| scenario.name.contains(part));
-        ensure(is_known, || format!("no scenario has {part:?} in its name; --short --list names them"))?;
-    }
-    let is_named = |scenario: &Scenario| arguments.only.iter().any(|part| scenario.name.contains(part));
-    Ok(SCENARIOS.iter().filter(|scenario| arguments.only.is_empty() || is_named(scenario)).collect())
-}
-
-/// Checks a fact.
-pub fn ensure(is_true: bool, otherwise: impl FnOnce() -> String) -> Result<(), Problem> {
-    if is_true { Ok(()) } else { Err(Problem(otherwise())) }
 }

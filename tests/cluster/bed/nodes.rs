@@ -6,11 +6,12 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::{KeySource, Options, Routing};
-use cluster::{Problem, Process, Shape, discards, problem};
+use cluster::files::tail;
+use cluster::wait::{poll, wait_for};
+use cluster::{Problem, Process, Shape, discards, node_arguments, problem};
 use proto::client::NodeStatus;
 use proto::ids::{ClusterId, NodeId};
 use proto::ring::Ring;
@@ -100,9 +101,8 @@ impl<'a> Nodes<'a> {
     /// Starts a node, and does not wait for it.
     pub fn start(&mut self, number: u64, flags: &[String]) -> Result<(), Problem> {
         let mut command = self.host(number).command(&self.bed.arguments.helio);
-        command.args(["node", "--id", &number.to_string(), "--data", &self.path(&number.to_string())]);
+        command.args(node_arguments(number, self.shape.cores, self.path(&number.to_string())));
         command.args(["--key", &self.path(&format!("keys/node-{number}.pem"))]).args(&self.flags).args(flags);
-        command.arg(format!("--cores={}", self.shape.cores));
         command.args(self.further_drives(number).map(|drive| format!("--drive={drive}")));
         command.env("RUST_LOG", discards::with_errors(self.bed.arguments.log.as_deref().unwrap_or("info")));
         let log = PathBuf::from(self.path(&format!("{number}.log")));
@@ -185,15 +185,7 @@ impl<'a> Nodes<'a> {
         patience: Duration,
         mut condition: impl FnMut(&Self) -> Result<T, Problem>,
     ) -> Result<T, Problem> {
-        let start = Instant::now();
-        loop {
-            self.check_alive()?;
-            match condition(self) {
-                Ok(value) => return Ok(value),
-                Err(last) => ensure(start.elapsed() < patience, || format!("{what}: not within {patience:?}: {last}"))?,
-            }
-            thread::sleep(POLL);
-        }
+        wait_for(what, patience, POLL, || self.check_alive().map(|()| condition(self)))
     }
 
     /// Fails if a node has ended by itself.
@@ -280,7 +272,7 @@ impl User<'_> {
         let create = |ending| File::create(stem.with_extension(ending)).map_err(problem(stem.display()));
         let mut command: Command = self.host.command(&self.bed.arguments.helio);
         command.args(arguments).env("HELIO_KEY", &self.key).env("HELIO_NODES", self.nodes.join(","));
-        command.env("XDG_STATE_HOME", self.bed.folder.join("state")).env_remove("RUST_LOG");
+        command.env("XDG_STATE_HOME", self.bed.folder.join("state"));
         command.envs(self.bed.arguments.log.iter().map(|filter| ("RUST_LOG", filter)));
         let process = Process::spawn(command.stdout(create("out")?).stderr(create("err")?));
         let title = format!("helio {} at {}", arguments[0], self.host.ip);
@@ -317,18 +309,13 @@ impl Running {
 
     /// Waits until it ends with code 0, and returns its output.
     pub fn finish(mut self, patience: Duration) -> Result<String, Problem> {
-        let start = Instant::now();
-        while !self.has_ended() && start.elapsed() < patience {
-            thread::sleep(POLL / 5);
-        }
+        poll(patience, POLL / 5, || self.has_ended(), |has_ended| *has_ended);
         let read = |ending| fs::read_to_string(self.stem.with_extension(ending)).unwrap_or_default();
         let end = match self.process.ended().map_err(problem(&self.title))? {
             Some(status) if status.success() => return Ok(read("out")),
             Some(status) => status.to_string(),
             None => format!("still runs after {patience:.0?}"),
         };
-        let errors = read("err");
-        let lines: Vec<&str> = errors.lines().collect();
-        Err(Problem(format!("{}: {end}: {}", self.title, lines[lines.len().saturating_sub(4)..].join(" | "))))
+        Err(Problem(format!("{}: {end}: {}", self.title, tail(&self.stem.with_extension("err"), 4).join(" | "))))
     }
 }

@@ -1,11 +1,11 @@
 //! Resumable uploads between hosts whose nodes serve HTTP only on their own loopback.
 
-use std::fs;
 use std::net::SocketAddr;
 
+use cluster::Problem;
 use cluster::http::{Answer, ask};
+use cluster::keyring::token_in;
 use cluster::ledger::bytes_of;
-use cluster::{Problem, problem};
 
 use crate::hosts::Site;
 use crate::nodes::Nodes;
@@ -21,8 +21,7 @@ pub fn tus_relay(bed: &Bed) -> Result<String, Problem> {
     nodes.flags.retain(|flag| !flag.starts_with("--http"));
     nodes.start_all()?;
     nodes.administrator().register(&["gallery".to_owned()])?;
-    let key = fs::read_to_string(nodes.user(&site.host()?, "camera")?.key).map_err(problem("the key"))?;
-    let bearer = format!("Bearer {}", key.lines().find_map(|line| line.strip_prefix("Token: ")).unwrap_or_default());
+    let bearer = format!("Bearer {}", token_in(nodes.user(&site.host()?, "camera")?.key)?);
     let at = |node: u64, line: &str, (name, value): (&str, usize), body: &[u8], status: u16| {
         let headers = [
             ("Authorization", bearer.as_str()),

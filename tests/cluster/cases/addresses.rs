@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use client::{Routing, Sender};
+use client::Routing;
 use cluster::address::{free_ports, own_address};
 use cluster::{Cluster, Ledger, Problem, Setup};
 
@@ -10,7 +10,7 @@ use crate::setup::{PATIENCE, helio, receive_and_check, register, send, shaped, t
 
 /// Sends one more image.
 fn send_one(cluster: &Cluster, ledger: &mut Ledger, name: &str) {
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Home);
     send(&sender, ledger, name, &["gallery"], 100_000);
 }
 
@@ -63,11 +63,9 @@ fn cluster_works_again_when_all_nodes_have_moved_and_a_stale_list_does_no_harm()
 fn voters_that_joined_later_find_the_moved_cluster_by_their_join_address() {
     let mut cluster = Cluster::start(Setup { nodes: 1, spare: 2, ..shaped() }).unwrap();
     [2, 3].into_iter().for_each(|number| cluster.join_node(number).unwrap());
-    let all_vote = |cluster: &mut Cluster| {
-        let voters = cluster.status(1)?.ring.members().iter().filter(|member| member.voter && member.up).count();
-        if voters == 3 { Ok(()) } else { Err(Problem(format!("{voters} vote"))) }
-    };
-    cluster.wait_for("all vote", PATIENCE, all_vote).unwrap();
+    cluster.until_status(1, "all vote", |status| {
+        status.ring.members().iter().filter(|member| member.voter && member.up).count() == 3
+    });
     let mut ledger = Ledger::default();
     register(&cluster, &["gallery"]);
     send_one(&cluster, &mut ledger, "before");

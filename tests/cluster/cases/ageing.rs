@@ -4,20 +4,10 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use client::{Routing, Sender};
-use cluster::{Cluster, Ledger, Problem};
-use serde_json::Value;
+use client::Routing;
+use cluster::Ledger;
 
 use crate::setup::{PATIENCE, helio_words, receive_and_check, register, run, send, three_nodes, three_nodes_with};
-
-fn status_until(cluster: &mut Cluster, what: &str, is_so: impl Fn(&Value) -> bool) -> Value {
-    let nodes = cluster.client_addresses().join(",");
-    let look = |_: &mut Cluster| {
-        let text = helio_words(&nodes, "status --json").stdout;
-        serde_json::from_str(&text).ok().filter(&is_so).ok_or(Problem(text))
-    };
-    cluster.wait_for(what, PATIENCE, look).unwrap()
-}
 
 #[test]
 fn waiting_images_get_their_copy_before_history_and_the_status_tells_the_rest() {
@@ -26,7 +16,7 @@ fn waiting_images_get_their_copy_before_history_and_the_status_tells_the_rest() 
     helio_words(&nodes, "register archive --retain-for 90d").ok();
     assert!(helio_words(&nodes, "cluster set --repair-rate-min 100").stderr.contains("at least 64K"));
     helio_words(&nodes, "cluster set --repair-rate-min 100M").ok();
-    let camera = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let camera = cluster.camera(Routing::Home);
     let [mut old, mut new] = [Ledger::new(), Ledger::new()];
     (0..200).for_each(|number| _ = send(&camera, &mut old, &format!("old-{number}"), &["archive"], 20_000));
     receive_and_check(&cluster, &old, "archive");
@@ -36,13 +26,12 @@ fn waiting_images_get_their_copy_before_history_and_the_status_tells_the_rest() 
     cluster.kill(first).unwrap();
     cluster.wipe(first).unwrap();
     cluster.start_node_with(first, &["--rejoin"]).unwrap();
-    let begun =
-        status_until(&mut cluster, "copying has begun", |status| status["repair"]["seconds_left"].as_u64() > Some(0));
+    let begun = cluster.until_report("copying has begun", |status| status["repair"]["seconds_left"].as_u64() > Some(0));
     let lacking = begun["few_copies"].as_u64().unwrap();
     assert_eq!(begun["repair"]["bytes_left"], lacking * 20_000);
     assert_eq!(begun["repair"]["bytes_per_second_min"], 100 << 20);
     assert!(helio_words(&nodes, "status").stdout.contains("bytes left; about"));
-    status_until(&mut cluster, "a few have their copy", |status| {
+    cluster.until_report("a few have their copy", |status| {
         status["few_copies"].as_u64().is_some_and(|left| left + 10 < lacking)
     });
     cluster.wait_ready(PATIENCE).unwrap();
@@ -65,11 +54,7 @@ fn node_that_is_loading_is_not_given_up() {
     fifo.arg(&file);
     run(fifo).ok();
     cluster.start_node(slow).unwrap();
-    let has_heard = |cluster: &mut Cluster| match cluster.log_tail(leader, 200) {
-        log if log.contains("a node is loading") => Ok(()),
-        log => Err(Problem(log)),
-    };
-    cluster.wait_for("the leader has heard it", PATIENCE, has_heard).unwrap();
+    cluster.until_logged(leader, "a node is loading");
     helio_words(&cluster.address(leader).client, "cluster set --gone-seconds 1").ok();
     std::thread::sleep(Duration::from_secs(2));
     assert_eq!(cluster.status(leader).unwrap().gone, []);
@@ -80,6 +65,5 @@ fn node_that_is_loading_is_not_given_up() {
     cluster.wait_ready(PATIENCE).unwrap();
     std::thread::sleep(Duration::from_secs(1));
     cluster.kill(slow).unwrap();
-    let is_gone = |cluster: &mut Cluster| cluster.status(leader)?.gone.pop().ok_or(Problem("it is not".to_owned()));
-    cluster.wait_for("the dead node is gone", PATIENCE, is_gone).unwrap();
+    cluster.until_status(leader, "the dead node is gone", |status| !status.gone.is_empty());
 }

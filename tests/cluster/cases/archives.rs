@@ -5,15 +5,14 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::sync::Arc;
 
-use client::{Description, Details, MemorySource, Routing, Sender};
-use cluster::Process;
+use client::{Description, Details, MemorySource, Routing};
+use cluster::{Process, json_lines};
 use serde_json::{Value, json};
 
-use crate::setup::PATIENCE;
 use crate::watching::Ground;
 
 fn send(ground: &Ground, receiver: &str, all: impl IntoIterator<Item = Details>) {
-    let sender = Sender::connect(ground.0.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = ground.0.camera(Routing::Home);
     let submit = |details: Details| {
         let source = Arc::new(MemorySource(Arc::new(b"{}".to_vec())));
         let name = if details.path().is_some() { "" } else { "bare.jpg" };
@@ -25,7 +24,7 @@ fn send(ground: &Ground, receiver: &str, all: impl IntoIterator<Item = Details>)
 
 fn receive(ground: &Ground, words: &str) -> Vec<Value> {
     let lines = ground.helio(&format!("inbox {words} --sidecar json --json --wait 0")).ok().stdout;
-    lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    json_lines(&lines)
 }
 
 fn labelled(path: &str, value: &str) -> Details {

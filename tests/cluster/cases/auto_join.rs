@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use client::{Routing, Sender};
+use client::Routing;
 use cluster::{Cluster, Ledger, Setup};
 
-use crate::rejoin::{wait_said, wait_whole};
+use crate::rejoin::wait_whole;
 use crate::setup::{PATIENCE, helio_words, receive_and_check, register, send, shaped, wait_enabled};
 
 const AUTO_JOIN: [&str; 1] = ["--auto-join"];
@@ -20,16 +20,11 @@ fn start_with_images(settings: &[&str]) -> (Cluster, Ledger, u64) {
     cluster.wait_ready(PATIENCE).unwrap();
     wait_enabled(&mut cluster, 1);
     register(&cluster, &["gallery"]);
-    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Any);
     let mut ledger = Ledger::new();
     let receipts = (0..10).map(|image| send(&sender, &mut ledger, &format!("image-{image}"), &["gallery"], 20_000));
     let holder = receipts.last().unwrap().holders[0].address.node.0;
     (cluster, ledger, holder)
-}
-
-pub fn exit_code(cluster: &mut Cluster, number: u64) -> Option<i32> {
-    cluster.process(number).wait(PATIENCE).unwrap();
-    cluster.take_ended(number).unwrap().unwrap().code()
 }
 
 #[test]
@@ -63,8 +58,8 @@ fn new_directory_does_not_replace_one_with_last_copies() {
     let paths = cluster.drive_paths(victim);
     paths.iter().for_each(|path| fs::rename(path, path.with_extension("away")).unwrap());
     cluster.start_node_with(victim, &AUTO_JOIN).unwrap();
-    assert_eq!(exit_code(&mut cluster, victim), Some(5));
-    wait_said(&mut cluster, victim, "has the last copies of");
+    assert_eq!(cluster.wait_ended(victim, PATIENCE).unwrap().code(), Some(5));
+    cluster.until_logged(victim, "has the last copies of");
 
     cluster.wipe(victim).unwrap();
     paths.iter().for_each(|path| fs::rename(path.with_extension("away"), path).unwrap());
@@ -84,11 +79,11 @@ fn node_that_starts_before_its_cluster_ends_and_then_rejoins() {
     cluster.kill_together(&[1, 2, 3]).unwrap();
     cluster.wipe(victim).unwrap();
     cluster.start_node_with(victim, &AUTO_JOIN).unwrap();
-    wait_said(&mut cluster, victim, "this node is new");
+    cluster.until_logged(victim, "this node is new");
     for number in (1..=3).filter(|number| *number != victim) {
         cluster.start_node_with(number, &AUTO_JOIN).unwrap();
     }
-    assert_eq!(exit_code(&mut cluster, victim), Some(5));
+    assert_eq!(cluster.wait_ended(victim, PATIENCE).unwrap().code(), Some(5));
     cluster.start_node_with(victim, &AUTO_JOIN).unwrap();
     wait_whole(&mut cluster, victim, 2);
     receive_and_check(&cluster, &ledger, "gallery");

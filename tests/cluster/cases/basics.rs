@@ -65,7 +65,7 @@ fn an_image_for_several_receivers_reaches_each_in_order() {
 fn status_and_log_say_what_happened() {
     let cluster = cluster();
     register(&cluster, &["gallery"]);
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Home);
     let mut ledger = Ledger::new();
     let receipt = send(&sender, &mut ledger, "one.png", &["gallery"], 5000);
     let nodes = cluster.client_addresses();

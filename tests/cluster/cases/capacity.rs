@@ -3,10 +3,9 @@
 use std::fs;
 use std::path::PathBuf;
 
-use client::{Client, Image, Routing, SendError, Sender};
+use client::{Image, Routing, SendError};
 use cluster::{Cluster, Ledger, Problem, Process};
 use proto::error::Refusal;
-use serde_json::Value;
 
 use crate::setup::{HELIO, PATIENCE, hand_over, helio, receive_and_check, register, send, settle, shaped};
 
@@ -17,38 +16,21 @@ fn lone_node(memory: &str) -> Cluster {
     setup.settings.push(format!("memory_bytes = \"{memory}\""));
     let mut cluster = Cluster::start(setup).unwrap();
     register(&cluster, &["gallery"]);
-    until(&mut cluster, "the budget is known", |status| status["memory"].is_object());
+    cluster.until_report("the budget is known", |status| status["memory"].is_object());
     cluster
 }
 
-fn sender(cluster: &Cluster) -> Sender {
-    Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap()
-}
-
-fn until(cluster: &mut Cluster, what: &str, holds: impl Fn(&Value) -> bool) {
-    let look = |cluster: &mut Cluster| {
-        let status = helio(&cluster.address(1).client, &["status", "--json"]).stdout;
-        serde_json::from_str(&status).ok().filter(&holds).ok_or(Problem(status))
-    };
-    cluster.wait_for(what, PATIENCE, look).unwrap();
-}
-
 fn until_trouble(cluster: &mut Cluster, state: &str, kind: &str) {
-    until(cluster, kind, |status| {
+    cluster.until_report(kind, |status| {
         status["health"]["state"] == state && status["health"]["troubles"][0]["kind"] == kind
     });
-}
-
-fn restart(cluster: &mut Cluster) {
-    cluster.start_node(1).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
 }
 
 #[test]
 fn full_memory_is_announced_and_refuses_images_while_restarting_and_receiving_work() {
     let mut cluster = lone_node("64K");
     let mut ledger = Ledger::new();
-    let camera = sender(&cluster);
+    let camera = cluster.camera(Routing::Any);
     let mut send_all = |numbers: std::ops::Range<u32>| {
         let flying: Vec<_> =
             numbers.map(|number| hand_over(&camera, &mut ledger, &format!("{number}"), &["gallery"], 10)).collect();
@@ -63,16 +45,16 @@ fn full_memory_is_announced_and_refuses_images_while_restarting_and_receiving_wo
             && refused.to_string().contains("memory_bytes")
     );
     cluster.kill(1).unwrap();
-    restart(&mut cluster);
+    cluster.bring_up(1, &[]);
     until_trouble(&mut cluster, "stopped", "image_memory");
     receive_and_check(&cluster, &ledger, "gallery");
-    send(&sender(&cluster), &mut ledger, "again", &["gallery"], 10);
+    send(&cluster.camera(Routing::Any), &mut ledger, "again", &["gallery"], 10);
 }
 
 #[test]
 fn full_share_of_keys_refuses_only_new_keys() {
     let mut cluster = lone_node("64K");
-    let camera = sender(&cluster);
+    let camera = cluster.camera(Routing::Any);
     let keyed =
         |key: u32| camera.send(Image::from_bytes(vec![1], "a.png").to(["gallery"]).idempotency_key(key.to_string()));
     let first = keyed(0).unwrap();
@@ -80,25 +62,22 @@ fn full_share_of_keys_refuses_only_new_keys() {
     assert!(matches!(refused, SendError::Refused { refusal: Refusal::NoSpace, .. }), "{refused}");
     until_trouble(&mut cluster, "degraded", "key_memory");
     assert_eq!(keyed(0).unwrap().image, first.image);
-    send(&sender(&cluster), &mut Ledger::new(), "without a key", &["gallery"], 10);
+    send(&cluster.camera(Routing::Any), &mut Ledger::new(), "without a key", &["gallery"], 10);
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("watched.png"), "picture").unwrap();
     let mut command = cluster.client_command(HELIO);
     command.args(["send", "--to", "gallery", "--remove", "--watch"]).arg(folder.path());
     let _watcher =
         Process::start(command.env("XDG_STATE_HOME", cluster.folder()), &cluster.folder().join("watcher.log")).unwrap();
-    let is_sent = |_: &mut Cluster| {
-        if folder.path().join("watched.png").exists() { Err(Problem("it is there".into())) } else { Ok(()) }
-    };
-    cluster.wait_for("a new watcher sends", PATIENCE, is_sent).unwrap();
+    cluster.until("a new watcher sends", |_| folder.path().join("watched.png").exists(), |exists| !exists);
 }
 
 /// A killed node with one image, whose record is no longer in the log. Damages its name in the page files that end so.
 fn with_damaged_name(ending: &str) -> (Cluster, Ledger, String) {
     let mut cluster = lone_node("1G");
     let mut ledger = Ledger::new();
-    let image = send(&sender(&cluster), &mut ledger, "unusual-name", &["gallery"], 3000).image;
-    let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let image = send(&cluster.camera(Routing::Any), &mut ledger, "unusual-name", &["gallery"], 3000).image;
+    let mut client = cluster.client();
     let data = cluster.data_path(1);
     assert!((0..50_000).any(|_| client.probe(&[7; 1024]).is_ok() && !data.join("log/0000000000000001.seg").exists()));
     cluster.kill(1).unwrap();
@@ -122,14 +101,14 @@ fn node_and_tools_read_a_name_from_the_other_copy_of_its_page() {
     let (mut cluster, ledger, image) = with_damaged_name("-a.pages");
     let data = cluster.data_path(1);
     assert!(helio("", &["trace", &image, "--data", data.to_str().unwrap()]).ok().stdout.contains("unusual-name"));
-    restart(&mut cluster);
+    cluster.bring_up(1, &[]);
     receive_and_check(&cluster, &ledger, "gallery");
 }
 
 #[test]
 fn image_whose_name_no_node_has_waits_until_an_operator_gives_the_name_up() {
     let (mut cluster, ledger, _) = with_damaged_name(".pages");
-    restart(&mut cluster);
+    cluster.bring_up(1, &[]);
     let node = cluster.address(1).client.clone();
     assert_ne!(helio(&node, &["peek", "gallery", "--timeout", "1"]).code, 0);
     until_trouble(&mut cluster, "degraded", "stranded");
@@ -153,6 +132,6 @@ fn node_without_its_page_files_changes_nothing_until_they_are_back() {
     let Problem(said) = cluster.start_node(1).and_then(|()| cluster.wait_ready(PATIENCE).map(drop)).unwrap_err();
     assert!(said.contains(".pages are missing. Nothing was changed"), "{said}");
     carry(&aside, &snapshots);
-    restart(&mut cluster);
+    cluster.bring_up(1, &[]);
     receive_and_check(&cluster, &ledger, "gallery");
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use client::{Client, Routing, Rules, Sender, Worker, report_of};
-use cluster::{Cluster, Ledger, Problem, Setup};
+use cluster::{Cluster, Ledger, Setup};
 use proto::client::NodeStatus;
 use proto::ring::{core_of, first_serving_core, serving_core};
 
@@ -66,7 +66,7 @@ fn every_receiver_gets_its_images_after_one_of_three_nodes_with_four_cores_is_lo
     let names = receivers(24, 4);
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     register(&cluster, &names);
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Home);
     let mut ledger = Ledger::new();
     let receipts: Vec<_> = (0..5).map(|image| send(&sender, &mut ledger, &image.to_string(), &names, 20_000)).collect();
     cluster.kill(receipts[0].holders[0].address.node.0).unwrap();
@@ -103,16 +103,11 @@ fn link_from_a_node_with_eight_cores_carries_each_image_once_across_restarts() {
             1 => assert!(west.stop(1).unwrap().success(), "{}", west.log_tail(1, 5)),
             _ => break,
         }
-        west.start_node(1).unwrap();
-        west.wait_ready(PATIENCE).unwrap();
+        west.bring_up(1, &[]);
     }
 
     let count = ledgers.iter().map(|ledger| ledger.sent().len()).sum();
-    let is_empty = |west: &mut Cluster| match west.status(1)?.undelivered {
-        0 => Ok(()),
-        left => Err(Problem(format!("{left} of {count} images wait: {}", helio_words(&nodes, "link list").stdout))),
-    };
-    west.wait_for("the outboxes are empty", PATIENCE, is_empty).unwrap();
+    west.until_status(1, "the outboxes are empty", |status| status.undelivered == 0);
     let received = cluster::receive(east.options(Routing::Any, PATIENCE), "gallery", count, PATIENCE).unwrap();
     for (camera, ledger) in ledgers.iter().enumerate() {
         let own = received.iter().filter(|image| image.name.starts_with(&format!("{camera}-")));
@@ -123,7 +118,6 @@ fn link_from_a_node_with_eight_cores_carries_each_image_once_across_restarts() {
     assert!(!fs::read_to_string(west.log_path(1)).unwrap().contains("panicked"));
 }
 
-/// Schedule S8.
 #[test]
 fn nodes_with_one_four_and_eight_cores_serve_a_pool_and_survive_the_loss_of_each() {
     let mut cluster = start(Setup { nodes: 3, first_cores: vec![1, 4, 8], ..shaped() }, &[]);
@@ -141,8 +135,7 @@ fn nodes_with_one_four_and_eight_cores_serve_a_pool_and_survive_the_loss_of_each
         }
         cluster.kill(victim).unwrap();
         receive_all(&cluster, &ledger, &names);
-        cluster.start_node(victim).unwrap();
-        cluster.wait_ready(PATIENCE).unwrap();
+        cluster.bring_up(victim, &[]);
     }
 }
 

@@ -31,8 +31,7 @@ fn kill_of_any_one_node_between_acceptance_and_receipt_loses_nothing() {
         for receiver in RECEIVERS {
             receive_and_check(&cluster, &ledger, receiver);
         }
-        cluster.start_node(victim).unwrap();
-        cluster.wait_ready(PATIENCE).unwrap();
+        cluster.bring_up(victim, &[]);
     }
 }
 
@@ -45,14 +44,12 @@ fn whole_cluster_delivers_waiting_images_after_a_stop_or_a_kill() {
     for (number, status) in cluster.stop_all().unwrap() {
         assert!(status.success(), "node {number} after SIGTERM: {status}; {}", cluster.log_tail(number, 5));
     }
-    cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up_all();
     send_to_each(&cluster, &mut ledger, "killed");
     for number in cluster.running() {
         cluster.kill(number).unwrap();
     }
-    cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up_all();
     for receiver in RECEIVERS {
         receive_and_check(&cluster, &ledger, receiver);
     }
@@ -75,8 +72,7 @@ fn sender_goes_on_elsewhere_when_its_node_dies_in_the_middle() {
         for image in flying {
             settle(image, &mut ledger).unwrap();
         }
-        cluster.start_node(victim).unwrap();
-        cluster.wait_ready(PATIENCE).unwrap();
+        cluster.bring_up(victim, &[]);
     }
     for receiver in &RECEIVERS[..3] {
         receive_and_check(&cluster, &ledger, receiver);
@@ -88,7 +84,7 @@ fn leader_killed_again_and_again_under_load_loses_and_doubles_nothing() {
     let mut cluster = three_nodes();
     register(&cluster, &RECEIVERS);
     let mut ledger = Ledger::new();
-    let sender = Sender::connect(cluster.options(Routing::Rotate, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Rotate);
     for round in 0..4 {
         let flying: Vec<_> = (0..40)
             .map(|image| {
@@ -101,8 +97,7 @@ fn leader_killed_again_and_again_under_load_loses_and_doubles_nothing() {
         for image in flying {
             settle(image, &mut ledger).unwrap();
         }
-        cluster.start_node(leader).unwrap();
-        cluster.wait_ready(PATIENCE).unwrap();
+        cluster.bring_up(leader, &[]);
     }
     for receiver in RECEIVERS {
         receive_and_check(&cluster, &ledger, receiver);

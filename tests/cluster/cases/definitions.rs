@@ -4,11 +4,11 @@ use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::process::Stdio;
 
-use client::{Client, Routing};
+use cluster::keyring::token_in;
 use cluster::{Cluster, Problem, Process, Setup};
 use proto::members::{ClusterChange, Settings};
 
-use crate::setup::{HELIO, PATIENCE, Ran, run, shaped, start, wait_enabled};
+use crate::setup::{PATIENCE, Ran, run, shaped, start, wait_enabled};
 
 const CAMERAS: usize = 30;
 const MANUAL: &str = include_str!("../../../docs/definitions.md");
@@ -41,24 +41,14 @@ impl Site {
         let mut cluster = Cluster::prepare(setup).unwrap();
         cluster.start_all().unwrap();
         for number in cluster.numbers() {
-            let has_formed = |cluster: &mut Cluster| match cluster.log_tail(number, 1000) {
-                log if log.contains("formed a new cluster") => Ok(()),
-                log => Err(Problem(log)),
-            };
-            cluster.wait_for("the cluster has formed", PATIENCE, has_formed).unwrap();
+            let look = |cluster: &Cluster| cluster.log_tail(number, 1000);
+            cluster.until("the cluster has formed", look, |log| log.contains("formed a new cluster"));
         }
         Site { cluster }
     }
 
-    fn command(&self, words: &str) -> std::process::Command {
-        let mut command = self.cluster.client_command(HELIO);
-        command.current_dir(self.cluster.folder()).args(words.split(' '));
-        command.env("XDG_STATE_HOME", self.path("state")).env("XDG_CONFIG_HOME", self.path("config"));
-        command
-    }
-
     fn helio(&self, words: &str) -> Ran {
-        run(self.command(words))
+        self.cluster.helio(words)
     }
 
     fn all(&self, commands: &[&str]) {
@@ -92,17 +82,8 @@ impl Site {
         self.helio(format!("definitions apply own.toml {flags}").trim_end())
     }
 
-    fn waiting(&self, name: &str) -> u64 {
-        Client::new(self.cluster.options(Routing::Any, PATIENCE)).unwrap().inbox(name).unwrap().images
-    }
-
     fn wait_for_images(&mut self, name: &str, count: u64) {
-        let mut client = Client::new(self.cluster.options(Routing::Any, PATIENCE)).unwrap();
-        let arrived = |_: &mut Cluster| match client.inbox(name).unwrap().images {
-            images if images == count => Ok(()),
-            images => Err(Problem(format!("{images} of {count} wait"))),
-        };
-        self.cluster.wait_for("the images have crossed the link", PATIENCE, arrived).unwrap();
+        self.cluster.until("the images have crossed", |cluster| cluster.waiting(name), |images| *images == count);
     }
 
     /// Loses every disk, and forms a new cluster with the same keys and addresses.
@@ -110,8 +91,7 @@ impl Site {
         let numbers = self.cluster.numbers();
         self.cluster.kill_together(&numbers).unwrap();
         numbers.iter().for_each(|number| self.cluster.wipe(*number).unwrap());
-        self.cluster.start_all().unwrap();
-        self.cluster.wait_ready(PATIENCE).unwrap();
+        self.cluster.bring_up_all();
         numbers.iter().for_each(|number| wait_enabled(&mut self.cluster, *number));
     }
 
@@ -121,18 +101,15 @@ impl Site {
         other.helio(&format!("link add {name} {} --access {key}", self.cluster.address(1).client)).ok();
     }
 
-    fn token(&self, file: &str) -> String {
-        self.read(file).lines().find_map(|line| line.strip_prefix("Token: ")).unwrap().to_owned()
-    }
-
     /// Uploads with a token over HTTP, and with S3 credentials.
     fn upload_through_a_gateway(&mut self) {
         let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let [http, s3]: [SocketAddr; 2] = listeners.map(|listener| listener.local_addr().unwrap());
         let secret = self.cluster.key_file("s3.secret").unwrap();
-        let mut command = self.command(&format!("gateway --http {http} --s3 {s3} --s3-secret {}", secret.display()));
+        let words = format!("gateway --http {http} --s3 {s3} --s3-secret {}", secret.display());
+        let mut command = self.cluster.helio_command(words.split(' '));
         let _gateway = Process::start(&mut command, self.path("gateway.log").as_ref()).unwrap();
-        let bearer = format!("Bearer {}", self.token("scanner.pem"));
+        let bearer = format!("Bearer {}", token_in(self.path("scanner.pem")).unwrap());
         let line = "POST /v1/images?from=scanner&to=scans&name=a.png";
         let post = |_: &mut Cluster| cluster::http::ask(http, line, &[("Authorization", &bearer)], b"a scan");
         let answer = self.cluster.wait_for("the gateway answers", PATIENCE, post).unwrap();
@@ -207,9 +184,10 @@ fn destroyed_cluster_is_rebuilt_by_the_manual_and_unchanged_cameras_go_on() {
     west.helio("definitions apply definitions.toml").fails(10, "--access east=FILE");
     // It is killed at some point of its changes, and the other cluster is away.
     east.cluster.stop_all().unwrap();
-    let mut command = west.command("definitions apply definitions.toml --access east=west.pem");
+    let mut command =
+        west.cluster.helio_command("definitions apply definitions.toml --access east=west.pem".split(' '));
     let mut killed = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    let mut client = Client::new(west.cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let mut client = west.cluster.client();
     let has_begun = |_: &mut Cluster| client.inbox("detect").map_err(|error| Problem(error.to_string()));
     west.cluster.wait_for("it has begun", PATIENCE, has_begun).unwrap();
     killed.kill().unwrap();
@@ -219,7 +197,7 @@ fn destroyed_cluster_is_rebuilt_by_the_manual_and_unchanged_cameras_go_on() {
     assert_eq!(west.follow("definitions apply definitions.toml").ok().stdout, "nothing changes\n");
 
     (0..CAMERAS).for_each(|camera| drop(send(&west, camera).ok()));
-    assert_eq!(west.waiting("gallery"), CAMERAS as u64);
+    assert_eq!(west.cluster.waiting("gallery"), CAMERAS as u64);
     east.cluster.start_all().unwrap();
     east.wait_for_images("archive", 1 + CAMERAS as u64);
     west.upload_through_a_gateway();
@@ -246,13 +224,14 @@ fn export_has_no_secret_and_is_whole_or_refused() {
     east.link_from(&west, "east", "west.pem");
     west.all(&["register vault --seal", "keys client camera", "keys client operator --admin"]);
     let text = west.export();
-    let link = Client::new(west.cluster.options(Routing::Any, PATIENCE)).unwrap().link("east").unwrap().unwrap();
-    let mut secrets = ["west.pem", "camera.pem", "operator.pem"].map(|file| west.token(file)).to_vec();
+    let link = west.cluster.client().link("east").unwrap().unwrap();
+    let mut secrets =
+        ["west.pem", "camera.pem", "operator.pem"].map(|file| token_in(west.path(file)).unwrap()).to_vec();
     secrets.extend([format!("{:x}", link.key), link.key.to_string(), "SECRET-KEY".into(), "BEGIN".into()]);
     secrets.iter().for_each(|secret| assert!(!text.contains(secret), "{secret} is in {text}"));
     // An id in place of its token admits nobody.
     let id = text.lines().find_map(|line| line.strip_prefix("id = ")).unwrap().trim_matches('"');
-    west.write("id.pem", &west.read("camera.pem").replace(&west.token("camera.pem"), id));
+    west.write("id.pem", &west.read("camera.pem").replace(&token_in(west.path("camera.pem")).unwrap(), id));
     west.helio("list --key id.pem").fails(3, "does not know the key");
 
     assert_eq!(west.helio("definitions export --key camera.pem").fails(3, "only administrators").stdout, "");
@@ -288,7 +267,7 @@ fn file_of_the_manual_applies_once_and_follows_edits() {
     west.apply(&text, "").ok();
     assert_eq!(west.apply(&text, "--prune").ok().stdout, "nothing changes\n");
     west.helio("send cat.png --label verdict=fail --to line").ok();
-    assert_eq!([west.waiting("detect"), west.waiting("review")], [1, 1]);
+    assert_eq!([west.cluster.waiting("detect"), west.cluster.waiting("review")], [1, 1]);
 
     west.helio("keys client camera --send-to line").ok();
     let edited = west.export().replace("send_to = [\"line\"]", "send_to = [\"review\"]");
@@ -366,12 +345,12 @@ fn definitions_remove_nothing_without_prune_and_no_image_without_consent() {
     site.apply(text, "--prune").fails(3, "1 key would be revoked for good; up to 1 image would be deleted");
     site.apply(text, "--prune --yes --dry-run").ok();
     site.apply(text, "--prune --yes --key operator.pem").fails(3, "would lose its rights");
-    assert_eq!((site.export(), site.waiting("old")), (before, 1));
+    assert_eq!((site.export(), site.cluster.waiting("old")), (before, 1));
 
     site.apply(text, "--prune --yes").ok();
     let after = site.export();
     assert!(["inbox.old", "former", "max_images", "operator"].iter().all(|word| !after.contains(word)), "{after}");
-    assert_eq!(site.waiting("gallery"), 1);
+    assert_eq!(site.cluster.waiting("gallery"), 1);
 }
 
 #[test]
@@ -414,7 +393,7 @@ fn older_file_does_not_undo_a_revocation() {
     let older = site.export();
     site.helio("keys revoke camera").ok();
     site.apply(&format!("{older}[inbox.new]"), "").fails(3, "stays revoked");
-    assert_eq!(site.waiting("new"), 0);
+    assert_eq!(site.cluster.waiting("new"), 0);
     site.apply(&format!("{older}revoked = true"), "").ok();
     assert!(site.apply(&format!("{older}revoked = true"), "").ok().stdout.ends_with("nothing changes\n"));
     assert!(site.apply(&older, "").ok().stderr.contains("stays revoked"));
@@ -446,7 +425,7 @@ fn definitions_hold_or_fail_if_a_founder_dies_while_the_cluster_forms() {
 #[test]
 fn library_reads_and_sets_what_holds_while_the_cluster_forms() {
     let site = Site::forming();
-    let client = || Client::new(site.cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let client = || site.cluster.client();
     let limit = Settings { inbox_images_max: Some(100_000), ..Settings::default() };
     std::thread::scope(|scope| {
         scope.spawn(|| assert_ne!(client().histories().unwrap().default_ms, 0));

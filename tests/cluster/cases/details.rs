@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use client::{Client, Description, Details, Inbox, MemorySource, Options, Receipt, Routing, SendError, Sender};
-use cluster::{Cluster, Problem};
 use proto::error::Refusal;
 use proto::ids::InboxSeq;
 use proto::limits::WAITING_PAGE;
@@ -36,15 +35,7 @@ fn largest_details_survive_a_snapshot_and_the_death_of_all_nodes() {
         pending.wait().unwrap();
     }
     drop(sender);
-    let has_snapshots = |cluster: &mut Cluster| match cluster
-        .numbers()
-        .into_iter()
-        .all(|node| cluster.status(node).is_ok_and(|status| status.snapshot_index.0 > 300))
-    {
-        true => Ok(()),
-        false => Err(Problem("no snapshot".to_owned())),
-    };
-    cluster.wait_for("each node has a snapshot", PATIENCE, has_snapshots).unwrap();
+    cluster.until_all("each node has a snapshot", |status| status.snapshot_index.0 > 300);
     cluster.kill_together(&cluster.numbers()).unwrap();
     cluster.start_all().unwrap();
 

@@ -6,8 +6,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use cluster::address::{free_ports, own_address};
+use cluster::files::change_byte;
 use cluster::ledger::bytes_of;
-use cluster::{Cluster, Setup};
+use cluster::{Cluster, Setup, node_arguments};
 use proto::ring::serving_core;
 
 use crate::setup::{HELIO, PATIENCE, cluster_with, helio, register, run, shaped, start, three_nodes};
@@ -97,8 +98,7 @@ fn a_starting_node_says_whom_it_waits_for() {
     let nodes = cluster.client_addresses().join(",");
     let status = helio(&nodes, &["status"]).fails(4, "the cluster has not formed yet");
     assert!(cluster.client_addresses().iter().all(|address| status.stderr.contains(address)), "{status:?}");
-    cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up_all();
     cluster.stop_all().unwrap();
     cluster.start_node(2).unwrap();
     said(&mut cluster, 2, "waiting for a majority: no other voter is reached: n1 at ");
@@ -106,12 +106,7 @@ fn a_starting_node_says_whom_it_waits_for() {
 
 /// Waits until a node's log has a line with `part`.
 fn said(cluster: &mut Cluster, number: u64, part: &str) {
-    cluster
-        .wait_for("the node says it", PATIENCE, |cluster| {
-            let log = fs::read_to_string(cluster.log_path(number)).unwrap_or_default();
-            if log.contains(part) { Ok(()) } else { Err(cluster::Problem(format!("{part:?} is not in {log}"))) }
-        })
-        .unwrap();
+    cluster.until(part, |cluster| cluster.log_tail(number, usize::MAX), |log| log.contains(part));
 }
 
 #[test]
@@ -127,15 +122,9 @@ fn damaged_files_are_named_with_a_remedy_that_works() {
     let number = sent["holders"][0].as_u64().unwrap();
     cluster.stop(number).unwrap();
     let data = cluster.data_path(number);
-    let flip = |path: &Path| {
-        let file = OpenOptions::new().read(true).write(true).open(path).unwrap();
-        let mut byte = [0];
-        file.read_exact_at(&mut byte, 20).unwrap();
-        file.write_all_at(&[byte[0] ^ 1], 20).unwrap();
-    };
+    let flip = |path: &Path| change_byte(path, 20, |byte| byte ^ 1);
     let refuses = |cluster: &Cluster, path: &Path, remedy: &str| {
-        let config = cluster.config_path(number);
-        let ran = helio("", &["node", "--config", config.to_str().unwrap()]).fails(5, remedy);
+        let ran = cluster.refused_start(number, &[]).fails(5, remedy);
         assert!(ran.stderr.contains(path.to_str().unwrap()), "{path:?} is not in {ran:?}");
     };
 
@@ -157,8 +146,7 @@ fn damaged_files_are_named_with_a_remedy_that_works() {
     flip(&chunks);
     let repair = format!("{}: the header of the chunk file is damaged: it is written anew", chunks.display());
     assert!(verify().ok().stdout.contains(&format!("the next start repairs {repair}")), "{:?}", verify());
-    cluster.start_node(number).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(number, &[]);
     assert!(cluster.log_tail(number, 100).contains(&format!("repaired: {repair}")));
     assert!(!verify().stdout.contains("repair"), "{:?}", verify());
     let out = cluster.folder().join("out");
@@ -170,8 +158,7 @@ fn damaged_files_are_named_with_a_remedy_that_works() {
     let file = OpenOptions::new().write(true).open(&chunks).unwrap();
     file.write_all_at(&[1], logic::image::store::layout::TABLE_OFFSET).unwrap();
     assert!(!verify().ok().stdout.contains("damaged"), "{:?}", verify());
-    cluster.start_node(number).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(number, &[]);
 }
 
 #[test]
@@ -179,14 +166,12 @@ fn a_node_that_cannot_start_says_why_in_one_line() {
     let mut cluster = cluster_with(&[]);
     let folder = cluster.folder().to_path_buf();
     let taken = cluster.address(1).clone();
-    let cores = cluster.cores(1).to_string();
+    let cores = cluster.cores(1);
     let ports = free_ports(own_address(), 2).unwrap();
     let (client, peer) = (format!("127.0.0.1:{}", ports[0]), format!("127.0.0.1:{}", ports[1]));
     let node = |data: &str, client: &str, peer: &str, more: &[&str]| {
         let mut command = cluster::command(HELIO);
-        command
-            .args(["node", "--id", "1", "--cores", &cores, "--segment-bytes", "1M", "--data"])
-            .arg(folder.join(data));
+        command.args(node_arguments(1, cores, folder.join(data))).args(["--segment-bytes", "1M"]);
         command.args(["--client", client, "--peer", peer]).args(more);
         run(command)
     };
@@ -220,7 +205,7 @@ fn a_node_that_cannot_start_says_why_in_one_line() {
     let status = cluster.stop(1).unwrap();
     assert!(status.success(), "{status}");
     let mut command = cluster::command(HELIO);
-    command.args(["node", "--id", "2", "--cores", &cores, "--data"]).arg(folder.join("node1"));
+    command.args(node_arguments(2, cores, folder.join("node1")));
     command.args(["--client", &client, "--peer", &peer]);
     run(command).fails(5, "node 1");
 }
@@ -231,11 +216,8 @@ fn output_that_nobody_reads_is_no_failure() {
     for arguments in [&["status"][..], &["status", "--json"], &["doctor"]] {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
-        let mut command = cluster.client_command(HELIO);
-        command.args(arguments).stdout(writer);
-        let output = command.env_remove("RUST_LOG").output().unwrap();
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(0) && stderr.is_empty(), "{arguments:?}: {:?} {stderr}", output.status);
+        let ran = run(cluster.client_command(HELIO).args(arguments).stdout(writer));
+        assert!(ran.code == 0 && ran.stderr.is_empty(), "{arguments:?}: {ran:?}");
     }
 }
 

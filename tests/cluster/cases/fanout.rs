@@ -1,9 +1,9 @@
 //! Many images at once, each for many receivers.
 
-use client::{Routing, Sender};
+use client::Routing;
 use cluster::Ledger;
 
-use crate::setup::{PATIENCE, cluster, hand_over, receive_and_check, register, settle};
+use crate::setup::{cluster, hand_over, receive_and_check, register, settle};
 
 const RECEIVERS: usize = 64;
 const IMAGES: usize = 1000;
@@ -14,7 +14,7 @@ fn thousand_images_at_once_for_the_maximum_number_of_receivers() {
     let names: Vec<String> = (0..RECEIVERS).map(|number| format!("receiver-{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     register(&cluster, &names);
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Home);
     let mut ledger = Ledger::new();
     let flying: Vec<_> =
         (0..IMAGES).map(|image| hand_over(&sender, &mut ledger, &format!("image-{image}"), &names, 1000)).collect();

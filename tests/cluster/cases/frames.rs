@@ -3,12 +3,12 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::process::{Child, ChildStdin, Stdio};
-use std::time::{Duration, Instant};
 
+use cluster::wait::until;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::setup::{PATIENCE, Ran, run};
+use crate::setup::{Ran, run};
 use crate::watching::Ground;
 
 /// The structure of a JPEG with a thumbnail.
@@ -34,11 +34,7 @@ fn live(ground: &Ground, words: &str) -> (Child, ChildStdin) {
 }
 
 fn exit_code(mut sender: Child) -> i32 {
-    let start = Instant::now();
-    while sender.try_wait().unwrap().is_none() {
-        assert!(start.elapsed() < PATIENCE, "the command does not end");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    until("the command ends", || sender.try_wait().unwrap().is_some());
     sender.wait().unwrap().code().unwrap()
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use client::{Client, Ending, Fault, MemorySource, Options, Routing, Sender, Worker};
 use cluster::Cluster;
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster_with, names, run};
+use crate::setup::{PATIENCE, Ran, cluster_with, names, run};
 
 /// A cluster with the pool `detect` and the receiver `review`.
 pub struct Ground(Cluster);
@@ -22,10 +22,7 @@ impl Ground {
     }
 
     pub fn helio(&self, words: &str, more: &[&str]) -> Ran {
-        let mut command = self.0.client_command(HELIO);
-        command.args(words.split(' ')).args(more).current_dir(self.0.folder());
-        command.env("XDG_CONFIG_HOME", self.0.folder()).env("XDG_STATE_HOME", self.0.folder());
-        run(command).ok()
+        run(self.0.helio_command(words.split(' ')).args(more)).ok()
     }
 
     pub fn options(&self) -> Options {

@@ -1,37 +1,27 @@
 //! Rotten logs. A node that was down recovers lost entries from the others and becomes a full member again by itself. A
 //! running node repairs its log without a restart.
 
-use std::fs::{self, OpenOptions};
-use std::os::unix::fs::FileExt;
+use std::fs::{self};
 use std::time::{Duration, Instant};
 
-use client::{Routing, Sender};
+use client::Routing;
+use cluster::files::{change_byte, files_with};
 use cluster::{Cluster, Ledger, Problem};
 
-use crate::setup::{PATIENCE, helio, receive_and_check, register, send, three_nodes, three_nodes_with, wait_settled};
+use crate::setup::{
+    PATIENCE, helio, receive_and_check, register, send, send_many, three_nodes, three_nodes_with, wait_settled,
+};
 
 /// Changes a byte of the node's log, at `thousandths` of the used part of its last segment.
 fn rot(cluster: &Cluster, number: u64, thousandths: usize) {
-    let mut segments: Vec<_> = fs::read_dir(cluster.data_path(number).join("log"))
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "seg"))
-        .collect();
-    segments.sort();
+    let segments = files_with(&cluster.data_path(number).join("log"), "seg");
     let used = |path: &std::path::PathBuf| fs::read(path).unwrap().iter().rposition(|&byte| byte != 0).unwrap_or(0);
     let (path, end) = segments.iter().map(|path| (path, used(path))).rfind(|&(_, end)| end > 4096).unwrap();
     let aim = 4096 + (end - 4096) * thousandths / 1000;
     // A zero may be the padding after an entry, which nobody reads.
     let at = aim + fs::read(path).unwrap()[aim..].iter().position(|&byte| byte != 0).unwrap();
-    let file = OpenOptions::new().read(true).write(true).open(path).unwrap();
-    let mut byte = [0];
-    file.read_exact_at(&mut byte, at as u64).unwrap();
     // Unlike a flip, a second call does not undo this.
-    file.write_all_at(&[byte[0].wrapping_add(4)], at as u64).unwrap();
-}
-
-fn sender(cluster: &Cluster) -> Sender {
-    Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap()
+    change_byte(path, at as u64, |byte| byte.wrapping_add(4));
 }
 
 #[test]
@@ -41,9 +31,7 @@ fn a_node_with_a_rotten_log_heals_and_is_needed_for_the_next_majority() {
     let mut ledger = Ledger::new();
     // In the middle, where later entries prove the loss; and in the last round, where only its identifier does.
     for (round, thousandths) in [(1, 500), (2, 999)] {
-        for image in 0..20 {
-            send(&sender(&cluster), &mut ledger, &format!("before-{round}-{image}"), &["gallery"], 2000);
-        }
+        send_many(&cluster, &mut ledger, &format!("before-{round}"), 20, 2000);
         let (victim, other) = (2, 3);
         cluster.kill(victim).unwrap();
         let data = cluster.data_path(victim).to_str().unwrap().to_owned();
@@ -57,20 +45,12 @@ fn a_node_with_a_rotten_log_heals_and_is_needed_for_the_next_majority() {
             "{after:?}"
         );
         assert!(said["next_start"].as_str().unwrap().contains("recover the lost ones from the others"), "{after:?}");
-        cluster.start_node(victim).unwrap();
-        cluster.wait_ready(PATIENCE).unwrap();
+        cluster.bring_up(victim, &[]);
         assert!(cluster.log_tail(victim, 200).contains("the log lost entries"), "{}", cluster.log_tail(victim, 200));
-        let healed = |cluster: &mut Cluster| match cluster.status(victim)? {
-            status if status.healing => Err(Problem(format!("{status:?}"))),
-            _ => Ok(()),
-        };
-        cluster.wait_for("the log to be whole again", PATIENCE, healed).unwrap();
+        cluster.until_status(victim, "the log to be whole again", |status| !status.healing);
         cluster.kill(other).unwrap();
-        for image in 0..5 {
-            send(&sender(&cluster), &mut ledger, &format!("without-{round}-{image}"), &["gallery"], 2000);
-        }
-        cluster.start_node(other).unwrap();
-        cluster.wait_ready(PATIENCE).unwrap();
+        send_many(&cluster, &mut ledger, &format!("without-{round}"), 5, 2000);
+        cluster.bring_up(other, &[]);
     }
     receive_and_check(&cluster, &ledger, "gallery");
     cluster.check_alive().unwrap();
@@ -81,28 +61,15 @@ fn a_leader_whose_log_rots_while_it_runs_hands_over_and_has_nothing_to_heal_afte
     let mut cluster = three_nodes_with(&["scrub_seconds = 1"]);
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
-    for image in 0..20 {
-        send(&sender(&cluster), &mut ledger, &format!("before-{image}"), &["gallery"], 2000);
-    }
+    send_many(&cluster, &mut ledger, "before", 20, 2000);
     let victim = cluster.wait_leader(PATIENCE).unwrap().0;
     rot(&cluster, victim, 500);
-    let hands_over = |cluster: &mut Cluster| match cluster.status(victim)? {
-        status if status.leader.0 == victim || status.leader.0 == 0 => Err(Problem(format!("{status:?}"))),
-        _ => Ok(()),
-    };
-    cluster.wait_for("another node to lead", PATIENCE, hands_over).unwrap();
-    for image in 0..20 {
-        send(&sender(&cluster), &mut ledger, &format!("afterwards-{image}"), &["gallery"], 2000);
-    }
-    let is_whole = |cluster: &mut Cluster| {
-        let tail = cluster.log_tail(victim, 200);
-        if tail.contains("the corrupt part of the log was deleted") { Ok(()) } else { Err(Problem(tail)) }
-    };
-    cluster.wait_for("the log to be whole again", PATIENCE, is_whole).unwrap();
+    cluster.until_status(victim, "another node to lead", |status| status.leader.0 != victim && status.leader.0 != 0);
+    send_many(&cluster, &mut ledger, "afterwards", 20, 2000);
+    cluster.until_logged(victim, "the corrupt part of the log was deleted");
     cluster.stop(victim).unwrap();
     helio("", &["log", "verify", cluster.data_path(victim).to_str().unwrap()]).ok();
-    cluster.start_node(victim).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(victim, &[]);
     assert!(!cluster.log_tail(victim, 200).contains("the log lost entries"));
     receive_and_check(&cluster, &ledger, "gallery");
     cluster.check_alive().unwrap();
@@ -113,9 +80,7 @@ fn status_reports_rot_at_the_end_of_a_running_log_until_more_entries_follow() {
     let mut cluster = three_nodes_with(&["scrub_seconds = 1"]);
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
-    for image in 0..20 {
-        send(&sender(&cluster), &mut ledger, &format!("before-{image}"), &["gallery"], 2000);
-    }
+    send_many(&cluster, &mut ledger, "before", 20, 2000);
     let leader = cluster.wait_leader(PATIENCE).unwrap().0;
     let victim = cluster.numbers().into_iter().find(|number| *number != leader).unwrap();
     let nodes = cluster.client_addresses().join(",");
@@ -124,7 +89,7 @@ fn status_reports_rot_at_the_end_of_a_running_log_until_more_entries_follow() {
     let mut tries: Vec<Instant> = Vec::new();
     let tells = |cluster: &mut Cluster| {
         if !cluster.status(victim)?.log_rotten && tries.last().is_none_or(|at| at.elapsed() > Duration::from_secs(5)) {
-            send(&sender(cluster), &mut ledger, &format!("try-{}", tries.len()), &["gallery"], 2000);
+            send(&cluster.camera(Routing::Any), &mut ledger, &format!("try-{}", tries.len()), &["gallery"], 2000);
             wait_settled(cluster);
             rot(cluster, victim, 999);
             tries.push(Instant::now());
@@ -142,14 +107,8 @@ fn status_reports_rot_at_the_end_of_a_running_log_until_more_entries_follow() {
         .map(|node| node["node"].as_u64().unwrap())
         .collect();
     assert_eq!(rotten, [victim], "{told:#}");
-    for image in 0..20 {
-        send(&sender(&cluster), &mut ledger, &format!("afterwards-{image}"), &["gallery"], 2000);
-    }
-    let is_mended = |cluster: &mut Cluster| match cluster.status(victim)? {
-        status if status.log_rotten => Err(Problem(format!("{status:?}"))),
-        _ => Ok(()),
-    };
-    cluster.wait_for("the node to replace the rot", PATIENCE, is_mended).unwrap();
+    send_many(&cluster, &mut ledger, "afterwards", 20, 2000);
+    cluster.until_status(victim, "the node to replace the rot", |status| !status.log_rotten);
     receive_and_check(&cluster, &ledger, "gallery");
     cluster.check_alive().unwrap();
 }
@@ -159,9 +118,7 @@ fn a_log_restored_from_an_old_copy_is_healed_while_a_leader_remembers() {
     let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
-    for image in 0..10 {
-        send(&sender(&cluster), &mut ledger, &format!("before-{image}"), &["gallery"], 2000);
-    }
+    send_many(&cluster, &mut ledger, "before", 10, 2000);
     wait_settled(&mut cluster);
     let leader = cluster.wait_leader(PATIENCE).unwrap().0;
     let (victim, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -174,28 +131,18 @@ fn a_log_restored_from_an_old_copy_is_healed_while_a_leader_remembers() {
         }
     };
     put(&log, &copy);
-    cluster.start_node(victim).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
-    for image in 0..10 {
-        send(&sender(&cluster), &mut ledger, &format!("after-{image}"), &["gallery"], 2000);
-    }
+    cluster.bring_up(victim, &[]);
+    send_many(&cluster, &mut ledger, "after", 10, 2000);
     wait_settled(&mut cluster);
     cluster.stop(victim).unwrap();
     fs::remove_dir_all(&log).unwrap();
     put(&copy, &log);
     cluster.start_node(victim).unwrap();
-    let told = |cluster: &mut Cluster| match cluster.log_tail(victim, 200) {
-        text if text.contains("the log has everything again") => Ok(text),
-        text => Err(Problem(text)),
-    };
-    let text = cluster.wait_for("the log to be whole again", PATIENCE, told).unwrap();
+    let text = cluster.until_logged(victim, "the log has everything again");
     assert!(text.contains("entries that this node had acknowledged"), "{text}");
     cluster.kill(other).unwrap();
-    for image in 0..5 {
-        send(&sender(&cluster), &mut ledger, &format!("needed-{image}"), &["gallery"], 2000);
-    }
-    cluster.start_node(other).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    send_many(&cluster, &mut ledger, "needed", 5, 2000);
+    cluster.bring_up(other, &[]);
     receive_and_check(&cluster, &ledger, "gallery");
     cluster.check_alive().unwrap();
 }

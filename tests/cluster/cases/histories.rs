@@ -2,15 +2,15 @@
 
 use std::fs;
 
-use client::{Routing, Sender};
-use cluster::{Cluster, Ledger, Problem, Setup};
+use client::Routing;
+use cluster::{Cluster, Ledger, Setup};
 
 use crate::setup::{PATIENCE, cluster_with, helio, receive_and_check, register, send, shaped, start};
 
 /// Starts these nodes, and has them accept so many images.
 fn write_history(cluster: &mut Cluster, nodes: [u64; 2], name: &str, images: usize) -> Ledger {
     nodes.into_iter().for_each(|number| cluster.start_node(number).unwrap());
-    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Any);
     let mut ledger = Ledger::new();
     for image in 0..images {
         send(&sender, &mut ledger, &format!("{name}-{image}"), &["gallery"], 20_000);
@@ -20,17 +20,11 @@ fn write_history(cluster: &mut Cluster, nodes: [u64; 2], name: &str, images: usi
 
 fn exit_code_of(cluster: &mut Cluster, number: u64) -> Option<i32> {
     cluster.start_node(number).unwrap();
-    cluster.process(number).wait(PATIENCE).unwrap();
-    cluster.take_ended(number).unwrap().expect("it still runs").code()
+    cluster.wait_ended(number, PATIENCE).unwrap().code()
 }
 
 fn wait_verdict(cluster: &mut Cluster, part: &str) {
-    let says = |cluster: &mut Cluster| match helio(&cluster.client_addresses().join(","), &["status", "--json"]).stdout
-    {
-        text if text.contains(part) => Ok(()),
-        text => Err(Problem(text)),
-    };
-    cluster.wait_for(part, PATIENCE, says).unwrap();
+    cluster.until(part, |cluster| cluster.helio("status --json").stdout, |text| text.contains(part));
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::process::Command;
 
-use client::{Client, Routing};
 use cluster::{Cluster, Process, Setup};
 use rustix::io::Errno;
 
@@ -45,7 +44,7 @@ fn soft_limit_of_locked_memory_is_raised_and_a_hard_one_gets_its_remedy() {
     let [mut node, doctor] = commands(&cluster, "ulimit -S -l 64 && exec");
     run(doctor).ok();
     let _node = Process::start(&mut node, &cluster.folder().join("node.txt")).unwrap();
-    Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap().register("gallery").unwrap();
+    cluster.client().register("gallery").unwrap();
 }
 
 #[test]
@@ -57,8 +56,7 @@ fn node_adds_no_cores_that_its_locked_memory_could_not_start() {
     node.args(["--cores", "12"]).stdin(input);
     let ran = run(node);
     assert!(ran.code == 7 && ran.stderr.contains("no cores are added"), "{ran:?}");
-    cluster.start_node(1).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(1, &[]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use client::{Client, Inbox, Routing, Sender};
-use cluster::{Cluster, Ledger, Problem};
+use cluster::{Cluster, Ledger, Problem, json_lines};
 use proto::ids::InboxSeq;
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ use crate::setup::{HELIO, PATIENCE, cluster, helio, receive_and_check, register,
 /// What `helio list` prints at a node.
 fn list(nodes: &str, pattern: &str) -> Vec<Value> {
     let ran = helio(nodes, &["list", pattern, "--json"]).ok();
-    ran.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    json_lines(&ran.stdout)
 }
 
 /// Image bytes that the nodes store.
@@ -30,7 +30,7 @@ fn inboxes_are_listed_and_are_emptied_or_removed_only_with_consent() {
     let mut cluster = three_nodes();
     cluster.stop_retaining().unwrap();
     let nodes = cluster.client_addresses();
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Home);
     let mut ledger = Ledger::new();
     for (number, address) in nodes.iter().enumerate() {
         let name = format!("cam-{number}");
@@ -65,12 +65,7 @@ fn inboxes_are_listed_and_are_emptied_or_removed_only_with_consent() {
         ran.stdout,
         "gallery: unregistered, 1 image (5,000 bytes) deleted\ncam-0: unregistered, 0 images (0 bytes) deleted\n"
     );
-    cluster
-        .wait_for("nothing is stored any more", PATIENCE, |cluster| match stored_bytes(cluster)? {
-            0 => Ok(()),
-            bytes => Err(Problem(format!("{bytes} bytes"))),
-        })
-        .unwrap();
+    cluster.until("nothing is stored any more", stored_bytes, |bytes| *bytes == Ok(0)).unwrap();
     let image = cluster.folder().join("new.png");
     fs::write(&image, [7; 100]).unwrap();
     let image = image.to_str().unwrap();
@@ -101,11 +96,7 @@ fn list_waits_for_an_election_and_is_outdated_only_after_its_timeout() {
     assert!(outdated.stderr.contains("recent changes may be missing"), "{outdated:?}");
 
     let mut client = Client::new(cluster.options_of(leader, PATIENCE)).unwrap();
-    let is_cut_off = |_: &mut Cluster| match client.inboxes("", "").unwrap().contact {
-        true => Err(Problem("it has a leader".into())),
-        false => Ok(()),
-    };
-    cluster.wait_for("the node has no leader", PATIENCE, is_cut_off).unwrap();
+    cluster.until("the node has no leader", |_| client.inboxes("", "").unwrap(), |page| !page.contact);
     for words in [["cluster", "list"], ["cluster", "set"], ["link", "list"], ["keys", "list"]] {
         if words[0] != "keys" || cluster.administrator().is_some() {
             let ran = helio(&first, &words).ok();
@@ -211,7 +202,7 @@ fn waiting_images_are_looked_at_from_every_node_and_stay() {
     let cluster = three_nodes();
     let nodes = cluster.client_addresses();
     register(&cluster, &["gallery"]);
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Home);
     let mut ledger = Ledger::new();
     // Its receiver is connected all the time, and does not notice.
     let mut inbox = Inbox::open(cluster.options(Routing::Any, PATIENCE), "gallery").unwrap();

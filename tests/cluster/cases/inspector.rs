@@ -5,10 +5,11 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::{Child, Stdio};
-use std::time::Instant;
 
 use client::{Receipt, Routing, Sender};
-use cluster::{Cluster, Ledger, Problem, Process};
+use cluster::files::files;
+use cluster::wait::until;
+use cluster::{Cluster, Ledger, Problem, Process, json_lines};
 use proto::ids::ImageId;
 use serde_json::Value;
 
@@ -17,20 +18,15 @@ use crate::setup::{HELIO, PATIENCE, cluster, helio, receive_and_check, register,
 /// Images sent in each round while the log is followed.
 const IMAGES: usize = 20;
 
-/// The objects that a command printed, one a line.
-fn lines(text: &str) -> Vec<Value> {
-    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-}
-
 /// Segment and offset of each entry.
 fn places(text: &str) -> Vec<(u64, u64)> {
     let place = |entry: &Value| (entry["segment"].as_u64().unwrap(), entry["offset"].as_u64().unwrap());
-    lines(text).iter().map(place).collect()
+    json_lines(text).iter().map(place).collect()
 }
 
 /// The images in a dump of Ready records.
 fn images(text: &str) -> BTreeSet<String> {
-    lines(text).iter().map(|entry| entry["record"]["body"]["image"].as_str().unwrap().to_owned()).collect()
+    json_lines(text).iter().map(|entry| entry["record"]["body"]["image"].as_str().unwrap().to_owned()).collect()
 }
 
 fn data(cluster: &Cluster, number: u64) -> String {
@@ -40,7 +36,7 @@ fn data(cluster: &Cluster, number: u64) -> String {
 /// Entries of a dump of node 1 with these filters.
 fn dump(cluster: &Cluster, filters: &[&str]) -> Vec<Value> {
     let data = data(cluster, 1);
-    lines(&helio("", &[&["log", "dump", &data, "--json"], filters].concat()).ok().stdout)
+    json_lines(&helio("", &[&["log", "dump", &data, "--json"], filters].concat()).ok().stdout)
 }
 
 /// Checks that a command line is refused with a text that contains `part`.
@@ -54,7 +50,7 @@ fn a_dump_shows_what_was_asked_for() {
     let mut cluster = cluster();
     register(&cluster, &["gallery", "archive"]);
     let mut ledger = Ledger::new();
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Home);
     let first = send(&sender, &mut ledger, "first.png", &["gallery"], 5000);
     let second = send(&sender, &mut ledger, "second.png", &["archive"], 5000);
     wait_settled(&mut cluster);
@@ -93,7 +89,7 @@ struct Following {
 impl Following {
     fn start(data: &str, out: &Path, arguments: &[&str]) -> Following {
         let mut command = cluster::command(HELIO);
-        command.args(["log", "dump", data, "--follow", "--json"]).args(arguments).env_remove("RUST_LOG");
+        command.args(["log", "dump", data, "--follow", "--json"]).args(arguments);
         Following { process: Process::start(&mut command, out).unwrap(), out: out.to_owned() }
     }
 
@@ -129,31 +125,28 @@ fn a_followed_log_shows_each_entry_once_across_segments_and_restarts() {
         .collect();
     let ready = Following::start(&data(&cluster, 2), &cluster.folder().join("ready"), &["--kind", "ready"]);
     for round in 0..3 {
-        let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+        let sender = cluster.camera(Routing::Any);
         for image in 0..IMAGES {
             send(&sender, &mut ledger, &format!("image-{round}-{image}"), &["gallery"], 700);
         }
         drop(sender);
-        wait_until("the images are followed", || images(&ready.shown()).len() >= (round + 1) * IMAGES);
+        until("the images are followed", || images(&ready.shown()).len() >= (round + 1) * IMAGES);
         // Fills more than a segment, in steps smaller than the log that is kept: one step late, a reader misses nothing.
         for _ in 0..4 {
             cluster::probes::commit(&cluster.options(Routing::Any, PATIENCE), 300, PATIENCE).unwrap();
             wait_settled(&mut cluster);
             for (number, following) in &followed {
                 let upto = cluster.status(*number).unwrap().committed.0;
-                wait_until(&format!("node {number} is followed up to {upto}"), || {
-                    last_index(&following.shown()) >= upto
-                });
+                until(&format!("node {number} is followed up to {upto}"), || last_index(&following.shown()) >= upto);
             }
         }
         if round == 1 {
             // Node 1 is killed, and cuts off a torn round if it was writing one.
             cluster.kill(1).unwrap();
-            cluster.start_node(1).unwrap();
-            cluster.wait_ready(PATIENCE).unwrap();
+            cluster.bring_up(1, &[]);
         }
     }
-    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Any);
     let late = send(&sender, &mut ledger, "image-late", &["gallery"], 700).image;
     drop(sender);
     receive_and_check(&cluster, &ledger, "gallery");
@@ -167,28 +160,28 @@ fn a_followed_log_shows_each_entry_once_across_segments_and_restarts() {
         let segments = places(&dumped).last().unwrap().0;
         assert!(segments >= 3, "only {segments} segments were filled");
         let last = dumped.lines().last().unwrap();
-        wait_until(&format!("node {number} is followed to its end"), || following.shown().lines().last() == Some(last));
+        until(&format!("node {number} is followed to its end"), || following.shown().lines().last() == Some(last));
         let (code, shown) = following.interrupt();
         assert_eq!(code, 0, "{shown}");
         // Segments that snapshots cover were recycled meanwhile.
         assert!(shown.ends_with(&dumped), "node {number}: shown\n{shown}\ndumped\n{dumped}");
-        let (places, entries) = (places(&shown), lines(&shown));
+        let (places, entries) = (places(&shown), json_lines(&shown));
         assert!(places.is_sorted_by(|one, next| one < next), "node {number}: {places:?}");
         let indexes: Vec<u64> = entries.iter().map(|entry| entry["index"].as_u64().unwrap()).collect();
         assert!(indexes[0] == 1 && indexes.windows(2).all(|pair| pair[1] <= pair[0] + 1), "node {number}: {indexes:?}");
     }
     // A notice that is repeated while its record is under way makes a second record, which changes nothing.
     let count = 3 * IMAGES + 2;
-    wait_until("the images are followed", || images(&ready.shown()).len() >= count);
+    until("the images are followed", || images(&ready.shown()).len() >= count);
     let (code, shown) = ready.interrupt();
     assert_eq!((code, images(&shown).len()), (0, count), "{shown}");
-    assert!(lines(&shown).iter().all(|entry| entry["kind"] == "ready"), "{shown}");
+    assert!(json_lines(&shown).iter().all(|entry| entry["kind"] == "ready"), "{shown}");
     a_log_whose_begin_is_gone_is_told_with_a_snapshot(&cluster, late, &kept);
 }
 
 /// Index of the last entry of a dump; 0 if there is none.
 fn last_index(dump: &str) -> u64 {
-    dump.lines().last().map_or(0, |line| lines(line)[0]["index"].as_u64().unwrap())
+    dump.lines().last().map_or(0, |line| json_lines(line)[0]["index"].as_u64().unwrap())
 }
 
 /// `late` was received, and its record is in the log; `kept` was not, and its record is in a snapshot only.
@@ -229,23 +222,15 @@ fn a_log_whose_begin_is_gone_is_told_with_a_snapshot(cluster: &Cluster, late: Im
     assert!(told["directories"][0]["lacks"].to_string().contains("snapshot"), "{told:#}");
 }
 
-fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < PATIENCE, "{what}: not within {PATIENCE:?}");
-        std::thread::yield_now();
-    }
-}
-
 #[test]
 fn following_ends_when_nobody_reads_it_any_more() {
     let cluster = cluster();
     let mut command = cluster::command(HELIO);
-    command.args(["log", "dump", &data(&cluster, 1), "--follow"]).stdout(Stdio::piped()).env_remove("RUST_LOG");
+    command.args(["log", "dump", &data(&cluster, 1), "--follow"]).stdout(Stdio::piped());
     let mut child: Child = command.spawn().unwrap();
     drop(child.stdout.take());
     let mut code = None;
-    wait_until("it ends", || {
+    until("it ends", || {
         code = child.try_wait().unwrap();
         code.is_some()
     });
@@ -275,7 +260,7 @@ fn an_image_is_traced_from_its_session_to_its_end() {
     cluster.stop_retaining().unwrap();
     register(&cluster, &["gallery", "archive"]);
     let mut ledger = Ledger::new();
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Home);
     send(&sender, &mut ledger, "before.png", &["gallery"], 5000);
     let length = (2 << 20) + 17;
     let receipt = send(&sender, &mut ledger, "cat.png", &["gallery"], length);
@@ -359,7 +344,7 @@ fn inspecting_does_not_change_a_directory() {
     let mut cluster = cluster();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Home);
     let receipt = send(&sender, &mut ledger, "cat.png", &["gallery"], 5000);
     drop(sender);
     cluster.stop_all().unwrap();
@@ -368,21 +353,13 @@ fn inspecting_does_not_change_a_directory() {
     helio("", &["log", "dump", &data, "--client", "gallery"]).ok();
     helio("", &["trace", &receipt.image.to_string(), "--data", &data]).ok();
     let following = Following::start(&data, &cluster.folder().join("followed"), &[]);
-    wait_until("something is shown", || !following.shown().is_empty());
+    until("something is shown", || !following.shown().is_empty());
     assert_eq!(following.interrupt().0, 0);
     assert!(snapshot(Path::new(&data)) == before, "something changed");
 }
 
 /// Every file below `folder` with its bytes and when it was changed.
 fn snapshot(folder: &Path) -> Vec<(std::path::PathBuf, std::time::SystemTime, Vec<u8>)> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        match path.is_dir() {
-            true => found.extend(snapshot(&path)),
-            false => found.push((path.clone(), path.metadata().unwrap().modified().unwrap(), fs::read(&path).unwrap())),
-        }
-    }
-    found.sort();
-    found
+    let read = |path: &Path| (path.to_owned(), path.metadata().unwrap().modified().unwrap(), fs::read(path).unwrap());
+    files(folder).iter().map(|path| read(path)).collect()
 }

@@ -7,20 +7,17 @@ use std::path::{Path, PathBuf};
 
 use client::{Routing, Sender};
 use cluster::ledger::receive_some;
-use cluster::{Cluster, Ledger, Problem, Setup, Shape};
+use cluster::{Cluster, Ledger, Setup, Shape};
 
-use crate::auto_join::exit_code;
-use crate::rejoin::{listing, wait_said, wait_whole};
-use crate::setup::{
-    HELIO, PATIENCE, Ran, helio_words, receive_and_check, register, send, shape, shaped, start, wait_enabled,
-};
+use crate::rejoin::{listing, wait_whole};
+use crate::setup::{HELIO, PATIENCE, receive_and_check, register, send, shape, shaped, start, wait_enabled};
 
 /// Also returns the nodes that store the images. One is larger than a connection's credit.
 fn with_images(setup: Setup, settings: &[&str]) -> (Cluster, Ledger, Vec<u64>) {
     let mut cluster = start(setup, settings);
     wait_enabled(&mut cluster, 1);
     register(&cluster, &["gallery"]);
-    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Any);
     let mut ledger = Ledger::new();
     let receipts = [20_000, 1, 11 << 20]
         .map(|length| send(&sender, &mut ledger, &format!("image-{length}"), &["gallery"], length));
@@ -28,16 +25,8 @@ fn with_images(setup: Setup, settings: &[&str]) -> (Cluster, Ledger, Vec<u64>) {
     (cluster, ledger, holders)
 }
 
-fn run(cluster: &Cluster, words: &str) -> Ran {
-    helio_words(&cluster.client_addresses().join(","), words)
-}
-
 fn wait_printed(cluster: &mut Cluster, words: &str, part: &str) {
-    let is_printed = |cluster: &mut Cluster| match run(cluster, words) {
-        ran if ran.stdout.contains(part) || ran.stderr.contains(part) => Ok(()),
-        ran => Err(Problem(format!("{ran:?}"))),
-    };
-    cluster.wait_for(part, PATIENCE, is_printed).unwrap();
+    cluster.until(part, |cluster| cluster.helio(words), |ran| ran.said().contains(part));
 }
 
 fn unmount(path: &Path) -> PathBuf {
@@ -66,12 +55,12 @@ fn two_absent_nodes_do_not_rely_on_each_other() {
     cluster.start_node_with(holders[0], &["--auto-join"]).unwrap();
     cluster.start_node_with(holders[1], &["--rejoin"]).unwrap();
     for &number in &holders[..2] {
-        assert_eq!(exit_code(&mut cluster, number), Some(5));
-        wait_said(&mut cluster, number, "has the last copies of");
+        assert_eq!(cluster.wait_ended(number, PATIENCE).unwrap().code(), Some(5));
+        cluster.until_logged(number, "has the last copies of");
     }
     let doubt = format!("copies on n{}", holders[1]);
-    run(&cluster, &format!("cluster remove {}", holders[0])).fails(3, &doubt);
-    run(&cluster, &format!("cluster can-stop {}", holders[0])).fails(3, &doubt);
+    cluster.helio(&format!("cluster remove {}", holders[0])).fails(3, &doubt);
+    cluster.helio(&format!("cluster can-stop {}", holders[0])).fails(3, &doubt);
 
     paths.iter().for_each(|path| mount(path));
     holders.iter().for_each(|&number| cluster.start_node_with(number, &["--auto-join"]).unwrap());
@@ -91,16 +80,16 @@ fn copies_that_went_bad_unnoticed_do_not_count_and_the_refusal_changes_no_drive(
     }
     let files = chunk_files(&cluster, victim);
     cluster.start_node_with(victim, &["--rejoin"]).unwrap();
-    assert_eq!(exit_code(&mut cluster, victim), Some(5));
-    wait_said(&mut cluster, victim, &format!("copies on n{} cannot be relied on", holders[1]));
+    assert_eq!(cluster.wait_ended(victim, PATIENCE).unwrap().code(), Some(5));
+    cluster.until_logged(victim, &format!("copies on n{} cannot be relied on", holders[1]));
 
     unmount(&cluster.data_path(victim));
     // A service manager tries again.
     for _ in 0..2 {
         cluster.clear_log(victim).unwrap();
         cluster.start_node_with(victim, &["--auto-join"]).unwrap();
-        assert_eq!(exit_code(&mut cluster, victim), Some(5));
-        wait_said(&mut cluster, victim, "has the last copies of");
+        assert_eq!(cluster.wait_ended(victim, PATIENCE).unwrap().code(), Some(5));
+        cluster.until_logged(victim, "has the last copies of");
     }
     mount(&cluster.data_path(victim));
     assert_eq!(chunk_files(&cluster, victim), files);
@@ -116,8 +105,8 @@ fn empty_mount_point_is_not_taken_for_a_new_disk() {
     unmount(&cluster.data_path(2));
     fs::create_dir(cluster.data_path(2)).unwrap();
     cluster.start_node_with(2, &["--auto-join"]).unwrap();
-    assert_eq!(exit_code(&mut cluster, 2), Some(5));
-    wait_said(&mut cluster, 2, "if its volume is not mounted");
+    assert_eq!(cluster.wait_ended(2, PATIENCE).unwrap().code(), Some(5));
+    cluster.until_logged(2, "if its volume is not mounted");
     assert_eq!(listing(&cluster.data_path(2)), []);
     cluster.start_node_with(2, &["--auto-join", "--new"]).unwrap();
     wait_whole(&mut cluster, 2, 2);
@@ -136,19 +125,19 @@ fn former_volume_gives_back_what_is_wanted_and_nothing_that_was_erased() {
     cluster.start_node_with(victim, &["--rejoin", "--lose"]).unwrap();
     wait_whole(&mut cluster, victim, 2);
     wait_printed(&mut cluster, "status", "helio cluster take-back");
-    run(&cluster, &format!("erase {erased} --yes")).ok();
+    cluster.helio(&format!("erase {erased} --yes")).ok();
 
-    run(&cluster, &format!("cluster take-back {}", cluster.data_path(victim % 3 + 1).display()))
+    cluster
+        .helio(&format!("cluster take-back {}", cluster.data_path(victim % 3 + 1).display()))
         .fails(16, "still misses");
     let words = former.iter().fold("cluster take-back".to_owned(), |words, path| format!("{words} {}", path.display()));
-    assert_ne!(run(&cluster, &words).ok().stdout.trim(), "took back 0 images");
-    assert_eq!(run(&cluster, &words).ok().stdout.trim(), "took back 0 images");
+    assert_ne!(cluster.helio(&words).ok().stdout.trim(), "took back 0 images");
+    assert_eq!(cluster.helio(&words).ok().stdout.trim(), "took back 0 images");
     assert_eq!(listing(&former[0]), files);
     cluster.kill_together(&[1, 2, 3]).unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up_all();
     let out = cluster.folder().join("out");
-    let found = run(&cluster, &format!("find gallery --out {}", out.display()));
+    let found = cluster.helio(&format!("find gallery --out {}", out.display()));
     let mut lengths =
         Vec::from_iter(listing(&out).into_iter().filter(|(path, _)| !path.contains("/.")).map(|(_, length)| length));
     lengths.retain(|length| *length > 0);
@@ -169,7 +158,7 @@ fn stranded_images_are_taken_back_from_what_a_rejoin_has_set_aside() {
     wait_whole(&mut cluster, holders[0], 2);
     wait_printed(&mut cluster, "status", "that no other node can supply");
     let aside = cluster.data_path(holders[0]).join("before-rejoin-1");
-    run(&cluster, &format!("cluster take-back {}", aside.display())).ok();
+    cluster.helio(&format!("cluster take-back {}", aside.display())).ok();
     receive_and_check(&cluster, &ledger, "gallery");
 }
 
@@ -178,18 +167,14 @@ fn node_that_is_removed_with_its_last_copies_says_to_take_them_back() {
     let (mut cluster, ledger, holders) = with_images(Setup { nodes: 3, drives: 1, ..shaped() }, &["copies = 1"]);
     let victim = holders[0];
     cluster.kill(victim).unwrap();
-    let is_down = |cluster: &mut Cluster| match cluster.status(victim % 3 + 1)?.ring.members()[victim as usize - 1].up {
-        true => Err(Problem("it is up".to_owned())),
-        false => Ok(()),
-    };
-    cluster.wait_for("it counts as down", PATIENCE, is_down).unwrap();
-    run(&cluster, &format!("cluster remove {victim}")).fails(3, "up with --lose. They are \"image-20000\"");
-    let removed = run(&cluster, &format!("cluster remove {victim} --lose")).ok();
+    cluster.until_status(victim % 3 + 1, "it counts as down", |status| !status.ring.members()[victim as usize - 1].up);
+    cluster.helio(&format!("cluster remove {victim}")).fails(3, "up with --lose. They are \"image-20000\"");
+    let removed = cluster.helio(&format!("cluster remove {victim} --lose")).ok();
     assert!(removed.stderr.contains("is given up, although"), "{removed:?}");
     cluster.start_node(victim).unwrap();
-    assert_eq!(exit_code(&mut cluster, victim), Some(0));
-    wait_said(&mut cluster, victim, "take-back` on it before you delete it");
-    run(&cluster, &format!("cluster take-back {}", cluster.data_path(victim).display())).ok();
+    assert_eq!(cluster.wait_ended(victim, PATIENCE).unwrap().code(), Some(0));
+    cluster.until_logged(victim, "take-back` on it before you delete it");
+    cluster.helio(&format!("cluster take-back {}", cluster.data_path(victim).display())).ok();
     receive_and_check(&cluster, &ledger, "gallery");
 }
 

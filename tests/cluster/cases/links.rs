@@ -77,13 +77,9 @@ fn senders_hear_that_too_much_waits_in_the_other_cluster() {
     sent.fails(9, "too much waits for \"gallery@east\" in its cluster");
     assert!(accepted >= 2);
     assert_eq!(names(&east, accepted).len(), accepted);
-    let taken = |_: &mut Cluster| match send() {
-        sent if sent.code == 0 => Ok(()),
-        sent => Err(Problem(sent.stderr)),
-    };
     // The first one finds out whether there is room. So the second one shows that there is.
-    west.wait_for("there is room again", PATIENCE, taken).unwrap();
-    west.wait_for("it is known", PATIENCE, taken).unwrap();
+    west.until("there is room again", |_| send(), |sent| sent.code == 0);
+    west.until("it is known", |_| send(), |sent| sent.code == 0);
     assert_eq!(names(&east, 2).len(), 2);
 }
 
@@ -105,16 +101,14 @@ fn link_of_a_restored_cluster_stops_and_says_how_to_go_on() {
     west.stop(1).unwrap();
     let (data, copy) = (west.data_path(1), folder.join("old-copy"));
     copy_all(&data, &copy);
-    west.start_node(1).unwrap();
-    west.wait_ready(PATIENCE).unwrap();
+    west.bring_up(1, &[]);
     send("forgotten.png");
     assert_eq!(names(&east, 1), ["forgotten.png"]);
 
     west.stop(1).unwrap();
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&copy, &data).unwrap();
-    west.start_node(1).unwrap();
-    west.wait_ready(PATIENCE).unwrap();
+    west.bring_up(1, &[]);
     send("later.png");
     let stopped = |_: &mut Cluster| {
         let list = listed(&nodes);
@@ -128,15 +122,7 @@ fn link_of_a_restored_cluster_stops_and_says_how_to_go_on() {
 }
 
 fn copy_all(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let (entry, path) = (entry.as_ref().unwrap(), to.join(entry.as_ref().unwrap().file_name()));
-        if entry.file_type().unwrap().is_dir() {
-            copy_all(&entry.path(), &path);
-        } else {
-            fs::copy(entry.path(), path).unwrap();
-        }
-    }
+    cluster::run(cluster::command("cp").arg("-rT").args([from, to])).ok();
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, PipeReader};
 use std::net::TcpStream;
 use std::path::Path;
 
-use cluster::{Cluster, Problem, Process};
+use cluster::{Cluster, Process};
 
 use crate::setup::{PATIENCE, helio, shaped, wait_enabled};
 
@@ -70,11 +70,8 @@ fn no_filter_hides_audit_lines() {
         cluster.start_all().unwrap();
         wait_enabled(&mut cluster, 1);
         helio(&cluster.address(1).client, &["register", "gallery"]).ok();
-        let audited = |cluster: &mut Cluster| {
-            let log = fs::read_to_string(cluster.log_path(1)).unwrap();
-            if log.contains("subject=\"gallery\"") { Ok(log) } else { Err(Problem(log)) }
-        };
-        let log = cluster.wait_for("the event has its line", PATIENCE, audited).unwrap();
+        let look = |cluster: &Cluster| fs::read_to_string(cluster.log_path(1)).unwrap();
+        let log = cluster.until("the event has its line", look, |log| log.contains("subject=\"gallery\""));
         assert_eq!(log.matches("INFO").count(), log.matches("INFO logic::group::scribe: audit").count(), "{log}");
     }
 }

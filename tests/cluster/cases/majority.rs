@@ -23,8 +23,7 @@ fn nothing_is_accepted_until_there_is_a_majority_again() {
     assert!(status.stdout.contains("silent"), "{status:?}");
 
     cluster.start_node(leader).unwrap();
-    cluster.start_node(follower).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(follower, &[]);
     helio(&nodes, &["register", "archive"]).ok();
     helio(&nodes, &["send", &path, "--to", "gallery,archive"]).ok();
     helio(&nodes, &["status"]).ok();

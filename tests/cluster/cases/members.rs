@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use client::{Options, Routing, Sender};
-use cluster::{Cluster, Problem, Process, Setup};
+use client::{Options, Routing};
+use cluster::{Cluster, Problem, Process, Setup, node_arguments};
 use serde_json::Value;
 
 use crate::setup::{HELIO, PATIENCE, helio, one_node, shaped, three_nodes_with};
@@ -30,11 +30,7 @@ fn images_of_a_lost_node_get_new_copies_and_survive_the_next_loss() {
     helio(&nodes, &["cluster", "gone", "3"]).fails(3, "is running: stop it first");
     cluster.kill(3).unwrap();
     let wait = |cluster: &mut Cluster, what, is_so: &dyn Fn(&Value) -> bool| {
-        let look = |_: &mut Cluster| {
-            let status = status(&nodes);
-            if is_so(&status) { Ok(()) } else { Err(Problem(status.to_string())) }
-        };
-        cluster.wait_for(what, PATIENCE, look).unwrap();
+        cluster.until(what, |_| status(&nodes), is_so);
     };
     wait(&mut cluster, "node 3 to be down", &|status| status["nodes"][2]["up"] == false);
     assert_eq!(status(&nodes)["few_copies"], 0, "a node that is down may come back");
@@ -72,12 +68,11 @@ fn settings_change_while_the_cluster_runs() {
 /// Starts a spare node that is to join the cluster of node 1. It has flags in place of a configuration, and any ports.
 fn join(cluster: &Cluster, number: u64) -> Process {
     let mut command = cluster::command(HELIO);
-    command.env_remove("RUST_LOG").env_remove("HELIO_NODES").args(["node", "--exit-with-parent"]);
-    command.args(["--id", &number.to_string(), "--cores", &cluster.cores(number).to_string()]);
+    command.args(node_arguments(number, cluster.cores(number), cluster.data_path(number))).arg("--exit-with-parent");
     command.args(["--join", &cluster.address(1).client, "--client", "127.0.0.1:0", "--peer", "127.0.0.1:0"]);
     command.args(["--segment-bytes", "1M", "--reserve-bytes", "1M"]);
-    for (drive, path) in cluster.drive_paths(number).iter().enumerate() {
-        command.arg(if drive == 0 { "--data" } else { "--drive" }).arg(path);
+    for path in &cluster.drive_paths(number)[1..] {
+        command.arg("--drive").arg(path);
     }
     if let Some(key) = cluster.key_file(&format!("node-{number}.pem")) {
         command.arg("--key").arg(key);
@@ -112,11 +107,7 @@ fn new_nodes_join_and_serve_clients_after_a_restart_at_other_ports_too() {
     wait(&mut cluster, &[1, 2, 3]);
     helio(&nodes, &["cluster", "set", "--copies", "3"]).ok();
     send();
-    let left = |_: &mut Cluster| match status(&nodes)["few_copies"].as_u64() {
-        Some(0) => Ok(()),
-        left => Err(Problem(format!("{left:?} images have too few copies"))),
-    };
-    cluster.wait_for("copies on all nodes", PATIENCE, left).unwrap();
+    cluster.until("copies on all nodes", |_| status(&nodes)["few_copies"].as_u64(), |left| *left == Some(0));
 
     // Node 3 keeps nothing, and gets its share back.
     helio(&nodes, &["cluster", "set", "--copies", "2"]).ok();
@@ -133,11 +124,7 @@ fn new_nodes_join_and_serve_clients_after_a_restart_at_other_ports_too() {
     let refused = |cluster: &mut Cluster, text: &str| {
         cluster.clear_log(3).unwrap();
         let _impostor = join(cluster, 3);
-        let look = |cluster: &mut Cluster| match cluster.log_path(3) {
-            log if fs::read_to_string(&log).unwrap().contains(text) => Ok(()),
-            log => Err(Problem(fs::read_to_string(log).unwrap())),
-        };
-        cluster.wait_for("a refusal", PATIENCE, look).unwrap();
+        cluster.until_logged(3, text);
     };
     fs::rename(&data, &old).unwrap();
     refused(&mut cluster, "the cluster already has a node 3: give the new one another --id");
@@ -246,11 +233,7 @@ fn cluster_that_grew_from_one_node_survives_its_loss_and_removes_it() {
     // A node that runs is asked to go, and does.
     let [_second, mut third, _fourth] = joined;
     helio(&others, &["cluster", "remove", "3"]).ok();
-    let mut look = |_: &mut Cluster| match third.ended().unwrap() {
-        Some(status) if status.success() => Ok(()),
-        other => Err(Problem(format!("{other:?}"))),
-    };
-    cluster.wait_for("node 3 to end with code 0", PATIENCE, &mut look).unwrap();
+    cluster.until("node 3 ends with 0", |_| third.ended().unwrap(), |end| end.is_some_and(|end| end.success()));
     send();
     for name in names {
         let options = Options {
@@ -265,7 +248,7 @@ fn cluster_that_grew_from_one_node_survives_its_loss_and_removes_it() {
 fn node_with_the_only_copies_is_not_reported_as_drained() {
     let cluster = one_node();
     helio(&cluster.address(1).client, &["register", "gallery"]).ok();
-    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Any);
     sender.send_bytes(vec![7; 100], "only.png", &["gallery".to_owned()]).unwrap();
     helio(&cluster.address(1).client, &["cluster", "drain", "1"]).fails(3, "no other node");
     assert_eq!(cluster.status(1).unwrap().ring.members()[0].weight, 1);
@@ -276,14 +259,11 @@ fn stopped_node_with_the_only_copy_is_not_removed() {
     let mut cluster = three_nodes_with(&["copies = 1"]);
     let nodes = cluster.client_addresses().join(",");
     helio(&nodes, &["register", "gallery"]).ok();
-    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Any);
     let receipt = sender.send_bytes(vec![7; 100], "only.png", &["gallery".to_owned()]).unwrap();
     let holder = receipt.holders[0].address.node;
     cluster.kill(holder.0).unwrap();
-    let is_down = |cluster: &mut Cluster| match cluster.status(holder.0 % 3 + 1)?.ring.member(holder) {
-        Some(member) if !member.up => Ok(()),
-        member => Err(Problem(format!("{member:?}"))),
-    };
-    cluster.wait_for("the node counts as down", PATIENCE, is_down).unwrap();
+    let other = holder.0 % 3 + 1;
+    cluster.until_status(other, "it counts as down", |status| status.ring.member(holder).is_some_and(|it| !it.up));
     helio(&nodes, &["cluster", "remove", &holder.0.to_string()]).fails(3, "only.png");
 }

@@ -8,7 +8,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use cluster::address::{free_ports, own_address};
-use cluster::{Cluster, Process, Setup};
+use cluster::wait::soon;
+use cluster::{Cluster, Process, Setup, node_arguments};
 
 use crate::setup::{HELIO, PATIENCE, Ran, helio, run, shape, shaped};
 
@@ -18,10 +19,8 @@ fn node(id: &str, data: &Path, more: &[&str]) -> (Command, String) {
     let ports = free_ports(ip, 2).unwrap();
     let (client, peer) = (format!("{ip}:{}", ports[0]), format!("{ip}:{}", ports[1]));
     let mut command = cluster::command(HELIO);
-    command
-        .args(["node", "--id", id, "--cores", &shape().cores.to_string(), "--segment-bytes", "1M", "--data"])
-        .arg(data);
-    command.args(["--client", &client, "--peer", &peer]).args(more).env_remove("RUST_LOG");
+    command.args(node_arguments(id, shape().cores, data)).args(["--segment-bytes", "1M"]);
+    command.args(["--client", &client, "--peer", &peer]).args(more);
     (command, client)
 }
 
@@ -30,11 +29,8 @@ fn serves((mut command, client): (Command, String), folder: &Path) -> String {
     let log = folder.join("log");
     let _ = fs::remove_file(&log);
     let mut process = Process::start(command.arg("--exit-with-parent"), &log).unwrap();
-    let start = Instant::now();
-    while helio(&client, &["status"]).code != 0 {
-        let ended = process.ended().unwrap();
-        assert!(ended.is_none() && start.elapsed() < PATIENCE, "{ended:?}: {}", fs::read_to_string(&log).unwrap());
-    }
+    let is_over = soon(|| helio(&client, &["status"]).code == 0 || process.ended().unwrap().is_some());
+    assert!(is_over && process.ended().unwrap().is_none(), "{}", fs::read_to_string(&log).unwrap());
     process.terminate().unwrap();
     assert!(process.wait(PATIENCE).unwrap().unwrap().success());
     cluster::discards::check(&log).unwrap();
@@ -90,11 +86,7 @@ fn a_node_that_formed_a_cluster_of_its_own_is_named_in_both_logs() {
     cluster.start_node(2).unwrap();
     for number in [1, 2] {
         let part = "of which n2 is not a member. If n1 formed it by mistake, stop n1, delete its data directory";
-        let said = |cluster: &mut Cluster| match cluster.log_tail(number, 200) {
-            text if text.contains(part) => Ok(()),
-            text => Err(cluster::Problem(text)),
-        };
-        cluster.wait_for(part, PATIENCE, said).unwrap();
+        cluster.until_logged(number, part);
     }
 }
 
@@ -118,7 +110,7 @@ fn an_unreachable_node_is_reported_at_once_and_tried_again() {
     let folder = tempfile::tempdir().unwrap();
     let (mut command, client) = node("1", &folder.path().join("d"), &[]);
     let mut register = cluster::command(HELIO);
-    register.args(["register", "gallery", "--timeout", "50", "--nodes", &client]).env_remove("RUST_LOG");
+    register.args(["register", "gallery", "--timeout", "50", "--nodes", &client]);
     let since = Instant::now();
     let mut child = register.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut line = String::new();

@@ -69,16 +69,9 @@ impl Hidden {
         cluster.wait_ready(PATIENCE).unwrap();
         // A new cluster begins with the addresses in `members`, at which the nodes can be reached.
         let advertised: Vec<String> = holes.iter().map(|hole| hole.local_addr().unwrap().to_string()).collect();
-        let is_hidden = |cluster: &mut Cluster| {
-            for number in cluster.numbers() {
-                let ring = cluster.status(number)?.ring;
-                if !ring.members().iter().all(|member| advertised.contains(&member.client_address)) {
-                    return Err(cluster::Problem(format!("node {number} knows {ring:?}")));
-                }
-            }
-            Ok(())
-        };
-        cluster.wait_for("all nodes know the advertised addresses", PATIENCE, is_hidden).unwrap();
+        cluster.until_all("all nodes know the advertised addresses", |status| {
+            status.ring.members().iter().all(|member| advertised.contains(&member.client_address))
+        });
         let way = Balancer::new(reached.iter().map(|&number| cluster.address(number).client.clone()).collect());
         cluster.serve_at(&way.address.to_string());
         Hidden { cluster, holes, way }

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::{Client, Fault, Routing, Sender, Worker};
-use cluster::{Cluster, Problem, Process};
+use cluster::{Cluster, Process, json_lines};
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
 use proto::pools::{Back, InboxAction};
@@ -32,7 +32,7 @@ impl Ground {
     }
 
     fn lines(&self, words: &str) -> Vec<Value> {
-        self.helio(words).ok().stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+        json_lines(&self.helio(words).ok().stdout)
     }
 
     fn work(&self, words: &str, script: &str) -> std::process::Command {
@@ -48,19 +48,15 @@ impl Ground {
     }
 
     fn send(&self, to: &str, texts: &[&str]) {
-        let sender = Sender::connect(self.cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+        let sender = self.cluster.camera(Routing::Home);
         for text in texts {
             sender.send_bytes(text.as_bytes().to_vec(), &format!("{text}.png"), &names(&[to])).unwrap();
         }
     }
 
     fn wait_until(&mut self, name: &str, is_so: impl Fn(&InboxStatus) -> bool) {
-        let mut client = Client::new(self.cluster.options(Routing::Any, PATIENCE)).unwrap();
-        let look = |_: &mut Cluster| match client.inbox(name).unwrap() {
-            status if is_so(&status) => Ok(()),
-            status => Err(Problem(format!("{status:?}"))),
-        };
-        self.cluster.wait_for("the inbox changes", PATIENCE, look).unwrap();
+        let mut client = self.cluster.client();
+        self.cluster.until("the inbox changes", |_| client.inbox(name).unwrap(), is_so);
     }
 
     fn received(&self, name: &str) -> Vec<(String, Value)> {
@@ -121,11 +117,9 @@ fn command_works_on_each_image_and_failures_are_shown_retried_and_traced() {
     }
     let log = ground.helio(&format!("log dump {data}")).ok().stdout;
     assert!(log.contains("takes the next image") && log.contains("result of place 4"), "{log}");
-    let stored = |cluster: &mut Cluster| match cluster.status(1)?.cores.iter().map(|core| core.images).sum::<u64>() {
-        0 => Ok(()),
-        images => Err(Problem(format!("{images} images"))),
-    };
-    ground.cluster.wait_for("nothing is stored", PATIENCE, stored).unwrap();
+    ground
+        .cluster
+        .until_status(1, "nothing is stored", |status| status.cores.iter().map(|core| core.images).sum::<u64>() == 0);
 }
 
 #[test]
@@ -136,10 +130,7 @@ fn lease_is_renewed_a_signal_lets_the_job_finish_and_a_hung_command_is_killed() 
     let mut worker =
         Process::start(&mut ground.work("detect --follow", "touch begun; sleep 4"), &ground.path("log")).unwrap();
     let begun = ground.path("begun");
-    ground
-        .cluster
-        .wait_for("the job", PATIENCE, |_| begun.exists().then_some(()).ok_or(Problem("none".into())))
-        .unwrap();
+    ground.cluster.until("the job", |_| begun.exists(), |exists| *exists);
     worker.terminate().unwrap();
     thread::sleep(Duration::from_secs(3));
     ground.wait_until("detect", |status| status.pool.unwrap().failed == 0);
@@ -211,11 +202,9 @@ fn images_of_a_pool_are_on_all_cores_of_all_nodes_and_idle_workers_cost_no_recor
     (0..2 * shape().nodes * u64::from(shape().cores)).for_each(|_| ground.send("detect", &["x"; 12]));
     let first = usize::from(first_serving_core(shape().cores).0);
     for number in ground.cluster.numbers() {
-        let is_spread = |cluster: &mut Cluster| match cluster.status(number)?.cores {
-            cores if cores[first..].iter().all(|core| core.images > 0) => Ok(()),
-            cores => Err(Problem(format!("{cores:?}"))),
-        };
-        ground.cluster.wait_for("each core has images", PATIENCE, is_spread).unwrap();
+        ground.cluster.until_status(number, "each core has images", |status| {
+            status.cores[first..].iter().all(|core| core.images > 0)
+        });
     }
     let workers = if crate::setup::is_full() { 1000 } else { 50 };
     cluster::process::allow_files(8 * workers).unwrap();
@@ -305,12 +294,8 @@ fn killed_worker_leaves_no_command_and_only_folders_of_dead_workers_are_removed(
     assert!(!worker.wait(PATIENCE).unwrap().unwrap().success());
     assert!(!fs::read_to_string(ground.path("seen")).unwrap().contains("dead"));
     let child = format!("/proc/{}/cmdline", fs::read_to_string(ground.path("child")).unwrap().trim());
-    let is_clean =
-        |_: &mut Cluster| match (fs::read(&child).unwrap_or_default().len(), fs::read_dir(&scratch).unwrap().count()) {
-            (0, 2) => Ok(()),
-            left => Err(Problem(format!("{left:?}"))),
-        };
-    ground.cluster.wait_for("nothing is left", PATIENCE, is_clean).unwrap();
+    let left = |_: &Cluster| (fs::read(&child).unwrap_or_default().len(), fs::read_dir(&scratch).unwrap().count());
+    ground.cluster.until("nothing is left", left, |left| *left == (0, 2));
     assert!(scratch.join("helio-job-live00000000").exists() && scratch.join("helio-job-notes").exists());
 }
 
@@ -349,8 +334,7 @@ fn follower_outlasts_a_script_that_is_being_rewritten() {
     ground.wait_until("detect", |status| status.images == 0);
     fs::rename(&script, ground.path("aside")).unwrap();
     ground.send("detect", &["b"]);
-    let says = |_: &mut Cluster| fs::read_to_string(&log).unwrap().find("cannot run").ok_or(Problem("silent".into()));
-    ground.cluster.wait_for("the worker says so", PATIENCE, says).unwrap();
+    ground.cluster.until("it says so", |_| fs::read_to_string(&log).unwrap(), |log| log.contains("cannot run"));
     fs::rename(ground.path("aside"), &script).unwrap();
     ground.wait_until("detect", |status| status.images == 0);
 }
@@ -361,8 +345,8 @@ fn closed_standard_output_ends_the_worker_and_costs_no_attempt() {
     ground.helio("register detect --pool --attempts 1").ok();
     ground.send("detect", &["a"]);
     let unread = std::io::pipe().unwrap().1;
-    let ran = ground.work("detect", "yes").stdout(unread).output().unwrap();
-    assert_eq!(ran.status.code(), Some(10), "{ran:?}");
+    let ran = run(ground.work("detect", "yes").stdout(unread));
+    assert_eq!(ran.code, 10, "{ran:?}");
     assert_eq!(ground.lines("peek detect --json")[0]["work"]["attempts"], 0);
 }
 

@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use client::{Routing, Sender};
+use client::Routing;
 use cluster::ledger::bytes_of;
-use cluster::{Cluster, Ledger, Problem, Process, Setup};
+use cluster::{Cluster, Ledger, Process, Setup};
 
 use crate::setup::{HELIO, PATIENCE, Ran, cluster, hand_over, helio, register, settle, shaped, start};
 
@@ -25,7 +25,6 @@ fn follow(cluster: &Cluster, name: &str, directory: &Path) -> (Process, PathBuf)
     let printed = cluster.folder().join(format!("{name}.out"));
     let mut command = cluster.client_command(HELIO);
     command.args(["inbox", name, "--follow", "--out"]).arg(directory);
-    command.env_remove("RUST_LOG");
     (Process::start(&mut command, &printed).unwrap(), printed)
 }
 
@@ -64,11 +63,8 @@ fn copy_files(from: &Path, to: &Path) {
 
 /// Waits until a receiver that follows has printed this many lines.
 fn printed(cluster: &mut Cluster, printed: &Path, lines: usize) {
-    let condition = |_: &mut Cluster| {
-        let text = fs::read_to_string(printed).unwrap_or_default();
-        if text.lines().count() >= lines { Ok(()) } else { Err(Problem(format!("it printed {text:?}"))) }
-    };
-    cluster.wait_for("the receiver prints", PATIENCE, condition).unwrap();
+    let look = |_: &Cluster| fs::read_to_string(printed).unwrap_or_default();
+    cluster.until("the receiver prints", look, |text| text.lines().count() >= lines);
 }
 
 /// Stops all nodes, and starts them with empty data directories.
@@ -77,17 +73,12 @@ fn form_anew(cluster: &mut Cluster) {
     for number in cluster.numbers() {
         cluster.wipe(number).unwrap();
     }
-    cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up_all();
 }
 
 /// Waits until a directory has this many images.
 fn stored(cluster: &mut Cluster, directory: &Path, count: usize) {
-    let condition = |_: &mut Cluster| {
-        let files = files(directory);
-        if files.len() >= count { Ok(()) } else { Err(Problem(format!("it has {files:?}"))) }
-    };
-    cluster.wait_for("the receiver stores the images", PATIENCE, condition).unwrap();
+    cluster.until("the receiver stores the images", |_| files(directory), |files| files.len() >= count);
 }
 
 #[test]
@@ -146,8 +137,7 @@ fn places_that_a_restored_cluster_gave_to_other_images_are_received_again() {
     for number in cluster.numbers() {
         copy(&cluster.data_path(number), &cluster.folder().join(saved(number)));
     }
-    cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up_all();
     sent.extend(send(&cluster, "a", 10..13, 5000));
     let (mut receiver, _) = follow(&cluster, "a", &out);
     stored(&mut cluster, &out, sent.len());
@@ -161,8 +151,7 @@ fn places_that_a_restored_cluster_gave_to_other_images_are_received_again() {
         fs::remove_dir_all(cluster.data_path(number)).unwrap();
         copy(&cluster.folder().join(saved(number)), &cluster.data_path(number));
     }
-    cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up_all();
     // First with the receiver that still runs, then with a new one.
     sent.extend(send(&cluster, "a", 20..22, 5000));
     stored(&mut cluster, &out, sent.len());
@@ -233,7 +222,7 @@ fn receiver_that_is_killed_again_and_again_gets_each_image_once() {
     register(&cluster, &["a"]);
     let out = cluster.folder().join("out");
     fs::create_dir(&out).unwrap();
-    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Any);
     let mut ledger = Ledger::new();
     let flying: Vec<_> = (0..400)
         .map(|number| hand_over(&sender, &mut ledger, &format!("{number}"), &["a"], 2000 + number * 300))
@@ -245,11 +234,7 @@ fn receiver_that_is_killed_again_and_again_gets_each_image_once() {
         let (receiver, _) = follow(&cluster, "a", &out);
         // Killed at whatever step it has reached when another image has arrived.
         let before = files(&out).len();
-        let more = |_: &mut Cluster| match files(&out).len() {
-            now if now > before => Ok(()),
-            now => Err(Problem(format!("{now} files"))),
-        };
-        cluster.wait_for("an image arrives", PATIENCE, more).unwrap();
+        cluster.until("an image arrives", |_| files(&out).len(), |now| *now > before);
         receiver.kill().unwrap();
         kills += 1;
     }

@@ -2,49 +2,27 @@
 
 use std::fs;
 
-use client::{Routing, Sender};
-use cluster::{Cluster, Ledger, Problem, Setup};
+use client::Routing;
+use cluster::files::tree;
+use cluster::{Cluster, Ledger, Setup};
 
-use crate::setup::{PATIENCE, helio, receive_and_check, register, send, shape, shaped, start, three_nodes};
-
-fn sender(cluster: &Cluster) -> Sender {
-    Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap()
-}
-
-/// Waits until the node's log contains `part`.
-pub fn wait_said(cluster: &mut Cluster, number: u64, part: &str) {
-    let said = |cluster: &mut Cluster| match cluster.log_tail(number, 200) {
-        text if text.contains(part) => Ok(()),
-        text => Err(Problem(text)),
-    };
-    cluster.wait_for(part, PATIENCE, said).unwrap();
-}
+use crate::setup::{PATIENCE, helio, receive_and_check, register, send, send_many, shape, shaped, start, three_nodes};
 
 /// Waits until the node has healed, with this incarnation.
 pub fn wait_whole(cluster: &mut Cluster, number: u64, incarnation: u32) {
     cluster.wait_ready(PATIENCE).unwrap();
-    let is_whole = |cluster: &mut Cluster| match cluster.status(number)? {
-        status if status.healing || status.incarnation.0 != incarnation => Err(Problem(format!("{status:?}"))),
-        _ => Ok(()),
-    };
-    cluster.wait_for("the node has healed", PATIENCE, is_whole).unwrap();
+    cluster
+        .until_status(number, "the node has healed", |status| !status.healing && status.incarnation.0 == incarnation);
 }
 
 /// All paths in a directory, with the lengths of the files.
 pub fn listing(path: &std::path::Path) -> Vec<(String, u64)> {
-    let mut all = Vec::new();
-    for entry in fs::read_dir(path).unwrap() {
-        let entry = entry.unwrap();
-        let metadata = entry.metadata().unwrap();
+    let with_length = |path: std::path::PathBuf| {
         // LOCK names the process that last used the directory, so its length varies.
-        let is_counted = metadata.is_file() && entry.file_name() != "LOCK";
-        all.push((entry.path().display().to_string(), if is_counted { metadata.len() } else { 0 }));
-        if metadata.is_dir() {
-            all.extend(listing(&entry.path()));
-        }
-    }
-    all.sort();
-    all
+        let is_counted = path.is_file() && !path.ends_with("LOCK");
+        (path.display().to_string(), if is_counted { path.metadata().unwrap().len() } else { 0 })
+    };
+    tree(path).into_iter().map(with_length).collect()
 }
 
 #[test]
@@ -53,18 +31,14 @@ fn a_node_without_its_directory_rejoins_and_is_needed_for_the_next_majority() {
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
     let (victim, other) = (2, 3);
-    for image in 0..20 {
-        send(&sender(&cluster), &mut ledger, &format!("before-{image}"), &["gallery"], 20_000);
-    }
+    send_many(&cluster, &mut ledger, "before", 20, 20_000);
     cluster.kill(victim).unwrap();
     cluster.wipe(victim).unwrap();
 
     // Without `--rejoin` it takes no part, and the others work without it.
     cluster.start_node(victim).unwrap();
-    wait_said(&mut cluster, victim, "start it with --rejoin");
-    for image in 0..5 {
-        send(&sender(&cluster), &mut ledger, &format!("without-{image}"), &["gallery"], 20_000);
-    }
+    cluster.until_logged(victim, "start it with --rejoin");
+    send_many(&cluster, &mut ledger, "without", 5, 20_000);
     let refusal = cluster.status(victim).unwrap_err().0;
     assert!(refusal.contains("start it with --rejoin"), "{refusal}");
     cluster.stop(victim).unwrap();
@@ -72,11 +46,8 @@ fn a_node_without_its_directory_rejoins_and_is_needed_for_the_next_majority() {
     cluster.start_node_with(victim, &["--rejoin"]).unwrap();
     wait_whole(&mut cluster, victim, 2);
     cluster.kill(other).unwrap();
-    for image in 0..5 {
-        send(&sender(&cluster), &mut ledger, &format!("needed-{image}"), &["gallery"], 20_000);
-    }
-    cluster.start_node(other).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    send_many(&cluster, &mut ledger, "needed", 5, 20_000);
+    cluster.bring_up(other, &[]);
 
     // A second `--rejoin` has no effect.
     cluster.kill(victim).unwrap();
@@ -92,13 +63,10 @@ fn a_directory_without_its_votes_or_log_is_set_aside() {
     let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
-    for image in 0..5 {
-        send(&sender(&cluster), &mut ledger, &format!("before-{image}"), &["gallery"], 20_000);
-    }
+    send_many(&cluster, &mut ledger, "before", 5, 20_000);
     let victim = 2;
     let data = cluster.data_path(victim);
     cluster.stop(victim).unwrap();
-    let config = cluster.config_path(victim).display().to_string();
     let forgets: [(u32, &dyn Fn()); 3] = [
         (2, &|| fs::write(data.join("vote"), vec![7; 8192]).unwrap()),
         (3, &|| fs::remove_dir_all(data.join("log")).unwrap()),
@@ -106,7 +74,7 @@ fn a_directory_without_its_votes_or_log_is_set_aside() {
     ];
     for (incarnation, forget) in forgets {
         forget();
-        helio("", &["node", "--config", &config]).fails(5, "--rejoin");
+        cluster.refused_start(victim, &[]).fails(5, "--rejoin");
         if incarnation != 3 {
             helio("", &["log", "verify", data.to_str().unwrap()]).fails(14, "--rejoin");
         }
@@ -114,7 +82,7 @@ fn a_directory_without_its_votes_or_log_is_set_aside() {
         wait_whole(&mut cluster, victim, incarnation);
         let aside = data.join(format!("before-rejoin-{}", incarnation - 1));
         assert!(aside.join("identity").exists() && aside.join("core-0").is_dir(), "{:?}", listing(&aside));
-        send(&sender(&cluster), &mut ledger, &format!("as-{incarnation}"), &["gallery"], 20_000);
+        send(&cluster.camera(Routing::Any), &mut ledger, &format!("as-{incarnation}"), &["gallery"], 20_000);
         cluster.stop(victim).unwrap();
     }
     cluster.start_node(victim).unwrap();
@@ -146,13 +114,13 @@ fn a_node_with_a_replaced_directory_takes_no_part() {
     fs::rename(&data, &old).unwrap();
     cluster.start_node_with(victim, &["--rejoin"]).unwrap();
     wait_whole(&mut cluster, victim, 2);
-    send(&sender(&cluster), &mut ledger, "first", &["gallery"], 20_000);
+    send(&cluster.camera(Routing::Any), &mut ledger, "first", &["gallery"], 20_000);
     cluster.stop(victim).unwrap();
 
     fs::rename(&data, &new).unwrap();
     fs::rename(&old, &data).unwrap();
     cluster.start_node(victim).unwrap();
-    wait_said(&mut cluster, victim, "must not be used any more");
+    cluster.until_logged(victim, "must not be used any more");
     let refusal = cluster.status(victim).unwrap_err().0;
     assert!(refusal.contains("must not be used any more"), "{refusal}");
     // It forms no majority with the one node that is left.

@@ -6,15 +6,10 @@ use cluster::{Cluster, Problem};
 use serde_json::Value;
 
 use crate::salvage::site::{Site, files, flip, shell, text};
-use crate::setup::{PATIENCE, helio};
+use crate::setup::PATIENCE;
 
 pub fn wait_status(site: &mut Site, is_so: impl Fn(&Value) -> bool) {
-    let nodes = site.nodes();
-    let look = |_: &mut Cluster| {
-        let status = serde_json::from_str(&helio(&nodes, &["status", "--json"]).stdout).unwrap_or_default();
-        if is_so(&status) { Ok(()) } else { Err(Problem(status.to_string())) }
-    };
-    site.cluster.wait_for("the status", PATIENCE, look).unwrap();
+    site.cluster.until_report("the status", is_so);
 }
 
 #[test]
@@ -54,8 +49,7 @@ fn single_node_is_restored_with_its_drive_and_later_images_are_salvaged() {
     let restart_after = |site: &mut Site, script| {
         site.stop();
         shell(&site.path(""), script);
-        site.cluster.start_node_with(1, &["--drive", text(&drive)]).unwrap();
-        site.cluster.wait_ready(PATIENCE).unwrap();
+        site.cluster.bring_up(1, &["--drive", text(&drive)]);
     };
     restart_after(&mut site, "true");
     site.send("before", &["gallery"], &[300_000; 6]);
@@ -83,11 +77,9 @@ fn only_copies_are_salvaged_from_what_a_rejoin_has_set_aside() {
     let held = site.salvage(std::slice::from_ref(&data), &[]).all;
     fs::remove_file(data.join("vote")).unwrap();
     site.start(&Vec::from_iter((1..=3).filter(|number| *number != holder)));
-    let config = site.cluster.config_path(holder);
     let last = format!("the last copies of {} images, and nothing was changed", held.len());
-    helio("", &["node", "--config", text(&config), "--rejoin"]).fails(5, &last);
-    site.cluster.start_node_with(holder, &["--rejoin", "--lose"]).unwrap();
-    site.cluster.wait_ready(PATIENCE).unwrap();
+    site.cluster.refused_start(holder, &["--rejoin"]).fails(5, &last);
+    site.cluster.bring_up(holder, &["--rejoin", "--lose"]);
     assert_eq!(site.salvage(&[data.join("before-rejoin-1")], &[]).all, held);
     fs::remove_dir_all(data.join("before-rejoin-1")).unwrap();
     site.send("later", &["album"], &[5000]);
@@ -127,8 +119,7 @@ fn receiver_continues_in_its_restored_folder() {
 fn fill_drive(site: &mut Site) {
     site.stop();
     let drive = site.path("drive");
-    site.cluster.start_node_with(1, &["--drive", text(&drive)]).unwrap();
-    site.cluster.wait_ready(PATIENCE).unwrap();
+    site.cluster.bring_up(1, &["--drive", text(&drive)]);
     let is_used = (0..200).any(|batch| {
         site.send(&format!("batch-{batch}"), &["gallery"], &[5000; 4]);
         site.cluster.status(1).unwrap().drives[1].image_bytes > 0

@@ -5,22 +5,16 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use client::{Routing, Sender};
+use client::Routing;
 use cluster::Ledger;
+use cluster::files::files;
 
-use crate::setup::{PATIENCE, helio, receive_and_check, register, send, three_nodes};
+use crate::setup::{helio, receive_and_check, register, send, three_nodes};
 
 /// Every file below a folder except LOCK, which names the process that last used it.
 fn contents(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut all = BTreeMap::new();
-    for entry in fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()) {
-        match entry.is_dir() {
-            true => all.extend(contents(&entry)),
-            false if entry.ends_with("LOCK") => {}
-            false => drop(all.insert(entry.clone(), fs::read(&entry).unwrap())),
-        }
-    }
-    all
+    let paths = files(path).into_iter().filter(|path| !path.ends_with("LOCK"));
+    paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
 }
 
 /// Leaves the remains of an unfinished round: garbage after the last entry.
@@ -38,7 +32,7 @@ fn repair_says_what_a_start_would_do_and_does_it_with_yes() {
     let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
-    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Any);
     for image in 0..10 {
         send(&sender, &mut ledger, &format!("before-{image}"), &["gallery"], 2000);
     }
@@ -87,8 +81,7 @@ fn repair_says_what_a_start_would_do_and_does_it_with_yes() {
     assert!(path.join("log/rounds").exists());
     let code = helio("", &["log", "verify", &data]).code;
     assert!(matches!(code, 12 | 13), "it still has to recover entries from the others: {code}");
-    cluster.start_node(victim).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(victim, &[]);
     receive_and_check(&cluster, &ledger, "gallery");
 
     // If the node would refuse to start, so does the repair, and changes nothing.

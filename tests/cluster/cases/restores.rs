@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::remedies::wait_status;
 use crate::salvage::site::{Site, files, shell, text};
-use crate::setup::{HELIO, PATIENCE, helio};
+use crate::setup::PATIENCE;
 
 const BACK_UP: &str = "tar --create --sparse --file backup.tar node1";
 const RESTORE: &str = "rm -r node1; tar --extract --file backup.tar";
@@ -24,8 +24,7 @@ const ROLL_BACK: &str = "mv node1/inventory/stamp .; find node1 -mindepth 1 ! -n
 fn restart_after(site: &mut Site, script: &str, flags: &[&str]) {
     site.stop();
     shell(&site.path(""), script);
-    site.cluster.start_node_with(1, flags).unwrap();
-    site.cluster.wait_ready(PATIENCE).unwrap();
+    site.cluster.bring_up(1, flags);
 }
 
 fn has_trouble(status: &Value, kind: &str) -> bool {
@@ -37,8 +36,7 @@ fn wait_until(site: &mut Site, what: &str, is_so: impl Fn() -> bool) {
 }
 
 fn refused_start(site: &Site, number: u64, flags: &[&str], part: &str) -> String {
-    let config = site.cluster.config_path(number);
-    helio("", &[&["node", "--config", text(&config)], flags].concat()).fails(5, part).stderr
+    site.cluster.refused_start(number, flags).fails(5, part).stderr
 }
 
 /// A node's HTTP port.
@@ -102,7 +100,7 @@ fn place_from_a_lost_past_skips_acknowledges_and_deletes_nothing_over_http() {
     assert_eq!(web.ask(&format!("POST {image}/done?{known}"), "").1["images"], 0);
     assert_eq!(web.ask(&format!("DELETE {image}?{known}"), "").1["images"], 0);
     assert_eq!(web.ask(&format!("POST {image}/result?{known}&from=model&to=album"), "a result").0, 404);
-    assert_eq!(site.client().inbox("detect").unwrap().images, 5);
+    assert_eq!(site.cluster.client().inbox("detect").unwrap().images, 5);
     site.receive("gallery");
 }
 
@@ -147,7 +145,7 @@ fn three_restored_nodes_give_other_inbox_ids_but_one_that_was_moved_does_not() {
     let original = site.path("node2/inventory/original");
     let before = fs::read(&original).unwrap();
     // The others must have a leader by now.
-    site.client().inbox("gallery").unwrap();
+    site.cluster.client().inbox("gallery").unwrap();
     site.start(&[2]);
     wait_until(&mut site, "the copy is the original", || fs::read(&original).unwrap() != before);
     assert_eq!(web.last_of("gallery"), (inbox.clone(), place, proof));
@@ -175,26 +173,20 @@ fn job_from_a_lost_past_finishes_no_other_image() {
     assert_eq!(lost.each_ref().map(|job| job.head.seq), new.each_ref().map(|job| job.head.seq));
     former[0].done(&lost[0]).unwrap();
     _ = former[1].finish(&lost[1], Outcome::result(b"a result".to_vec()));
-    assert_eq!(site.client().inbox("detect").unwrap().images, 2);
-    assert_eq!(site.client().inbox("album").unwrap().images, 0);
+    assert_eq!(site.cluster.client().inbox("detect").unwrap().images, 2);
+    assert_eq!(site.cluster.client().inbox("album").unwrap().images, 0);
     later[0].done(&new[0]).unwrap();
-    assert_eq!(site.client().inbox("detect").unwrap().images, 1);
+    assert_eq!(site.cluster.client().inbox("detect").unwrap().images, 1);
 }
 
 fn spawn(site: &Site, log: &str, words: &str) -> Process {
-    let mut command = site.cluster.client_command(HELIO);
-    command.args(words.split(' ')).current_dir(site.cluster.folder());
-    command.env("XDG_STATE_HOME", site.path("state")).env("XDG_CONFIG_HOME", site.path("config"));
-    Process::start(&mut command, &site.path(log)).unwrap()
+    Process::start(&mut site.cluster.helio_command(words.split(' ')), &site.path(log)).unwrap()
 }
 
 fn wait_waiting(site: &mut Site, name: &str, images: u64) {
-    let mut client = site.client();
-    let look = |_: &mut Cluster| match client.inbox(name).map(|inbox| inbox.images) {
-        Ok(found) if found == images => Ok(()),
-        other => Err(Problem(format!("{other:?}"))),
-    };
-    site.cluster.wait_for("the images wait", PATIENCE, look).unwrap();
+    let mut client = site.cluster.client();
+    let look = |_: &Cluster| client.inbox(name);
+    site.cluster.until("the images wait", look, |found| found.as_ref().is_ok_and(|it| it.images == images)).unwrap();
 }
 
 #[test]
@@ -251,7 +243,7 @@ fn replay_does_not_continue_with_places_of_a_lost_past() {
     restart_after(&mut site, ROLL_BACK, &[]);
     site.send("new", &["gallery"], &[5000; 3]);
     site.helio(&replay).fails(3, "--restart begins anew");
-    assert_eq!(site.client().inbox("album").unwrap().images, 0);
+    assert_eq!(site.cluster.client().inbox("album").unwrap().images, 0);
 }
 
 /// A single node with the further drive `drive`, which has images. Returns the flags for it.

@@ -1,10 +1,11 @@
 //! An image id that is sent again, to any node and however late, never makes a second inbox entry (promise P2).
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::shell::connection::Connection;
-use client::{Client, Options, Routing};
-use cluster::{Cluster, Problem, Setup};
+use client::{Options, Routing};
+use cluster::wait::{eventually, poll};
+use cluster::{Cluster, Setup};
 use proto::checksum::{crc32, crc64};
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, Target};
 use proto::description::Description;
@@ -27,19 +28,10 @@ fn connect(cluster: &Cluster, number: u64) -> (Connection, ClusterId) {
 
 fn connect_to(cluster: &Cluster, number: u64, target: &Target) -> (Connection, ClusterId) {
     let address = &cluster.address(number).client;
-    let start = Instant::now();
-    loop {
-        match Connection::open(
-            address,
-            cluster.administrator().as_ref(),
-            target.clone(),
-            ClusterId::UNKNOWN,
-            Duration::from_secs(5),
-        ) {
-            Ok((connection, welcome)) => return (connection, welcome.cluster),
-            Err(failure) => assert!(start.elapsed() < PATIENCE, "node {number}: {failure:?}"),
-        }
-    }
+    let key = cluster.administrator();
+    let open = || Connection::open(address, key.as_ref(), target.clone(), ClusterId::UNKNOWN, Duration::from_secs(5));
+    let (connection, welcome) = eventually(open).unwrap();
+    (connection, welcome.cluster)
 }
 
 fn next(connection: &mut Connection) -> ClientReply {
@@ -67,15 +59,11 @@ fn open_session(connection: &mut Connection) -> SessionId {
 
 /// Sends `Begin` and the requested bytes to node `number`, and returns the verdict.
 fn attempt(cluster: &Cluster, number: u64, image: ImageId, receivers: &[&str], bytes: &[u8]) -> Verdict {
-    let start = Instant::now();
-    loop {
+    let once = || {
         let (mut connection, id) = connect(cluster, number);
-        let verdict = attempt_on(&mut connection, id, image, receivers, bytes);
-        match verdict {
-            Verdict::Refused(refusal) if refusal.is_transient() && start.elapsed() < PATIENCE => {}
-            verdict => return verdict,
-        }
-    }
+        attempt_on(&mut connection, id, image, receivers, bytes)
+    };
+    poll(PATIENCE, Duration::ZERO, once, |verdict| !matches!(verdict, Verdict::Refused(why) if why.is_transient()))
 }
 
 fn announce(connection: &mut Connection, id: ClusterId, image: ImageId, receivers: &[&str], bytes: &[u8]) {
@@ -148,11 +136,9 @@ fn an_image_id_that_is_sent_again_is_answered_but_not_delivered_twice() {
     cluster.kill(leader).unwrap();
     let survivor = cluster.running()[0];
     assert_eq!(attempt(&cluster, survivor, image, &receivers, &bytes), first, "after the leader died");
-    cluster.start_node(leader).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(leader, &[]);
     cluster.stop_all().unwrap();
-    cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up_all();
     assert_eq!(attempt(&cluster, leader, image, &receivers, &bytes), first, "after all restarted");
 
     for receiver in receivers {
@@ -180,7 +166,7 @@ fn an_unknown_session_is_refused() {
 }
 
 fn unregister(cluster: &Cluster, name: &str) {
-    let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let mut client = cluster.client();
     let inbox = client.inbox(name).unwrap();
     assert_eq!(client.unregister(&inbox, true, |_| {}).unwrap().left.images, 0);
 }
@@ -208,28 +194,7 @@ fn upload_to_a_name_that_is_unregistered_is_refused_at_once_and_stays_refused() 
     let (mut connection, id) = connect(&cluster, 1);
     let image = ImageId { session: open_session(&mut connection), sequence: Sequence(1) };
     let bytes = vec![7; 3 << 20];
-    let begin = Begin {
-        witness: 0,
-        key: KEY,
-        cluster: id,
-        image,
-        low_water: Sequence(1),
-        receivers: vec!["gallery".into()],
-        fingerprint: Fingerprint { length: bytes.len() as u64, checksum: crc64(&bytes) },
-        description: Description::named("large.png"),
-        resumes: true,
-        sender: "camera".into(),
-        origin: None,
-        seals: 0,
-        after: None,
-        input: None,
-        passes: false,
-        output: 0,
-    };
-    let announce = |connection: &mut Connection| {
-        connection.send(&ClientRequest::Begin(begin.clone()), &[]).unwrap();
-        connection.flush().unwrap();
-    };
+    let announce = |connection: &mut Connection| announce(connection, id, image, &["gallery"], &bytes);
     let refusal = |connection: &mut Connection| loop {
         if let ClientReply::Refused { refusal, .. } = next(connection) {
             return refusal;
@@ -265,19 +230,11 @@ fn begin_at(cluster: &Cluster, node: u64, core: u16, image: ImageId, bytes: &[u8
 }
 
 fn wait_stored(cluster: &mut Cluster, expected: usize) {
-    let has = |cluster: &mut Cluster| {
-        for node in cluster.numbers() {
-            let bytes: u64 = cluster.status(node)?.cores.iter().map(|core| core.image_bytes).sum();
-            if bytes != expected as u64 {
-                return Err(Problem(format!("node {node} has {bytes}")));
-            }
-        }
-        Ok(())
-    };
-    cluster.wait_for(&format!("each node has {expected} bytes"), PATIENCE, has).unwrap();
+    cluster.until_all(&format!("each node has {expected} bytes"), |status| {
+        status.cores.iter().map(|core| core.image_bytes).sum::<u64>() == expected as u64
+    });
 }
 
-/// Schedules S1 and S2.
 #[test]
 fn upload_that_moves_between_cores_repeats_no_chunk_of_a_large_image_and_leaves_no_spare_copy_of_a_small_one() {
     let mut cluster = start(Setup { nodes: 3, cores: 4, has_history: false, ..shaped() }, &["copies = 3"]);

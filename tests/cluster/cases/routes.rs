@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread;
 
-use client::{MemorySource, Routing, Sender};
+use client::{MemorySource, Routing};
+use cluster::Cluster;
 use cluster::address::free_ports;
-use cluster::{Cluster, Problem};
 use serde_json::{Value, json};
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster, link_words, names, one_node, run};
+use crate::setup::{PATIENCE, Ran, cluster, link_words, names, one_node};
 
 /// A cluster with the inboxes `archive`, `gallery` and `review`, and the files `a.jpg`, `b.png` and `c.jpg`.
 struct Site(Cluster);
@@ -31,7 +31,7 @@ impl Site {
     }
 
     fn helio(&self, words: &str) -> Ran {
-        helio(&self.0, words)
+        self.0.helio(words)
     }
 
     /// The command succeeds, and prints `part`.
@@ -41,11 +41,7 @@ impl Site {
     }
 
     fn hears_soon(&mut self, words: &str, part: &str) {
-        let check = |cluster: &mut Cluster| match helio(cluster, words) {
-            ran if ran.stdout.contains(part) => Ok(()),
-            ran => Err(Problem(format!("{ran:?}"))),
-        };
-        self.0.wait_for(part, PATIENCE, check).unwrap();
+        self.0.until(part, |cluster| cluster.helio(words), |ran| ran.stdout.contains(part));
     }
 
     fn json(&self, words: &str) -> Value {
@@ -59,16 +55,10 @@ impl Site {
     }
 }
 
-fn helio(cluster: &Cluster, words: &str) -> Ran {
-    let mut command = cluster.client_command(HELIO);
-    command.args(words.split(' ')).current_dir(cluster.folder()).env("XDG_STATE_HOME", cluster.folder());
-    run(command)
-}
-
 #[test]
 fn take_over_keeps_the_order_of_a_running_sender() {
     let site = Site::on(cluster());
-    let sender = Sender::connect(site.0.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let sender = site.0.camera(Routing::Any);
     let mut sent = Vec::new();
     let mut send_some = || {
         let batch: Vec<String> = (sent.len()..sent.len() + 8).map(|number| number.to_string()).collect();
@@ -115,8 +105,7 @@ fn refused_image_is_accepted_once_under_its_key_and_counts_survive_a_restart() {
     let own = [&site.0.address(1).client, &site.0.address(1).peer].map(|text| text.parse::<SocketAddr>().unwrap());
     let mut free = free_ports(own[0].ip(), 3).unwrap().into_iter().map(|port| SocketAddr::new(own[0].ip(), port));
     let http = free.find(|address| !own.contains(address)).unwrap();
-    site.0.start_node_with(1, &["--http", &http.to_string(), "--metrics-inboxes", "100"]).unwrap();
-    site.0.wait_ready(PATIENCE).unwrap();
+    site.0.bring_up(1, &["--http", &http.to_string(), "--metrics-inboxes", "100"]);
     site.helio(send).ok();
     assert_eq!(site.json("route list line"), before);
     assert_eq!(site.finds("archive"), ["a.jpg", "c.jpg"]);

@@ -10,9 +10,11 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::process::Stdio;
 
+use client::Routing;
+use cluster::json_lines;
 use serde_json::Value;
 
-use self::site::{MODIFIED_NS, Site, files, flip, lines, overwrite, salvage, send_as, shell, text};
+use self::site::{MODIFIED_NS, Site, files, flip, overwrite, salvage, send_as, shell, text};
 use crate::setup::{HELIO, PATIENCE, helio_words, link_words};
 
 const COMPAT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/compat");
@@ -31,8 +33,8 @@ fn single_node_that_cannot_start_names_salvage_which_saves_its_pictures() {
         shell(&site.path("node1"), loss);
         site.helio(&["log", "verify", "node1"]).fails(14, "`helio salvage node1 --out");
         site.helio(&["log", "repair", "node1", "--yes"]).fails(14, "helio salvage");
-        site.helio(&["node", "--config", "node1.toml"]).fails(5, "helio salvage");
-        site.helio(&["node", "--config", "node1.toml", "--rejoin"]).fails(5, "helio salvage");
+        site.cluster.refused_start(1, &[]).fails(5, "helio salvage");
+        site.cluster.refused_start(1, &["--rejoin"]).fails(5, "helio salvage");
         let saved = site.salvage(&site.directories(), &[]);
         assert_eq!(saved.certain, site.waiting);
         saved.ran.fails(12, "is damaged or missing");
@@ -87,14 +89,14 @@ fn salvage_overwrites_nothing_stays_in_its_folder_and_resumes_without_duplicates
     site.helio(&["register", ".."]).ok();
     let long = "x".repeat(255);
     let paths = ["a.png", "a.png", "a.png/b.png", "link/c.png", "mine.png", ".heliograph-inbox", &long, &long];
-    paths.iter().for_each(|path| send_as(&site.sender(), path, &["gallery", ".."], b"picture"));
+    paths.iter().for_each(|path| send_as(&site.cluster.camera(Routing::Any), path, &["gallery", ".."], b"picture"));
     site.stop();
     shell(&site.path(""), "mkdir -p top/out/gallery top/beside; echo mine >top/out/gallery/mine.png");
     symlink(site.path("top/beside"), site.path("top/out/gallery/link")).unwrap();
-    let run = || lines(&site.helio(&["salvage", "node1", "--out", "top/out", "--json"]).ok().stdout);
+    let run = || json_lines(&site.helio(&["salvage", "node1", "--out", "top/out", "--json"]).ok().stdout);
     let first = run();
     let out = site.path("top/out");
-    assert_eq!(lines(&fs::read_to_string(out.join("@salvaged.jsonl")).unwrap()), first);
+    assert_eq!(json_lines(&fs::read_to_string(out.join("@salvaged.jsonl")).unwrap()), first);
     let all = files(&site.path("top"));
     assert!(all.len() == 2 * paths.len() + 2 && all.iter().all(|file| file.starts_with(&out)), "{all:?}");
     assert_eq!(fs::read(out.join("gallery/mine.png")).unwrap(), b"mine\n");
@@ -141,10 +143,10 @@ fn new_cluster_gets_each_picture_once_and_in_order_although_salvage_is_killed() 
         child.kill().unwrap();
         child.wait().unwrap();
     }
-    let told = lines(&new.helio(&arguments).ok().stdout);
+    let told = json_lines(&new.helio(&arguments).ok().stdout);
     assert_eq!(told.len(), old.waiting.len());
     assert!(told.iter().any(|line| line["stage"] == "failed"));
-    let album = lines(&new.helio(&["peek", "album", "--json"]).ok().stdout);
+    let album = json_lines(&new.helio(&["peek", "album", "--json"]).ok().stdout);
     let order: Vec<&str> = album.iter().map(|line| line["labels"]["of"].as_str().unwrap()).collect();
     assert_eq!(order, Vec::from_iter((0..20).map(|number| format!("many/{number}.png"))));
     assert!(album[0]["from"] == "camera" && album[0]["modified"] == "2017-07-14T02:40:00.123456789Z", "{album:?}");
@@ -153,7 +155,7 @@ fn new_cluster_gets_each_picture_once_and_in_order_although_salvage_is_killed() 
     new.sent = old.sent;
     new.waiting = old.waiting;
     ["gallery", "album", "detect", "vault"].into_iter().for_each(|name| new.receive(name));
-    let far = cluster::receive(east.cluster.options(client::Routing::Any, PATIENCE), "gallery", 2, PATIENCE).unwrap();
+    let far = cluster::receive(east.cluster.options(Routing::Any, PATIENCE), "gallery", 2, PATIENCE).unwrap();
     assert_eq!([&far[0].name, &far[1].name], ["0.png", "1.png"]);
     new.helio(&arguments).ok();
     assert_eq!(new.helio(&["peek", "album", "--json"]).ok().stdout, "");
@@ -197,13 +199,13 @@ fn directories_of_releases_are_salvaged_and_never_mixed() {
         salvage(&directories, &["--out", text(&folder.path().join(out))])
     };
     let count = |lines: &[Value], name: &str| lines.iter().filter(|line| line["receiver"] == name).count();
-    let second = lines(&run("2/node1 2/node2 2/node3", "second").ok().stdout);
+    let second = json_lines(&run("2/node1 2/node2 2/node3", "second").ok().stdout);
     assert_eq!(second.iter().filter(|line| line["receiver"].as_str().unwrap().ends_with("@east")).count(), 2);
     shell(
         folder.path(),
         &format!("cd second/gallery; grep large '{COMPAT}/238621f/stored/pictures.sha256' | sha256sum -c"),
     );
-    let third = lines(&run("3/node1 3/node2 3/node3 3/drive-a 3/drive-b 3/drive-c", "third").ok().stdout);
+    let third = json_lines(&run("3/node1 3/node2 3/node3 3/drive-a 3/drive-b 3/drive-c", "third").ok().stdout);
     let names = ["gallery", "album", "vault", "pool-early", "pool-late", "cellar-late", "shared", "unknown"];
     assert_eq!(names.map(|name| count(&third, name)), [24, 12, 2, 4, 4, 2, 0, 0]);
     shell(

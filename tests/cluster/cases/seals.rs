@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use client::{Routing, Sender};
+use client::Routing;
+use cluster::files::files;
 use cluster::{Cluster, Problem};
 use memchr::memmem;
 
@@ -53,20 +54,9 @@ fn picture(length: usize) -> Vec<u8> {
 
 /// Whether a file of any node has these bytes.
 fn is_stored(cluster: &Cluster, wanted: &str) -> bool {
-    let mut folders: Vec<PathBuf> =
-        cluster.numbers().into_iter().flat_map(|number| cluster.drive_paths(number)).collect();
-    let finder = memmem::Finder::new(wanted);
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).unwrap() {
-            let path = entry.unwrap().path();
-            if path.is_dir() {
-                folders.push(path);
-            } else if finder.find(&fs::read(path).unwrap_or_default()).is_some() {
-                return true;
-            }
-        }
-    }
-    false
+    let drives = cluster.numbers().into_iter().flat_map(|number| cluster.drive_paths(number));
+    let mut paths = drives.flat_map(|drive| files(&drive));
+    paths.any(|path| memmem::find(&fs::read(path).unwrap_or_default(), wanted.as_bytes()).is_some())
 }
 
 #[test]
@@ -175,7 +165,7 @@ fn program_that_is_sending_seals_as_soon_as_its_receiver_has_a_key() {
     let cluster = cluster();
     let gallery = Machine::new(&cluster, "gallery");
     gallery.helio(&["register", "gallery"]).ok();
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Home);
     for turn in 0..3 {
         sender.send_bytes(vec![turn; 100], "a.png", &["gallery".to_owned()]).unwrap();
         gallery.seal("gallery");

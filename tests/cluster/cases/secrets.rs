@@ -9,21 +9,12 @@ use std::time::Duration;
 use client::{Client, KeySource, Options, Routing};
 use cluster::{Cluster, Problem, Setup};
 
-use crate::setup::{HELIO, PATIENCE, register, run, shaped, start};
-
-fn helio(cluster: &Cluster, words: &str) {
-    let mut command = cluster.client_command(HELIO);
-    command.current_dir(cluster.folder()).args(words.split(' '));
-    run(command).ok();
-}
+use crate::setup::{PATIENCE, register, run, shaped, start};
 
 fn wait_for_lines(cluster: &mut Cluster, text: &str, count: usize) {
     for number in cluster.numbers() {
-        let has_them = |cluster: &mut Cluster| {
-            let log = fs::read_to_string(cluster.log_path(number)).unwrap();
-            if log.matches(text).count() >= count { Ok(()) } else { Err(Problem(log)) }
-        };
-        cluster.wait_for(text, PATIENCE, has_them).unwrap();
+        let look = |cluster: &Cluster| fs::read_to_string(cluster.log_path(number)).unwrap();
+        cluster.until(text, look, |log| log.matches(text).count() >= count);
     }
 }
 
@@ -44,11 +35,10 @@ fn replaced_s3_secret_ends_former_credentials_and_their_running_uploads() {
     let mut cluster = Cluster::prepare(Setup { nodes: 1, makes_keys: true, log: "info".into(), ..shaped() }).unwrap();
     let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let secret = cluster.key_file("s3.secret").unwrap();
-    cluster.start_node_with(1, &["--s3", &address, "--s3-secret", secret.to_str().unwrap()]).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(1, &["--s3", &address, "--s3-secret", secret.to_str().unwrap()]);
     register(&cluster, &["gallery"]);
-    helio(&cluster, &format!("keys client former --s3 --s3-secret {}", secret.display()));
-    helio(&cluster, "keys client fresh --s3 --s3-secret new.secret");
+    cluster.helio(&format!("keys client former --s3 --s3-secret {}", secret.display())).ok();
+    cluster.helio("keys client fresh --s3 --s3-secret new.secret").ok();
     fs::write(cluster.folder().join("a.png"), "a picture").unwrap();
 
     fs::write(&secret, "half of a fi").unwrap();
@@ -78,7 +68,7 @@ fn dropped_authority_ends_the_open_connections_of_its_keys() {
     for (count, step) in (1..).zip(["add", "use", "drop"]) {
         former.status().unwrap();
         renewed.probe(&[]).unwrap();
-        helio(&cluster, &format!("keys renew --authority {step} --dir {}", file.parent().unwrap().display()));
+        cluster.helio(&format!("keys renew --authority {step} --dir {}", file.parent().unwrap().display())).ok();
         wait_for_lines(&mut cluster, "new connections use the new key", count);
     }
     let is_refused = |_: &mut Cluster| former.status().err().ok_or_else(|| Problem("it is served".to_owned()));

@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::PathBuf;
 
-use client::{Routing, Sender};
-use cluster::{Cluster, Ledger, Problem, Setup};
+use client::Routing;
+use cluster::{Cluster, Ledger, Setup};
 use proto::ring::serving_core;
 
-use crate::setup::{HELIO, PATIENCE, helio, receive_and_check, register, run, send, shaped};
+use crate::setup::{PATIENCE, helio, receive_and_check, register, send, shaped};
 
 const IMAGE_BYTES: usize = 100_000;
 
@@ -33,42 +33,33 @@ fn start(cluster: &mut Cluster, number: u64, drives: &[&str], further: &[&str]) 
 
 /// Checks that node 1 refuses to start with these drives. Returns its message.
 fn refused(cluster: &Cluster, drives: &[&str], expected: &str) -> String {
-    let mut command = cluster::command(HELIO);
-    command.args(["node", "--config"]).arg(cluster.config_path(1)).args(flags(cluster, drives, &[]));
-    run(command).fails(5, expected).stderr
+    let flags = flags(cluster, drives, &[]);
+    cluster.refused_start(1, &Vec::from_iter(flags.iter().map(String::as_str))).fails(5, expected).stderr
 }
 
 /// Waits until the numbers of images on the drives of node 1 are as wanted.
 fn wait_stored(cluster: &mut Cluster, is_right: impl Fn(&[u64]) -> bool) {
-    let look = |cluster: &mut Cluster| {
-        let drives = cluster.status(1)?.drives;
-        let images: Vec<u64> = drives.iter().map(|drive| drive.image_bytes / IMAGE_BYTES as u64).collect();
-        let has_room = drives.iter().all(|drive| drive.room_bytes > 0);
-        if is_right(&images) && has_room { Ok(()) } else { Err(Problem(format!("{drives:?}"))) }
-    };
-    cluster.wait_for("the drives hold the images", PATIENCE, look).unwrap();
+    cluster.until_status(1, "the drives hold the images", |status| {
+        let images: Vec<u64> = status.drives.iter().map(|drive| drive.image_bytes / IMAGE_BYTES as u64).collect();
+        is_right(&images) && status.drives.iter().all(|drive| drive.room_bytes > 0)
+    });
 }
 
 #[test]
 fn images_are_spread_over_added_drives_and_a_lost_drive_is_filled_from_other_nodes() {
     // The test adds the drives itself.
     let mut cluster = prepare(Setup { nodes: 3, drives: 1, ..shaped() }, &["copies = 3"]);
-    cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up_all();
     cluster.stop_retaining().unwrap();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
-    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Any);
     send(&sender, &mut ledger, "before", &["gallery"], IMAGE_BYTES);
     cluster.stop(1).unwrap();
     start(&mut cluster, 1, &["b", "c"], &[]);
     cluster.wait_ready(PATIENCE).unwrap();
     let core = usize::from(serving_core("gallery", cluster.cores(1)).0);
-    let has_files = |cluster: &mut Cluster| match cluster.status(1)?.cores[core].chunk_files {
-        3.. => Ok(()),
-        few => Err(Problem(format!("{few} chunk files"))),
-    };
-    cluster.wait_for("each drive has a file", PATIENCE, has_files).unwrap();
+    cluster.until_status(1, "each drive has a file", |status| status.cores[core].chunk_files >= 3);
     let mut send_one = |image| send(&sender, &mut ledger, &format!("image-{image}"), &["gallery"], IMAGE_BYTES);
     let receipts: Vec<_> = (0..12).map(&mut send_one).collect();
     wait_stored(&mut cluster, |images| images == [5, 4, 4]);
@@ -116,13 +107,12 @@ fn polling_node_has_its_cpu_for_the_event_loop_alone_and_works() {
     let cpu = allowed[allowed.len() - 1].to_string();
     // Each event loop needs a CPU of its own, and the machine may have only one.
     let mut cluster = prepare(Setup { nodes: 1, cores: 1, ..shaped() }, &["flush = \"mmap\""]);
-    let config = cluster.config_path(1).display().to_string();
-    helio("", &["node", "--config", &config, "--cpus", "1023"]).fails(7, "cannot run on CPU 1023");
+    cluster.refused_start(1, &["--cpus", "1023"]).fails(7, "cannot run on CPU 1023");
     start(&mut cluster, 1, &[], &["--cpus", &cpu, "--poll"]);
     cluster.wait_ready(PATIENCE).unwrap();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
-    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Any);
     send(&sender, &mut ledger, "image", &["gallery"], 3 << 20);
     receive_and_check(&cluster, &ledger, "gallery");
     let mut threads = threads(cluster.process(1).id());

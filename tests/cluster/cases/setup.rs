@@ -1,17 +1,15 @@
 //! What the cases share: a cluster of this build's `helio`, commands against it, and senders.
 
-use std::process::{Command, Output};
 use std::sync::Arc;
-use std::time::Duration;
 
-use client::{Client, MemorySource, PendingImage, Receipt, SendError, Sender};
+use client::{MemorySource, PendingImage, Receipt, SendError, Sender};
+pub use cluster::wait::PATIENCE;
 use cluster::{Cluster, Ledger, Problem, Setup, Shape};
+pub use cluster::{Ran, run};
 use proto::versions::Version;
 
 /// The executable under test.
 pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
-/// Without news for this long, something hangs. The machine may be busy with the other cases.
-pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Whether the long forms were asked for.
 pub fn is_full() -> bool {
@@ -72,16 +70,12 @@ pub fn start(mut setup: Setup, settings: &[&str]) -> Cluster {
 
 /// Waits until a node knows that this build's version is enabled.
 pub fn wait_enabled(cluster: &mut Cluster, number: u64) {
-    let is_enabled = |cluster: &mut Cluster| match cluster.status(number)?.enabled {
-        Version::OWN => Ok(()),
-        other => Err(Problem(format!("version {other} is enabled"))),
-    };
-    cluster.wait_for("the version is enabled", PATIENCE, is_enabled).unwrap();
+    cluster.until_status(number, "the version is enabled", |status| status.enabled == Version::OWN);
 }
 
 /// Registers the names.
 pub fn register(cluster: &Cluster, names: &[&str]) {
-    let mut client = Client::new(cluster.options(client::Routing::Any, PATIENCE)).unwrap();
+    let mut client = cluster.client();
     for name in names {
         client.register(name).unwrap();
     }
@@ -121,19 +115,18 @@ pub fn send(sender: &Sender, ledger: &mut Ledger, name: &str, receivers: &[&str]
     settle(flying, ledger).unwrap()
 }
 
+/// Sends `count` images to `gallery`, each in a session of its own.
+pub fn send_many(cluster: &Cluster, ledger: &mut Ledger, stem: &str, count: usize, length: usize) {
+    for image in 0..count {
+        send(&cluster.camera(client::Routing::Any), ledger, &format!("{stem}-{image}"), &["gallery"], length);
+    }
+}
+
 /// Receives all images that are due for `receiver`, and checks them.
 pub fn receive_and_check(cluster: &Cluster, ledger: &Ledger, receiver: &str) {
     let options = cluster.options(client::Routing::Any, PATIENCE);
     let received = cluster::ledger::receive_some(options, receiver, ledger.due(receiver), PATIENCE).unwrap();
     ledger.check(receiver, &received).unwrap();
-}
-
-/// A finished command.
-#[derive(Debug)]
-pub struct Ran {
-    pub code: i32,
-    pub stdout: String,
-    pub stderr: String,
 }
 
 /// Runs `helio` with these arguments; `nodes` is passed in the environment. It has the key for the nodes that it asks.
@@ -155,33 +148,6 @@ pub fn link_words(target: &Cluster) -> String {
     match target.client_key("linked", &["--link"]).unwrap() {
         Some(key) => format!("{address} --access {}", key.display()),
         None => address.clone(),
-    }
-}
-
-/// Runs a command to its end.
-pub fn run(mut command: Command) -> Ran {
-    let Output { status, stdout, stderr } = command.env_remove("RUST_LOG").output().unwrap();
-    Ran {
-        code: status.code().unwrap_or(-1),
-        stdout: String::from_utf8_lossy(&stdout).into_owned(),
-        stderr: String::from_utf8_lossy(&stderr).into_owned(),
-    }
-}
-
-impl Ran {
-    /// Checks that it succeeded.
-    pub fn ok(self) -> Ran {
-        assert_eq!(self.code, 0, "{self:?}");
-        self
-    }
-
-    /// Checks that it failed with `code` and said why in one line that contains `part`. Lines about retries do not count.
-    pub fn fails(self, code: i32, part: &str) -> Ran {
-        let is_last_word = |line: &&str| line.starts_with("helio: ") && !line.contains("; trying again for ");
-        let lines: Vec<&str> = self.stderr.lines().filter(is_last_word).collect();
-        assert!(self.code == code && lines.len() == 1, "expected code {code} and one line: {self:?}");
-        assert!(lines[0].to_lowercase().contains(&part.to_lowercase()), "expected {part:?}: {self:?}");
-        self
     }
 }
 

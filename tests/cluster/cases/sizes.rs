@@ -5,9 +5,9 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::thread;
-use std::time::{Duration, Instant};
 
 use cluster::address::{free_ports, own_address};
+use cluster::wait::soon;
 use cluster::{Cluster, Problem, Process, Setup, Shape};
 use proto::ids::ImageId;
 use serde_json::{Value, json};
@@ -38,8 +38,7 @@ impl Site {
         let mut cluster = Cluster::prepare(setup).unwrap();
         let config = cluster.config_path(1);
         let doctor = helio("", &[&["doctor", "--json", "--config", config.to_str().unwrap()], machine].concat()).ok();
-        cluster.start_node_with(1, machine).unwrap();
-        cluster.wait_ready(PATIENCE).unwrap();
+        cluster.bring_up(1, machine);
         register(&cluster, &["gallery"]);
         Site { cluster, http, doctor: serde_json::from_str(&doctor.stdout).unwrap() }
     }
@@ -109,14 +108,10 @@ fn threads(process: u32) -> impl Iterator<Item = String> {
 
 /// For a gateway that has had no work. One further thread accepts connections, and one may keep room for bodies.
 fn check_threads(process: u32, expected: u64) {
-    let start = Instant::now();
     // A thread names itself once it runs.
     let count = || threads(process).filter(|name| name == "http").count() as u64;
     let is_right = || (expected + 1..=expected + 2).contains(&count());
-    while !is_right() && start.elapsed() < PATIENCE {
-        thread::sleep(Duration::from_millis(10));
-    }
-    assert!(is_right(), "{} threads for {expected}", count());
+    assert!(soon(is_right), "{} threads for {expected}", count());
 }
 
 fn send(gateway: SocketAddr, bytes: usize) -> cluster::http::Answer {
@@ -153,9 +148,7 @@ fn node_and_gateway_grow_on_a_machine_with_64_cpus_and_256_gb() {
     let beside = *http;
     let (_gateway, alone) = site.check_gateway(&LARGE, 64, 1024 * MIB);
     for gateway in [beside, alone] {
-        let is_spread =
-            |_: &mut Cluster| if sessions(gateway) > 1 { Ok(()) } else { Err(Problem("one session".into())) };
-        site.cluster.wait_for("a busy sender uses several connections", PATIENCE, is_spread).unwrap();
+        site.cluster.until("a busy sender uses several connections", |_| sessions(gateway), |count| *count > 1);
     }
 }
 
@@ -176,8 +169,7 @@ fn node_and_gateway_stay_small_in_a_small_container_unless_sizes_are_set() {
     // The node takes the same settings.
     assert!(site.cluster.stop(1).unwrap().success());
     site.cluster.clear_log(1).unwrap();
-    site.cluster.start_node_with(1, &set).unwrap();
-    site.cluster.wait_ready(PATIENCE).unwrap();
+    site.cluster.bring_up(1, &set);
     check_threads(site.cluster.process(1).id(), 5);
     let sizes = ["http_memory_bytes", "http_connections_max"]
         .map(|name| logged(&site.cluster.log_path(1), "sizes of the gateway", name));
@@ -187,8 +179,7 @@ fn node_and_gateway_stay_small_in_a_small_container_unless_sizes_are_set() {
 #[test]
 fn far_more_cores_than_cpus_can_be_forced() {
     let mut cluster = Cluster::prepare(Setup::of_shape(HELIO, Shape { nodes: 1, cores: 5, ..Shape::PLAIN })).unwrap();
-    cluster.start_node_with(1, &["--machine-cpus", "1"]).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(1, &["--machine-cpus", "1"]);
     assert_eq!(cluster.status(1).unwrap().ring.members()[0].cores, 5);
     assert!(fs::read_to_string(cluster.log_path(1)).unwrap().contains("5 cores will wait for each other"));
 }
@@ -198,8 +189,7 @@ fn doctor_names_sizes_that_cannot_hold() {
     let mut setup = Setup::of_shape(HELIO, Shape { nodes: 1, cores: 2, ..Shape::PLAIN });
     setup.settings = vec![format!("http = \"{}\"", free_address()), "http_memory_bytes = \"3G\"".to_owned()];
     let mut cluster = Cluster::prepare(setup).unwrap();
-    cluster.start_node_with(1, &["--machine-memory-bytes", "4G"]).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(1, &["--machine-memory-bytes", "4G"]);
     assert!(cluster.stop(1).unwrap().success());
     let warning = "HTTP bodies may take 3072 MiB of the 4096 MiB";
     assert!(fs::read_to_string(cluster.log_path(1)).unwrap().contains(warning));
@@ -216,7 +206,6 @@ fn gateway_whose_threads_cannot_start_ends_with_the_remedy() {
     let script = r#"ulimit -v 2000000 && exec timeout -s KILL 60 "$0" gateway --nodes 127.0.0.1:1 --http-threads 1024 --http "$1""#;
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", script, HELIO, &free_address().to_string()]).env_remove("RUST_MIN_STACK");
-    let ran = shell.output().unwrap();
-    let said = String::from_utf8_lossy(&ran.stderr);
-    assert!(ran.status.code() == Some(6) && said.contains("lower http_threads"), "{}: {said}", ran.status);
+    let ran = cluster::run(shell);
+    assert!(ran.code == 6 && ran.stderr.contains("lower http_threads"), "{ran:?}");
 }

@@ -4,8 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Routing, Sender};
-use cluster::{Ledger, Problem};
+use client::Routing;
+use cluster::Ledger;
+use cluster::wait::soon;
 use proto::ids::NodeId;
 use serde_json::Value;
 
@@ -20,7 +21,7 @@ fn leader_that_keeps_pausing_loses_its_lead_its_receivers_and_new_images() {
     let ring = cluster.status(slow.0).unwrap().ring;
     let name = (0..).map(|number| format!("r{number}")).find(|name| ring.home(name).unwrap().node == slow).unwrap();
     register(&cluster, &[&name]);
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Home);
     let mut ledger = Ledger::new();
     let mut holders = |image: &str| -> Vec<NodeId> {
         send(&sender, &mut ledger, image, &[&name], 9000).holders.iter().map(|holder| holder.address.node).collect()
@@ -41,9 +42,7 @@ fn leader_that_keeps_pausing_loses_its_lead_its_receivers_and_new_images() {
             let leader = status["leader"].as_u64();
             status["nodes"][slow.0 as usize - 1]["slow"] == true && leader.is_some_and(|leader| leader != slow.0)
         };
-        while !is_avoided(&serde_json::from_str(&status()).unwrap()) {
-            assert!(begun.elapsed() < PATIENCE, "{}", status());
-        }
+        assert!(soon(|| is_avoided(&status().parse().unwrap())), "{}", status());
         let text = helio(&witness.nodes[0], &["status"]).ok().stdout;
         assert!(text.contains(&format!("{slow} is much slower than the others")), "{text}");
         for image in 0..20 {
@@ -54,10 +53,6 @@ fn leader_that_keeps_pausing_loses_its_lead_its_receivers_and_new_images() {
     });
     receive_and_check(&cluster, &ledger, &name);
     if is_full() {
-        let has_recovered = |cluster: &mut cluster::Cluster| match cluster.status(slow.0)?.slow.is_empty() {
-            true => Ok(()),
-            false => Err(Problem("it is slow".to_owned())),
-        };
-        cluster.wait_for("the node has recovered", PATIENCE, has_recovered).unwrap();
+        cluster.until_status(slow.0, "the node has recovered", |status| status.slow.is_empty());
     }
 }

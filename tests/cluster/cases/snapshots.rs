@@ -1,40 +1,29 @@
 //! Snapshots keep the log small, cover its damaged parts, and serve a node that was away for too long.
 
-use std::fs::{self, OpenOptions};
-use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::fs::{self};
+use std::path::{Path, PathBuf};
 
-use client::{Client, Routing, Sender};
+use client::Routing;
+use cluster::files::{change_byte, files_with};
 use cluster::{Cluster, Ledger, Problem};
 
-use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send, three_nodes};
+use crate::setup::{PATIENCE, cluster, helio, receive_and_check, register, send, send_many, three_nodes};
 
 /// The files with this extension in a folder of the node's data directory, ascending.
 fn files(cluster: &Cluster, number: u64, folder: &str, extension: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(cluster.data_path(number).join(folder)).unwrap();
-    let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
-    files.retain(|path| path.extension().is_some_and(|found| found == extension));
-    files.sort();
-    files
+    files_with(&cluster.data_path(number).join(folder), extension)
 }
 
 /// Writes about `bytes` into the log, in small records.
 fn fill_log(cluster: &Cluster, bytes: usize) {
-    let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let mut client = cluster.client();
     for _ in 0..bytes / 1024 {
         client.probe(&[7; 1024]).unwrap();
     }
 }
 
-fn sender(cluster: &Cluster) -> Sender {
-    Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap()
-}
-
-fn flip(path: &PathBuf, at: u64) {
-    let file = OpenOptions::new().read(true).write(true).open(path).unwrap();
-    let mut byte = [0];
-    file.read_exact_at(&mut byte, at).unwrap();
-    file.write_all_at(&[byte[0] ^ 4], at).unwrap();
+fn flip(path: &Path, at: u64) {
+    change_byte(path, at, |byte| byte ^ 4);
 }
 
 #[test]
@@ -43,21 +32,18 @@ fn a_node_that_was_away_for_too_long_gets_a_snapshot_and_is_needed_for_the_next_
     register(&cluster, &["gallery", "album"]);
     let mut ledger = Ledger::new();
     for image in 0..10 {
-        send(&sender(&cluster), &mut ledger, &format!("before-{image}"), &["gallery", "album"], 3000);
+        send(&cluster.camera(Routing::Any), &mut ledger, &format!("before-{image}"), &["gallery", "album"], 3000);
     }
     receive_and_check(&cluster, &ledger, "album");
     let (away, other) = (3, 2);
     cluster.kill(away).unwrap();
-    for image in 0..10 {
-        send(&sender(&cluster), &mut ledger, &format!("meanwhile-{image}"), &["gallery"], 3000);
-    }
+    send_many(&cluster, &mut ledger, "meanwhile", 10, 3000);
     fill_log(&cluster, 5 << 20);
     for number in [1, 2] {
         assert!(files(&cluster, number, "log", "seg").len() <= 4, "{:?}", files(&cluster, number, "log", "seg"));
         assert_eq!(files(&cluster, number, "snapshots", "snap").len(), 2);
     }
-    cluster.start_node(away).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(away, &[]);
     let level = |cluster: &mut Cluster| {
         let (here, there) = (cluster.status(away)?, cluster.status(1)?);
         if here.applied >= there.applied { Ok(()) } else { Err(Problem(format!("{here:?}"))) }
@@ -69,24 +55,14 @@ fn a_node_that_was_away_for_too_long_gets_a_snapshot_and_is_needed_for_the_next_
         cluster.log_tail(away, 300)
     );
     cluster.kill(other).unwrap();
-    for image in 0..5 {
-        send(&sender(&cluster), &mut ledger, &format!("without-{image}"), &["gallery"], 3000);
-    }
+    send_many(&cluster, &mut ledger, "without", 5, 3000);
     // The node also starts from that snapshot.
     cluster.kill(away).unwrap();
     cluster.start_node(away).unwrap();
     cluster.wait_leader(PATIENCE).unwrap();
     receive_and_check(&cluster, &ledger, "gallery");
-    cluster.start_node(other).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(other, &[]);
     cluster.check_alive().unwrap();
-}
-
-fn healed(cluster: &mut Cluster, number: u64) -> Result<(), Problem> {
-    match cluster.status(number)? {
-        status if status.healing => Err(Problem(format!("{status:?}"))),
-        _ => Ok(()),
-    }
 }
 
 #[test]
@@ -94,9 +70,7 @@ fn a_start_needs_no_bad_snapshots_and_no_entries_that_a_good_one_covers() {
     let mut cluster = three_nodes();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
-    for image in 0..10 {
-        send(&sender(&cluster), &mut ledger, &format!("early-{image}"), &["gallery"], 3000);
-    }
+    send_many(&cluster, &mut ledger, "early", 10, 3000);
     fill_log(&cluster, 3 << 20);
     let victim = 2;
     let data = cluster.data_path(victim).to_str().unwrap().to_owned();
@@ -110,21 +84,19 @@ fn a_start_needs_no_bad_snapshots_and_no_entries_that_a_good_one_covers() {
     flip(&snapshots[1], 700);
     inspect().fails(13, "does without it");
     assert!(verify().ok().stdout.contains("damaged, and not used"), "{:?}", verify());
-    cluster.start_node(victim).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(victim, &[]);
     assert!(!cluster.status(victim).unwrap().healing);
     // Entries that a good snapshot covers may be bad.
     cluster.stop(victim).unwrap();
     flip(&files(&cluster, victim, "log", "seg")[0], 900);
     assert!(verify().ok().stdout.contains("a snapshot has it"), "{:?}", verify());
-    cluster.start_node(victim).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(victim, &[]);
     // Without the round identifiers the whole log is doubtful.
     cluster.stop(victim).unwrap();
     fs::remove_file(cluster.data_path(victim).join("log/rounds")).unwrap();
     assert!(matches!(verify().code, 12 | 13), "{:?}", verify());
     cluster.start_node(victim).unwrap();
-    cluster.wait_for("the log to be whole again", PATIENCE, |cluster| healed(cluster, victim)).unwrap();
+    cluster.until_status(victim, "the log to be whole again", |status| !status.healing);
     // Bad snapshots are removed when there are good ones.
     fill_log(&cluster, 2 << 20);
     let good: Vec<PathBuf> = files(&cluster, victim, "snapshots", "snap");
@@ -135,9 +107,8 @@ fn a_start_needs_no_bad_snapshots_and_no_entries_that_a_good_one_covers() {
         fs::remove_file(file).unwrap();
     }
     assert_eq!(verify().code, 13, "{:?}", verify());
-    cluster.start_node(victim).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
-    cluster.wait_for("the log to be whole again", PATIENCE, |cluster| healed(cluster, victim)).unwrap();
+    cluster.bring_up(victim, &[]);
+    cluster.until_status(victim, "the log to be whole again", |status| !status.healing);
     receive_and_check(&cluster, &ledger, "gallery");
     cluster.check_alive().unwrap();
 }
@@ -147,9 +118,7 @@ fn snapshots_that_cannot_be_opened_prevent_the_start_and_nothing_is_lost() {
     let mut cluster = cluster();
     register(&cluster, &["gallery"]);
     let mut ledger = Ledger::new();
-    for image in 0..5 {
-        send(&sender(&cluster), &mut ledger, &format!("early-{image}"), &["gallery"], 3000);
-    }
+    send_many(&cluster, &mut ledger, "early", 5, 3000);
     fill_log(&cluster, 3 << 20);
     cluster.stop_all().unwrap();
     let listing = |cluster: &Cluster, number| {
@@ -164,17 +133,16 @@ fn snapshots_that_cannot_be_opened_prevent_the_start_and_nothing_is_lost() {
             fs::rename(path, path.with_extension("aside")).unwrap();
             std::os::unix::fs::symlink(path, path).unwrap();
         }
-        let (data, config) = (cluster.data_path(number), cluster.config_path(number));
+        let data = cluster.data_path(number);
         let before = listing(&cluster, number);
         helio("", &["log", "verify", data.to_str().unwrap()]).fails(14, "correct its permissions");
-        helio("", &["node", "--config", config.to_str().unwrap()]).fails(5, "correct its permissions");
+        cluster.refused_start(number, &[]).fails(5, "correct its permissions");
         assert!(listing(&cluster, number) == before, "the log changed");
         for path in &snapshots {
             fs::remove_file(path).unwrap();
             fs::rename(path.with_extension("aside"), path).unwrap();
         }
     }
-    cluster.start_all().unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up_all();
     receive_and_check(&cluster, &ledger, "gallery");
 }

@@ -8,11 +8,10 @@ use std::time::Duration;
 use client::session::SessionFailure;
 use client::{ClientError, Inbox, ProbeLoad, ProbePlan, Routing, Sender, Worker};
 use cluster::address::{free_ports, own_address};
-use cluster::{Cluster, Ledger, Problem, Setup, Shape};
+use cluster::{Cluster, Ledger, Setup, Shape};
 use proto::client::Target;
 use proto::ids::Address;
 
-use crate::auto_join::exit_code;
 use crate::setup::{HELIO, PATIENCE, helio_words, receive_and_check, register, send, start, wait_enabled};
 
 const CAMERAS: usize = 12;
@@ -72,7 +71,6 @@ fn cameras_of_one_inbox_pool_or_route_use_all_data_cores() {
     assert!(seen.into_iter().eq(pooled.sent().iter().map(|sent| (sent.name.clone(), sent.bytes.to_vec()))));
 }
 
-/// Schedules S3 and S6.
 #[test]
 fn receiver_among_many_cameras_ends_the_one_before_it_and_stops_no_upload_by_stalling() {
     let cluster = start(setup(1, 4), &[]);
@@ -97,8 +95,7 @@ fn receiver_among_many_cameras_ends_the_one_before_it_and_stops_no_upload_by_sta
 fn gateway_reaches_its_own_node_without_tcp_and_that_judges_each_token() {
     let mut cluster = Cluster::prepare(setup(1, 4)).unwrap();
     let http = SocketAddr::from((own_address(), free_ports(own_address(), 1).unwrap()[0]));
-    cluster.start_node_with(1, &["--http", &http.to_string()]).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(1, &["--http", &http.to_string()]);
     wait_enabled(&mut cluster, 1);
     register(&cluster, &["archive"]);
     let bytes = cluster::ledger::bytes_of(1, 3_000_000);
@@ -131,20 +128,10 @@ fn administrator_measures_commits_without_a_rate_limit() {
 }
 
 fn restart_with(cluster: &mut Cluster, number: u64, cores: u16) {
-    cluster.start_node_with(number, &["--cores", &cores.to_string()]).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
-    let is_known = |cluster: &mut Cluster| {
-        for asked in cluster.numbers() {
-            if cluster.status(asked)?.ring.members()[number as usize - 1].cores != cores {
-                return Err(Problem(format!("node {asked} knows another number")));
-            }
-        }
-        Ok(())
-    };
-    cluster.wait_for("all know its cores", PATIENCE, is_known).unwrap();
+    cluster.bring_up(number, &["--cores", &cores.to_string()]);
+    cluster.until_all("all know its cores", |status| status.ring.members()[number as usize - 1].cores == cores);
 }
 
-/// With schedule S12.
 #[test]
 fn nodes_get_more_cores_by_a_restart_wherever_the_power_fails_and_never_fewer() {
     let mut cluster = start(Setup { drives: 2, ..setup(3, 2) }, &[]);
@@ -173,7 +160,7 @@ fn nodes_get_more_cores_by_a_restart_wherever_the_power_fails_and_never_fewer() 
     assert!(cluster.stop(1).unwrap().success());
     let mut check_refusal = |expected: &str| {
         cluster.start_node(1).unwrap();
-        assert_ne!(exit_code(&mut cluster, 1), Some(0));
+        assert_ne!(cluster.wait_ended(1, PATIENCE).unwrap().code(), Some(0));
         let log = cluster.log_tail(1, 20);
         assert!(log.contains(expected) && !log.contains("panicked"), "{log}");
     };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::{Routing, Sender};
+use client::Routing;
 use cluster::{Cluster, Ledger, Problem};
 use serde_json::Value;
 
@@ -32,7 +32,7 @@ fn exactly_copies_nodes_hold_the_bytes_and_the_log_takes_less_than_a_kibibyte_an
     let mut cluster = three_nodes();
     cluster.stop_retaining().unwrap();
     register(&cluster, &["gallery"]);
-    let sender = Sender::connect(cluster.options(Routing::Rotate, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Rotate);
     let mut ledger = Ledger::new();
     let before: Vec<u64> =
         cluster.numbers().iter().map(|&n| log_stat(&cluster, n)["bytes"].as_u64().unwrap()).collect();
@@ -80,15 +80,14 @@ fn freed_bytes_stay_freed_when_the_nodes_start_again() {
     for round in 0..2 {
         for image in 0..6 {
             // A session for each, as by `helio send`: no later image of the session says that this one is finished.
-            let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+            let sender = cluster.camera(Routing::Any);
             send(&sender, &mut ledger, &format!("image-{round}-{image}"), &["gallery"], 240_512);
         }
         let received = cluster::receive(cluster.options(Routing::Any, PATIENCE), "gallery", 6, PATIENCE).unwrap();
         assert_eq!(received.len(), 6);
         cluster.wait_for("the bytes are freed", FREED_PATIENCE, is_free).unwrap();
         cluster.stop_all().unwrap();
-        cluster.start_all().unwrap();
-        cluster.wait_ready(PATIENCE).unwrap();
+        cluster.bring_up_all();
         cluster.wait_for("the bytes are free after the start", FREED_PATIENCE, is_free).unwrap();
     }
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use client::{Client, Routing, Sender};
+use client::Routing;
 use cluster::{Cluster, Problem, Process};
 
 use crate::setup::{HELIO, PATIENCE, Ran, cluster, names, run};
@@ -45,7 +45,7 @@ impl Site {
     }
 
     pub fn send(&self, receiver: &str) {
-        let sender = Sender::connect(self.cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+        let sender = self.cluster.camera(Routing::Any);
         sender.send_bytes(b"picture".to_vec(), "a.jpg", &names(&[receiver])).unwrap();
     }
 
@@ -54,7 +54,7 @@ impl Site {
     }
 
     pub fn waiting(&self, receiver: &str) -> u64 {
-        waiting(&self.cluster, receiver)
+        self.cluster.waiting(receiver)
     }
 
     /// How many whole pictures the folder has.
@@ -74,7 +74,7 @@ impl Site {
         let mut command = self.command(&format!("exec helio inbox {receiver} --follow --out '{out}'"));
         let mut process = Process::start(&mut command, &log).unwrap();
         self.send(receiver);
-        let is_empty = |cluster: &mut Cluster| match waiting(cluster, receiver) {
+        let is_empty = |cluster: &mut Cluster| match cluster.waiting(receiver) {
             0 => Ok(()),
             _ => Err(Problem(fs::read_to_string(&log).unwrap())),
         };
@@ -85,8 +85,4 @@ impl Site {
         assert_eq!(code, Some(10), "{change}: {}", fs::read_to_string(&log).unwrap());
         assert_eq!(self.waiting(receiver), 1, "{change}");
     }
-}
-
-fn waiting(cluster: &Cluster, receiver: &str) -> u64 {
-    Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap().inbox(receiver).unwrap().images
 }

@@ -5,11 +5,11 @@ use std::io::Write;
 use std::time::Duration;
 
 use client::{Client, Routing, Rules, Sender};
-use cluster::{Cluster, Problem};
+use cluster::Cluster;
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 use serde_json::{Value, json};
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster, helio, names};
+use crate::setup::{HELIO, PATIENCE, Ran, cluster, names};
 
 /// A cluster in which three images wait for `gallery`.
 struct Ground {
@@ -31,7 +31,7 @@ impl Ground {
     }
 
     fn helio(&self, words: &str) -> Ran {
-        helio(&self.cluster.client_addresses().join(","), &words.split(' ').collect::<Vec<_>>())
+        self.cluster.helio(words)
     }
 
     fn says(&self, words: &str, parts: &[&str]) {
@@ -59,11 +59,8 @@ impl Ground {
 
     /// Asks without writing a record, which would itself let a postponed change begin.
     fn wait_until_left(&mut self, images: u64) {
-        let look = |_: &mut Cluster| match self.client.inboxes("gallery", "").unwrap().inboxes.pop() {
-            Some(status) if status.images == images => Ok(()),
-            status => Err(Problem(format!("{status:?}"))),
-        };
-        self.cluster.wait_for("the limit deletes", PATIENCE, look).unwrap();
+        let look = |_: &Cluster| self.client.inboxes("gallery", "").unwrap().inboxes.pop().map(|inbox| inbox.images);
+        self.cluster.until("the limit deletes", look, |left| *left == Some(images));
     }
 }
 
@@ -74,8 +71,7 @@ fn mistyped_limit_in_a_script_deletes_nothing_until_it_is_corrected_or_due() {
     ground.says("register gallery --keep-for 1", &["waited for 1 second", "3 of 3 waiting images", "10 more minutes"]);
     ground.says("list", &["in 10 minutes: keeps for 1s"]);
     ground.cluster.stop_all().unwrap();
-    ground.cluster.start_all().unwrap();
-    ground.cluster.wait_ready(PATIENCE).unwrap();
+    ground.cluster.bring_up_all();
     let found = ground.listed();
     assert_eq!(
         json!([found["images"], found["rules"]["keep_for_ms"], found["postponed"]["rules"]["keep_for_ms"]]),

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use cluster::Cluster;
 use cluster::random::Random;
+use cluster::{Cluster, json_lines};
 use serde_json::{Value, json};
 
 use crate::setup::{HELIO, Ran, cluster, is_full, link_words, register, run};
@@ -82,16 +82,10 @@ impl Desk {
     /// The bytes and the time of each file below `folder`, without the receiver's record.
     fn tree(&self, folder: &str) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
         let top = self.home.join(folder);
-        let (mut files, mut folders) = (BTreeMap::new(), vec![top.clone()]);
-        while let Some(folder) = folders.pop() {
-            for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
-                if path.is_dir() {
-                    folders.push(path);
-                } else {
-                    let file = (fs::read(&path).unwrap(), path.metadata().unwrap().modified().unwrap());
-                    files.insert(path.strip_prefix(&top).unwrap().to_owned(), file);
-                }
-            }
+        let mut files = BTreeMap::new();
+        for path in cluster::files::files(&top) {
+            let file = (fs::read(&path).unwrap(), path.metadata().unwrap().modified().unwrap());
+            files.insert(path.strip_prefix(&top).unwrap().to_owned(), file);
         }
         files.remove(Path::new(".heliograph-inbox"));
         files
@@ -116,7 +110,7 @@ impl Desk {
 
 /// The objects that a command printed.
 pub fn lines(ran: &Ran) -> Vec<Value> {
-    ran.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    json_lines(&ran.stdout)
 }
 
 /// One field of each of them.

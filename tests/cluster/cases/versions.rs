@@ -3,8 +3,8 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use client::{Client, ClientError, Routing};
-use cluster::{Cluster, Problem, Setup};
+use client::ClientError;
+use cluster::{Cluster, Setup};
 use logic::group::membership::identity::Identity;
 use proto::error::Refusal;
 use proto::ids::{Incarnation, NodeId};
@@ -13,10 +13,6 @@ use proto::versions::{Report, Span, Version};
 use serde_json::{Value, json};
 
 use crate::setup::{PATIENCE, helio, shaped, three_nodes, wait_enabled};
-
-fn client(cluster: &Cluster) -> Client {
-    Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap()
-}
 
 /// The format version and the floor in a node's identity file.
 fn floor_of(cluster: &Cluster, number: u64) -> (u8, u8) {
@@ -51,13 +47,13 @@ fn new_cluster_enables_its_version_and_shows_it() {
 fn request_that_needs_a_later_version_names_the_nodes_to_upgrade() {
     let cluster = three_nodes();
     let later = Version(Version::OWN.0 + 1);
-    let error = client(&cluster).change_cluster(ClusterChange::Require(later)).unwrap_err();
+    let error = cluster.client().change_cluster(ClusterChange::Require(later)).unwrap_err();
     assert!(matches!(error, ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }), "{error:?}");
     assert!(error.to_string().contains("this needs version 12 on every node: upgrade n1 n2 n3"), "{error}");
 
     // No client can speak for a node.
     let report = Report { node: NodeId(1), incarnation: Incarnation(1), span: Span { floor: later, runs: later } };
-    let error = client(&cluster).probe(&report.encode()).unwrap_err();
+    let error = cluster.client().probe(&report.encode()).unwrap_err();
     assert!(matches!(error, ClientError::Refused { refusal: Refusal::BadRequest, .. }), "{error:?}");
 }
 
@@ -80,18 +76,11 @@ fn node_without_room_for_its_floor_keeps_running_and_raises_it_later() {
     symlink("/dev/full", path.with_extension("new")).unwrap();
 
     cluster.start_node(3).unwrap();
-    let has_tried = |cluster: &mut Cluster| match cluster.log_tail(3, 20) {
-        text if text.contains("cannot note a newer version") => Ok(()),
-        text => Err(Problem(text)),
-    };
-    cluster.wait_for("the node has tried", PATIENCE, has_tried).unwrap();
+    let look = |cluster: &Cluster| cluster.log_tail(3, 20);
+    cluster.until("the node has tried", look, |text| text.contains("cannot note a newer version"));
     cluster.wait_ready(PATIENCE).unwrap();
     assert_eq!(floor_of(&cluster, 3), (2, 0));
 
     fs::remove_file(path.with_extension("new")).unwrap();
-    let has_floor = |cluster: &mut Cluster| match floor_of(cluster, 3) {
-        (3, 11) => Ok(()),
-        other => Err(Problem(format!("{other:?}"))),
-    };
-    cluster.wait_for("the floor is raised", PATIENCE, has_floor).unwrap();
+    cluster.until("the floor is raised", |cluster| floor_of(cluster, 3), |found| *found == (3, 11));
 }

@@ -10,9 +10,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use cluster::{Cluster, Problem, Process};
+use cluster::wait::soon;
+use cluster::{Cluster, Process};
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster_with, register, run};
+use crate::setup::{PATIENCE, Ran, cluster_with, register, run};
 
 pub struct Ground(pub Cluster);
 
@@ -29,11 +30,7 @@ impl Ground {
     }
 
     pub fn command(&self, words: &str) -> std::process::Command {
-        let mut command = self.0.client_command(HELIO);
-        command.args(words.split_whitespace());
-        command.env("XDG_CONFIG_HOME", self.path("config")).current_dir(self.0.folder());
-        command.env("XDG_STATE_HOME", self.path("state"));
-        command
+        self.0.helio_command(words.split_whitespace())
     }
 
     pub fn helio(&self, words: &str) -> Ran {
@@ -61,11 +58,7 @@ impl Ground {
     }
 
     pub fn until(&mut self, what: &str, is_so: impl Fn(&Ground) -> bool) {
-        let since = Instant::now();
-        while !is_so(self) {
-            assert!(since.elapsed() < PATIENCE, "waited in vain: {what}\n{}", self.said());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        assert!(soon(|| is_so(self)), "waited in vain: {what}\n{}", self.said());
     }
 
     pub fn until_said(&mut self, text: &str) {
@@ -166,19 +159,13 @@ fn file_that_was_accepted_before_the_journal_said_so_is_not_sent_again_when_sess
     watcher.kill().unwrap();
     let journal = File::options().write(true).open(ground.path("journal/journal")).unwrap();
     journal.set_len(journal.metadata().unwrap().len() - 1).unwrap();
-    let sessions = |count: u64| {
-        move |cluster: &mut Cluster| match cluster.status(1)?.sessions {
-            found if found == count => Ok(()),
-            found => Err(Problem(format!("{found} sessions"))),
-        }
-    };
-    ground.0.wait_for("only the track is left", PATIENCE, sessions(1)).unwrap();
+    ground.0.until_status(1, "only the track is left", |status| status.sessions == 1);
     let watcher = ground.watch("--remove");
     ground.until("it is removed", |ground| ground.left("in").is_empty());
     assert!(ground.said().contains("was accepted earlier"), "{}", ground.said());
     assert_eq!(ground.arrived(), ["a.jpg=one"]);
     end(watcher);
-    ground.0.wait_for("no track is left", PATIENCE, sessions(0)).unwrap();
+    ground.0.until_status(1, "no track is left", |status| status.sessions == 0);
 }
 
 #[test]

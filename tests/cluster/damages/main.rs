@@ -34,7 +34,8 @@ use std::time::Instant;
 use clap::Parser;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use cluster::random::Random;
-use cluster::{Problem, problem};
+use cluster::runner::{Completion, Runner, trial};
+use cluster::{Problem, ensure, problem};
 
 use crate::damage::Damage;
 use crate::ground::Ground;
@@ -46,18 +47,17 @@ use crate::trial::Bench;
 pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
 /// Trials end after this many wrong ones.
 const WRONG_MAX: usize = 10;
-const EXIT_USAGE: u8 = 2;
 /// Damages and rounds for each size of sectors: of `cargo test-long`, and of `--full`.
 const SHORT: (u64, u64) = (40, 1);
 const FULL: (u64, u64) = (10_000, 300);
 
 /// Damages data directories and compares what the inspector says with what the node does.
-#[derive(Parser, Debug)]
+#[derive(Parser, Clone, Debug)]
+#[group(skip)]
 #[command(name = "damages")]
 struct Arguments {
-    /// 10,000 damages, 300 rounds.
-    #[arg(long)]
-    full: bool,
+    #[command(flatten)]
+    runner: Runner,
     /// Number of damages.
     #[arg(long, env = "HELIO_DAMAGES")]
     count: Option<u64>,
@@ -82,72 +82,45 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    let arguments = match Arguments::try_parse_from(ours()) {
-        Ok(arguments) => arguments,
-        Err(error) => {
-            // If printing fails, nobody is there to read it.
-            let _ = error.print();
-            return if error.use_stderr() { ExitCode::from(EXIT_USAGE) } else { ExitCode::SUCCESS };
-        }
-    };
+    let arguments = Arguments::parse();
     if let Some(code) = arguments.device.then(ground::run_inside).flatten() {
         return code;
     }
-    let outcome = match &arguments.again {
-        Some(directory) => again(directory, &arguments),
-        None => run(&arguments),
-    };
-    let is_good = match outcome {
-        Ok(is_good) => is_good,
-        Err(Problem(text)) => {
-            println!("damages: {text}");
-            false
-        }
-    };
-    let (word, passed, failed) = if is_good { ("ok", 1, 0) } else { ("FAILED", 0, 1) };
-    println!("test damages ... {word}");
-    println!("\ntest result: {word}. {passed} passed; {failed} failed; 0 ignored; 0 measured; 0 filtered out\n");
-    if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-/// The arguments without those meant for the usual test programs.
-fn ours() -> Vec<String> {
-    let theirs = ["--nocapture", "--quiet", "-q", "--test-threads", "--show-output", "damages"];
-    let is_ours = |argument: &String| !theirs.iter().any(|their| argument.split('=').next() == Some(their));
-    std::env::args().take(1).chain(std::env::args().skip(1).filter(is_ours)).collect()
-}
-
-fn run(arguments: &Arguments) -> Result<bool, Problem> {
-    damage::check_draws();
-    let (count, rounds) = if arguments.full { FULL } else { SHORT };
-    let (count, rounds) = (arguments.count.unwrap_or(count), arguments.rounds.unwrap_or(rounds));
-    if count == 0 && rounds == 0 {
-        return Err(Problem("nothing to run: raise --count or --rounds".to_owned()));
+    let runner = arguments.runner.clone();
+    if let Some(directory) = arguments.again.clone() {
+        return runner.run([trial("damages-again", move || again(&directory, &arguments))], Some(1)).exit_code();
     }
     let seed = arguments.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
-    let mut is_good = true;
-    for sector_bytes in arguments.sector_bytes.map_or(vec![512, damage::LARGE_SECTOR_BYTES], |chosen| vec![chosen]) {
-        let mut ground = Ground::new()?;
-        if arguments.device {
-            ground.mount(sector_bytes);
-        }
-        let folder = ground.path();
-        println!(
-            "\ndamages --seed {seed} --count {count} --rounds {rounds} --sector-bytes {sector_bytes}, in {}",
-            folder.display()
-        );
-        // The rounds mostly wait for elections, so the trials run meanwhile.
-        let (of_trials, of_rounds) = std::thread::scope(|scope| {
-            let mut random = Random::new(seed, "rounds");
-            let folder = &folder;
-            let cluster =
-                scope.spawn(move || (rounds > 0).then(|| rounds::run(folder, &mut random, rounds, sector_bytes)));
-            ((count > 0).then(|| trials(folder, (seed, sector_bytes), count)), cluster.join())
-        });
-        let of_rounds = of_rounds.map_err(|_| Problem("the rounds panicked".to_owned()))?;
-        is_good &= of_trials.unwrap_or(Ok(true))? & of_rounds.unwrap_or(Ok(true))?;
+    let sizes = arguments.sector_bytes.map_or(vec![512, damage::LARGE_SECTOR_BYTES], |chosen| vec![chosen]);
+    let tests = sizes.into_iter().map(|sector_bytes| {
+        let arguments = arguments.clone();
+        trial(&format!("damages-{sector_bytes}"), move || run(&arguments, seed, sector_bytes))
+    });
+    runner.run(tests, Some(1)).exit_code()
+}
+
+fn run(arguments: &Arguments, seed: u64, sector_bytes: u64) -> Result<Completion, Problem> {
+    damage::check_draws();
+    let (count, rounds) = if arguments.runner.full { FULL } else { SHORT };
+    let count = arguments.count.unwrap_or(count);
+    let rounds = arguments.rounds.unwrap_or(rounds);
+    ensure(count > 0 || rounds > 0, || "nothing to run: raise --count or --rounds".to_owned())?;
+    let flags = format!("--seed {seed} --count {count} --rounds {rounds} --sector-bytes {sector_bytes}");
+    let mut ground = Ground::new()?;
+    println!("{flags}, in {}", ground.path().display());
+    if arguments.device {
+        ground.mount(sector_bytes);
     }
-    Ok(is_good)
+    let folder = &ground.path();
+    // The rounds mostly wait for elections, so the trials run meanwhile.
+    let (of_trials, of_rounds) = std::thread::scope(|scope| {
+        let mut random = Random::new(seed, "rounds");
+        let cluster = scope.spawn(move || (rounds > 0).then(|| rounds::run(folder, &mut random, rounds, sector_bytes)));
+        ((count > 0).then(|| trials(folder, (seed, sector_bytes), count)), cluster.join())
+    });
+    let of_rounds = of_rounds.map_err(|_| Problem("the rounds panicked".to_owned()))?;
+    ensure(of_trials.unwrap_or(Ok(true))? & of_rounds.unwrap_or(Ok(true))?, || format!("wrong results with {flags}"))?;
+    Ok(Completion::Completed)
 }
 
 /// The first part: one damaged directory at a time.
@@ -225,7 +198,7 @@ fn try_one(
 }
 
 /// Tries a kept directory.
-fn again(directory: &Path, arguments: &Arguments) -> Result<bool, Problem> {
+fn again(directory: &Path, arguments: &Arguments) -> Result<Completion, Problem> {
     let folder = Ground::new()?;
     let view = disk::DataDirView::open(directory).map_err(problem("cannot read the directory"))?;
     let bench = Bench::new(folder.path().join("trial"))?;
@@ -233,6 +206,5 @@ fn again(directory: &Path, arguments: &Arguments) -> Result<bool, Problem> {
     Template::capture(who, directory)?.lay_out(&bench.data())?;
     let outcome = bench.run(who, &mut Random::new(arguments.seed.unwrap_or(1), "again"), None)?;
     println!("{}", outcome.said);
-    println!("{}", outcome.wrong.as_deref().unwrap_or("the node did what `helio log verify` had said"));
-    Ok(outcome.wrong.is_none())
+    outcome.wrong.map_or(Ok(Completion::Completed), |wrong| Err(Problem(wrong)))
 }

@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::{ClientError, status_of};
 use cluster::address::{free_ports, own_address};
 use cluster::random::Random;
-use cluster::{Problem, Process, Shape, discards, problem};
+use cluster::wait::poll;
+use cluster::{Problem, Process, Shape, discards, node_arguments, problem, run};
 use proto::error::Refusal;
 use proto::ids::ClusterId;
 use serde_json::Value;
@@ -119,15 +121,10 @@ impl Bench {
     }
 
     fn run_node(&self, who: (u64, u64), ending: Ending, is_state_lost: bool, log: &Path) -> Result<Seen, Problem> {
-        let config = self.folder.join("node.toml");
-        fs::write(&config, self.config(who)).map_err(problem("cannot write a configuration"))?;
         if log.exists() {
             fs::remove_file(log).map_err(problem("cannot remove the last log"))?;
         }
-        let mut command = cluster::command(HELIO);
-        command.env_remove("RUST_LOG").args(["node", "--exit-with-parent", "--config"]).arg(&config);
-        let mut process = Process::start(&mut command, log).map_err(problem("cannot start a node"))?;
-        let begun = Instant::now();
+        let mut process = Process::start(&mut self.command(who), log).map_err(problem("cannot start a node"))?;
         let mut seen = Seen::default();
         if let Ending::Early(after) = ending {
             thread::sleep(after);
@@ -135,25 +132,23 @@ impl Bench {
             seen.log = fs::read_to_string(log).map_err(problem("a node's log"))?;
             return Ok(seen);
         }
-        loop {
-            let ended = process.ended().map_err(problem("a node"))?;
-            seen.log = fs::read_to_string(log).map_err(problem("a node's log"))?;
-            if let Some(status) = ended {
-                seen.code = status.code().or(Some(-1));
-                return Ok(seen);
-            }
-            // A line is complete only with its end.
-            let listening = seen.log.lines().find(|line| line.contains("listening") && seen.log.ends_with('\n'));
-            if let Some(address) = listening.and_then(|line| line.split("clients=").nth(1)?.split(' ').next()) {
-                seen.is_healing = is_healing(address, is_state_lost);
-                break;
-            }
-            if begun.elapsed() > START_PATIENCE {
-                seen.trouble = Some(format!("it neither serves nor ends within {START_PATIENCE:?}"));
-                return Ok(seen);
-            }
-            thread::sleep(POLL);
+        // A line is complete only with its end.
+        let address_in = |text: &str| {
+            let line = text.lines().find(|line| line.contains("listening") && text.ends_with('\n'))?;
+            Some(line.split("clients=").nth(1)?.split(' ').next()?.to_owned())
+        };
+        let look = || (process.ended(), fs::read_to_string(log).ok().and_then(|text| address_in(&text)));
+        let (ended, address) = poll(START_PATIENCE, POLL, look, |found| !matches!(found, (Ok(None), None)));
+        seen.log = fs::read_to_string(log).map_err(problem("a node's log"))?;
+        if let Some(status) = ended.map_err(problem("a node"))? {
+            seen.code = status.code().or(Some(-1));
+            return Ok(seen);
         }
+        let Some(address) = address else {
+            seen.trouble = Some(format!("it neither serves nor ends within {START_PATIENCE:?}"));
+            return Ok(seen);
+        };
+        seen.is_healing = is_healing(&address, is_state_lost);
         if let Some(status) = process.ended().map_err(problem("a node"))? {
             seen.trouble = Some(format!("it ended by itself: {status}"));
         } else if ending == Ending::Kill {
@@ -169,33 +164,28 @@ impl Bench {
         Ok(seen)
     }
 
-    fn config(&self, (node, nodes): (u64, u64)) -> String {
-        let (ip, data) = (&self.ip, self.data());
-        let mut text = format!("node = {node}\ndata = {data:?}\nclient = \"{ip}:0\"\npeer = \"{ip}:0\"\n");
-        text.push_str(&format!("cores = {}\n", self.cores));
-        text.push_str("segment_bytes = 1048576\ncache_bytes = 8388608\nreserve_bytes = 67108864\n");
-        for (member, ports) in self.nobody.chunks(2).take(nodes as usize).enumerate() {
-            let (number, client, peer) = (member + 1, ports[0], ports[1]);
-            text.push_str(&format!(
-                "[[members]]\nnode = {number}\nclient = \"{ip}:{client}\"\npeer = \"{ip}:{peer}\"\n"
-            ));
+    fn command(&self, (node, nodes): (u64, u64)) -> Command {
+        let ip = &self.ip;
+        let mut command = cluster::command(HELIO);
+        command.args(node_arguments(node, self.cores, self.data())).arg("--exit-with-parent");
+        command.args([format!("--client={ip}:0"), format!("--peer={ip}:0")]);
+        command.args(["--segment-bytes=1048576", "--cache-bytes=8388608", "--reserve-bytes=67108864"]);
+        for (number, ports) in (1..=nodes).zip(self.nobody.chunks(2)) {
+            command.arg(format!("--member={number}={ip}:{},{ip}:{}", ports[0], ports[1]));
         }
-        text
+        command
     }
 }
 
 /// Asks a node whether its log heals. A node that lost its state takes no clients, because it does not know the members.
 fn is_healing(address: &str, is_state_lost: bool) -> Result<bool, String> {
-    let begun = Instant::now();
-    loop {
-        match status_of(address, None, ClusterId::UNKNOWN, START_PATIENCE) {
-            Ok(status) => return Ok(status.healing),
-            Err(ClientError::Refused { refusal: Refusal::NotReady, .. }) if is_state_lost => return Ok(true),
-            // Not ready yet.
-            Err(ClientError::Refused { .. }) if begun.elapsed() < START_PATIENCE => thread::sleep(POLL),
-            Err(error) => return Err(error.to_string()),
-        }
-    }
+    let ask = || match status_of(address, None, ClusterId::UNKNOWN, START_PATIENCE) {
+        Err(ClientError::Refused { refusal: Refusal::NotReady, .. }) if is_state_lost => Ok(true),
+        answer => answer.map(|status| status.healing),
+    };
+    // It refuses until it is ready.
+    let answer = poll(START_PATIENCE, POLL, ask, |answer| !matches!(answer, Err(ClientError::Refused { .. })));
+    answer.map_err(|error| error.to_string())
 }
 
 /// How a start ends.
@@ -240,21 +230,14 @@ pub struct Foreseen {
 
 /// Runs `helio log verify`.
 pub fn verify(data: &Path) -> Result<Foreseen, Problem> {
-    let mut command = cluster::command(HELIO);
-    command.args(["log", "verify", "--json"]).arg(data).env_remove("RUST_LOG");
-    let output = command.output().map_err(problem("cannot run helio"))?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    let value = serde_json::from_slice(&output.stdout).unwrap_or(Value::Null);
-    Ok(Foreseen { code: output.status.code().unwrap_or(-1), value, text })
+    let ran = run(cluster::command(HELIO).args(["log", "verify", "--json"]).arg(data));
+    Ok(Foreseen { code: ran.code, value: ran.stdout.parse().unwrap_or(Value::Null), text: ran.said() })
 }
 
 /// Runs `helio log repair --yes`. Returns exit code and output.
 fn repair(data: &Path) -> Result<(i32, String), Problem> {
-    let mut command = cluster::command(HELIO);
-    command.args(["log", "repair", "--yes"]).arg(data).env_remove("RUST_LOG");
-    let output = command.output().map_err(problem("cannot run helio"))?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    Ok((output.status.code().unwrap_or(-1), text))
+    let ran = run(cluster::command(HELIO).args(["log", "repair", "--yes"]).arg(data));
+    Ok((ran.code, ran.said()))
 }
 
 impl Foreseen {

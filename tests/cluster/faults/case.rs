@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use cluster::ledger::Findings;
 use cluster::nodes::Place;
-use cluster::{Cluster, Problem, Setup, Shape};
+use cluster::{Cluster, Problem, Setup, Shape, problem};
 
 use crate::HELIO;
 use crate::load::{Load, PATIENCE, Plan, Tally};
@@ -18,7 +18,7 @@ use cluster::random::Random;
 pub const CHUNK_FILE_BYTES: u64 = 64 << 20;
 
 /// What this run may do to the machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Rights {
     /// Nothing but processes.
     None,
@@ -161,28 +161,9 @@ impl Case {
 
     /// Waits until every started node serves, and the cluster is ready. A node that ends is an error.
     pub fn wait_back(&mut self, cluster: &mut Cluster, after: &str) -> Result<(), Problem> {
-        let start = Instant::now();
-        let mut open = cluster.running();
-        while !open.is_empty() {
-            self.check_interrupt()?;
-            if start.elapsed() > PATIENCE {
-                return Err(Problem(format!("nodes {open:?} neither serve nor say why within {PATIENCE:?}")));
-            }
-            let mut still = Vec::new();
-            for number in open {
-                match cluster.take_ended(number)? {
-                    Some(status) => {
-                        let said = cluster.log_tail(number, 2);
-                        return Err(Problem(format!("node {number} ended after {after} ({status}): {said}")));
-                    }
-                    // A node that answers has read its log.
-                    None if cluster.status(number).is_err() => still.push(number),
-                    None => {}
-                }
-            }
-            open = still;
-            thread::sleep(Duration::from_millis(20));
-        }
+        // A node that answers has read its log.
+        let answer = |cluster: &mut Cluster| cluster.running().iter().try_for_each(|&at| cluster.status(at).map(drop));
+        cluster.wait_for("all nodes serve", PATIENCE, answer).map_err(problem(format!("after {after}")))?;
         cluster.wait_ready(PATIENCE).map(drop)
     }
 

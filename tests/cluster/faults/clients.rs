@@ -238,11 +238,7 @@ pub fn killed_clients(case: &mut Case) -> Result<(), Problem> {
         fs::remove_file(&path).map_err(problem("cannot remove an image"))?;
     }
     // The last receiver runs until nothing comes any more.
-    let last = command(&cluster, &["inbox", "gallery", "--wait", "3", "--out"]).arg(&out).output();
-    let last = last.map_err(problem("helio inbox"))?;
-    if !last.status.success() {
-        return Err(Problem(format!("helio inbox: {}: {}", last.status, String::from_utf8_lossy(&last.stderr).trim())));
-    }
+    cluster::run(command(&cluster, &["inbox", "gallery", "--wait", "3", "--out"]).arg(&out)).result()?;
     tally.findings = ledger.judge("gallery", &read_folder(&out)?);
     case.outcome.add(tally);
     cluster.wait_for("bytes of unfinished images are freed", PATIENCE, |cluster| {
@@ -264,7 +260,7 @@ fn accept(ledger: &mut Ledger, number: usize, tally: &mut Tally) {
 
 pub fn command(cluster: &Cluster, arguments: &[&str]) -> Command {
     let mut command = cluster.client_command(HELIO);
-    command.args(arguments).env_remove("RUST_LOG");
+    command.args(arguments);
     command.stdout(Stdio::null());
     command
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use cluster::drive::Volume;
+use cluster::files::files_with;
 use cluster::ledger::bytes_of;
 use cluster::nodes::Place;
 use cluster::{Cluster, Problem, problem};
@@ -16,7 +17,6 @@ use crate::HELIO;
 use crate::case::{CHUNK_FILE_BYTES, Case};
 use crate::filesystems::outrun;
 use crate::load::{PATIENCE, Plan};
-use crate::rot::files_below;
 use crate::verdict::wait_troubles;
 
 /// For a node with one core.
@@ -173,7 +173,7 @@ pub fn read_errors(case: &mut Case) -> Result<(), Problem> {
     site.wait_clear()?;
     case.count("drive that failed its reads, and came back");
 
-    site.break_start_of(&chunk_files(&[site.path()])?[0])?;
+    site.break_start_of(&files_with(&site.path(), "chk")[0])?;
     site.start(&[])?;
     site.wait_stranded()?;
     helio(&site.cluster, &["cluster", "give-up", "1", "--yes"])?;
@@ -220,8 +220,7 @@ fn unreadable_log(case: &mut Case) -> Result<(), Problem> {
     let volume = site.volume.as_ref().expect("it is mounted");
     site.cluster.wait_for("the scrub reaches the drive", PATIENCE, |cluster| {
         volume.fail_reads(ALL_SECTORS)?;
-        let output = cluster.client_command(HELIO).arg("status").output();
-        let said = String::from_utf8_lossy(&output.map_err(problem("helio status"))?.stdout).into_owned();
+        let said = cluster.helio("status").stdout;
         if said.contains("degraded") { Ok(()) } else { Err(Problem(said)) }
     })?;
     wait_troubles(&mut site.cluster, "reads of the log fail", &["log_unreadable"])?;
@@ -312,19 +311,11 @@ pub fn scrub_restarts(case: &mut Case) -> Result<(), Problem> {
     }
 }
 
-fn chunk_files(drives: &[PathBuf]) -> Result<Vec<PathBuf>, Problem> {
-    let mut files = Vec::new();
-    drives.iter().try_for_each(|drive| files_below(drive, &mut files))?;
-    files.retain(|path| path.extension().is_some_and(|extension| extension == "chk"));
-    files.sort();
-    Ok(files)
-}
-
 /// Overwrites these bytes of an image, whichever core and drive store them. A write that was repeated leaves an unused copy, so it
 /// overwrites all.
 fn overwrite(drives: &[PathBuf], bytes: &[u8]) -> Result<(), Problem> {
     let mut copies = 0;
-    for path in chunk_files(drives)? {
+    for path in drives.iter().flat_map(|drive| files_with(drive, "chk")) {
         let stored = fs::read(&path).map_err(problem(path.display()))?;
         let file = File::options().write(true).open(&path).map_err(problem(path.display()))?;
         for offset in memchr::memmem::find_iter(&stored, bytes) {
@@ -347,6 +338,5 @@ fn send(cluster: &Cluster, first: u64) -> Result<(), Problem> {
 }
 
 fn helio(cluster: &Cluster, arguments: &[&str]) -> Result<(), Problem> {
-    let output = cluster.client_command(HELIO).args(arguments).output().map_err(problem("cannot run helio"))?;
-    if output.status.success() { Ok(()) } else { Err(Problem(format!("helio {arguments:?}: {output:?}"))) }
+    cluster::run(cluster.client_command(HELIO).args(arguments)).result().map(drop).map_err(problem(arguments.join(" ")))
 }

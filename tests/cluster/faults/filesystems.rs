@@ -146,7 +146,6 @@ fn check_log(data: &Path) -> Result<(), Problem> {
 }
 
 fn helio(arguments: &[&str], path: &Path) -> Result<(i32, String), Problem> {
-    let output = cluster::command(HELIO).args(arguments).arg(path).output().map_err(problem("cannot run helio"))?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    Ok((output.status.code().unwrap_or(-1), said))
+    let ran = cluster::run(cluster::command(HELIO).args(arguments).arg(path));
+    Ok((ran.code, ran.said()))
 }

@@ -13,7 +13,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use client::{Client, Inbox, MemorySource, Options, PendingImage, Routing, SendError, Sender};
 use cluster::ledger::{Findings, bytes_of};
-use cluster::{Cluster, Ledger, Problem, Received, problem};
+use cluster::wait::wait_for;
+use cluster::{Cluster, Ledger, Problem, Received, ensure, problem};
 
 use cluster::random::Random;
 
@@ -138,16 +139,12 @@ impl Load {
 
     /// Waits until `more` images were accepted from now on.
     pub fn wait_accepted(&self, more: usize, what: &str) -> Result<(), Problem> {
-        let (start, from) = (Instant::now(), self.accepted());
-        while self.accepted() < from + more {
+        let from = self.accepted();
+        wait_for(what, PATIENCE, POLL, || {
             self.shared.check_interrupt()?;
-            if start.elapsed() > PATIENCE {
-                let got = self.accepted() - from;
-                return Err(Problem(format!("{what}: {got} of {more} images were accepted within {PATIENCE:?}")));
-            }
-            thread::sleep(POLL);
-        }
-        Ok(())
+            let got = self.accepted() - from;
+            Ok(ensure(got >= more, || format!("{got} of {more} images were accepted")))
+        })
     }
 
     /// Waits until every receiver has as many images as were accepted for it so far.
@@ -155,13 +152,11 @@ impl Load {
         let start = Instant::now();
         for (name, received) in self.names.iter().zip(&self.shared.received) {
             let due = self.shared.ledger().due(name);
-            while received.lock().unwrap_or_else(PoisonError::into_inner).len() < due {
+            wait_for(what, PATIENCE.saturating_sub(start.elapsed()), POLL, || {
                 self.shared.check_interrupt()?;
-                if start.elapsed() > PATIENCE {
-                    return Err(Problem(format!("{what}: {name} did not get its {due} images within {PATIENCE:?}")));
-                }
-                thread::sleep(POLL);
-            }
+                let got = received.lock().unwrap_or_else(PoisonError::into_inner).len();
+                Ok(ensure(got >= due, || format!("{name} got {got} of its {due} images")))
+            })?;
         }
         Ok(())
     }

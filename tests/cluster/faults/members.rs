@@ -2,12 +2,11 @@
 //! drained and removed, move, and are killed while all this happens.
 
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use client::{Client, MemorySource, Routing, Sender};
 use cluster::ledger::{bytes_of, receive_some};
-use cluster::{Cluster, Ledger, Problem, problem};
+use cluster::{Cluster, Ledger, Problem, ensure, problem};
 use proto::ids::NodeId;
 use proto::members::{ClusterChange, Leaving, Seat};
 
@@ -101,16 +100,8 @@ fn remove(case: &mut Case, cluster: &mut Cluster, node: u64) -> Result<(), Probl
         case.pass(0, 300)?;
         kill_one(case, cluster, &[node])?;
     }
-    let start = Instant::now();
-    loop {
-        case.check_interrupt()?;
-        match cluster.take_ended(node)? {
-            Some(status) if status.success() => return Ok(()),
-            Some(status) => return Err(Problem(format!("removed node {node} ended with {status}"))),
-            None if start.elapsed() > PATIENCE => return Err(Problem(format!("node {node} is not removed"))),
-            None => thread::sleep(Duration::from_millis(20)),
-        }
-    }
+    let status = cluster.wait_ended(node, PATIENCE)?;
+    ensure(status.success(), || format!("removed node {node} ended with {status}"))
 }
 
 /// Commands may be repeated until they are confirmed.
@@ -181,11 +172,7 @@ pub fn destroy(case: &mut Case, cluster: &mut Cluster, victim: u64) -> Result<()
     cluster.kill(victim)?;
     cluster.wipe(victim)?;
     case.count("a node lost with its disk");
-    let change = ClusterChange::Gone(NodeId(victim));
-    cluster.wait_for("the cluster to notice that a node is down", PATIENCE, |cluster| {
-        let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).map_err(problem("a client"))?;
-        client.change_cluster(change.clone()).map_err(problem("giving up a node"))
-    })
+    ask(cluster, ClusterChange::Gone(NodeId(victim)))
 }
 
 /// Waits until every image has enough copies again.

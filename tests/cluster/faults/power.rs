@@ -4,7 +4,7 @@
 //! After a power cut a node may find its log torn in a way that it cannot judge alone, and so may all nodes. They resolve
 //! that together and continue by themselves (ARCHITECTURE.md, P4).
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cluster::drive::{Cut, Volume};
 use cluster::nodes::Place;
@@ -207,17 +207,7 @@ fn lives(
 
 fn fail_flush(case: &mut Case, machines: &mut Machines, load: &Load, victim: u64) -> Result<(), Problem> {
     machines.volume(victim).drive().fail_flushes();
-    let start = Instant::now();
-    let status = loop {
-        case.check_interrupt()?;
-        if let Some(status) = machines.cluster.take_ended(victim)? {
-            break status;
-        }
-        if start.elapsed() > PATIENCE {
-            return Err(Problem(format!("node {victim} still runs {PATIENCE:?} after its drive began to fail")));
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    };
+    let status = machines.cluster.wait_ended(victim, PATIENCE).map_err(problem("after a failed flush"))?;
     let said = machines.cluster.log_tail(victim, 2);
     if status.code() != Some(CODE_FATAL) {
         return Err(Problem(format!("node {victim} after a failed flush: {status}, not code {CODE_FATAL}: {said}")));

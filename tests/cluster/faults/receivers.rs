@@ -143,10 +143,5 @@ fn send(
 
 /// Receives all waiting images.
 fn receive(cluster: &Cluster, directory: &Path) -> Result<(), Problem> {
-    let output = command(cluster, &["inbox", RECEIVER, "--out"]).arg(directory).output();
-    let output = output.map_err(problem("helio inbox"))?;
-    if output.status.success() {
-        return Ok(());
-    }
-    Err(Problem(format!("helio inbox: {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim())))
+    cluster::run(command(cluster, &["inbox", RECEIVER, "--out"]).arg(directory)).result().map(drop)
 }

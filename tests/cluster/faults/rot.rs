@@ -136,8 +136,7 @@ fn hit(case: &mut Case, cluster: &mut Cluster, load: &Load, kind: Kind, victims:
 
 /// Flips one bit in each of some sectors that hold data.
 fn flip(case: &mut Case, drives: &[PathBuf], kind: Kind) -> Result<u64, Problem> {
-    let mut files = Vec::new();
-    drives.iter().try_for_each(|drive| files_below(drive, &mut files))?;
+    let mut files: Vec<PathBuf> = drives.iter().flat_map(|drive| cluster::files::files(drive)).collect();
     files.retain(|path| kind.is_of(path));
     files.sort();
     if matches!(kind, Kind::Chunks | Kind::LiveChunks) {
@@ -175,15 +174,6 @@ fn flip_bit(path: &Path, at: u64, bit: u8) -> Result<(), Problem> {
     file.write_all_at(block, offset).map_err(problem("cannot flip a bit"))
 }
 
-/// Adds all files below a folder.
-pub fn files_below(folder: &Path, files: &mut Vec<PathBuf>) -> Result<(), Problem> {
-    for entry in fs::read_dir(folder).map_err(problem("cannot look into a data directory"))? {
-        let path = entry.map_err(problem("cannot look into a data directory"))?.path();
-        if path.is_dir() { files_below(&path, files)? } else { files.push(path) }
-    }
-    Ok(())
-}
-
 /// Waits until no node heals or repairs images.
 fn wait_whole(case: &mut Case, cluster: &mut Cluster) -> Result<(), Problem> {
     case.check_interrupt()?;
@@ -210,9 +200,7 @@ fn compare_logs(cluster: &mut Cluster) -> Result<(), Problem> {
     let mut compared = 0u64;
     for number in cluster.numbers() {
         let data = cluster.data_path(number);
-        let out = cluster::command(HELIO).args(["log", "dump", "--json"]).arg(&data).output();
-        let out = out.map_err(problem("cannot dump a log"))?;
-        for line in String::from_utf8_lossy(&out.stdout).lines() {
+        for line in cluster::run(cluster::command(HELIO).args(["log", "dump", "--json"]).arg(&data)).stdout.lines() {
             let entry: serde_json::Value = serde_json::from_str(line).map_err(problem("a dumped entry"))?;
             let (Some(index), Some(term)) = (entry["index"].as_u64(), entry["term"].as_u64()) else { continue };
             if index > committed || entry["kind"] == "seal" {

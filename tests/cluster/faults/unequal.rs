@@ -18,7 +18,6 @@ use cluster::network::Network;
 use cluster::{Cluster, Problem, Process, problem};
 
 use self::traffic::{CAMERAS, POOL, RESULTS, ROUTE, Traffic};
-use crate::HELIO;
 use crate::case::{Case, Rights};
 use crate::clients::command;
 use crate::load::{PATIENCE, register};
@@ -131,8 +130,7 @@ impl Site {
     }
 
     fn administer(&self, arguments: &[&str]) -> Result<(), Problem> {
-        let output = self.near.client_command(HELIO).args(arguments).output().map_err(problem("cannot run helio"))?;
-        if output.status.success() { Ok(()) } else { Err(Problem(format!("helio {arguments:?}: {output:?}"))) }
+        cluster::run(command(&self.near, arguments)).result().map(drop).map_err(problem(arguments.join(" ")))
     }
 
     fn start_worker(&self, case: &Case) -> Result<Process, Problem> {

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use cluster::{Cluster, Problem, problem};
+use cluster::{Cluster, Problem};
 use serde_json::Value;
 
-use crate::HELIO;
 use crate::load::PATIENCE;
 
 /// Kinds that a busy machine causes by itself.
@@ -13,8 +12,8 @@ const IGNORED: [&str; 2] = ["slow", "late_scrub"];
 
 /// The troubles of the verdict.
 pub fn troubles(cluster: &Cluster) -> Result<Vec<Value>, Problem> {
-    let output = cluster.client_command(HELIO).args(["status", "--json"]).output().map_err(problem("helio status"))?;
-    let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    let output = cluster.helio("status --json");
+    let status: Value = output.stdout.parse().unwrap_or_default();
     status["health"]["troubles"].as_array().cloned().ok_or_else(|| Problem(format!("helio status: {output:?}")))
 }
 

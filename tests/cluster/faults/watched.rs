@@ -268,13 +268,7 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
 /// Receives what is left, and compares.
 fn judge(case: &mut Case, cluster: &Cluster, mut written: Vec<Written>) -> Result<(), Problem> {
     let target = case.path("target");
-    let ended = command(cluster, &["inbox", "archive", "--keep-paths", "--out"])
-        .arg(&target)
-        .output()
-        .map_err(problem("helio inbox"))?;
-    if !ended.status.success() {
-        return Err(Problem(format!("helio inbox: {}", String::from_utf8_lossy(&ended.stderr))));
-    }
+    cluster::run(command(cluster, &["inbox", "archive", "--keep-paths", "--out"]).arg(&target)).result()?;
     let mut arrived = Vec::new();
     for file in files_in(&target).into_iter().filter(|file| !file.ends_with(".heliograph-inbox")) {
         // A name that is taken gets the image's place: `7~123.jpg`.

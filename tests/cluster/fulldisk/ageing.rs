@@ -5,13 +5,13 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use client::{Client, Routing, Sender};
+use client::{Routing, Sender};
 use cluster::address::{free_ports, own_address};
 use cluster::nodes::Place;
-use cluster::{Cluster, Ledger, Problem, Setup, Shape};
+use cluster::{Cluster, Ledger, Setup, Shape};
 use proto::client::NodeStatus;
 
-use crate::setup::{HELIO, PATIENCE, hand_over, helio_words, receive_and_check, register, send, settle};
+use crate::setup::{HELIO, hand_over, helio_words, receive_and_check, register, send, settle};
 
 /// For three chunk files beside the reserve, the log and the gateway's room.
 pub const FILESYSTEM_BYTES: u64 = 360 << 20;
@@ -33,7 +33,7 @@ fn start(folder: &Path, drive: Option<&Path>) -> (Cluster, SocketAddr) {
 }
 
 fn camera(cluster: &Cluster) -> Sender {
-    Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap()
+    cluster.camera(Routing::Any)
 }
 
 fn post(http: SocketAddr, bytes: usize) {
@@ -42,11 +42,7 @@ fn post(http: SocketAddr, bytes: usize) {
 }
 
 fn until(cluster: &mut Cluster, what: &str, is_so: impl Fn(&NodeStatus) -> bool) {
-    let look = |cluster: &mut Cluster| match cluster.status(1)? {
-        status if is_so(&status) => Ok(()),
-        status => Err(Problem(format!("{:?} {:?}", status.cores, status.drives))),
-    };
-    cluster.wait_for(what, PATIENCE, look).unwrap();
+    cluster.until_status(1, what, is_so);
 }
 
 /// Another program takes all that is free.
@@ -124,7 +120,7 @@ pub fn restart(folder: &Path) {
     cluster.start_node(1).unwrap();
     send(&camera, &mut ledger, "large", &["web"], 8 << 20);
     until(&mut cluster, "they are freed again", |status| status.cores[0].image_bytes < 10 << 20);
-    let histories = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap().histories().unwrap();
+    let histories = cluster.client().histories().unwrap();
     assert_eq!(histories.inboxes.iter().map(|inbox| inbox.images).sum::<u64>(), 10);
 }
 
@@ -139,8 +135,7 @@ pub fn full_core(folder: &Path) {
     cluster.kill(3).unwrap();
     let (camera, mut ledger) = (camera(&cluster), Ledger::new());
     (0..100).for_each(|number| _ = send(&camera, &mut ledger, &number.to_string(), &["kept"], 1 << 20));
-    cluster.start_node(3).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(3, &[]);
     helio_words(&cluster.address(1).client, "cluster set --copies 3").ok();
     until(&mut cluster, "all have three copies", |status| status.settings.copies == Some(3) && status.few_copies == 0);
     receive_and_check(&cluster, &ledger, "kept");

@@ -36,7 +36,7 @@ pub fn run(folder: &Path) {
     let names: Vec<String> = (1..CORES).map(name_at).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     register(&cluster, &[&names[..], &["review"]].concat());
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Home);
 
     // Every tenth image also waits for a review, so that no file becomes empty.
     let archive = names[0];

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use client::{Routing, Sender};
-use cluster::{Cluster, Ledger, Problem, Setup};
+use client::Routing;
+use cluster::{Cluster, Ledger, Setup};
 
-use crate::setup::{self, PATIENCE, helio, receive_and_check, register, send, shaped};
+use crate::setup::{self, helio, receive_and_check, register, send, shaped};
 
 /// Room for one chunk file beside the reserve.
 pub const FILESYSTEM_BYTES: u64 = 150 << 20;
@@ -21,7 +21,7 @@ pub fn run(folder: &Path) {
     setup.settings.push(format!("drives = [{folder:?}]"));
     let cluster = Cluster::start(setup).unwrap();
     register(&cluster, &["gallery"]);
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Home);
     let mut ledger = Ledger::new();
     for image in 0..IMAGES {
         send(&sender, &mut ledger, &format!("image-{image}"), &["gallery"], IMAGE_BYTES);
@@ -43,11 +43,7 @@ pub fn inodes(folder: &Path) {
     let nodes = cluster.address(1).client.clone();
     let mut wait = |is_named: bool| {
         let part = format!("inodes on the filesystem of {}", folder.join("drive").display());
-        let look = |_: &mut Cluster| match helio(&nodes, &["status"]).stdout {
-            status if status.contains(&part) == is_named => Ok(()),
-            status => Err(Problem(status)),
-        };
-        cluster.wait_for("the status", PATIENCE, look).unwrap();
+        cluster.until("the status", |_| helio(&nodes, &["status"]).stdout, |status| status.contains(&part) == is_named);
     };
     let others = (0..64).map(|number| folder.join(number.to_string()));
     let others: Vec<_> = others.take_while(|path| fs::write(path, "").is_ok()).collect();

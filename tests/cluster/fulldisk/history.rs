@@ -140,8 +140,7 @@ pub fn kept(folder: &Path) {
     site.until_full(|site, _| site.pass(1));
     assert!(site.passed > site.volume_images / 5, "only {} images fitted", site.passed);
     site.cluster.kill(1).unwrap();
-    site.cluster.start_node(1).unwrap();
-    site.cluster.wait_ready(PATIENCE).unwrap();
+    site.cluster.bring_up(1, &[]);
     site.until_full(|site, _| site.pass(1));
     (1..=site.passed).for_each(|place| site.check_retained(place));
 

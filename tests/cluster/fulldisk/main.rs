@@ -25,9 +25,11 @@ use std::env;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, ExitCode};
-use std::time::{Duration, Instant};
 
-use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use clap::Parser;
+use cluster::runner::{Completion, Runner, trial};
+use cluster::wait::soon;
+use cluster::{Problem, ensure, network};
 
 /// Tells the child where its filesystem is.
 const FOLDER: &str = "HELIO_TEST_SMALL_FILESYSTEM";
@@ -97,11 +99,7 @@ fn resize(folder: &Path, bytes: u64, nodes: u64) {
 
 /// Waits for a condition. A failure shows the log of the process that should bring it about.
 fn until(what: &str, log: &Path, is_so: impl Fn() -> bool) {
-    let since = Instant::now();
-    while !is_so() {
-        assert!(since.elapsed() < setup::PATIENCE, "waited in vain: {what}\n{}", fs::read_to_string(log).unwrap());
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    assert!(soon(is_so), "waited in vain: {what}\n{}", fs::read_to_string(log).unwrap());
 }
 
 fn main() -> ExitCode {
@@ -111,34 +109,23 @@ fn main() -> ExitCode {
         run(Path::new(&folder));
         return ExitCode::SUCCESS;
     }
-    let trial = |(name, bytes, _): Test, needs| Trial::ignorable_test(name, move || in_namespace(name, bytes, needs));
+    let trial = |(name, bytes, _): Test, needs| trial(name, move || in_namespace(name, bytes, needs));
     let trials = TESTS.map(|test| trial(test, USER)).into_iter().chain(ROOT_TESTS.map(|test| trial(test, ROOT)));
-    let arguments = Arguments::from_args();
-    let conclusion = libtest_mimic::run(&arguments, trials.collect());
-    if !arguments.list && conclusion.num_passed + conclusion.num_failed + conclusion.num_ignored == 0 {
-        eprintln!("no test matches: --list names them");
-        return ExitCode::from(2);
-    }
-    conclusion.exit_code()
+    Runner::parse().run(trials, None).exit_code()
 }
 
 /// Runs one test in a child that has the filesystem.
-fn in_namespace(name: &str, bytes: u64, (options, probe): Needs) -> Result<Completion, Failed> {
-    let folder = tempfile::tempdir()?;
+fn in_namespace(name: &str, bytes: u64, (options, probe): Needs) -> Result<Completion, Problem> {
+    let folder = tempfile::tempdir().unwrap();
     let script = format!("mount -t tmpfs -o size={bytes} heliograph \"$0\" && exec \"$@\"");
     let mounted = || {
         let mut command = Command::new("unshare");
         command.args(options).args(["sh", "-c", &script]).arg(folder.path());
         command
     };
-    match mounted().args(["sh", "-c", probe]).output() {
-        Ok(output) if output.status.success() => {}
-        Ok(output) => return Ok(Completion::ignored_with(String::from_utf8_lossy(&output.stderr).trim())),
-        Err(error) => return Ok(Completion::ignored_with(format!("cannot run unshare: {error}"))),
+    if let Err(reason) = network::probe(mounted(), probe) {
+        return Ok(Completion::ignored_with(reason));
     }
-    let output = mounted().arg(env::current_exe()?).arg(name).env(FOLDER, folder.path()).output()?;
-    if output.status.success() {
-        return Ok(Completion::Completed);
-    }
-    Err(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
+    let ran = cluster::run(mounted().arg(env::current_exe().unwrap()).arg(name).env(FOLDER, folder.path()));
+    ensure(ran.code == 0, || ran.said()).map(|()| Completion::Completed)
 }

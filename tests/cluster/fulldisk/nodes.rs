@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use client::{Client, Routing, Rules, SendError, Sender, Worker};
+use client::{Routing, Rules, SendError, Sender, Worker};
 use cluster::{Cluster, Ledger, Setup};
 use proto::error::Refusal;
 
@@ -30,7 +30,7 @@ pub fn run(folder: &Path) {
     crate::resize(folder, FILESYSTEM_BYTES, setup.nodes);
     setup.parent = Some(PathBuf::from(folder));
     let mut cluster = Cluster::start(setup).unwrap();
-    let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let mut client = cluster.client();
     client.register("gallery").unwrap();
     let sender = Sender::connect(cluster.options(Routing::Home, std::time::Duration::from_secs(10)), "camera").unwrap();
     client.configure("detect", true, Rules::default(), "").unwrap();
@@ -66,8 +66,7 @@ pub fn run(folder: &Path) {
     cluster::probes::commit(&cluster.options(Routing::Any, PATIENCE), PROBES, PATIENCE).unwrap();
     for number in cluster.numbers() {
         cluster.stop(number).unwrap();
-        cluster.start_node(number).unwrap();
-        cluster.wait_ready(PATIENCE).unwrap();
+        cluster.bring_up(number, &[]);
     }
     let mut worker = Worker::open(cluster.options(Routing::Any, PATIENCE), "detect").unwrap();
     worker.run_until_idle(std::time::Duration::from_secs(1), |_, _| Ok(None)).unwrap();

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use cluster::{Cluster, Problem, Setup};
+use cluster::{Cluster, Setup};
 
-use crate::setup::{PATIENCE, helio, shaped};
+use crate::setup::{helio, shaped};
 
 pub const FILESYSTEM_BYTES: u64 = 200 << 20;
 
@@ -24,10 +24,6 @@ pub fn make_room(folder: &Path) {
     for remedy in [&drop_images as &dyn Fn(), &enlarge] {
         assert!((0..images_max).any(|_| send().code == 9), "the disk is full at last");
         remedy();
-        let fits = |_: &mut Cluster| match send() {
-            ran if ran.code == 0 => Ok(()),
-            ran => Err(Problem(ran.stderr)),
-        };
-        cluster.wait_for("an image fits again", PATIENCE, fits).unwrap();
+        cluster.until("an image fits again", |_| send(), |ran| ran.code == 0);
     }
 }

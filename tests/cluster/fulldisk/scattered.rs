@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use client::{Routing, Sender};
-use cluster::{Cluster, Ledger, Problem, Setup};
+use client::Routing;
+use cluster::{Cluster, Ledger, Setup};
 
-use crate::setup::{PATIENCE, hand_over, receive_and_check, register, send, settle, shaped};
+use crate::setup::{hand_over, receive_and_check, register, send, settle, shaped};
 
 /// For one chunk file, and for two.
 pub const FILESYSTEM_BYTES: [u64; 2] = [170 << 20, 235 << 20];
@@ -17,7 +17,7 @@ pub fn run(folder: &Path) {
     let mut cluster = Cluster::start(setup).unwrap();
     cluster.stop_retaining().unwrap();
     register(&cluster, &["fast", "slow"]);
-    let sender = Sender::connect(cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let sender = cluster.camera(Routing::Any);
     let mut ledger = Ledger::new();
     let is_refused = |number: usize| {
         let (to, length) = [("slow", 70_000), ("fast", 900_000)][number % 2];
@@ -25,11 +25,7 @@ pub fn run(folder: &Path) {
     };
     (0..500).position(is_refused).unwrap();
     receive_and_check(&cluster, &ledger, "fast");
-    let is_freed = |cluster: &mut Cluster| {
-        let room = cluster.status(1)?.cores[0].room_bytes;
-        if room >= 40 << 20 { Ok(()) } else { Err(Problem(format!("room for {room}"))) }
-    };
-    cluster.wait_for("the space is free", PATIENCE, is_freed).unwrap();
+    cluster.until_status(1, "the space is free", |status| status.cores[0].room_bytes >= 40 << 20);
     send(&sender, &mut ledger, "large", &["slow"], 40 << 20);
     cluster.kill(1).unwrap();
     cluster.start_node(1).unwrap();

@@ -1,12 +1,11 @@
 //! Retaining, finding, replaying, tracing and erasing over HTTP.
 
-use client::{Image, Routing, Sender};
+use client::{Image, Routing};
 use cluster::http::Answer;
 use serde_json::{Value, json};
 
 use crate::bodies::{Gallery, SEND};
 use crate::ground::{Judge, ask, gateway, header};
-use crate::setup::PATIENCE;
 
 const GALLERY: &str = "/v1/inboxes/gallery";
 
@@ -112,7 +111,7 @@ fn acknowledged_images_are_found_and_read_only_as_history() {
 #[test]
 fn repeated_steps_of_a_replay_send_each_image_once_and_report_the_same_gaps() {
     let site = Gallery::retaining();
-    let sender = Sender::connect(site.cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+    let sender = site.cluster.camera(Routing::Any);
     let start = |length| sender.start(Image::from_bytes(vec![7; length], "a").to(["gallery"])).unwrap();
     for pending in (1..=600).map(start).collect::<Vec<_>>() {
         pending.wait().unwrap();

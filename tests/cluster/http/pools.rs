@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use client::{Client, RouteRule, Routing};
+use client::RouteRule;
 use serde_json::{Value, json};
 
 use crate::ground::{Judge, ask, gateway};
-use crate::setup::{PATIENCE, cluster};
+use crate::setup::cluster;
 
 #[test]
 fn worker_waits_leases_fails_and_sends_one_result() {
@@ -65,7 +65,7 @@ fn outputs_arrive_once_and_results_keep_their_origin_through_two_pools() {
     for name in ["pools/detect", "pools/measure", "inboxes/out", "inboxes/out/rules?max_images=1"] {
         assert!(any(&format!("PUT /v1/{name}"), b"").status < 300);
     }
-    let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let mut client = cluster.client();
     let mut rule = RouteRule::to(["measure"]);
     rule.path = "*.tif".to_owned();
     client.change_route("sort", |route| _ = route.add(&rule)).unwrap();
@@ -182,7 +182,7 @@ fn worker_that_has_closed_its_connection_gets_no_image() {
     let token = cluster::http::authorization(gateway.address());
     let line = "PUT /v1/pools/detect/leases/0000000000000001?wait_ms=20000";
     worker.write_all(format!("{line} HTTP/1.1\r\nHost: localhost\r\n{token}\r\n").as_bytes()).unwrap();
-    let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let mut client = cluster.client();
     let waits = |_| {
         thread::sleep(Duration::from_millis(50));
         client.inbox("detect").unwrap().receivers == 1

@@ -1,7 +1,8 @@
 //! Every way in takes the name of a route, and no way out does.
 
-use client::{Client, Details, RouteRule, Routing};
+use client::{Details, RouteRule};
 use cluster::Cluster;
+use cluster::wait::poll;
 use serde_json::{Value, json};
 
 use crate::bodies::Gallery;
@@ -15,7 +16,7 @@ pub fn add_rule(cluster: &Cluster, route: &str, inbox: &str) {
     register(cluster, &[inbox]);
     let mut rule = RouteRule::to([inbox]);
     rule.labels = Details::default().with_label("to", inbox).unwrap();
-    let mut client = Client::new(cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let mut client = cluster.client();
     client.change_route(route, |route| _ = route.add(&rule)).unwrap();
 }
 
@@ -114,13 +115,8 @@ fn each_content_type_is_found_and_is_a_replay_of_its_own() {
         let line = format!("POST /v1/inboxes/source/replay?from=a&to=gallery&content_type={pattern}");
         let step = |body: Value| {
             let ask = || site.ask(&line, &[("Idempotency-Key", "same")], body.to_string().as_bytes());
-            let began = std::time::Instant::now();
-            let mut answer = ask();
             // The gateway may be short of memory for a moment, and then asks for a repetition.
-            while answer.status == 503 && began.elapsed() < PATIENCE {
-                std::thread::sleep(std::time::Duration::from_millis(100));
-                answer = ask();
-            }
+            let answer = poll(PATIENCE, std::time::Duration::from_millis(100), ask, |answer| answer.status != 503);
             assert_eq!(answer.status, 200, "{}", answer.json());
             answer.json()
         };

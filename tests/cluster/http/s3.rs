@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, Fate, Query, Routing};
+use client::{Fate, Query};
 use cluster::http::{Answer, ask};
 use cluster::{Cluster, Setup};
 use gateway::{Gateway, Running, S3Door, Settings, serve_s3};
@@ -12,7 +12,7 @@ use gateway::{Gateway, Running, S3Door, Settings, serve_s3};
 use crate::bodies::Gallery;
 use crate::ground::{Judge, header, options_at};
 use crate::routes::add_rule;
-use crate::setup::{PATIENCE, helio, shaped, start};
+use crate::setup::{helio, shaped, start};
 
 /// Of "cat".
 const MD5: &str = "\"d077f244def8a70e5ea758bd8352fcd8\"";
@@ -348,7 +348,7 @@ fn erased_place_is_not_listed_and_deleted_image_is_retained() {
     let site = Gallery::of(Setup { has_history: true, ..without_keys() }, &[]);
     let doors = [(); 2].map(|()| door(&site.cluster, 1));
     let [early, late] = doors.each_ref().map(Running::address);
-    let mut client = Client::new(site.cluster.options(Routing::Any, PATIENCE)).unwrap();
+    let mut client = site.cluster.client();
     s3(early, "PUT /pool", "");
     for key in ["gallery/a", "gallery/b", "gallery/c", "pool/read", "pool/unread"] {
         assert_eq!(s3(early, &format!("PUT /{key}"), "cat").status, 200);

@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use cluster::http::Answer;
+use cluster::keyring::token_in;
 use cluster::ledger::bytes_of;
 use cluster::{Cluster, Setup};
 use gateway::Running;
@@ -148,8 +149,7 @@ fn members(setup: Setup) -> (Cluster, [Tus; 2]) {
         });
         Tus(address.unwrap())
     });
-    cluster.start_node(3).unwrap();
-    cluster.wait_ready(PATIENCE).unwrap();
+    cluster.bring_up(3, &[]);
     register(&cluster, &["gallery"]);
     doors.iter().for_each(|tus| cluster.authorize(tus.0).unwrap());
     (cluster, doors)
@@ -334,7 +334,7 @@ fn details_stay_with_an_upload_that_continues_at_another_node() {
 fn refused_image_is_not_reported_as_finished() {
     let (cluster, _door, tus) = lone();
     let place = tus.create(3, &ROUTE);
-    let mut client = client::Client::new(cluster.options(client::Routing::Any, PATIENCE)).unwrap();
+    let mut client = cluster.client();
     let inbox = client.inbox("gallery").unwrap();
     client.unregister(&inbox, false, |_| {}).unwrap();
     tus.patch(&place, 0, &[], b"abc").fails(404, "gallery");
@@ -424,15 +424,13 @@ fn relay_reaches_only_gateways_of_members_and_gives_up_on_a_silent_one() {
 fn key_that_may_only_send_hears_of_a_misspelt_receiver_and_alone_continues_its_upload() {
     let keys = tempfile::tempdir().unwrap();
     let helio = |arguments: &[&str]| {
-        let output = cluster::command(HELIO).args(arguments).current_dir(&keys).env("HELIO_KEY", "admin.pem").output();
-        assert!(output.as_ref().unwrap().status.success(), "{output:?}");
+        cluster::run(cluster::command(HELIO).args(arguments).current_dir(&keys).env("HELIO_KEY", "admin.pem")).ok();
     };
     helio(&["keys", "init", "--nodes", "3", "--dir", "."]);
     let (cluster, [first, second]) = members(Setup { keys: Some(keys.path().to_owned()), ..shaped() });
     let [own, other] = ["camera", "other"].map(|name| {
         helio(&["keys", "client", name, "--out", name, "--send-to=gal*", "--nodes", &cluster.address(1).client]);
-        let text = std::fs::read_to_string(keys.path().join(name)).unwrap();
-        format!("Bearer {}", text.lines().find_map(|line| line.strip_prefix("Token: ")).unwrap())
+        format!("Bearer {}", token_in(keys.path().join(name)).unwrap())
     });
     let (own, other) = ([("Authorization", &*own)], [("Authorization", &*other)]);
     first.post(3, &[("from", "camera"), ("to", "galery")], &own, b"").fails(404, "galery");

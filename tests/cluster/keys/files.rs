@@ -117,12 +117,9 @@ fn public(ground: &mut Ground) -> Result<(), Problem> {
     for (file, key, arguments) in cases {
         for (mode, expected) in [(0o644, 1), (0o640, 0)] {
             chmod(&ground.file(file), mode)?;
-            let mut command = cluster::command(HELIO);
-            command.args(arguments).env("HELIO_KEY", ground.file(key)).env_remove("RUST_LOG");
-            let output = command.env("HELIO_NODES", ground.cluster.client_addresses().join(",")).output();
-            let output = output.map_err(problem("cannot run helio"))?;
-            let said = String::from_utf8_lossy(&output.stderr);
-            let is_right = output.status.success() && said.matches(WARNING).count() == expected;
+            let mut command = ground.cluster.client_command(HELIO);
+            let said = cluster::run(command.args(arguments).env("HELIO_KEY", ground.file(key))).ok().stderr;
+            let is_right = said.matches(WARNING).count() == expected;
             ensure(is_right, || format!("{arguments:?} with {file} of mode {mode:o}: {said}"))?;
         }
     }

@@ -47,9 +47,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
 fn make(ground: &Ground, flags: &str) -> Result<(String, String), Problem> {
     let mut command = ground.command(HELIO, &ground.file("admin.pem"));
     command.args(["keys", "client", "gallery"]).args(flags.split_whitespace());
-    let output = command.output().map_err(problem("cannot run helio"))?;
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    ensure(output.status.success(), || said.clone())?;
+    let said = cluster::run(command).ok().said();
     let file = fs::read_to_string(ground.file("gallery.pem")).map_err(problem("read"))?;
     let id = file.lines().find_map(|line| line.strip_prefix("Id: ")).unwrap_or_default();
     ensure(id.len() == 16 && said.contains(id), || format!("the id {id:?} is not in: {said}"))?;

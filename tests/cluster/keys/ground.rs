@@ -6,10 +6,12 @@ use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use client::{Client, ClientError, Credentials, KeySource, Options, Routing, status_of};
-use cluster::{Cluster, Problem, Process, Setup, problem};
+pub use cluster::ensure;
+use cluster::keyring::token_in;
+pub use cluster::wait::{PATIENCE, eventually};
+use cluster::{Cluster, Problem, Process, Setup, problem, run};
 use gateway::Gateway;
 use proto::error::Refusal;
 use proto::ids::ClusterId;
@@ -21,8 +23,6 @@ use time::{Duration as Days, OffsetDateTime};
 
 /// The executable under test.
 pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
-/// Without news for this long, something hangs.
-pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A cluster whose nodes have keys.
 pub struct Ground {
@@ -58,14 +58,14 @@ impl Ground {
 
     /// Runs `helio` with this key.
     pub fn helio_with(&self, key: &Path, arguments: &[&str]) -> Result<String, Problem> {
-        run(self.command(HELIO, key).args(arguments))
+        run(self.command(HELIO, key).args(arguments)).result()
     }
 
     /// A program that has this key, and the folder of the keys as its own.
     pub fn command(&self, program: &str, key: &Path) -> Command {
         let mut command = cluster::command(program);
         command.env("HELIO_KEY", key).env("HELIO_NODES", self.cluster.client_addresses().join(","));
-        command.current_dir(self.keys.path()).env("XDG_STATE_HOME", self.file("state")).env_remove("RUST_LOG");
+        command.current_dir(self.keys.path()).env("XDG_STATE_HOME", self.file("state"));
         command
     }
 
@@ -116,8 +116,7 @@ impl Ground {
 
     /// The header `Authorization` of a client.
     pub fn bearer(&self, name: &str) -> Result<String, Problem> {
-        let text = fs::read_to_string(self.file(&format!("{name}.pem"))).map_err(problem("read"))?;
-        Ok(format!("Bearer {}", text.lines().find_map(|line| line.strip_prefix("Token: ")).unwrap_or_default()))
+        Ok(format!("Bearer {}", token_in(self.file(&format!("{name}.pem")))?))
     }
 
     /// Client options with that key.
@@ -139,13 +138,7 @@ pub fn text(path: &Path) -> &str {
 
 /// Runs `helio` without a cluster.
 pub fn helio(arguments: &[&str]) -> Result<String, Problem> {
-    run(cluster::command(HELIO).args(arguments))
-}
-
-fn run(command: &mut Command) -> Result<String, Problem> {
-    let output = command.env_remove("RUST_LOG").output().map_err(problem("cannot run helio"))?;
-    let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    if output.status.success() { Ok(said(&output.stdout)) } else { Err(Problem(said(&output.stderr))) }
+    run(cluster::command(HELIO).args(arguments)).result()
 }
 
 /// A key file like those of `helio keys`, whose certificate is valid for eight days, until `end` days from now.
@@ -165,17 +158,6 @@ pub fn dated_key(authorities: &Path, name: &str, end: i64) -> Result<String, Pro
     Ok(format!("{}{}{certificate}", signed.pem(), own.serialize_pem()))
 }
 
-/// Repeats a check until it passes.
-pub fn eventually<T>(mut check: impl FnMut() -> Result<T, Problem>) -> Result<T, Problem> {
-    let began = Instant::now();
-    loop {
-        match check() {
-            Err(_) if began.elapsed() < PATIENCE => std::thread::sleep(Duration::from_millis(20)),
-            outcome => return outcome,
-        }
-    }
-}
-
 /// Waits for the end of a process, which must succeed.
 pub fn await_success(process: &mut Process) -> Result<(), Problem> {
     let status = process.wait(PATIENCE).map_err(problem("wait"))?;
@@ -189,11 +171,6 @@ pub fn ensure_refused<T: std::fmt::Debug>(
 ) -> Result<(), Problem> {
     let outcome = outcome.map_err(|error| error.to_string());
     ensure(outcome.as_ref().is_err_and(|text| text.contains(part)), || format!("expected {part:?}, found {outcome:?}"))
-}
-
-/// Checks a fact.
-pub fn ensure(is_true: bool, what: impl FnOnce() -> String) -> Result<(), Problem> {
-    if is_true { Ok(()) } else { Err(Problem(what())) }
 }
 
 /// An encrypted connection on which anything can be said.

@@ -27,10 +27,10 @@ mod signing_in;
 mod undoing;
 
 use std::process::ExitCode;
-use std::time::Instant;
 
+use clap::Parser;
 use cluster::Problem;
-use cluster::selection::Selection;
+use cluster::runner::{Completion, Runner, trial};
 
 fn main() -> ExitCode {
     type Part = fn(bool) -> Result<String, Problem>;
@@ -53,32 +53,18 @@ fn main() -> ExitCode {
         ("rotation", rotation::run, false),
         ("attacks", attacks::run, true),
     ];
-    let selection = Selection::from_arguments(&parts.map(|(name, ..)| name));
-    let is_full = selection.is_full;
-    let chosen: Vec<_> =
-        parts.into_iter().filter(|(name, _, is_long)| selection.has(name, is_full || !is_long)).collect();
-    println!("\nrunning {} tests", chosen.len());
-    let (mut passed, mut failed, mut ignored, start) = (0, 0, 0, Instant::now());
-    for (name, part, _) in chosen {
-        match part(is_full) {
-            Ok(said) if said.starts_with("not run: ") => {
-                println!("test {name} ... ignored, {said}");
-                ignored += 1;
+    let runner = Runner::parse();
+    let is_full = runner.full;
+    let chosen = parts.into_iter().filter(|(.., is_long)| !is_long || is_full || runner.has_filter());
+    let trials = chosen.map(|(name, part, _)| {
+        trial(name, move || {
+            let said = part(is_full)?;
+            if said.starts_with("not run: ") {
+                return Ok(Completion::ignored_with(said));
             }
-            Ok(said) => {
-                println!("{said}\ntest {name} ... ok");
-                passed += 1;
-            }
-            Err(Problem(text)) => {
-                println!("{text}\ntest {name} ... FAILED");
-                failed += 1;
-            }
-        }
-    }
-    let (result, seconds) = (if failed == 0 { "ok" } else { "FAILED" }, start.elapsed().as_secs_f64());
-    println!(
-        "\ntest result: {result}. {passed} passed; {failed} failed; {ignored} ignored; 0 measured; 0 filtered out; finished in \
-         {seconds:.2}s\n"
-    );
-    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+            println!("{said}");
+            Ok(Completion::Completed)
+        })
+    });
+    runner.run(trials, Some(1)).exit_code()
 }

@@ -16,11 +16,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use clap::Parser;
 use client::{Client, MemorySource, PendingImage, Routing, Sender, find_link};
 use cluster::ledger::{Findings, bytes_of, receive_some};
 use cluster::random::Random;
-use cluster::selection::Selection;
-use cluster::{Cluster, Ledger, Problem, Received, Setup, problem};
+use cluster::runner::{Completion, Runner, trial};
+use cluster::{Cluster, Ledger, Problem, Received, Setup, ensure, problem};
 use proto::links::{LinkAction, link_of};
 
 /// The executable under test.
@@ -58,57 +59,18 @@ const FULL: [Topology; 4] = [
     },
 ];
 
-/// What a topology did.
-#[derive(Default)]
-struct Outcome {
-    images: usize,
-    kills: usize,
-    found: Findings,
-    forwards: u64,
-}
-
 fn main() -> ExitCode {
-    let names: Vec<&str> = SHORT.iter().chain(&FULL).map(|topology| topology.name).collect();
-    let selection = Selection::from_arguments(&names);
-    let short = SHORT.iter().filter(|topology| selection.has(topology.name, !selection.is_full));
-    let full = FULL.iter().filter(|topology| selection.has(topology.name, selection.is_full));
-    let chosen: Vec<&Topology> = short.chain(full).collect();
-    println!("\nrunning {} tests", chosen.len());
-    let (mut passed, mut failed, start) = (0, 0, Instant::now());
-    for topology in chosen {
-        let outcome = run(topology);
-        let is_right = match &outcome {
-            Ok(outcome) => {
-                let Findings { received, lost, twice, out_of_order, first, .. } = &outcome.found;
-                println!(
-                    "{}: {} images, {received} deliveries, {} nodes killed; lost {lost}, duplicates {twice}, out of order \
-                     {out_of_order}, forwards {}",
-                    topology.name, outcome.images, outcome.kills, outcome.forwards
-                );
-                first.iter().for_each(|first| println!("{first}"));
-                outcome.found.wrong() == 0 && outcome.forwards == 0
-            }
-            Err(Problem(text)) => {
-                println!("{}: {text}", topology.name);
-                false
-            }
-        };
-        println!("test {} ... {}", topology.name, if is_right { "ok" } else { "FAILED" });
-        if is_right { passed += 1 } else { failed += 1 }
-    }
-    let (result, seconds) = (if failed == 0 { "ok" } else { "FAILED" }, start.elapsed().as_secs_f64());
-    println!(
-        "\ntest result: {result}. {passed} passed; {failed} failed; 0 ignored; 0 measured; 0 filtered out; finished in \
-         {seconds:.2}s\n"
-    );
-    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let runner = Runner::parse();
+    let short = SHORT.iter().filter(|_| !runner.full || runner.has_filter());
+    let full = FULL.iter().filter(|_| runner.full || runner.has_filter());
+    runner.run(short.chain(full).map(|topology| trial(topology.name, || run(topology))), Some(1)).exit_code()
 }
 
 fn name_of(cluster: usize) -> String {
     format!("c{cluster}")
 }
 
-fn run(topology: &Topology) -> Result<Outcome, Problem> {
+fn run(topology: &Topology) -> Result<Completion, Problem> {
     let count = 1 + topology.links.iter().map(|&(from, to)| from.max(to)).max().unwrap_or(0);
     // Each cluster must go on while one of its nodes is killed.
     let start = |_| Cluster::start(Setup { nodes: 3, ..Setup::shaped(HELIO) });
@@ -137,10 +99,11 @@ fn run(topology: &Topology) -> Result<Outcome, Problem> {
             Ok(thread::spawn(move || send(&sender, from, targets, &ledger, &is_over)))
         })
         .collect::<Result<_, Problem>>()?;
-    let mut outcome = Outcome { kills: torment(&mut clusters, topology)?, ..Outcome::default() };
+    let kills = torment(&mut clusters, topology)?;
     is_over.store(true, Ordering::Relaxed);
+    let mut images = 0;
     for sender in senders {
-        outcome.images += sender.join().map_err(|_| Problem("a sender panicked".into()))??;
+        images += sender.join().map_err(|_| Problem("a sender panicked".into()))??;
     }
     let received = thread::scope(|scope| {
         let receive = |(at, cluster)| {
@@ -151,11 +114,14 @@ fn run(topology: &Topology) -> Result<Outcome, Problem> {
         let receivers: Vec<_> = clusters.iter().enumerate().map(receive).collect();
         receivers.into_iter().map(|receiver| receiver.join().expect("receiving does not panic")).collect::<Vec<_>>()
     });
+    let mut found = Findings::default();
     for (at, received) in received.into_iter().enumerate() {
-        outcome.found.add(judge(&ledgers, &name_of(at), received?));
+        found.add(judge(&ledgers, &name_of(at), received?));
     }
-    outcome.forwards = forwards(&clusters, topology, &ledgers)?;
-    Ok(outcome)
+    let forwards = forwards(&clusters, topology, &ledgers)?;
+    println!("{images} images, {} deliveries, {kills} nodes killed", found.received);
+    ensure(found.wrong() == 0 && forwards == 0, || format!("{forwards} forwards, {found:?}"))?;
+    Ok(Completion::Completed)
 }
 
 fn client_of(cluster: &Cluster) -> Result<Client, Problem> {

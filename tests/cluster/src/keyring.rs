@@ -7,6 +7,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use crate::{Problem, problem};
+
 static ENTRIES: Mutex<BTreeMap<String, Entry>> = Mutex::new(BTreeMap::new()); // by address
 
 struct Entry {
@@ -23,6 +25,14 @@ pub fn key_for(nodes: &str) -> Option<PathBuf> {
 /// An administrator's token for a gateway that `Cluster::authorize` was called for.
 pub fn token_for(gateway: SocketAddr) -> Option<String> {
     entries().get(&gateway.to_string())?.token.clone()
+}
+
+/// The token in a client's key file.
+pub fn token_in(file: impl AsRef<Path>) -> Result<String, Problem> {
+    let name = file.as_ref().display();
+    let text = std::fs::read_to_string(&file).map_err(problem(&name))?;
+    let token = text.lines().find_map(|line| line.strip_prefix("Token: "));
+    token.map(str::to_owned).ok_or_else(|| Problem(format!("{name} has no token")))
 }
 
 pub(crate) fn add(address: String, key: PathBuf, token: Option<String>) {

@@ -20,7 +20,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Child, Command, Stdio};
 
 use crate::nodes::Place;
-use crate::{Problem, problem};
+use crate::{Problem, ensure, problem};
 
 /// Cuts have rules of this preference and above; those of the system are at 0 and 32766.
 const PREFERENCE: u64 = 1_000;
@@ -152,6 +152,24 @@ fn hold_namespace() -> Result<Child, Problem> {
             Err(Problem(format!("cannot make a network namespace: unshare --net: {status}")))
         }
     }
+}
+
+/// A command that runs its arguments as process 1 in new network, mount and process namespaces.
+pub fn unshare(is_root: bool) -> Command {
+    let mut command = Command::new("unshare");
+    // Not every user has the administrator's commands in the path.
+    command.env("PATH", std::env::var("PATH").unwrap_or_default() + ":/usr/sbin:/sbin");
+    if !is_root {
+        command.args(["--user", "--map-root-user"]);
+    }
+    command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+    command
+}
+
+/// Tries a script in the namespaces of a command, to learn whether tests can run there.
+pub fn probe(mut unshare: Command, script: &str) -> Result<(), Problem> {
+    let output = unshare.args(["sh", "-c", script]).output().map_err(problem("cannot run unshare"))?;
+    ensure(output.status.success(), || String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; "))
 }
 
 /// Runs a command of the system to its end.

@@ -10,7 +10,7 @@ use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::{Client, KeySource, Options, Routing};
 pub use local::readiness::READY_PATIENCE;
@@ -22,7 +22,8 @@ use tempfile::TempDir;
 
 use crate::address::{free_ports, own_address};
 use crate::process::Process;
-use crate::{Problem, Shape, discards, keyring, problem};
+use crate::wait::wait_for;
+use crate::{Problem, Shape, discards, ensure, files, keyring, problem};
 
 /// How long a node may take to stop cleanly.
 pub const STOP_PATIENCE: Duration = Duration::from_secs(20);
@@ -385,6 +386,10 @@ impl Cluster {
         self.addresses.iter().map(|member| member.client.clone()).collect()
     }
 
+    pub(crate) fn program(&self) -> String {
+        self.setup.program.to_string_lossy().into_owned()
+    }
+
     /// The folder of the cluster.
     pub fn folder(&self) -> &Path {
         &self.path
@@ -457,7 +462,7 @@ impl Cluster {
     pub fn client_key(&self, name: &str, rights: &[&str]) -> Result<Option<PathBuf>, Problem> {
         let Some(file) = self.key_file(&format!("{name}.pem")) else { return Ok(None) };
         if !file.exists() {
-            let mut command = self.client_command(&self.setup.program.to_string_lossy());
+            let mut command = self.client_command(&self.program());
             run(command.args(["keys", "client", name]).args(rights).arg("--out").arg(&file))?;
         }
         Ok(Some(file))
@@ -465,10 +470,7 @@ impl Cluster {
 
     /// An administrator's token for HTTP, if the cluster has keys. The first call makes it, which needs a majority.
     pub fn token(&self) -> Result<Option<String>, Problem> {
-        let Some(file) = self.client_key("http-admin", &["--admin"])? else { return Ok(None) };
-        let text = fs::read_to_string(&file).map_err(problem(file.display()))?;
-        let token = text.lines().find_map(|line| line.strip_prefix("Token: "));
-        Ok(Some(token.ok_or_else(|| Problem(format!("{} has no token", file.display())))?.to_owned()))
+        self.client_key("http-admin", &["--admin"])?.map(keyring::token_in).transpose()
     }
 
     /// Gives `token` to the requests of `http::ask` at this gateway, if the fixture made the keys.
@@ -533,6 +535,14 @@ impl Cluster {
         Ok(ended)
     }
 
+    /// Waits until a node ends by itself.
+    pub fn wait_ended(&mut self, number: u64, patience: Duration) -> Result<ExitStatus, Problem> {
+        wait_for(&format!("node {number} ends"), patience, POLL, || {
+            ensure(!self.setup.interrupt.load(Ordering::Acquire), || "interrupted".to_owned())?;
+            Ok(self.take_ended(number)?.ok_or_else(|| Problem("it still runs".to_owned())))
+        })
+    }
+
     /// SIGTERM, and waits for the end.
     pub fn stop(&mut self, number: u64) -> Result<ExitStatus, Problem> {
         self.process(number).terminate().map_err(problem(format!("cannot stop node {number}")))?;
@@ -574,21 +584,14 @@ impl Cluster {
         patience: Duration,
         mut condition: impl FnMut(&mut Cluster) -> Result<T, Problem>,
     ) -> Result<T, Problem> {
-        let start = Instant::now();
-        loop {
-            let error = match condition(self) {
-                Ok(value) => return Ok(value),
-                Err(error) => error,
-            };
-            if self.setup.interrupt.load(Ordering::Acquire) {
-                return Err(Problem(format!("{what}: interrupted")));
+        wait_for(what, patience, POLL, || {
+            let found = condition(self);
+            if found.is_err() {
+                ensure(!self.setup.interrupt.load(Ordering::Acquire), || format!("{what}: interrupted"))?;
+                self.check_alive()?;
             }
-            self.check_alive()?;
-            if start.elapsed() > patience {
-                return Err(Problem(format!("{what}: not within {patience:?}; last: {error}")));
-            }
-            thread::sleep(POLL);
-        }
+            Ok(found)
+        })
     }
 
     /// Fails if a process that we did not end has ended.
@@ -653,10 +656,7 @@ impl Cluster {
 
     /// The last lines of what a node printed, in one line.
     pub fn log_tail(&self, number: u64, lines: usize) -> String {
-        let text = fs::read(self.log_path(number)).unwrap_or_default();
-        let text = String::from_utf8_lossy(&text);
-        let all: Vec<&str> = text.lines().collect();
-        all[all.len().saturating_sub(lines)..].join(" | ")
+        files::tail(&self.log_path(number), lines).join(" | ")
     }
 }
 

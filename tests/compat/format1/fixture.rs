@@ -53,8 +53,7 @@ impl Fixture {
 
     /// The files under `name` with this extension, sorted.
     pub fn files(&self, name: &str, extension: &str) -> Vec<PathBuf> {
-        let mut files = tree(&self.path(name));
-        files.retain(|path| path.extension().is_some_and(|found| found == extension));
+        let files = cluster::files::files_with(&self.path(name), extension);
         assert!(!files.is_empty(), "{name} has no file *.{extension}");
         files
     }

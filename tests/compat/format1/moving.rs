@@ -14,7 +14,7 @@ use proto::client::{ClientRequest, Target};
 use proto::ids::{ClusterId, SessionId};
 
 use crate::fixture::{Fixture, Listed, content};
-use crate::{HELIO, check, command};
+use crate::{HELIO, check, command, listed};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -74,7 +74,7 @@ fn thousand_images_arrive_once_and_in_order_with_a_node_lost_and_the_migration_k
         let before = if name == "gallery" { early.clone() } else { Vec::new() };
         assert_eq!(&[before, receive(&cluster, name)].concat(), expected, "{name}");
     }
-    assert!(check(&fixture, &format!("{words} --json"), 0, "").listed("migrated") == waiting);
+    assert!(listed(&check(&fixture, &format!("{words} --json"), 0, ""), "migrated") == waiting);
     assert_eq!(arrived(), 1000);
     let names: Vec<String> =
         client(&cluster).inboxes("", "").unwrap().inboxes.into_iter().map(|inbox| inbox.name).collect();
@@ -176,14 +176,14 @@ fn nothing_arrives_twice_after_the_cluster_has_forgotten_the_keys() {
 
     // The image that was under way still waits, so it is recognised.
     interrupt_and_forget(&fixture, &mut cluster, &expected);
-    assert_eq!(check(&fixture, &format!("{words} --json"), 3, "").listed("migrated")["archive"], expected);
+    assert_eq!(listed(&check(&fixture, &format!("{words} --json"), 3, ""), "migrated")["archive"], expected);
     assert_eq!(receive(&cluster, "archive"), expected);
 
     // Once it is received, only the receiver knows.
     interrupt_and_forget(&fixture, &mut cluster, &expected);
     check(&fixture, &words, 3, "--in-doubt skip");
     assert_eq!(
-        check(&fixture, &format!("{words} --json --in-doubt skip"), 3, "").listed("migrated")["archive"],
+        listed(&check(&fixture, &format!("{words} --json --in-doubt skip"), 3, ""), "migrated")["archive"],
         expected
     );
     assert_eq!(end_of(&cluster, "archive"), count);

@@ -4,14 +4,14 @@ use std::fs::{self, File};
 
 use serde_json::Value;
 
-use crate::check;
 use crate::fixture::{Fixture, Inboxes, overwrite};
+use crate::{check, listed};
 
 /// Checks that a dry run finds every image, and prints `part`.
 #[track_caller]
 fn check_all_found(fixture: &Fixture, directories: &str, part: &str) {
     let ran = check(fixture, &format!("migrate --dry-run --json {directories}"), 0, part);
-    assert!(ran.listed("intact") == fixture.waiting(), "{directories}: {}", ran.stderr);
+    assert!(listed(&ran, "intact") == fixture.waiting(), "{directories}: {}", ran.stderr);
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn minority_is_refused_unless_the_user_accepts_what_is_there() {
     check(&fixture, "migrate --dry-run d1", 12, "--incomplete");
     check(&fixture, "migrate --dry-run d2 d2", 12, "logs of 2 of the voters");
     let ran = check(&fixture, "migrate --dry-run --json --incomplete d2", 16, "images may be missing");
-    let count = |outcome| ran.listed(outcome).values().map(Vec::len).sum::<usize>();
+    let count = |outcome| listed(&ran, outcome).values().map(Vec::len).sum::<usize>();
     assert_eq!(count("intact") + count("lost"), 1000);
     assert_eq!(ran.stderr.lines().filter(|line| line.starts_with("lost for ")).count(), count("lost"));
 }
@@ -64,8 +64,8 @@ fn image_without_a_copy_is_named_and_the_others_are_found() {
         check(&fixture, "migrate --dry-run --json d1 d2 d3", 16, "lost for backup: \"last-07.png\" from camera-2");
     let (mut rest, lost) = (fixture.waiting(), ("camera-2".to_owned(), 200, "last-07.png".to_owned()));
     rest.get_mut("backup").unwrap().retain(|image| *image != lost);
-    assert_eq!(ran.listed("lost"), Inboxes::from([("backup".to_owned(), vec![lost])]));
-    assert!(ran.listed("intact") == rest);
+    assert_eq!(listed(&ran, "lost"), Inboxes::from([("backup".to_owned(), vec![lost])]));
+    assert!(listed(&ran, "intact") == rest);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn log_that_lost_entries_never_passes_for_whole() {
     assert_eq!(fixture.damage("d2", "seg", "last-40.png"), 1);
     check(&fixture, "migrate --dry-run d1 d2", 12, "is damaged or missing in every directory (1 in all)");
     let ran = check(&fixture, "migrate --dry-run --json --incomplete d1 d2", 0, "images may be missing");
-    assert_eq!(ran.listed("intact").values().map(Vec::len).sum::<usize>(), 998);
+    assert_eq!(listed(&ran, "intact").values().map(Vec::len).sum::<usize>(), 998);
     // Only the round identifiers show that this log was longer.
     File::options().write(true).open(fixture.path("d3/log/0000000000000002.seg")).unwrap().set_len(512).unwrap();
     check(&fixture, "migrate --dry-run d1 d3", 12, "d3: its log has lost its last entries");
@@ -99,12 +99,12 @@ fn inboxes_are_those_that_the_old_program_delivers_after_nodes_rejoined() {
         }
     }
     let ran = check(&fixture, "migrate --dry-run --json d1 d2 d3", 16, "lost for camera");
-    assert_eq!((ran.listed("intact"), ran.listed("lost")), (intact, lost.clone()));
+    assert_eq!((listed(&ran, "intact"), listed(&ran, "lost")), (intact, lost.clone()));
 
     // The former directory has the lost images. Their sender's inbox has only notices of them, and must not get them.
     let ran = check(&fixture, "migrate --dry-run --json former d1 d2 d3", 16, "node 1 got a newer directory");
     lost.retain(|name, _| name == "camera");
-    assert_eq!(ran.listed("lost"), lost);
+    assert_eq!(listed(&ran, "lost"), lost);
     check(&fixture, "migrate --dry-run former d3", 12, "only those of [3]");
 }
 

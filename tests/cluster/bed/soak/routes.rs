@@ -1,12 +1,12 @@
 //! The steps of which the soak's flows are made. Each tells the meter how long it took.
 
-use std::fs;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use client::{Client, Inbox, MemorySource, Receipt, Routing, Sender};
 use cluster::http::{self, Answer};
+use cluster::keyring::token_in;
+use cluster::wait::poll;
 use cluster::{Ledger, Problem, Received, problem};
 use proto::ids::{ImageId, InboxSeq};
 use serde_json::Value;
@@ -110,14 +110,8 @@ pub fn peek(meter: &Meter, client: &mut Client, name: &str, before: InboxSeq) ->
     retry(|| copy().inspect_err(|problem| meter.on_error(problem)))
 }
 
-fn retry<T>(mut attempt: impl FnMut() -> Result<T, Problem>) -> Result<T, Problem> {
-    let start = Instant::now();
-    loop {
-        match attempt() {
-            Err(_) if start.elapsed() < PATIENCE => thread::sleep(RETRY_GAP),
-            outcome => return outcome,
-        }
-    }
+fn retry<T>(attempt: impl FnMut() -> Result<T, Problem>) -> Result<T, Problem> {
+    poll(PATIENCE, RETRY_GAP, attempt, Result::is_ok)
 }
 
 /// A program that speaks HTTP to a node. Its thread must be on the node's host, since HTTP is served on loopback.
@@ -128,9 +122,7 @@ pub struct Web {
 
 impl Web {
     pub fn new(user: &User<'_>, node: u64) -> Result<Web, Problem> {
-        let key = fs::read_to_string(&user.key).map_err(problem(user.key.display()))?;
-        let token = key.lines().find_map(|line| line.strip_prefix("Token: "));
-        let token = token.ok_or_else(|| Problem(format!("{} has no token", user.key.display())))?;
+        let token = token_in(&user.key)?;
         Ok(Web { node, authorization: format!("Bearer {token}") })
     }
 

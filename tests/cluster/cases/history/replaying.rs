@@ -1,9 +1,9 @@
 //! `helio replay`. A full receiver stops it at a known image.
 
-use std::time::{Duration, Instant};
-use std::{fs, thread};
+use std::fs;
 
 use cluster::Process;
+use cluster::wait::soon;
 use serde_json::json;
 
 use super::user::User;
@@ -13,11 +13,7 @@ use crate::setup::PATIENCE;
 fn stalled(user: &User, words: &str, log: &str) -> Process {
     let process =
         Process::start(&mut user.site.command(&format!("exec helio {words}")), &user.site.home.join(log)).unwrap();
-    let began = Instant::now();
-    while !user.read(log).contains("Waiting: ") {
-        assert!(began.elapsed() < PATIENCE, "{}", user.read(log));
-        thread::sleep(Duration::from_millis(10));
-    }
+    assert!(soon(|| user.read(log).contains("Waiting: ")), "{}", user.read(log));
     process
 }
 

@@ -13,8 +13,8 @@ use proto::limits::LANE_CREDIT_BYTES;
 use proto::peer::PeerWelcome;
 
 use super::{Web, refused_start, wait_until, with_drive};
-use crate::salvage::site::{Site, shell, text};
-use crate::setup::{PATIENCE, helio, shaped, start};
+use crate::salvage::site::{Site, shell};
+use crate::setup::{PATIENCE, shaped, start};
 
 const BACK_UP: &str = "rm -rf backup; cp -a --sparse=always node1 backup";
 const OVERWRITE: &str = "cp -a backup/. node1";
@@ -27,8 +27,7 @@ fn inbox_id(web: &Web) -> String {
 fn kill_and_start_after(site: &mut Site, web: &Web, script: &str) {
     site.cluster.kill(1).unwrap();
     shell(&site.path(""), script);
-    site.cluster.start_node_with(1, &["--http", &web.0.to_string()]).unwrap();
-    site.cluster.wait_ready(PATIENCE).unwrap();
+    site.cluster.bring_up(1, &["--http", &web.0.to_string()]);
 }
 
 #[test]
@@ -112,7 +111,7 @@ fn clone_stops_if_its_original_runs_a_version_that_welcomes_it() {
         stream.write_all(&bytes).unwrap();
         _ = io::copy(&mut stream, &mut io::sink());
     });
-    helio("", &["node", "--config", text(&cluster.config_path(1)), "--peer", "127.0.0.1:0"]).fails(5, "is a clone");
+    cluster.refused_start(1, &["--peer", "127.0.0.1:0"]).fails(5, "is a clone");
 }
 
 #[test]

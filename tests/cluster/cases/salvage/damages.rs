@@ -13,7 +13,6 @@ use logic::group::log::{Reader, used_bytes};
 use memchr::memmem;
 
 use super::site::{Names, Site, files, overwrite, text};
-use crate::setup::PATIENCE;
 
 const SECTOR: usize = 512;
 const CHUNK: usize = 1 << 20;
@@ -191,8 +190,7 @@ fn seeded_damages_of_a_single_node_with_a_moved_drive() {
     fill(&mut site, "early");
     site.stop();
     let drive = site.path("drive");
-    site.cluster.start_node_with(1, &["--drive", text(&drive)]).unwrap();
-    site.cluster.wait_ready(PATIENCE).unwrap();
+    site.cluster.bring_up(1, &["--drive", text(&drive)]);
     site.send("large", &["album"], &[2 * CHUNK + 500]);
     fill(&mut site, "late");
     site.stop();

@@ -3,11 +3,12 @@
 use std::fs;
 
 use client::{Inbox, Routing};
+use cluster::json_lines;
 use logic::group::log::Reader;
 use proto::ids::InboxSeq;
 use serde_json::{Value, json};
 
-use super::site::{Pictures, Saved, Site, flip, lines, overwrite, shell, text};
+use super::site::{Pictures, Saved, Site, flip, overwrite, shell, text};
 use crate::setup::PATIENCE;
 
 fn pictures(receiver: &str, numbers: &[u8]) -> Pictures {
@@ -26,7 +27,7 @@ fn with_history(site: &mut Site) -> Vec<String> {
     {
         site.forward("gallery", path, receiver);
     }
-    let mut client = site.client();
+    let mut client = site.cluster.client();
     let gallery = client.inbox("gallery").unwrap();
     client.delete_retained(&gallery, InboxSeq(1)).unwrap();
     assert!(client.erase_in(&gallery, &found[4]).unwrap());
@@ -57,7 +58,7 @@ fn check_intact(site: &Site) {
     assert!(saved.ran.ok().stderr.contains("2 received pictures"));
     let saved = site.salvage(&site.directories(), &["--retained"]);
     assert_eq!(saved.all, &site.waiting | &pictures("gallery", &[1, 2]));
-    for line in lines(&saved.ran.ok().stdout) {
+    for line in json_lines(&saved.ran.ok().stdout) {
         assert_eq!(line["retained"], line["receiver"] == "gallery", "{line}");
         assert_eq!(line["origin"] == "camera", line["sender"] == "operator", "{line}");
     }
@@ -73,9 +74,9 @@ fn forwards_are_saved_retained_images_on_request_and_erased_ones_never() {
     assert_eq!(saved.all, &site.waiting | &pictures("gallery", &[0, 1, 2]));
     let new = Site::bare(1);
     new.helio(&["salvage", text(&site.path("node1")), "--all", "--progress", "progress"]).ok();
-    assert_eq!(["gallery", "album", "detect"].map(|name| new.client().inbox(name).unwrap().images), [3, 3, 1]);
+    assert_eq!(["gallery", "album", "detect"].map(|name| new.cluster.client().inbox(name).unwrap().images), [3, 3, 1]);
     assert_eq!(new.find("detect", "old/1.png").description.details().origin(), Some("camera"));
-    assert!(new.client().peek("detect", InboxSeq(1), 0).unwrap() == site.sent["old/1.png"]);
+    assert!(new.cluster.client().peek("detect", InboxSeq(1), 0).unwrap() == site.sent["old/1.png"]);
 
     site.start(&[1]);
     (0..3).for_each(|_| site.fill_log());
@@ -87,7 +88,7 @@ fn forwards_are_saved_retained_images_on_request_and_erased_ones_never() {
     assert!(site.helio(&["snapshot", "inspect", "node1"]).ok().stdout.contains(" 2 retained"));
 
     shell(&site.path("node1/snapshots"), "rm *.snap");
-    let out = lines(&site.helio(&["salvage", "node1", "--dry-run", "--json"]).stdout);
+    let out = json_lines(&site.helio(&["salvage", "node1", "--dry-run", "--json"]).stdout);
     let count = |path| out.iter().filter(|line| line["path"] == path && line["outcome"] == "intact").count();
     assert_eq!(["old/1.png", "old/2.png", "new/0.png", "new/1.png"].map(count), [1, 0, 1, 0], "{out:#?}");
 }
@@ -161,7 +162,7 @@ fn log_and_trace_show_history() {
     let mut site = Site::retaining();
     let ids = with_history(&mut site);
     site.receive("detect");
-    let mut client = site.client();
+    let mut client = site.cluster.client();
     let album = client.inbox("album").unwrap();
     client.delete_waiting(&album, InboxSeq(3)).unwrap();
     site.stop();
@@ -171,7 +172,7 @@ fn log_and_trace_show_history() {
     }
     assert_eq!(story(&site, &ids[5]), "forward leased done retained freed");
     let last = |filter: &[&str]| {
-        let entries = lines(&site.helio(&[&["log", "dump", "node1", "--json"], filter].concat()).ok().stdout);
+        let entries = json_lines(&site.helio(&[&["log", "dump", "node1", "--json"], filter].concat()).ok().stdout);
         entries.last().unwrap()["record"]["body"].clone()
     };
     assert_eq!(last(&["--image", &ids[5]])["to"], json!(["detect"]));

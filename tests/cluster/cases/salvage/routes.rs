@@ -2,23 +2,27 @@
 
 use std::fs;
 
-use client::{Description, Details, Image, RouteRule};
+use client::{Description, Details, Image, RouteRule, Routing};
+use cluster::json_lines;
 use logic::group::log::Reader;
 use proto::pools::PoolPlace;
 use serde_json::{Value, json};
 
 use super::history::story;
-use super::site::{Saved, Site, lines, overwrite, shell, text};
+use super::site::{Saved, Site, overwrite, shell, text};
 
 /// Passes an image of a pool on, with the label `by`. Returns its new id.
 pub fn pass(site: &Site, pool: &str, path: &str, receiver: &str) -> String {
     let found = site.find(pool, path);
-    let input =
-        PoolPlace { name: pool.to_owned(), inbox: site.client().inbox(pool).unwrap().inbox, place: found.place() };
+    let input = PoolPlace {
+        name: pool.to_owned(),
+        inbox: site.cluster.client().inbox(pool).unwrap().inbox,
+        place: found.place(),
+    };
     let details = found.description.details().clone().without_label("by").without_label("input");
     let details = details.with_label("by", pool).unwrap().with_label("input", &found.image.to_string()).unwrap();
     let image = Image::passed_on(input, found.fingerprint).description(Description::new("", details).unwrap());
-    site.sender().send(image.to([receiver])).unwrap().image.to_string()
+    site.cluster.camera(Routing::Any).send(image.to([receiver])).unwrap().image.to_string()
 }
 
 /// Three images go through two pools and a route. 0 waits in `gallery`, 1 only as a replay in `album`, and 2 is erased. Returns the
@@ -29,7 +33,7 @@ fn with_passed(site: &mut Site) -> [String; 2] {
     let mut rule = RouteRule::to(["gallery"]);
     rule.labels = Details::default().with_label("by", "grade").unwrap();
     rule.path = "*.png".to_owned();
-    site.client().change_route("sorted", |route| _ = route.add(&rule)).unwrap();
+    site.cluster.client().change_route("sorted", |route| _ = route.add(&rule)).unwrap();
     site.send("day", &["detect"], &[1000; 3]);
     site.waiting.clear();
     let first = site.find("detect", "day/0.png").image.to_string();
@@ -39,8 +43,8 @@ fn with_passed(site: &mut Site) -> [String; 2] {
     });
     site.waiting.insert(("gallery".to_owned(), "day/0.png".to_owned()));
     site.forward("gallery", "day/1.png", "album");
-    let gallery = site.client().inbox("gallery").unwrap();
-    site.client().delete_waiting(&gallery, site.find("gallery", "day/1.png").place()).unwrap();
+    let gallery = site.cluster.client().inbox("gallery").unwrap();
+    site.cluster.client().delete_waiting(&gallery, site.find("gallery", "day/1.png").place()).unwrap();
     site.erase("gallery", "day/2.png");
     site.stop();
     [first, last]
@@ -51,7 +55,7 @@ const RULES: &str = r#"route "sorted": rule 1 path "*.png" label by="grade" to g
 fn check_intact(site: &Site) {
     let Saved { ran, all, certain } = site.salvage(&site.directories(), &[]);
     assert!(all == site.waiting && certain == all && ran.code == 0 && ran.stderr.contains(RULES), "{ran:?}");
-    assert!(lines(&ran.stdout).iter().all(|line| line["labels"]["by"] == "grade"), "{ran:?}");
+    assert!(json_lines(&ran.stdout).iter().all(|line| line["labels"]["by"] == "grade"), "{ran:?}");
     assert!(!site.salvage(&site.directories(), &["--all"]).ran.stdout.contains("day/2.png"));
 }
 
@@ -65,7 +69,7 @@ fn passed_on_images_are_shown_and_saved_with_their_own_labels() {
     assert!(
         site.helio(&["log", "dump", "node1", "--kind", "route", "--client", "gallery"]).ok().stdout.contains(RULES)
     );
-    let entries = lines(&site.helio(&["log", "dump", "node1", "--client", "sorted", "--json"]).ok().stdout);
+    let entries = json_lines(&site.helio(&["log", "dump", "node1", "--client", "sorted", "--json"]).ok().stdout);
     assert_eq!(entries[0]["record"]["body"]["rules"][0]["labels"], json!({ "by": "grade" }));
     let ready = &entries.last().unwrap()["record"]["body"];
     assert_eq!(ready["routed"]["to"], json!([{ "name": "sorted", "rule_positions": [1] }]));
@@ -80,7 +84,7 @@ fn passed_on_images_are_shown_and_saved_with_their_own_labels() {
     assert!(site.helio(&["trace", &last, "--data", "node1"]).ok().stdout.contains(&format!("trace {first} for")));
 
     shell(&site.path("node1/snapshots"), "rm *.snap");
-    let out = lines(&site.helio(&["salvage", "node1", "--dry-run", "--json"]).stdout);
+    let out = json_lines(&site.helio(&["salvage", "node1", "--dry-run", "--json"]).stdout);
     let is_graded = |line: &&Value| line["labels"]["by"] == "grade" && line["outcome"] == "intact";
     assert_eq!(Vec::from_iter(out.iter().filter(is_graded).map(|line| &line["path"])), ["day/0.png", "day/1.png"]);
 }
@@ -116,13 +120,13 @@ fn salvaged_images_follow_no_route_into_other_inboxes() {
     let new = Site::new(1);
     let mut rule = RouteRule::to(["album"]);
     rule.path = "1.png".to_owned();
-    new.client().change_route("gallery", |route| _ = route.add(&rule)).unwrap();
+    new.cluster.client().change_route("gallery", |route| _ = route.add(&rule)).unwrap();
     let salvage = || new.helio(&["salvage", text(&old.path("node1"))]);
-    let counts = || ["gallery", "album"].map(|name| new.client().inbox(name).unwrap().images);
+    let counts = || ["gallery", "album"].map(|name| new.cluster.client().inbox(name).unwrap().images);
     let ran = salvage();
     assert!(ran.code == 3 && ran.stderr.contains("helio route remove"), "{ran:?}");
     assert_eq!(counts(), [1, 0]);
-    new.client().remove_route("gallery").unwrap();
+    new.cluster.client().remove_route("gallery").unwrap();
     salvage().ok();
     assert_eq!(counts(), [3, 0]);
 }

@@ -5,12 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use client::{Client, Description, Details, Forward, FoundImage, MemorySource, Query, Routing, Sender};
+use client::{Description, Details, Forward, FoundImage, MemorySource, Query, Routing, Sender};
+pub use cluster::files::files;
 use cluster::random::Random;
-use cluster::{Cluster, Setup};
-use serde_json::Value;
+use cluster::{Cluster, Setup, json_lines};
 
-use crate::setup::{HELIO, PATIENCE, Ran, helio, names, run, shaped, start, wait_settled};
+use crate::setup::{PATIENCE, Ran, helio, names, run, shaped, start, wait_settled};
 
 pub const MODIFIED_NS: i64 = 1_500_000_000_123_456_789;
 
@@ -56,10 +56,7 @@ impl Site {
 
     /// Runs a command whose home is in the cluster's folder.
     pub fn helio(&self, arguments: &[&str]) -> Ran {
-        let mut command = self.cluster.client_command(HELIO);
-        command.args(arguments).current_dir(self.cluster.folder());
-        command.env("XDG_STATE_HOME", self.path("state")).env("XDG_CONFIG_HOME", self.path("config"));
-        run(command)
+        run(self.cluster.helio_command(arguments.iter().copied()))
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -72,7 +69,7 @@ impl Site {
 
     /// Sends `BATCH/0.png` and so on, in one session.
     pub fn send(&mut self, batch: &str, receivers: &[&str], lengths: &[usize]) {
-        let sender = self.sender();
+        let sender = self.cluster.camera(Routing::Any);
         for (number, &length) in lengths.iter().enumerate() {
             let path = format!("{batch}/{number}.png");
             let mut random = Random::new(0, &path);
@@ -83,29 +80,21 @@ impl Site {
         }
     }
 
-    pub fn sender(&self) -> Sender {
-        Sender::connect(self.cluster.options(Routing::Any, PATIENCE), "camera").unwrap()
-    }
-
-    pub fn client(&self) -> Client {
-        Client::new(self.cluster.options(Routing::Any, PATIENCE)).unwrap()
-    }
-
     pub fn find(&self, name: &str, path: &str) -> FoundImage {
         let mut query = Query::of(name);
         query.path = path.to_owned();
-        self.client().find_first(&query, 1).unwrap().remove(0)
+        self.cluster.client().find_first(&query, 1).unwrap().remove(0)
     }
 
     pub fn forward(&mut self, name: &str, path: &str, receiver: &str) {
-        let mut client = self.client();
+        let mut client = self.cluster.client();
         let forward = Forward::new(&client.inbox(name).unwrap(), "operator", [receiver], path);
         assert_eq!(client.forward(&forward, &[self.find(name, path).place()]).unwrap().missing, []);
         self.waiting.insert((receiver.to_owned(), path.to_owned()));
     }
 
     pub fn erase(&mut self, name: &str, path: &str) {
-        self.client().erase(&self.find(name, path)).unwrap();
+        self.cluster.client().erase(&self.find(name, path)).unwrap();
         self.waiting.retain(|(_, other)| other != path);
     }
 
@@ -122,7 +111,7 @@ impl Site {
     pub fn fill_log(&self) {
         std::thread::scope(|scope| {
             for _ in 0..8 {
-                let mut client = Client::new(self.cluster.options(Routing::Any, PATIENCE)).unwrap();
+                let mut client = self.cluster.client();
                 scope.spawn(move || (0..128).for_each(|_| _ = client.probe(&[7; 1024]).unwrap()));
             }
         });
@@ -149,7 +138,7 @@ impl Site {
         let ran = salvage(directories, &[&["--out", text(out.path())], more].concat());
         let mut all = Pictures::new();
         let mut certain = Pictures::new();
-        for line in lines(&ran.stdout).iter().filter(|line| line["outcome"] == "saved") {
+        for line in json_lines(&ran.stdout).iter().filter(|line| line["outcome"] == "saved") {
             let bytes = fs::read(out.path().join(line["file"].as_str().unwrap())).unwrap();
             let (path, _) =
                 self.sent.iter().find(|(_, sent)| **sent == bytes).unwrap_or_else(|| panic!("wrong bytes: {line}"));
@@ -204,20 +193,8 @@ pub fn salvage(directories: &[PathBuf], more: &[&str]) -> Ran {
     helio("", &[&["salvage", "--json"], &directories[..], more].concat())
 }
 
-pub fn lines(text: &str) -> Vec<Value> {
-    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-}
-
 pub fn text(path: &Path) -> &str {
     path.to_str().unwrap()
-}
-
-/// All files below a folder, sorted.
-pub fn files(folder: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    let mut all: Vec<_> = paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect();
-    all.sort();
-    all
 }
 
 /// Flips a bit wherever a file has these bytes, at a distance from their start. Returns how often.

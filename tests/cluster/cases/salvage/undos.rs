@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use cluster::json_lines;
 use logic::group::log::Reader;
 use proto::ids::InboxSeq;
 use proto::pools::InboxAction;
@@ -9,13 +10,13 @@ use proto::timelines::Witness;
 
 use super::history::story;
 use super::routes::pass;
-use super::site::{Site, lines, overwrite, shell};
+use super::site::{Site, overwrite, shell};
 
 const PATH: &str = "day/0.png";
 
 /// Sends the pool's image on, and takes that back. Returns the id of the result.
 fn decide_and_undo(site: &Site, receiver: &str) -> String {
-    let mut client = site.client();
+    let mut client = site.cluster.client();
     let pool = client.inbox("detect").unwrap();
     let place = site.find("detect", PATH).place();
     let lease = InboxAction::Lease { lease: place.0, lease_ms: 0, place, done: InboxSeq(0), wait_ms: 0 };
@@ -30,7 +31,7 @@ fn decide_and_undo(site: &Site, receiver: &str) -> String {
 /// The pool gets its image, and nobody else does.
 fn check_saved(site: &Site, directories: &[&str]) {
     for flags in [&[][..], &["--all"]] {
-        let out = lines(&site.helio(&[&["salvage", "--dry-run", "--json"], directories, flags].concat()).stdout);
+        let out = json_lines(&site.helio(&[&["salvage", "--dry-run", "--json"], directories, flags].concat()).stdout);
         let saved = Vec::from_iter(out.iter().filter(|line| line["path"] == PATH));
         assert!(saved.iter().all(|line| line["receiver"] == "detect" && line["outcome"] == "intact"), "{out:#?}");
         assert!(saved.len() == 1 || saved.len() > 1 && !flags.is_empty(), "{out:#?}");

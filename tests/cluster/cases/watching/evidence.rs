@@ -100,7 +100,7 @@ fn file_stays_if_a_receiver_is_new_or_was_registered_anew() {
     let mut ground = Ground::of_one_node();
     ground.watch_until("", "accepted_total", 1);
     ground.watch_until("--remove --to other", "passed_over_files", 1);
-    let mut client = client::Client::new(ground.0.options(Routing::Any, PATIENCE)).unwrap();
+    let mut client = ground.0.client();
     let inbox = client.inbox("archive").unwrap();
     client.unregister(&inbox, true, |_| {}).unwrap();
     client.register("archive").unwrap();

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use cluster::keyring::token_in;
 use serde_json::Value;
 
 use super::site::{Site, until};
@@ -12,8 +13,7 @@ const RULES: &str = include_str!("../../../../docs/alerts.yml");
 fn prometheus(site: &Site) -> impl Fn(&str) -> String + use<> {
     let file = site.file("prometheus.pem");
     site.helio(&["keys", "client", "prometheus", "--receive", "prometheus", "--out", &file]).ok();
-    let text = fs::read_to_string(file).unwrap();
-    let bearer = format!("Bearer {}", text.lines().find_map(|line| line.strip_prefix("Token: ")).unwrap());
+    let bearer = format!("Bearer {}", token_in(file).unwrap());
     let door = site.doors[0];
     move |path| {
         let answer = cluster::http::ask(door, &format!("GET {path}"), &[("Authorization", &bearer)], b"").unwrap();

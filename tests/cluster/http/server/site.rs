@@ -5,12 +5,12 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use cluster::address::free_ports;
 use cluster::http::Answer;
+use cluster::keyring::token_in;
 use cluster::nodes::READY_PATIENCE;
+pub use cluster::wait::until;
 use cluster::{Cluster, Process, Setup};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -90,8 +90,7 @@ impl Site {
 
     /// The line of a request that carries the token of `camera`.
     pub fn bearer(&self) -> String {
-        let text = fs::read_to_string(self.file("camera.pem")).unwrap();
-        format!("Authorization: Bearer {}\r\n", text.lines().find_map(|line| line.strip_prefix("Token: ")).unwrap())
+        format!("Authorization: Bearer {}\r\n", token_in(self.file("camera.pem")).unwrap())
     }
 
     /// The head of a request that sends `length` bytes to `gallery`.
@@ -187,12 +186,4 @@ pub fn is_held(stream: &TcpStream) -> bool {
             && fields[2].ends_with(&format!(":{client:04X}"))
             && fields[9] != "0"
     })
-}
-
-pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
-        thread::sleep(Duration::from_millis(50));
-    }
 }

@@ -46,8 +46,7 @@ fn missing_copies_come_once_a_node_has_a_weight_and_room() {
     operator.cluster.join_node(4).unwrap();
     operator.cluster.wait_ready(PATIENCE).unwrap();
     lose_images(&mut operator, 4);
-    operator.cluster.start_node_with(4, &FULL_DISK).unwrap();
-    operator.cluster.wait_ready(PATIENCE).unwrap();
+    operator.cluster.bring_up(4, &FULL_DISK);
     operator.sees("full", "a larger disk");
     operator.set("--copies 4");
     operator.sees("cannot_store", "make room");
@@ -101,8 +100,7 @@ fn no_other_holder_may_stop_until_the_repairs_are_done() {
     let mut operator = Operator::start(3);
     let holders = operator.send(12, 1 << 20);
     lose_images(&mut operator, holders[0]);
-    operator.cluster.start_node_with(holders[0], &["--copy-bytes-per-second", "64K"]).unwrap();
-    operator.cluster.wait_ready(PATIENCE).unwrap();
+    operator.cluster.bring_up(holders[0], &["--copy-bytes-per-second", "64K"]);
     assert_eq!(operator.sees("repairing", "wait")["survives"]["nodes"], 0);
     operator.helio(&format!("cluster can-stop {}", holders[1])).fails(3, &format!("the copies on n{}", holders[0]));
     operator.restart(holders[0], &[]);

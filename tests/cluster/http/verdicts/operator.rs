@@ -1,6 +1,6 @@
 //! An operator with a cluster, and images that wait for `gallery`.
 
-use client::{Routing, Sender};
+use client::Routing;
 use cluster::{Cluster, Ledger, Problem, Setup};
 use serde_json::Value;
 
@@ -48,7 +48,7 @@ impl Operator {
     }
 
     pub fn helio(&self, line: &str) -> Ran {
-        helio(&self.cluster.client_addresses().join(","), &line.split(' ').collect::<Vec<_>>())
+        self.cluster.helio(line)
     }
 
     /// Changes the cluster, and waits until all nodes that run know it.
@@ -66,7 +66,7 @@ impl Operator {
 
     /// Returns the nodes that store the last image.
     pub fn send(&mut self, images: usize, length: usize) -> Vec<u64> {
-        let sender = Sender::connect(self.cluster.options(Routing::Any, PATIENCE), "camera").unwrap();
+        let sender = self.cluster.camera(Routing::Any);
         let mut holders = Vec::new();
         for _ in 0..images {
             let name = format!("image-{}", self.ledger.sent().len());
@@ -99,11 +99,8 @@ impl Operator {
 
     /// Waits until the node may be stopped, as a script for rolling maintenance does.
     pub fn may_stop(&mut self, number: u64) {
-        let ask = |cluster: &mut Cluster| {
-            let ran = helio(&cluster.client_addresses().join(","), &["cluster", "can-stop", &number.to_string()]);
-            if ran.code == 0 { Ok(()) } else { Err(Problem(ran.stderr)) }
-        };
-        self.cluster.wait_for("the node may be stopped", PATIENCE, ask).unwrap();
+        let words = format!("cluster can-stop {number}");
+        self.cluster.until("the node may be stopped", |cluster| cluster.helio(&words), |ran| ran.code == 0);
     }
 
     #[track_caller]

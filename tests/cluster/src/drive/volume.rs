@@ -4,13 +4,14 @@ use std::fs::{self, File, OpenOptions};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use super::device::with_loop;
 use super::{Drive, SECTOR_BYTES, fuse};
 use crate::network::run;
+use crate::wait::poll;
 use crate::{Problem, problem};
 
 /// Inodes: a node makes a few dozen files. The default would take seconds to write.
@@ -107,13 +108,9 @@ impl Volume {
         self.is_gone = true;
         self.drive.release();
         // The kernel lets go of a killed process's files some moments after the process itself (io_uring).
-        let start = Instant::now();
-        while let Err(error) = unmount(&self.mounted, UnmountFlags::empty()) {
-            if error != rustix::io::Errno::BUSY || start.elapsed() > BUSY_PATIENCE {
-                return Err(Problem(format!("cannot unmount {}: {error}", self.mounted.display())));
-            }
-            thread::sleep(Duration::from_millis(2));
-        }
+        let attempt = || unmount(&self.mounted, UnmountFlags::empty());
+        poll(BUSY_PATIENCE, Duration::from_millis(2), attempt, |outcome| *outcome != Err(rustix::io::Errno::BUSY))
+            .map_err(problem(format!("cannot unmount {}", self.mounted.display())))?;
         unmount(&self.point, UnmountFlags::DETACH).map_err(problem(format!("cannot unmount {}", self.point.display())))
     }
 }

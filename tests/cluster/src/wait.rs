@@ -1,0 +1,26 @@
+//! Waiting for a condition. The waits of `Cluster` also notice a node that ends.
+
+use std::time::Duration;
+
+pub use local::readiness::POLL;
+pub use local::wait::{poll, wait_for};
+
+/// Without news for this long, something hangs. The machine may be busy with other tests.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Whether the condition comes true within `PATIENCE`.
+#[must_use]
+pub fn soon(is_so: impl FnMut() -> bool) -> bool {
+    poll(PATIENCE, POLL, is_so, |is_so| *is_so)
+}
+
+/// Panics if it does not.
+#[track_caller]
+pub fn until(what: &str, is_so: impl FnMut() -> bool) {
+    assert!(soon(is_so), "{what}: not within {PATIENCE:?}");
+}
+
+/// Repeats a check until it passes, for at most `PATIENCE`.
+pub fn eventually<T, E>(check: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+    poll(PATIENCE, POLL, check, Result::is_ok)
+}
