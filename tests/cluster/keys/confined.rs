@@ -14,7 +14,7 @@ const SCRIPT: &str = include_str!("confined.sh");
 
 pub fn run(_: bool) -> Result<String, Problem> {
     let help = helio(&["-h"])?;
-    let listed = help.lines().skip_while(|line| *line != "Commands:").take_while(|line| !line.is_empty());
+    let listed = help.lines().take_while(|line| *line != "Options:");
     let names: Vec<&str> = listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
     ensure(names.contains(&"work"), || format!("no commands in {help}"))?;
     for name in &names {
@@ -30,8 +30,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
         .env("HELIO", HELIO)
         .env("TOOLS", env!("CARGO_MANIFEST_DIR"));
     command.env("CONFIG", ground.cluster.config_path(3)).env("DATA", ground.cluster.data_path(3));
-    let output = command.output().map_err(problem("start"))?;
-    ensure(output.status.success(), || format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr)))?;
+    cluster::run(command).result()?;
     Ok(format!("{} commands run under the profile", names.len()))
 }
 
