@@ -124,7 +124,7 @@ impl Receipt {
                        `Repr-Digest`, `Digest` and `Content-MD5` are checked. A `Content-Range` must cover all bytes.",
         content((Binary = "application/octet-stream"), (FormOfFiles = "multipart/form-data")),
     ),
-    responses((status = 201, description = "Accepted: it arrives exactly once.", body = Receipt)),
+    responses((status = 201, description = "Accepted: it is stored and queued.", body = Receipt)),
 )]
 async fn send(
     State(door): Shared,
@@ -197,7 +197,7 @@ async fn send(
         ("Idempotency-Key" = IdempotencyKey, Header, description = "The key of that image."),
     ),
     request_body(description = "The picture, as for POST /v1/images. No form.", content((Binary = "application/octet-stream"))),
-    responses((status = 201, description = "Accepted: it arrives exactly once.", body = Receipt)),
+    responses((status = 201, description = "Accepted: it is stored and queued.", body = Receipt)),
 )]
 async fn send_after(
     door: Shared,

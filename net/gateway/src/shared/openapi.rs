@@ -144,7 +144,7 @@ fn completed(mut document: Value) -> Value {
     document["info"] = json!({
         "title": "Heliograph",
         "version": "1",
-        "description": "Sends images to named receivers, each exactly once and in order. Errors are problem documents (RFC 9457).",
+        "description": "A replicated queue for images. Over HTTP, each is received at least once: in order from an ordered inbox, in any order from a pool. Errors are problem documents (RFC 9457).",
     });
     // Relative to this document, so that it is also right under the path prefix of a proxy.
     document["servers"] = json!([{ "url": "." }]);
