@@ -42,15 +42,14 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
     let query = arguments.filters.query(&arguments.name)?;
     let mut journals = Vec::new();
     // All are checked before any gets an image.
-    let (replayer, query) = Replayer::connect(arguments, &receivers, &query)?;
+    let replayer = Replayer::connect(arguments, &receivers, query)?;
     let replays = match &arguments.before_route {
-        Some(route) => backfill::divide(replayer, query, route, &mut journals)?,
-        None => vec![(replayer, query)],
+        Some(route) => backfill::divide(replayer, route, &mut journals)?,
+        None => vec![replayer],
     };
     let mut total = Report { is_dry: arguments.dry_run, ..Report::default() };
-    for (mut replayer, query) in replays {
-        let report =
-            if arguments.dry_run { replayer.rehearse(query)? } else { carry_out(replayer, query, &mut journals)? };
+    for mut replayer in replays {
+        let report = if arguments.dry_run { replayer.rehearse()? } else { carry_out(replayer, &mut journals)? };
         if !arguments.json {
             report.print(&arguments.name);
         }

@@ -14,7 +14,7 @@ pub(crate) mod sending;
 pub(crate) mod transport;
 pub mod worker;
 
-pub use self::administration::{client, links, probe};
+pub use self::administration::{client, links, probe, replay_plan};
 pub use self::receiving::record::receiver::receiver_of;
 #[doc(hidden)]
 pub use self::receiving::syncing::sync_all as sync_files;

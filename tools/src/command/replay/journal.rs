@@ -13,31 +13,14 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use proto::ids::InboxSeq;
-use proto::ids::LogIndex;
+use client::shell::replay_plan::Places;
+use proto::ids::{InboxSeq, LogIndex};
 use proto::timelines::Past;
 use serde::{Deserialize, Serialize};
 
 use crate::connect;
 use crate::exit::{Cause, Failure};
 use crate::secret_file::{make_folder, sync_name};
-
-/// Ascending places, as the first and the last one of each run.
-#[derive(Debug, Default, Deserialize, Serialize)]
-pub struct Places(pub Vec<(u64, u64)>);
-
-impl Places {
-    pub fn push(&mut self, place: u64) {
-        match self.0.last_mut() {
-            Some((_, last)) if *last + 1 == place => *last = place,
-            _ => self.0.push((place, place)),
-        }
-    }
-
-    pub fn iter(&self) -> impl Iterator<Item = u64> {
-        self.0.iter().flat_map(|&(first, last)| first..=last)
-    }
-}
 
 /// What is fixed at the start.
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -210,7 +193,7 @@ mod tests {
         let path = folder.path().join("journal");
         let lock = || Journal::lock(folder.path(), "journal").unwrap();
         let mut journal = lock();
-        journal.begin(&Plan { places: Places(vec![(1, 4)]), ..Plan::default() }).unwrap();
+        journal.begin(&Plan { places: serde_json::from_str("[[1,4]]").unwrap(), ..Plan::default() }).unwrap();
         journal.note(&[InboxSeq(2), InboxSeq(4)], &[InboxSeq(3)], None).unwrap();
         let whole = fs::read_to_string(&path).unwrap();
         for length in 0..=whole.len() {

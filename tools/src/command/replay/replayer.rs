@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use client::shell::replay_plan::ReplayPlan;
 use client::{Client, ClientError, Fate, Forward, Query, Replay};
 use proto::checksum::session_key;
 use proto::error::Refusal;
@@ -11,16 +12,15 @@ use proto::ids::{InboxSeq, LogIndex};
 use proto::inboxes::InboxStatus;
 use proto::name::check_receiver;
 use proto::pools::PLACES_MAX;
-use proto::timelines::Past;
+use proto::timelines::{Past, Timelines};
 use serde_json::{Value, json};
 
 use super::arguments::ReplayArguments;
-use super::journal::{Journal, Places, Plan};
+use super::journal::{Journal, Plan};
 use super::report::Report;
 use crate::command::filters;
 use crate::connect::{self, Watch};
 use crate::exit::{Cause, Failure};
-use crate::history::Search;
 use crate::moment::now_ms;
 use crate::steps::Steps;
 use crate::table::{counted, grouped};
@@ -30,14 +30,9 @@ use crate::{routes, when};
 const FULL_PAUSE: Duration = Duration::from_millis(100);
 
 /// Plans or continues one replay. Adds its journal, which must stay until the outcome is told.
-pub(super) fn carry_out(
-    mut replayer: Replayer<'_>,
-    query: Query,
-    journals: &mut Vec<Journal>,
-) -> Result<Report, Failure> {
-    let arguments = replayer.arguments;
-    let mut journal = replayer.journal(&query)?;
-    let unfinished = if arguments.restart { None } else { journal.load()? };
+pub fn carry_out(mut replayer: Replayer<'_>, journals: &mut Vec<Journal>) -> Result<Report, Failure> {
+    let mut journal = replayer.journal()?;
+    let unfinished = if replayer.arguments.restart { None } else { journal.load()? };
     let plan = match unfinished {
         Some(plan) => {
             note!(
@@ -53,22 +48,15 @@ pub(super) fn carry_out(
                      that fit both arrive twice."
                 );
             }
-            let mut plan = replayer.plan(query)?;
-            plan.past = replayer.client.check_past(&[])?.map(|past| (past.timeline, past.index.0));
+            let plan = replayer.plan()?;
             journal.begin(&plan)?;
             plan
         }
     };
-    replayer.check_past(&journal)?;
-    let images = plan.places.iter().count() as u64;
+    check_past(&journal, replayer.client.timelines()?)?;
+    let images = plan.places.count();
     let mut replay = replayer.rest_of(&plan, &journal)?;
-    if let Err(failure) = replayer.send(&mut replay, &mut journal, images) {
-        if replayer.is_restored {
-            return Err(failure);
-        }
-        let left = counted(replay.left().len() as u64, "image");
-        return Err(Failure::new(failure.cause, format!("{failure}; {left} left: the same command continues")));
-    }
+    replayer.send(&mut replay, &mut journal, images)?;
     let missing = journal.missing().clone();
     let replayed = images - plan.skipped - missing.len() as u64;
     journals.push(journal);
@@ -84,11 +72,11 @@ pub(super) fn carry_out(
     })
 }
 
-pub(super) struct Replayer<'a> {
-    is_restored: bool,  // the cluster has lost what the journal says
+pub struct Replayer<'a> {
     pub sent_upto: u64, // a replay under another key has sent the places up to here
     pub arguments: &'a ReplayArguments,
     pub client: Client,
+    pub query: Query,
     watch: Watch,
     source: InboxStatus,
     sender: String,
@@ -96,27 +84,15 @@ pub(super) struct Replayer<'a> {
     inboxes: Vec<u64>,          // theirs, as far as the key may know: one that is registered anew has got nothing yet
 }
 
-impl Replayer<'_> {
-    /// Also returns the query for these receivers.
-    pub(super) fn connect<'a>(
-        arguments: &'a ReplayArguments,
-        receivers: &[String],
-        query: &Query,
-    ) -> Result<(Replayer<'a>, Query), Failure> {
+impl<'a> Replayer<'a> {
+    pub fn connect(arguments: &'a ReplayArguments, receivers: &[String], mut query: Query) -> Result<Self, Failure> {
         let sender = arguments.sender()?;
         let (watch, mut client) = connect::watched(&arguments.nodes)?;
         let source = routes::need_inbox(&mut client, &arguments.name)?;
         let inboxes = check_receivers(&mut client, &source.name, receivers)?;
-        let mut query = query.clone();
         query.inbox = source.inbox;
         let receivers = receivers.to_vec();
-        let replayer =
-            Replayer { is_restored: false, sent_upto: 0, arguments, client, watch, source, sender, receivers, inboxes };
-        Ok((replayer, query))
-    }
-
-    pub(super) fn journal(&self, query: &Query) -> Result<Journal, Failure> {
-        Journal::of_user(&self.identity(query))
+        Ok(Self { sent_upto: 0, arguments, client, query, watch, source, sender, receivers, inboxes })
     }
 
     /// Equal for all replays between the same inboxes.
@@ -125,92 +101,89 @@ impl Replayer<'_> {
         format!("{:032x}", session_key("", &ends.to_string()))
     }
 
-    /// Equal for the same command, whenever it runs. With a key, also for other spellings of its filters.
-    fn identity(&self, query: &Query) -> String {
-        match &self.arguments.idempotency_key {
-            Some(key) => self.identity_under(key, query),
-            None => self.identity_of(&json!(self.arguments.filters), query),
-        }
+    /// The same for the same command, whenever it runs. With a key, also for other spellings of its filters.
+    pub fn journal(&self) -> Result<Journal, Failure> {
+        Journal::of_user(&match &self.arguments.idempotency_key {
+            Some(key) => self.identity_under(key),
+            None => self.identity_of(&json!(self.arguments.filters)),
+        })
     }
 
-    pub(super) fn identity_under(&self, key: &str, query: &Query) -> String {
+    pub fn identity_under(&self, key: &str) -> String {
+        let query = &self.query;
         let times = [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms];
         let Query { first, last, sender, path, details, fates, .. } = query;
         let command = json!([key, times, first, last, sender, path, details.to_fields(), details.origin(), fates]);
-        self.identity_of(&command, query)
+        self.identity_of(&command)
     }
 
-    fn identity_of(&self, command: &Value, query: &Query) -> String {
-        let command = json!([command, query.content_type, self.arguments.before_route]).to_string();
-        let command = command + &query.image.map(|image| image.to_string()).unwrap_or_default();
+    fn identity_of(&self, command: &Value) -> String {
+        let command = json!([command, self.query.content_type, self.arguments.before_route]).to_string();
+        let command = command + &self.query.image.map(|image| image.to_string()).unwrap_or_default();
         format!("{}-{:032x}", self.route(), session_key(&self.sender, &command))
     }
 
     /// The key under which the cluster remembers the progress. The user's alone would share that with other filters,
     /// and skip their images.
-    pub(super) fn key(&self, query: &Query) -> Result<String, Failure> {
+    pub fn key(&self) -> Result<String, Failure> {
         let ReplayArguments { idempotency_key, restart, .. } = self.arguments;
         // What a rule has missed arrives once, even if the receiver retains nothing of it. States change, so they
         // cannot share.
-        let is_once = query.missed().is_some() && query.fates == 0 && !restart;
+        let is_once = self.query.missed().is_some() && self.query.fates == 0 && !restart;
         let Some(key) = idempotency_key.as_deref().or(is_once.then_some("")) else { return random_key() };
-        let revision = query.missed().and(query.before).map(|revision| format!("-{revision}"));
-        Ok(self.identity_under(key, query) + &revision.unwrap_or_default())
+        let revision = self.query.missed().and(self.query.before).map(|revision| format!("-{revision}"));
+        Ok(self.identity_under(key) + &revision.unwrap_or_default())
     }
 
     fn forward(&self, key: &str) -> Forward {
         Forward::new(&self.source, &self.sender, &self.receivers, key)
     }
 
-    pub(super) fn progress(&mut self, key: &str) -> Result<Forwarded, ClientError> {
+    pub fn progress(&mut self, key: &str) -> Result<Forwarded, ClientError> {
         self.client.forward(&self.forward(key), &[])
     }
 
-    pub(super) fn rehearse(&mut self, query: Query) -> Result<Report, Failure> {
-        let (places, bytes) = self.select(query)?;
-        let images = places.iter().count() as u64;
-        Ok(Report { is_dry: true, to: self.receivers.clone(), images, bytes, ..Report::default() })
+    pub fn rehearse(&mut self) -> Result<Report, Failure> {
+        let ReplayPlan { left, bytes, .. } = self.select(None)?;
+        Ok(Report { is_dry: true, to: self.receivers.clone(), images: left.count(), bytes, ..Report::default() })
     }
 
-    fn plan(&mut self, mut query: Query) -> Result<Plan, Failure> {
-        let key = self.key(&query)?;
-        // A session's id is the record that opened it. So the end stays the same if this key is used again.
+    fn plan(&mut self) -> Result<Plan, Failure> {
+        let key = self.key()?;
         let earlier = self.progress(&key)?;
-        let session = earlier.session.0;
-        query.before = query.before.into_iter().chain([LogIndex(session)]).min();
-        let (places, _) = self.select(query)?;
-        let passed = places.iter().take_while(|place| *place <= earlier.upto.0).count() as u64;
-        let skipped = passed.saturating_sub(earlier.images);
+        let mut selected = self.select(Some(LogIndex(earlier.session.0)))?;
+        let places = selected.left.clone();
+        selected.on_forwarded(&earlier);
         Ok(Plan {
             cluster: self.client.cluster().to_string(),
             key,
-            session,
+            session: earlier.session.0,
             began_ms: now_ms(),
             places,
-            skipped,
+            skipped: selected.skipped(),
+            past: self.client.check_past(&[])?.map(|past| (past.timeline, past.index.0)),
             ..Plan::default()
         })
     }
 
-    /// The places and the bytes of the images that fit. Warns of those that a receiver may get twice.
-    fn select(&mut self, query: Query) -> Result<(Places, u64), Failure> {
-        filters::explain(&mut self.client, &query)?;
-        let named = query.last.map_or(0, |last| last - query.first + 1);
-        let mut search = Search::new(query);
-        let mut places = Places::default();
-        let mut bytes = 0;
+    /// Finds the images that fit. Warns of those that a receiver may get twice.
+    fn select(&mut self, end: Option<LogIndex>) -> Result<ReplayPlan, Failure> {
+        filters::explain(&mut self.client, &self.query)?;
+        let named = self.query.last.map_or(0, |last| last - self.query.first + 1);
+        let mut plan = ReplayPlan::of_search(self.query.clone(), end);
         let mut unreceived = 0;
         let mut forwards = 0;
-        while let Some(image) = search.next(&mut self.client)? {
-            if !image.is_erased && image.place().0 > self.sent_upto {
-                places.push(image.place().0);
-                bytes += image.fingerprint.length;
+        while let Some(query) = &plan.search {
+            let mut page = self.client.find(query)?;
+            page.images.retain(|image| !image.is_erased && image.place().0 > self.sent_upto);
+            plan.on_page(&page, InboxSeq(0)); // The journal learns of missing images only from steps.
+            for image in page.images {
                 unreceived += u64::from(image.receivers.iter().any(|at| at.fate != Fate::Received));
                 forwards += u64::from(image.original != image.image);
             }
         }
         let name = &self.source.name;
-        if let absent @ 1.. = named.saturating_sub(places.iter().count() as u64) {
+        if let absent @ 1.. = named.saturating_sub(plan.left.count()) {
             note!("{name}: {} of these places have no image that fits.", grouped(absent));
         }
         if unreceived > 0 && self.receivers.contains(name) {
@@ -225,25 +198,12 @@ impl Replayer<'_> {
                 counted(forwards, "image")
             );
         }
-        Ok((places, bytes))
-    }
-
-    /// Fails if the journal speaks of a past that the cluster no longer has. Otherwise returns the present.
-    fn check_past(&mut self, journal: &Journal) -> Result<Option<Past>, Failure> {
-        let timelines = self.client.timelines()?.unwrap_or_default();
-        self.is_restored = journal.past().is_some_and(|past| timelines.has_lost(past));
-        if self.is_restored {
-            let text = "the cluster was restored from a copy that is older than this replay's progress, so its places \
-                        may have other images: --restart begins anew, and may repeat images";
-            return Err(Failure::new(Cause::Refused, text));
-        }
-        Ok(timelines.present())
+        Ok(plan)
     }
 
     /// What neither the journal nor the cluster knows to be over.
     fn rest_of(&mut self, plan: &Plan, journal: &Journal) -> Result<Replay, Failure> {
-        let forward = self.forward(&plan.key);
-        let known = self.client.forward(&forward, &[])?;
+        let known = self.progress(&plan.key)?;
         let left: Vec<InboxSeq> =
             plan.places.iter().filter(|place| *place > known.upto.0 && journal.is_left(*place)).map(InboxSeq).collect();
         if known.session.0 != plan.session && known.upto.0 == 0 && !left.is_empty() {
@@ -252,7 +212,7 @@ impl Replayer<'_> {
                 "The cluster has forgotten this replay. If it was killed during a step, up to {step} may arrive twice."
             );
         }
-        Ok(Replay::of(forward, left))
+        Ok(Replay::of(self.forward(&plan.key), left))
     }
 
     fn send(&mut self, replay: &mut Replay, journal: &mut Journal, images: u64) -> Result<(), Failure> {
@@ -263,10 +223,15 @@ impl Replayer<'_> {
         while let left @ 1.. = replay.left().len() {
             steps.show(images - left as u64);
             let missing = replay.missing().len();
-            let stall = match self.client.continue_replay(replay) {
+            let outcome = self.client.continue_replay(replay);
+            let unfinished = |failure: Failure| {
+                let left = counted(replay.left().len() as u64, "image");
+                Failure::new(failure.cause, format!("{failure}; {left} left: the same command continues"))
+            };
+            let stall = match outcome {
                 Ok(()) if replay.left().len() < left => {
-                    let past = self.check_past(journal)?;
-                    journal.note(replay.left(), &replay.missing()[missing..], past)?;
+                    let past = check_past(journal, self.client.timelines().map_err(|error| unfinished(error.into()))?)?;
+                    journal.note(replay.left(), &replay.missing()[missing..], past).map_err(unfinished)?;
                     self.watch.on_news();
                     moved_at = Instant::now();
                     continue;
@@ -275,7 +240,7 @@ impl Replayer<'_> {
                 Err(error) => error.into(),
             };
             if stall.cause != Cause::NoRoom || moved_at.elapsed() >= patience {
-                return Err(stall);
+                return Err(unfinished(stall));
             }
             if !std::mem::replace(&mut has_waited, true) {
                 steps.note(&format!("Waiting: {stall}"));
@@ -284,6 +249,17 @@ impl Replayer<'_> {
         }
         Ok(())
     }
+}
+
+/// Fails if the journal speaks of a past that the cluster no longer has. Otherwise returns the present.
+fn check_past(journal: &Journal, timelines: Option<Timelines>) -> Result<Option<Past>, Failure> {
+    let timelines = timelines.unwrap_or_default();
+    if journal.past().is_some_and(|past| timelines.has_lost(past)) {
+        let text = "the cluster was restored from a copy that is older than this replay's progress, so its places \
+                    may have other images: --restart begins anew, and may repeat images";
+        return Err(Failure::new(Cause::Refused, text));
+    }
+    Ok(timelines.present())
 }
 
 /// The cluster checks this for each image. But a dry run should show it, and a mistake should leave no journal. Returns
@@ -316,7 +292,7 @@ fn check_receivers(client: &mut Client, source: &str, receivers: &[String]) -> R
     Ok(inboxes)
 }
 
-pub(super) fn random_key() -> Result<String, Failure> {
+pub fn random_key() -> Result<String, Failure> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|error| Failure::new(Cause::Failed, format!("no random numbers: {error}")))?;
     Ok(format!("{:032x}", u128::from_le_bytes(bytes)))

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use client::shell::replay_plan::Places;
 use serde_json::json;
 
-use super::journal::Places;
 use crate::exit::{Cause, Failure};
 use crate::table::{counted, grouped};
 
@@ -49,8 +49,8 @@ impl Report {
         let part = (self.earlier > 0).then(|| format!(", {} of them by an earlier run", grouped(self.earlier)));
         say!("{name}: {} replayed to {to}{}", counted(self.replayed, "image"), part.unwrap_or_default());
         let mut runs = Places::default();
-        self.missing.iter().for_each(|place| runs.push(*place));
-        for (first, last) in runs.0 {
+        self.missing.iter().for_each(|place| runs.push(*place, *place));
+        for (first, last) in runs.runs() {
             say!(
                 "missing: {}",
                 if first == last { format!("place {first}") } else { format!("places {first}-{last}") }

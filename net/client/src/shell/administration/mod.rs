@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `client` | the type; registering, lists and status |
 //! | `pools`, `postponing` | an inbox's rules, single images of a pool, and limits that begin later |
-//! | `history`, `replay`, `reading` | finding, erasing and sending again; the audit trail; timelines; reading an image that stays |
+//! | `history`, `replay`, `replay_plan`, `reading` | finding, erasing and sending again; the audit trail; timelines; reading an image that stays |
 //! | `family`, `erasure`, `erasure_steps` | all that was made of an image; erasing many images |
 //! | `keys`, `links`, `routes` | keys, other clusters, and routes |
 //! | `one_node`, `enabling` | questions to one certain node; the version that is enabled |
@@ -25,5 +25,6 @@ pub(crate) mod postponing;
 pub mod probe;
 pub(crate) mod reading;
 pub(crate) mod replay;
+pub mod replay_plan;
 pub(crate) mod routes;
 pub(crate) mod taking_back;

@@ -6,11 +6,11 @@ use proto::finding::Query;
 use proto::history::{Forwarded, Forwarding};
 use proto::ids::{InboxSeq, LogIndex};
 use proto::inboxes::InboxStatus;
-use proto::pools::PLACES_MAX;
 
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
 use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+use crate::shell::administration::replay_plan::ReplayPlan;
 
 /// From which inbox images are forwarded, by whom and to whom.
 ///
@@ -60,10 +60,8 @@ impl Forward {
 #[derive(Clone, Debug)]
 pub struct Replay {
     forward: Forward,
-    places: Vec<InboxSeq>,
-    passed: usize, // so many at the front of `places` are over
-    missing: Vec<InboxSeq>,
-    confirmed: u64, // what the cluster has counted
+    plan: ReplayPlan,
+    places: Vec<InboxSeq>, // one for each selected image; it ends with those of `plan.left`
 }
 
 impl Replay {
@@ -71,39 +69,29 @@ impl Replay {
     pub fn of(forward: Forward, mut places: Vec<InboxSeq>) -> Replay {
         places.sort_unstable();
         places.dedup();
-        Replay { forward, places, passed: 0, missing: Vec::new(), confirmed: 0 }
+        let mut plan = ReplayPlan::default();
+        places.iter().for_each(|place| plan.left.push(place.0, place.0));
+        Replay { forward, plan, places }
     }
 
     /// The places that are still to be forwarded.
     pub fn left(&self) -> &[InboxSeq] {
-        &self.places[self.passed..]
+        &self.places[self.plan.passed as usize + self.plan.missing.len()..]
     }
 
     /// How many were forwarded, also by earlier runs.
     pub fn forwarded(&self) -> u64 {
-        self.confirmed.min((self.passed - self.missing.len()) as u64)
+        self.plan.passed - self.plan.skipped()
     }
 
     /// At least so many were passed over by an earlier run under this idempotency key, since they were not selected then.
     pub fn skipped(&self) -> u64 {
-        (self.passed - self.missing.len()) as u64 - self.forwarded()
+        self.plan.skipped()
     }
 
     /// The places whose images were gone or damaged when it was their turn. The cluster does not remember them.
     pub fn missing(&self) -> &[InboxSeq] {
-        &self.missing
-    }
-
-    fn note(&mut self, forwarded: &Forwarded) {
-        self.confirmed = self.confirmed.max(forwarded.images);
-        self.passed += self.left().partition_point(|place| *place <= forwarded.upto);
-        for place in &forwarded.missing {
-            if let Ok(at) = self.left().binary_search(place) {
-                self.places[self.passed..=self.passed + at].rotate_right(1);
-                self.passed += 1;
-                self.missing.push(*place);
-            }
-        }
+        &self.plan.missing
     }
 }
 
@@ -131,29 +119,22 @@ impl AsyncClient {
         query.name.clone_from(&forward.0.name);
         query.inbox = forward.0.inbox;
         query.seen = start;
-        query.before = Some(query.before.map_or(start, |before| before.min(start)));
-        let mut places = Vec::new();
-        let mut lost = Vec::new(); // among those of an earlier run
-        let mut rest = Some(query);
-        while let Some(query) = rest {
-            let page = self.find(&query).await?;
-            places.extend(page.images.iter().filter(|image| !image.is_erased).map(|image| image.place()));
-            let damaged =
-                page.images.iter().filter(|image| image.is_damaged && !image.is_erased).map(|image| image.place());
-            lost.extend(damaged.filter(|place| *place <= progress.upto));
-            rest = query.after(&page);
+        let mut plan = ReplayPlan::of_search(query, Some(start));
+        while let Some(query) = &plan.search {
+            plan.on_page(&self.find(query).await?, progress.upto);
         }
-        let mut replay = Replay::of(forward, places);
-        replay.note(&progress);
-        replay.missing = lost;
-        Ok(replay)
+        let places = plan.missing.iter().copied().chain(plan.left.iter().map(InboxSeq)).collect();
+        plan.on_forwarded(&progress);
+        Ok(Replay { forward, plan, places })
     }
 
     /// Forwards the next images, or finds that some are missing; never both. After an error it may be called again.
     pub async fn continue_replay(&mut self, replay: &mut Replay) -> Result<(), ClientError> {
-        let forwarded =
-            self.forward_some(&replay.forward, replay.left().chunks(PLACES_MAX).next().unwrap_or_default()).await?;
-        replay.note(&forwarded);
+        replay.plan.on_forwarded(&self.forward_some(&replay.forward, &replay.plan.batch()).await?);
+        // Close the gaps that missing images have left. They are all within a batch.
+        let start = replay.places.len() - replay.left().len();
+        let batch = replay.plan.batch();
+        replay.places[start..start + batch.len()].copy_from_slice(&batch);
         Ok(())
     }
 

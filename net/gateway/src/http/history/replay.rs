@@ -5,7 +5,7 @@
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
-mod plan;
+mod cursor;
 mod spellings;
 
 use std::collections::BTreeSet;
@@ -16,10 +16,11 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
+use client::shell::replay_plan::ReplayPlan;
 use client::{ClientError, Forward};
 use proto::error::Refusal;
 use proto::history::FORWARD_RECEIVERS_MAX;
-use proto::ids::LogIndex;
+use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::inboxes::InboxStatus;
 use proto::limits::SEQUENCE_MAX;
 use proto::links::is_remote;
@@ -29,7 +30,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use self::plan::Plan;
+use self::cursor::{Cursor, check_size};
 use self::spellings::Labels;
 use super::selection::Selection;
 use crate::http::send::key_of;
@@ -100,15 +101,6 @@ struct ReplayProgress {
     notes: Vec<String>,
 }
 
-/// The work of one request.
-struct Step {
-    viewer: Viewer,
-    plan: Plan,
-    missing: Vec<u64>,
-    is_dry: bool,
-    began: Instant,
-}
-
 /// Send waiting or retained images again, in order, without copying their bytes
 ///
 /// Each request does about a second of the work. Continue with `next` until it is null. Repeat a request that gets no answer or
@@ -157,103 +149,87 @@ async fn replay(
     let labels = if target.dry_run { given } else { spellings::as_begun(&viewer, given, forward_of).await? };
     let request = json!([key_with(&labels), viewer.meant.inbox, target.from, receivers, target.dry_run]).to_string();
     let forward = forward_of(&labels);
-    let plan = match (next, &places) {
-        (Some(next), _) => Plan::decode(&next, &request).ok_or_else(|| {
+    let mut cursor = match (next, &places) {
+        (Some(next), _) => Cursor::decode(&next, &request, query).ok_or_else(|| {
             let text =
                 "`next` is from another request or another inbox: repeat the request unchanged, or leave `next` out";
             Problem::new(StatusCode::CONFLICT, text)
         })?,
-        (None, Some(places)) => plan_of(places)?,
-        (None, None) if target.dry_run => Plan::of_search(viewer.query_at(0, LogIndex(0)).await?.applied.0 + 1),
-        // A session's id is the record that opened it, so every run has the same end.
-        (None, None) => Plan::of_search(
-            viewer.caller.client()?.forward(&forward, &[]).await.map_err(Problem::of_history)?.session.0,
-        ),
+        (None, Some(places)) => cursor_of(places)?,
+        (None, None) if target.dry_run => {
+            Cursor::of_search(query, 1, viewer.query_at(0, LogIndex(0)).await?.applied.0 + 1)
+        }
+        (None, None) => {
+            let progress = viewer.caller.client()?.forward(&forward, &[]).await.map_err(Problem::of_history)?;
+            Cursor::of_search(query, 1, progress.session.0)
+        }
     };
-    let mut step = Step { viewer, plan, missing: Vec::new(), is_dry: target.dry_run, began: Instant::now() };
-    if step.plan.search_from.is_some() {
-        step.search(query).await?;
-    } else if !step.is_dry {
-        step.forward(&forward).await?;
+    if cursor.plan.search.is_some() {
+        search(&mut viewer, &mut cursor.plan, target.dry_run).await?;
+    } else if !target.dry_run {
+        send(&viewer, &mut cursor.plan, &forward).await?;
     }
-    let progress = step.into_progress(&request, &notes);
-    Ok(Json(ReplayProgress { bytes: progress.bytes.filter(|_| places.is_none()), ..progress }))
+    let stage = match (&cursor.plan.search, cursor.plan.left.count()) {
+        (Some(_), _) => "finding",
+        (None, 1..) => "replaying",
+        (None, 0) => "done",
+    };
+    Ok(Json(ReplayProgress {
+        name: viewer.name,
+        inbox: viewer.meant.inbox.expect("its status was read"),
+        stage,
+        found: cursor.found(),
+        bytes: places.is_none().then_some(cursor.plan.bytes),
+        replayed: if target.dry_run { 0 } else { cursor.plan.passed },
+        missed: cursor.missed(),
+        missing: cursor.plan.missing.iter().map(|place| place.0).collect(),
+        next: (stage != "done").then(|| cursor.encode(&request)),
+        notes: notes.texts(),
+    }))
 }
 
-impl Step {
-    async fn search(&mut self, mut query: client::Query) -> Result<(), Problem> {
-        query.before = query.before.into_iter().chain([LogIndex(self.plan.before)]).min();
-        query.seen = LogIndex(self.plan.before.saturating_sub(1));
-        while let Some(place) = self.plan.search_from.filter(|_| self.may_go_on()) {
-            query.continue_at(place);
-            let page = self.viewer.query(&query).await?;
-            for image in page.images.iter().filter(|image| !image.is_erased) {
-                self.plan.found += 1;
-                self.plan.bytes += image.fingerprint.length;
-                // Told now: a later run could not tell it from the images that were forwarded.
-                if image.is_damaged {
-                    self.plan.missed += 1;
-                    self.missing.push(image.place().0);
-                } else if !self.is_dry {
-                    self.plan.push(image.place().0)?;
-                }
-            }
-            self.plan.search_from = page.next;
+async fn search(viewer: &mut Viewer, plan: &mut ReplayPlan, is_dry: bool) -> Result<(), Problem> {
+    let began = Instant::now();
+    while may_go_on(plan, began)
+        && let Some(query) = &mut plan.search
+    {
+        query.inbox = InboxId(0); // The viewer compares the inbox, and answers 409.
+        let page = viewer.query(query).await?;
+        // Damaged images are reported now: a later run could not tell them from those that were forwarded.
+        plan.on_page(&page, InboxSeq(u64::MAX));
+        if is_dry {
+            plan.passed += std::mem::take(&mut plan.left).count();
         }
-        Ok(())
+        check_size(plan)?;
     }
+    Ok(())
+}
 
-    async fn forward(&mut self, forward: &Forward) -> Result<(), Problem> {
-        let mut client = self.viewer.caller.client()?;
-        let left = self.plan.left();
-        while self.plan.left() > 0 && self.may_go_on() {
-            let forwarded = match client.forward(forward, &self.plan.batch()).await {
-                Ok(forwarded) => forwarded,
-                // The client hears of the progress first. Its next request gets the error, if that lasts.
-                Err(_) if self.plan.left() < left => break,
-                Err(error) => return Err(Problem::of_history(error)),
-            };
-            self.plan.pass(forwarded.upto.0);
-            let skipped = self.plan.found.saturating_sub(self.plan.missed + forwarded.images);
-            if skipped > 0 && self.plan.left() == 0 {
-                let text = format!(
-                    "the replay has ended with {} images. An earlier run with this key passed over {skipped} more, which were gone or did not fit then",
-                    forwarded.images
-                );
-                return Err(Problem::new(StatusCode::CONFLICT, text));
-            }
-            for place in forwarded.missing {
-                self.plan.miss(place.0);
-                self.missing.push(place.0);
-            }
+async fn send(viewer: &Viewer, plan: &mut ReplayPlan, forward: &Forward) -> Result<(), Problem> {
+    let began = Instant::now();
+    let mut client = viewer.caller.client()?;
+    let passed = plan.passed;
+    while plan.left.count() > 0 && may_go_on(plan, began) {
+        match client.forward(forward, &plan.batch()).await {
+            Ok(forwarded) => plan.on_forwarded(&forwarded),
+            // The client hears of the progress first. Its next request gets the error, if that lasts.
+            Err(_) if plan.passed > passed => break,
+            Err(error) => return Err(Problem::of_history(error)),
         }
-        Ok(())
-    }
-
-    fn may_go_on(&self) -> bool {
-        self.missing.is_empty() && self.began.elapsed() < REPLAY_STEP
-    }
-
-    fn into_progress(self, request: &str, notes: &Notes) -> ReplayProgress {
-        let Step { viewer, plan, missing, is_dry, .. } = self;
-        let stage = match (plan.search_from, plan.left()) {
-            (Some(_), _) => "finding",
-            (None, 1..) => "replaying",
-            (None, 0) => "done",
-        };
-        ReplayProgress {
-            name: viewer.name,
-            inbox: viewer.meant.inbox.expect("its status was read"),
-            stage,
-            found: plan.found,
-            bytes: Some(plan.bytes),
-            replayed: if is_dry { 0 } else { plan.found.saturating_sub(plan.missed + plan.left()) },
-            missed: plan.missed,
-            missing,
-            next: (stage != "done").then(|| plan.encode(request)),
-            notes: notes.texts(),
+        let skipped = plan.skipped();
+        if skipped > 0 && plan.left.count() == 0 && plan.missing.is_empty() {
+            let text = format!(
+                "the replay has ended with {} images. An earlier run with this key passed over {skipped} more, which were gone or did not fit then",
+                plan.passed - skipped
+            );
+            return Err(Problem::new(StatusCode::CONFLICT, text));
         }
     }
+    Ok(())
+}
+
+fn may_go_on(plan: &ReplayPlan, began: Instant) -> bool {
+    plan.missing.is_empty() && began.elapsed() < REPLAY_STEP
 }
 
 impl Target {
@@ -332,7 +308,7 @@ async fn is_only_route(client: &mut client::AsyncClient, found: &InboxStatus) ->
     Ok(is_unused && client.route(&found.name).await?.is_some_and(|route| !route.has_inbox))
 }
 
-fn plan_of(places: &BTreeSet<u64>) -> Result<Plan, Problem> {
+fn cursor_of(places: &BTreeSet<u64>) -> Result<Cursor, Problem> {
     if places.len() > REPLAY_PLACES_MAX {
         return Err(Problem::bad(format!(
             "a replay takes at most {REPLAY_PLACES_MAX} places: make several, or use a filter"
@@ -341,10 +317,9 @@ fn plan_of(places: &BTreeSet<u64>) -> Result<Plan, Problem> {
     if let Some(place) = places.iter().find(|place| !(1..SEQUENCE_MAX).contains(place)) {
         return Err(Problem::bad(format!("no image can have the place {place}: take the places from a list")));
     }
-    let mut plan = Plan::default();
-    plan.found = places.len() as u64;
-    places.iter().try_for_each(|place| plan.push(*place))?;
-    Ok(plan)
+    let mut cursor = Cursor::default();
+    places.iter().for_each(|place| cursor.plan.left.push(*place, *place));
+    Ok(cursor)
 }
 
 async fn read_body(headers: &HeaderMap, body: Body, notes: &Notes) -> Result<InMemory, Problem> {
