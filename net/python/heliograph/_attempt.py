@@ -126,7 +126,7 @@ class Attempts:
         [job] = jobs
         job.judge(Ending("failed", traced(frames, text)), report)
         if job.has_failed:
-            job.lease.standing.on_failure(job.image.attempt)
+            job.lease.session.on_failed(job.image.attempt, time.monotonic())
 
     def _on_no_result(self, job: Job, value: object) -> None:
         if value is not None:

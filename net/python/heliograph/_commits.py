@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Sequence
 
 from ._background import Background
@@ -11,8 +12,8 @@ from ._errors import HeliographError, StoppedError
 from ._job import Job
 from ._log import LOG
 from ._outage import Outages
-from ._pace import Pace
 from ._results import Results
+from ._worker_session import WorkerSession
 
 _QUEUED_BYTES_MAX = 2 * BUNDLE_BYTES_MAX
 #: While the function goes on, a result waits this long for others to share its request.
@@ -22,13 +23,13 @@ _LINGER_SECONDS = 0.02
 class Commits:
     """Of one worker."""
 
-    def __init__(self, outages: Outages, background: Background, results: Results, pace: Pace) -> None:
+    def __init__(self, outages: Outages, background: Background, results: Results, session: WorkerSession) -> None:
         #: How many images it has finished.
         self.count = 0
         self._outages = outages
         self._background = background
         self._results = results
-        self._pace = pace
+        self._session = session
         self._lock = threading.Lock()  # guards the queue and its bytes
         self._queue: list[Job] = []  # a job stays until the cluster has been told
         self._bytes = 0
@@ -41,7 +42,7 @@ class Commits:
         self._background.serve("commits", lambda: self._queue, self._step)
 
     async def wait_for_space(self) -> None:
-        jobs_max = 2 * max(self._pace.amount(), 1)
+        jobs_max = 2 * max(self._session.ask(), 1)
         await self._wait(lambda: len(self._queue) < jobs_max and self._bytes < _QUEUED_BYTES_MAX)
 
     async def drain(self) -> None:
@@ -58,11 +59,9 @@ class Commits:
                     if failure.status not in (413, 422) and not job.outage():
                         raise
                     job.on_error(failure)
-            if job.has_failed:
-                self._pace.on_end(has_failed=True)
-                # A hang is counted when it is noticed.
-                if not job.is_hung:
-                    job.lease.standing.on_failure(job.image.attempt)
+            # A hang is counted when it is noticed.
+            if job.has_failed and not job.is_hung:
+                self._session.on_failed(job.image.attempt, time.monotonic())
             await job.lease.give_back(door)
         except StoppedError as failure:
             LOG.warning("%s stops, and leaves %r unfinished: %s", self._outages.who, job.image.name, failure)
@@ -78,7 +77,7 @@ class Commits:
             self._is_awaited = False
 
     async def _step(self) -> None:
-        await self._background.changed.until(lambda: self._is_awaited or len(self._queue) >= self._pace.amount(), _LINGER_SECONDS)
+        await self._background.changed.until(lambda: self._is_awaited or len(self._queue) >= self._session.ask(), _LINGER_SECONDS)
         jobs = self._queue[:ITEMS_MAX]
         del jobs[max(self._results.fitting(jobs), 1) :]
         length = _bytes_of(jobs)
@@ -96,8 +95,7 @@ class Commits:
         self.count += was_there
         job.parts = None
         job.lease.is_open = False
-        job.lease.standing.on_success()
-        self._pace.on_end(has_failed=False)
+        self._session.on_finished()
 
 
 def _bytes_of(jobs: Sequence[Job]) -> int:

@@ -9,8 +9,7 @@ from collections.abc import Sequence
 
 from ._job import Job
 from ._lease import Lease
-
-_RENEW_SECONDS_MIN = 0.1
+from ._worker_session import HOARD_MAX, renew_after
 
 
 class Grant:
@@ -24,7 +23,7 @@ class Grant:
         self.on_renewed(lease_ms)
 
     def on_renewed(self, lease_ms: int) -> None:
-        self.renew_seconds = max(lease_ms / 4000, _RENEW_SECONDS_MIN)
+        self.renew_seconds = renew_after(lease_ms / 1000)
         self.renew_at = time.monotonic() + self.renew_seconds
 
     def is_open(self) -> bool:
@@ -45,6 +44,12 @@ class Holdings:
 
     def waiting(self) -> int:
         return len(self._waiting)
+
+    def stale(self) -> int:
+        """How many jobs have waited long for their first call. Giving back fresh ones would make each failure cost their bytes."""
+        leased_before = time.monotonic() - HOARD_MAX
+        with self._lock:
+            return sum(job.leased_at < leased_before and not job.is_singled_out() for job in self._waiting)
 
     def add(self, grant: Grant) -> None:
         with self._lock:
@@ -73,10 +78,10 @@ class Holdings:
             self._waiting.extendleft(reversed(jobs))
             self.waiting_bytes += _bytes_of(jobs)
 
-    def take_surplus(self, kept: int) -> list[Lease]:
-        """The leases of all waiting jobs but the first `kept`."""
+    def take_ahead(self) -> list[Lease]:
+        """The leases of all waiting jobs."""
         with self._lock:
-            jobs = [self._waiting.pop() for _ in range(len(self._waiting) - kept)]
+            jobs = [self._waiting.pop() for _ in range(len(self._waiting))]
             self.waiting_bytes -= _bytes_of(jobs)
         for job in jobs:
             job.is_fetching = False

@@ -13,7 +13,7 @@ from ._holdings import Grant, Holdings
 from ._lease import Lease, give_back
 from ._log import LOG
 from ._outage import Outages
-from ._pace import SLOW_SECONDS, Pace
+from ._worker_session import WorkerSession
 
 _TICK_SECONDS = 0.1
 _RETRY_SECONDS = 0.5
@@ -24,12 +24,12 @@ _SILENCE_SECONDS_MIN = 3.0
 class Keeper:
     """It raises no error of the cluster: the worker meets a lasting one by itself."""
 
-    def __init__(self, door: Door, outages: Outages, holdings: Holdings, attempts: Attempts, pace: Pace) -> None:
+    def __init__(self, door: Door, outages: Outages, holdings: Holdings, attempts: Attempts, session: WorkerSession) -> None:
         self._door = door
         self._outages = outages
         self._holdings = holdings
         self._attempts = attempts
-        self._pace = pace
+        self._session = session
         self._returning: list[Lease] = []
 
     async def step(self) -> None:
@@ -40,8 +40,9 @@ class Keeper:
             if (is_overdue or time.monotonic() >= grant.renew_at) and any(job.lease.is_open and not job.is_hung for job in grant.jobs):
                 await self._keep(grant)
         self._returning += [job.lease for job in self._attempts.take_hung()]
-        is_held_up = self._outages.is_stopped() or time.monotonic() - self._holdings.wanted_at >= SLOW_SECONDS
-        self._returning += self._holdings.take_surplus(0 if is_held_up else self._pace.waiting_max())
+        call_time = time.monotonic() - self._holdings.wanted_at
+        if self._outages.is_stopped() or self._session.is_hoarding(self._holdings.stale(), call_time):
+            self._returning += self._holdings.take_ahead()
         if self._returning:
             with contextlib.suppress(HeliographError):
                 await give_back(self._door.hurried(), self._returning)

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Iterable
+from itertools import groupby
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 from ._door import Door
 from ._reads import inbox_path
-from ._standing import Standing
+from ._worker_session import WorkerSession, runs_of
 
 
 class Pool(NamedTuple):
@@ -41,9 +42,10 @@ SINGLED_OUT = Ending("failed", "its batch failed")
 class Lease:
     """It gets at most one image, so each request may be repeated. A request for a batch also uses the ids that follow."""
 
-    def __init__(self, pool: Pool, standing: Standing, number: int | None = None) -> None:
+    def __init__(self, pool: Pool, worker: str, session: WorkerSession, number: int | None = None) -> None:
         self.pool = pool
-        self.standing = standing
+        self.worker = worker
+        self.session = session
         self.number = secrets.randbits(63) + 1 if number is None else number
         #: What giving back will say.
         self.ending = UNTOUCHED
@@ -64,7 +66,7 @@ class Lease:
 
     def member(self, lease_id: str) -> Lease:
         """The own lease of an image in its batch."""
-        lease = Lease(self.pool, self.standing, int(lease_id, 16))
+        lease = Lease(self.pool, self.worker, self.session, int(lease_id, 16))
         lease.is_open = True
         return lease
 
@@ -77,18 +79,15 @@ class Lease:
     def _path(self, route: str, batch: int, **query: object) -> str:
         if batch:
             query["batch"] = batch
-        return self.pool.path(f"leases/{self.number:016x}{route}", **self.standing.query(), **query)
+        return self.pool.path(f"leases/{self.number:016x}{route}", worker=self.worker, failures=self.session.failures, **query)
 
 
 async def give_back(door: Door, leases: Iterable[Lease]) -> None:
     """Ends those that are open. Consecutive ones that cost no attempt share a request."""
-    runs: list[list[Lease]] = []
-    for lease in sorted((lease for lease in leases if lease.is_open), key=lambda lease: lease.number):
-        last = runs[-1][-1] if runs else None
-        if last and last.number + 1 == lease.number and last.ending is lease.ending and lease.ending in (UNTOUCHED, SINGLED_OUT):
-            runs[-1].append(lease)
-        else:
-            runs.append([lease])
+    held = sorted((lease for lease in leases if lease.is_open), key=lambda lease: lease.number)
+    # Only `UNTOUCHED` and `SINGLED_OUT` are one object for several leases.
+    groups = groupby(held, key=lambda lease: id(lease.ending))
+    runs = [run for _, alike in groups for run in runs_of(alike, lambda lease: lease.number)]
     for run in runs:
         first = run[0]
         batch = len(run) if len(run) > 1 or first.ending is SINGLED_OUT else first._batch

@@ -15,7 +15,6 @@ from ._image import BaseImage, ImageOf
 from ._job import Job
 from ._lease import Lease
 from ._outage import Outages
-from ._pace import Pace
 from ._prefetch import Prefetcher
 from ._reads import Reads
 
@@ -34,9 +33,7 @@ class Lone(NamedTuple):
 class Supply:
     """One request is under way at a time, since only the worker's own thread or task orders them."""
 
-    def __init__(
-        self, outages: Outages, background: Background, holdings: Holdings, pace: Pace, image_of: ImageOf[BaseImage], lease: Lease
-    ) -> None:
+    def __init__(self, outages: Outages, background: Background, holdings: Holdings, image_of: ImageOf[BaseImage], lease: Lease) -> None:
         #: For the next request. It is open while that has no answer.
         self.lease = lease
         #: Whether bytes are fetched ahead.
@@ -45,7 +42,7 @@ class Supply:
         self._outages = outages
         self._background = background
         self._holdings = holdings
-        self._pace = pace
+        self._session = lease.session
         self._image_of = image_of
         self._prefetcher = Prefetcher(self._door, background)
         self._ordered = 0  # images that the background is asking for
@@ -61,15 +58,15 @@ class Supply:
 
     async def ask(self, wait_ms: int) -> Lone | None:
         """For a worker that holds nothing. Shared images go to the holdings."""
-        return await self._ask(wait_ms, self._pace.amount(), is_ahead=False)
+        return await self._ask(wait_ms, self._session.ask(), is_ahead=False)
 
     async def take(self) -> list[Job]:
         """The shared images for the next call, unless they were just given back."""
-        jobs = self._holdings.take(self._pace.batch or 1)
+        jobs = self._holdings.take(self._session.batch or 1)
         if not jobs or jobs[0].is_singled_out():
             return jobs
         await self._top_up(jobs)
-        amount = self._pace.amount_ahead()
+        amount = self._session.ahead()
         has_space = self._holdings.waiting() < amount and self._holdings.waiting_bytes <= _WAITING_BYTES_MAX
         if has_space and self.is_idle() and not self._is_dry and not self._outages.is_stopped():
             self._ordered = amount
@@ -77,8 +74,8 @@ class Supply:
         return jobs
 
     async def _top_up(self, jobs: list[Job]) -> None:
-        deadline = jobs[0].leased_at + self._pace.batch_wait
-        while (missing := self._pace.batch - len(jobs)) > 0 and not self._outages.is_stopped():
+        deadline = jobs[0].leased_at + self._session.batch_wait
+        while (missing := self._session.batch - len(jobs)) > 0 and not self._outages.is_stopped():
             if await self.has_more():
                 jobs += self._holdings.take(missing)
                 continue
@@ -116,8 +113,7 @@ class Supply:
             lone = Lone(self._job_of(lease, answer, answer["image"]), answer["image"]["work"]["is_suspect"])
             self._holdings.add(Grant(lease, [lone.job], answer["lease_ms"]))
         if answer["image"] or answer["is_over"]:
-            self.lease = Lease(lease.pool, lease.standing)
-            self._pace.on_leased(amount)
+            self.lease = Lease(lease.pool, lease.worker, lease.session)
             self._background.changed.notify()
         return lone
 

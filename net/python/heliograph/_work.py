@@ -22,17 +22,17 @@ from ._errors import HeliographError, StoppedError
 from ._floor import Shift
 from ._handler import Handler
 from ._holdings import Holdings
+from ._identity import named
 from ._image import BaseImage, ImageOf
 from ._job import Job
 from ._keeper import Keeper
 from ._lease import Lease, Pool, give_back
-from ._log import Reminder
+from ._log import LOG, Reminder
 from ._outage import Outages, Stop
-from ._pace import Pace
 from ._reads import inbox_path
 from ._results import Results
-from ._standing import Standing, named
 from ._supply import Lone, Supply
+from ._worker_session import WorkerSession
 
 #: How long a request for a lease waits, and the same for a worker that ends when the pool is drained.
 _WAIT_MS = 2000
@@ -60,35 +60,34 @@ class Options(NamedTuple):
 
 async def work(door: Door, image_of: ImageOf[BaseImage], name: str, handler: Handler, options: Options) -> int:
     """Returns how many images it has finished."""
-    pace = Pace(options.prefetch, options.batch, options.batch_wait)
     with named(options.worker) as own_name:
         outages = Outages(door, f"worker {own_name} of {name}", options.forever, options.stop)
+        session = WorkerSession(options.prefetch, options.batch, options.batch_wait, lambda text: LOG.warning(f"{outages.who} {text}"))
         results = Results(outages, name, names_of(options.result_to or ()), options.sender)
         try:
             page = await outages.door_for_asking().json("GET", f"{inbox_path(name)}?limit=1", expects="received_upto")
         except StoppedError:
             return 0
         await results.prepare(door.hurried())
-        lease = Lease(Pool(name, page["inbox"]), Standing(own_name, outages.who))
-        return await _Worker(outages, image_of, handler, results, pace, lease).run()
+        lease = Lease(Pool(name, page["inbox"]), own_name, session)
+        return await _Worker(outages, image_of, handler, results, lease).run()
 
 
 class _Worker:
-    def __init__(self, outages: Outages, image_of: ImageOf[BaseImage], handler: Handler, results: Results, pace: Pace, lease: Lease) -> None:
+    def __init__(self, outages: Outages, image_of: ImageOf[BaseImage], handler: Handler, results: Results, lease: Lease) -> None:
         self._door = outages.door_for_asking()
         self._outages = outages
         self._handler = handler
-        self._pace = pace
+        self._session = lease.session
         self._pool = lease.pool
-        self._standing = lease.standing
         self._background = Background(self._door.runtime)
         self._holdings = Holdings()
-        self._supply = Supply(outages, self._background, self._holdings, pace, image_of, lease)
-        self._attempts = Attempts(outages, handler, pace.batch > 0, results.receivers)
-        self._commits = Commits(outages, self._background, results, pace)
+        self._supply = Supply(outages, self._background, self._holdings, image_of, lease)
+        self._attempts = Attempts(outages, handler, self._session.batch > 0, results.receivers)
+        self._commits = Commits(outages, self._background, results, self._session)
 
     async def run(self) -> int:
-        keeper = Keeper(self._door, self._outages, self._holdings, self._attempts, self._pace)
+        keeper = Keeper(self._door, self._outages, self._holdings, self._attempts, self._session)
         try:
             self._background.serve("leases", lambda: self._holdings.grants, keeper.step)
             with contextlib.suppress(StoppedError):
@@ -103,9 +102,9 @@ class _Worker:
         while not self._outages.is_stopped():
             has_more = await self._supply.has_more()
             await (self._commits.wait_for_space() if has_more else self._commits.drain())
-            if pause := self._standing.take_pause():
+            if pause := self._session.pause(time.monotonic()):
                 await self._background.until(self._supply.is_idle)
-                await give_back(self._door, self._holdings.take_surplus(0))
+                await give_back(self._door, self._holdings.take_ahead())
             is_idle = pause > 0 or not await self._take_shift(has_more)
             if is_idle and not self._outages.forever and await self._is_drained():
                 return
@@ -146,7 +145,7 @@ class _Worker:
         shift.leave()
         self._commits.add(jobs)
         # A failure may call for a pause, which must come before the next call.
-        if not self._pace.prefetch or any(job.has_failed for job in jobs):
+        if not self._session.prefetch or any(job.has_failed for job in jobs):
             await self._commits.drain()
         if self._has_met_outage(jobs):
             await self._outages.pause(_PAUSE_SECONDS)
@@ -158,8 +157,8 @@ class _Worker:
         await self._background.until(lambda: self._outages.is_stopped() or not any(job.is_fetching for job in jobs))
         if self._outages.is_stopped() or not await self._attempts.make(jobs, shift):
             return False
-        self._pace.on_call(len(jobs), time.monotonic() - began)
-        self._supply.wants_bytes = self._pace.prefetch > 0 and any(job.image._is_read for job in jobs)
+        self._session.on_returned(len(jobs), time.monotonic() - began)
+        self._supply.wants_bytes = self._session.prefetch > 0 and any(job.image._is_read for job in jobs)
         for job in jobs:
             job.image._prefetched = None
         return True

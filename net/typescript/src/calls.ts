@@ -7,7 +7,6 @@ import type { Input, Setup } from "./leasing.js";
 import { logError, warn } from "./log.js";
 import type { Outages } from "./outages.js";
 import { type Part, collect, collectEach, partsOf } from "./outcome.js";
-import type { Pace } from "./pace.js";
 
 /** Hung functions that ignore their signal keep their memory. With this many, a worker takes no more images. */
 export const ABANDONED_MAX = 32;
@@ -30,16 +29,14 @@ interface Job {
 /** The calls of one worker. It makes one at a time. */
 export class Calls {
   readonly #setup: Setup;
-  readonly #pace: Pace;
   readonly #handle: ImageHandler | BatchHandler;
   readonly #hasReceivers: boolean;
   /** Calls that have not ended. Between jobs, these are the abandoned ones. */
   #running = 0;
   #wantsBytes = false;
 
-  constructor(setup: Setup, pace: Pace, handle: ImageHandler | BatchHandler, hasReceivers: boolean) {
+  constructor(setup: Setup, handle: ImageHandler | BatchHandler, hasReceivers: boolean) {
     this.#setup = setup;
-    this.#pace = pace;
     this.#handle = handle;
     this.#hasReceivers = hasReceivers;
   }
@@ -69,7 +66,7 @@ export class Calls {
     } catch (error) {
       return this.#judgeFailure(jobs, error, abort.signal.aborted);
     } finally {
-      this.#pace.onCall(performance.now() - began);
+      this.#setup.session.onReturned(inputs.length, performance.now() - began);
       this.#wantsBytes = images.some((image) => requested.has(image));
     }
     return Promise.all(jobs.map((job, index) => this.#judge(job, outcomes[index]!)));
@@ -89,10 +86,10 @@ export class Calls {
     const handle = this.#handle;
     const partsFrom = async (run: () => unknown): Promise<Part[] | undefined> => {
       const value = await collect(run, signal, this.#hasReceivers);
-      if (this.#pace.batch && value instanceof Error) throw value;
+      if (this.#setup.session.batch && value instanceof Error) throw value;
       return this.#hasReceivers || value === undefined ? partsOf(value) : undefined;
     };
-    if (!this.#pace.batch) return Promise.allSettled([partsFrom(() => (handle as ImageHandler)(images[0]!))]);
+    if (!this.#setup.session.batch) return Promise.allSettled([partsFrom(() => (handle as ImageHandler)(images[0]!))]);
     // A list that was sorted in place would give each image the result of another. One image has no other.
     const given = images.length > 1 ? Object.freeze(images) : [...images];
     return collectEach((handle as BatchHandler)(given), images, signal, (member) => partsFrom(() => member));

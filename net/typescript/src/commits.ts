@@ -5,7 +5,6 @@ import { HeliographError, RejectedError } from "./errors.js";
 import type { Input, Leasing, Setup } from "./leasing.js";
 import { logError, warn } from "./log.js";
 import type { Part } from "./outcome.js";
-import type { Pace } from "./pace.js";
 import { reasonOfFailure, reasonOfRejection } from "./reason.js";
 import type { Results } from "./results.js";
 import { Wakeup } from "./time.js";
@@ -26,7 +25,6 @@ export class Commits {
   readonly #setup: Setup;
   readonly #leasing: Leasing;
   readonly #results: Results;
-  readonly #pace: Pace;
   readonly #progress = new Wakeup();
   readonly #entries: Entry[] = [];
   #bytes = 0;
@@ -34,11 +32,10 @@ export class Commits {
   /** Ends the worker. Later images are given back. */
   #fatal: { error: unknown } | undefined;
 
-  constructor(setup: Setup, leasing: Leasing, results: Results, pace: Pace) {
+  constructor(setup: Setup, leasing: Leasing, results: Results) {
     this.#setup = setup;
     this.#leasing = leasing;
     this.#results = results;
-    this.#pace = pace;
   }
 
   get isBroken(): boolean {
@@ -50,7 +47,7 @@ export class Commits {
     this.#entries.push(...entries);
     for (const { verdict } of entries) this.#bytes += bytesOf(verdict);
     this.#pumping ??= this.#pump();
-    const imagesMax = LEASES_MAX * (this.#pace.amount ?? 1);
+    const imagesMax = LEASES_MAX * Math.max(this.#setup.session.ask, 1);
     await this.#progress.until(() => this.isBroken || (this.#entries.length <= imagesMax && this.#bytes <= BYTES_MAX));
   }
 
@@ -74,7 +71,7 @@ export class Commits {
     for (const isDelivered of await this.#results.deliverTogether(outcomes)) {
       const { input, verdict } = this.#entries[0]!;
       const ending = isDelivered ? "finished" : await this.#commitAlone(input, verdict);
-      if (ending === "finished") this.#setup.health.onSuccess();
+      if (ending === "finished") this.#setup.session.onFinished();
       this.counts[ending]++;
       input.lease.close();
       this.#entries.shift();
@@ -105,8 +102,7 @@ export class Commits {
       return lease.giveBack("rejected", reasonOfRejection(error));
     }
     logError(`${subject} failed`, error);
-    this.#setup.health.onFailure(attempt);
-    this.#pace.onFailure();
+    this.#setup.session.onFailed(attempt, performance.now());
     await lease.giveBack("failed", reasonOfFailure(error));
   }
 }

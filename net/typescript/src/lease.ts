@@ -5,8 +5,8 @@ import { HeliographError } from "./errors.js";
 import { warn } from "./log.js";
 import type { Query } from "./pools.js";
 import { TIMER_MS_MAX, pause } from "./time.js";
+import { renewAfter } from "./worker_session.js";
 
-const RENEW_MS_MIN = 100;
 const RETRY_MS_MAX = 1000;
 /** A silent gateway is left after a third of the lease, but has at least this long. */
 const SILENCE_MS_MIN = 2000;
@@ -111,15 +111,15 @@ export class Renewer {
   async #keep(firstMs: number): Promise<void> {
     const { signal } = this.#closed;
     let leaseMs = firstMs;
-    let pauseMs = leaseMs / 4;
+    let pauseMs = renewAfter(leaseMs);
     for (;;) {
-      await pause(Math.max(pauseMs, RENEW_MS_MIN), signal);
+      await pause(pauseMs, signal);
       if (signal.aborted) return;
       const renewal = await this.#renew(Math.max(leaseMs / 3, SILENCE_MS_MIN));
       this.#setDeadline();
       if (renewal?.is_over) break;
       leaseMs = renewal?.lease_ms ?? leaseMs;
-      pauseMs = renewal ? leaseMs / 4 : Math.min(leaseMs / 4, RETRY_MS_MAX);
+      pauseMs = renewal ? renewAfter(leaseMs) : Math.min(renewAfter(leaseMs), RETRY_MS_MAX);
     }
     if (this.#running && this.#leftMs() > CLOCK_LEAD_MS) {
       warn(`${this.#running.subject}: the lease ran out, so another worker may get the image; the function goes on`);

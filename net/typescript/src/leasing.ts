@@ -3,13 +3,13 @@
 // An image is leased alone, or shared with others. If the leases of shared images run out, none is charged, and each is next leased alone.
 
 import type { Door } from "./door.js";
-import type { Health } from "./health.js";
 import { randomHex } from "./identity.js";
 import type { Facts } from "./image.js";
 import { Lease, type LeaseRoutes, type Renewal, Renewer } from "./lease.js";
 import type { Outages } from "./outages.js";
 import { type Query, poolPath } from "./pools.js";
 import { type Shift, hasSuspect } from "./shift.js";
+import { type WorkerSession, runsOf } from "./worker_session.js";
 
 /** How long a request for a lease waits. A worker that is told to end waits for its answer. */
 const WAIT_MS = 1000;
@@ -26,7 +26,7 @@ export interface Setup {
   isForever: boolean;
   stop: AbortSignal | undefined;
   outages: Outages;
-  health: Health;
+  session: WorkerSession;
 }
 
 /** An image that a worker has leased. */
@@ -69,7 +69,7 @@ export class Leasing {
   }
 
   /** For a worker with nothing in hand. Waits a while for an image. */
-  async take(shift: Shift, batch: number | undefined): Promise<Leased> {
+  async take(shift: Shift, batch: number): Promise<Leased> {
     const query = { wait_ms: this.#setup.isForever ? WAIT_MS : WAIT_FOR_END_MS, ...(batch && { batch }) };
     const id = this.#id;
     const offer = await this.#ask(id, query);
@@ -89,7 +89,7 @@ export class Leasing {
   /** Ends the leases of shared images, and charges none. After `failed`, each is next leased alone. */
   async giveBack(inputs: readonly Input[], how: "untouched" | "failed"): Promise<void> {
     for (const { lease } of inputs) lease.close();
-    for (const { first, batch } of runsOf(inputs)) {
+    for (const { first, batch } of runsOf(inputs, idOf)) {
       await first.door.json("POST", this.#routes(first.lease.id).lease("/back", { how, batch }), { expects: "images" });
     }
   }
@@ -97,7 +97,7 @@ export class Leasing {
   /** Gives images back after an error that ends the worker. One try, since the error may be that the cluster is away. */
   async abandon(inputs: readonly Input[]): Promise<void> {
     for (const { lease } of inputs) lease.close();
-    const paths = runsOf(inputs).map(({ first, batch }) =>
+    const paths = runsOf(inputs, idOf).map(({ first, batch }) =>
       this.#routes(first.lease.id).lease("/back", { how: "untouched", ...(batch > 1 && { batch }) }),
     );
     await Promise.allSettled(paths.map(async (path) => (await this.#setup.door.once("POST", path)).text()));
@@ -142,24 +142,17 @@ export class Leasing {
   }
 
   #routes(id: string): LeaseRoutes {
-    const { pool, name, health } = this.#setup;
+    const { pool, name, session } = this.#setup;
     const known: Query = { ...(this.#inbox && { inbox: this.#inbox }), worker: name };
     return {
-      lease: (rest, query) => poolPath(pool, `/leases/${id}${rest}`, { ...known, failures: health.failures, ...query }),
+      lease: (rest, query) => poolPath(pool, `/leases/${id}${rest}`, { ...known, failures: session.failures, ...query }),
       listing: `/v1/inboxes/${encodeURIComponent(pool)}?inbox=${this.#inbox}&limit=1`,
     };
   }
 }
 
-/** One request covers leases whose ids follow each other. */
-function runsOf(inputs: readonly Input[]): { first: Input; batch: number }[] {
-  const runs: { first: Input; batch: number }[] = [];
-  for (const input of inputs) {
-    const last = runs.at(-1);
-    if (last && distance(last.first.lease.id, input.lease.id) === last.batch) last.batch++;
-    else runs.push({ first: input, batch: 1 });
-  }
-  return runs;
+function idOf({ lease }: Input): bigint {
+  return BigInt(`0x${lease.id}`);
 }
 
 function distance(firstId: string, id: string): number {

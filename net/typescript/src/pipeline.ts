@@ -6,21 +6,18 @@ import type { Calls, Verdict } from "./calls.js";
 import type { Commits } from "./commits.js";
 import { RejectedError } from "./errors.js";
 import type { Input, Leasing, Setup } from "./leasing.js";
-import { type Pace, SLOW_CALL_MS } from "./pace.js";
 import { prefetch } from "./prefetch.js";
 import { type Shift, isReserved } from "./shift.js";
 import { nextTurn, pause } from "./time.js";
+import { HOARD_MAX } from "./worker_session.js";
 
 /** The pause after a request that got no images. */
 const POLL_MS = 10;
 /** Nothing is leased ahead while so much waits. One lease adds at most as much again. */
 const WAITING_BYTES_MAX = 32 << 20;
-/** Images that have waited for longer were leased for a quicker function. */
-const WAITING_MS_MAX = 2000;
 
 /** The parts of one worker. */
 export interface Stages {
-  pace: Pace;
   leasing: Leasing;
   calls: Calls;
   commits: Commits;
@@ -66,29 +63,29 @@ export class Pipeline {
 
   /** An outage or a full receiver ends the shift. */
   get #mustEnd(): boolean {
-    const { stop, health } = this.#setup;
+    const { stop, session } = this.#setup;
     const { calls, commits } = this.#stages;
     if (this.#fatal || commits.isBroken || stop?.aborted) return true;
-    return health.isPauseDue || calls.hasTooManyHung || this.#shift.hasEnded || isReserved();
+    return session.pause(performance.now()) > 0 || calls.hasTooManyHung || this.#shift.hasEnded || isReserved();
   }
 
   /** The images of the next call. None at the end. */
   async #takeNext(): Promise<Input[]> {
     if (!this.#retries.length) await this.#fill();
     if (this.#mustEnd) return [];
-    return this.#retries.length ? this.#retries.splice(0, 1) : this.#waiting.splice(0, this.#stages.pace.batch ?? 1);
+    return this.#retries.length ? this.#retries.splice(0, 1) : this.#waiting.splice(0, this.#setup.session.batch ?? 1);
   }
 
   /** Leases enough for one call, unless the pool has no more in time. */
   async #fill(): Promise<void> {
-    const { pace } = this.#stages;
-    const size = pace.batch ?? 1;
+    const { session } = this.#setup;
+    const size = session.batch ?? 1;
     while (this.#waiting.length < size && !this.#mustEnd) {
-      if (pace.amount) this.#ask(Math.max(size - this.#waiting.length, pace.ahead));
+      if (session.ask) this.#ask(Math.max(size - this.#waiting.length, session.ahead));
       if (!this.#asking) return;
       await this.#asking;
       if (this.#emptyAt === undefined) continue;
-      const leftMs = (this.#waiting[0]?.leasedAt ?? -Infinity) + pace.batchWaitMs - performance.now();
+      const leftMs = (this.#waiting[0]?.leasedAt ?? -Infinity) + session.batchWaitMs - performance.now();
       if (leftMs <= 0) return;
       await pause(Math.min(leftMs, POLL_MS), this.#setup.stop);
     }
@@ -97,10 +94,10 @@ export class Pipeline {
   async #step(inputs: Input[]): Promise<void> {
     this.#askAhead();
     const began = performance.now();
-    const timer = setTimeout(() => this.#stall(), SLOW_CALL_MS);
+    const timer = setTimeout(() => this.#stall(), HOARD_MAX);
     const retries = await this.#call(inputs).finally(() => clearTimeout(timer));
     // The timer misses a function that blocks the event loop.
-    if (performance.now() - began >= SLOW_CALL_MS || this.#isHoarding()) this.#stall();
+    if (this.#setup.session.isHoarding(this.#stale(), performance.now() - began)) this.#stall();
     this.#isStalled = false;
     this.#retries.push(...retries);
     await nextTurn();
@@ -108,7 +105,7 @@ export class Pipeline {
 
   /** Returns the images that are to be tried alone. */
   async #call(inputs: Input[]): Promise<Input[]> {
-    const { calls, commits, leasing, pace } = this.#stages;
+    const { calls, commits, leasing } = this.#stages;
     const verdicts = await calls.run(inputs).catch(async (error: unknown) => {
       await leasing.abandon(inputs);
       throw error;
@@ -121,39 +118,38 @@ export class Pipeline {
     if (verdicts.some(({ kind }) => kind === "untouched")) this.#shift.end();
     await commits.add(inputs.map((input, index) => ({ input, verdict: verdicts[index]! })));
     // A failure may slow the worker down, which must be known before the next call.
-    if (!pace.prefetch || verdicts.some(isFailure)) await commits.flush();
+    if (!this.#setup.session.prefetch || verdicts.some(isFailure)) await commits.flush();
     return [];
   }
 
-  #isHoarding(): boolean {
-    const waitedMs = performance.now() - (this.#waiting[0]?.leasedAt ?? Infinity);
-    return waitedMs > WAITING_MS_MAX && this.#stages.pace.estimateMs(this.#waiting.length) > SLOW_CALL_MS;
+  /** How many images have waited long. Giving back fresh ones would make each failure cost their bytes. */
+  #stale(): number {
+    const leasedBefore = performance.now() - HOARD_MAX;
+    return this.#waiting.filter(({ leasedAt }) => leasedAt < leasedBefore).length;
   }
 
   #askAhead(): void {
-    const { ahead } = this.#stages.pace;
+    const { ahead } = this.#setup.session;
     if (this.#waiting.length >= ahead || this.#retries.length || performance.now() - (this.#emptyAt ?? -Infinity) < POLL_MS) return;
     if (this.#waiting.reduce((sum, { facts }) => sum + facts.bytes, 0) < WAITING_BYTES_MAX) this.#ask(ahead);
   }
 
   /** Does nothing while another request is under way. */
   #ask(amount: number): void {
-    const { leasing, pace } = this.#stages;
+    const { leasing } = this.#stages;
     this.#asking ??= this.#spawn(async () => {
       const inputs = await leasing.takeAhead(this.#shift, amount);
       this.#asking = undefined;
       this.#emptyAt = inputs.length ? undefined : performance.now();
-      if (!inputs.length) return;
-      pace.onLeased(amount);
-      this.#onLeased(inputs);
+      if (inputs.length) this.#onLeased(inputs);
     });
   }
 
   #onLeased(inputs: Input[]): void {
-    const { calls, pace } = this.#stages;
+    const { door, pool, session } = this.#setup;
     this.#waiting.push(...inputs);
     if (this.#isStalled) this.#stall();
-    else if (pace.prefetch && calls.wantsBytes) prefetch(this.#setup.door, this.#setup.pool, inputs, inputs[0]!.lease.renewer.closed);
+    else if (session.prefetch && this.#stages.calls.wantsBytes) prefetch(door, pool, inputs, inputs[0]!.lease.renewer.closed);
   }
 
   /** Gives back all images that wait. */

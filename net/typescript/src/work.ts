@@ -4,15 +4,14 @@ import { ABANDONED_MAX, type BatchHandler, Calls, type ImageHandler, type Verdic
 import { Commits } from "./commits.js";
 import type { Door } from "./door.js";
 import { HeliographError } from "./errors.js";
-import { Health } from "./health.js";
 import { type Input, Leasing, type Setup } from "./leasing.js";
-import { Reminder } from "./log.js";
+import { Reminder, warn } from "./log.js";
 import { Outages } from "./outages.js";
-import { Pace } from "./pace.js";
 import { Pipeline, type Stages } from "./pipeline.js";
 import { Results } from "./results.js";
 import { Shift } from "./shift.js";
 import { pause } from "./time.js";
+import { WorkerSession } from "./worker_session.js";
 
 /** The pause after an image was given back untouched, since the next lease may get it again. */
 const UNTOUCHED_MS = 200;
@@ -50,13 +49,13 @@ export class Worker {
     const { worker: name, signal: stop } = working;
     const who = `worker ${name} of ${pool}`;
     const isForever = working.forever ?? true;
-    const setup = { door, pool, name, who, isForever, stop, outages: new Outages(door, who, isForever, stop), health: new Health(who) };
-    const pace = new Pace(working);
+    const session = new WorkerSession(working, (text) => warn(`${who} ${text}`));
+    const setup = { door, pool, name, who, isForever, stop, outages: new Outages(door, who, isForever, stop), session };
     const leasing = new Leasing(setup);
     const results = new Results(pool, [working.resultTo ?? []].flat().join(), working.from);
-    const calls = new Calls(setup, pace, handle, results.hasReceivers);
+    const calls = new Calls(setup, handle, results.hasReceivers);
     this.#setup = setup;
-    this.#stages = { pace, leasing, calls, commits: new Commits(setup, leasing, results, pace) };
+    this.#stages = { leasing, calls, commits: new Commits(setup, leasing, results) };
   }
 
   /** Returns how many images it has finished. */
@@ -79,18 +78,15 @@ export class Worker {
   }
 
   async #takeNext(): Promise<void> {
-    const { stop } = this.#setup;
-    const { pace, leasing } = this.#stages;
+    const { stop, session } = this.#setup;
+    const { leasing } = this.#stages;
     const shift = new Shift();
     await shift.begin(stop);
     try {
       if (stop?.aborted) return;
-      const { amount } = pace;
-      const { alone, shared } = await leasing.take(shift, amount);
+      const { alone, shared } = await leasing.take(shift, session.ask);
       if (alone) await this.#workAlone(alone);
-      if (!shared.length) return;
-      pace.onLeased(amount);
-      await new Pipeline(this.#setup, this.#stages, shift).run(shared);
+      if (shared.length) await new Pipeline(this.#setup, this.#stages, shift).run(shared);
     } finally {
       shift.end();
     }
@@ -99,9 +95,8 @@ export class Worker {
   async #workAlone(input: Input): Promise<void> {
     const { facts, lease, shift } = input;
     const { stop } = this.#setup;
-    const { pace, leasing, calls, commits } = this.#stages;
+    const { leasing, calls, commits } = this.#stages;
     let verdict: Verdict = { kind: "untouched" };
-    pace.onLeased();
     try {
       // The wait for other jobs is no part of the attempt. A failed request ends the shift, and with it the image's turn.
       const mayRun = !facts.work?.is_suspect || ((await shift.beAlone(stop)) && (await lease.restart()) && !shift.hasEnded);
@@ -116,9 +111,9 @@ export class Worker {
 
   /** Waits until this worker is fit for another image. */
   async #holdBack(): Promise<void> {
-    const { who, stop, isForever, health } = this.#setup;
-    const pauseMs = health.takePauseMs();
-    if (pauseMs) await pause(pauseMs, stop);
+    const { who, stop, isForever, session } = this.#setup;
+    // A timer may fire early.
+    for (let ms; !stop?.aborted && (ms = session.pause(performance.now())); ) await pause(ms, stop);
     const reminder = new Reminder();
     while (this.#stages.calls.hasTooManyHung) {
       if (stop?.aborted) return;

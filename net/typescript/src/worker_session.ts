@@ -1,0 +1,125 @@
+// What a worker decides: how many images it leases, when it gives them back, and when it pauses.
+//
+// There is no input, output or clock here. tests/workers/traces holds Rust and Python to the same rules. Times are milliseconds.
+
+import { BATCH_MAX } from "./bundles.js";
+
+/** A worker leases what its function does in this time. */
+const PREFETCH_TIME = 250;
+/** Images wait at most this long behind one call. */
+export const HOARD_MAX = 1000;
+/** A worker that fails on so many images in a row is probably broken, and leaves the pool to the others. */
+const TRICKLE_AFTER = 8;
+const TRICKLE_PAUSE_FIRST = 500;
+const TRICKLE_PAUSE_MAX = 30_000;
+const RENEWAL_MIN = 100;
+
+export interface Pacing {
+  prefetch?: number;
+  batch?: number;
+  batchWaitMs?: number;
+}
+
+/** Of one worker. */
+export class WorkerSession {
+  readonly prefetch: number;
+  /** None if the function takes single images. */
+  readonly batch: number | undefined;
+  readonly batchWaitMs: number;
+  readonly #warn: (text: string) => void;
+  #failures = 0;
+  /** Of first attempts. A retry that fails says more about its image than about the worker. */
+  #firstFailures = 0;
+  #pause = 0;
+  #restsUntil = -Infinity;
+  /** A moving mean. */
+  #jobTime: number | undefined;
+  #window = 0;
+
+  /** `warn` hears when it slows down or recovers. */
+  constructor({ prefetch = 64, batch, batchWaitMs = 50 }: Pacing, warn: (text: string) => void) {
+    checkCount("prefetch", prefetch, 0);
+    if (batch !== undefined) checkCount("batch", batch, 1);
+    if (!Number.isFinite(batchWaitMs) || batchWaitMs < 0) throw new RangeError("`batchWaitMs` must be 0 or more milliseconds");
+    this.prefetch = prefetch;
+    this.batch = batch;
+    this.batchWaitMs = batchWaitMs;
+    this.#warn = warn;
+  }
+
+  /** Since the last image was finished. */
+  get failures(): number {
+    return this.#failures;
+  }
+
+  /** How many images to lease while the function runs. */
+  get ahead(): number {
+    const images = Math.min(this.#window, this.prefetch);
+    return images > 1 ? images : 0;
+  }
+
+  /** How many to lease with none in hand. 0 asks for one that is leased alone. */
+  get ask(): number {
+    return Math.max(this.ahead, this.batch ?? 0);
+  }
+
+  /** The time until the next lease. */
+  pause(now: number): number {
+    return Math.max(this.#restsUntil - now, 0);
+  }
+
+  /** Whether the images that wait behind a call go back: it is slow, or they were leased for much quicker ones. */
+  isHoarding(waiting: number, callTime: number): boolean {
+    return callTime >= HOARD_MAX || waiting > 4 * this.ahead;
+  }
+
+  /** The window grows with each quick call, and shrinks at once after a slow one. */
+  onReturned(images: number, callTime: number): void {
+    const time = callTime / images;
+    this.#jobTime = this.#jobTime === undefined || time >= PREFETCH_TIME ? time : (7 * this.#jobTime + time) / 8;
+    const nextCall = callTime < HOARD_MAX ? images : 0;
+    const wanted = Math.max(Math.floor(PREFETCH_TIME / this.#jobTime), nextCall);
+    this.#window = Math.min(wanted, this.#window + 3 * images, BATCH_MAX);
+  }
+
+  onFailed(attempt: number, now: number): void {
+    this.#window = 0;
+    this.#failures++;
+    if (attempt > 1) return;
+    this.#firstFailures++;
+    // The failures of one batch lengthen the pause only once.
+    if (this.#firstFailures < TRICKLE_AFTER || now < this.#restsUntil) return;
+    this.#pause = Math.min(Math.max(2 * this.#pause, TRICKLE_PAUSE_FIRST), TRICKLE_PAUSE_MAX);
+    this.#restsUntil = now + this.#pause;
+    this.#warn(`failed on ${this.#firstFailures} images in a row and slows down: it pauses for ${this.#pause / 1000} s`);
+  }
+
+  onFinished(): void {
+    if (this.#pause) this.#warn("has recovered");
+    this.#failures = 0;
+    this.#firstFailures = 0;
+    this.#pause = 0;
+    this.#restsUntil = -Infinity;
+  }
+}
+
+/** Early enough to find another node if this one is silent. */
+export function renewAfter(leaseTime: number): number {
+  return Math.max(leaseTime / 4, RENEWAL_MIN);
+}
+
+/** One request covers leases whose ids follow each other. */
+export function runsOf<T>(leases: readonly T[], idOf: (lease: T) => bigint): { first: T; batch: number }[] {
+  const runs: { first: T; batch: number }[] = [];
+  for (const lease of leases) {
+    const last = runs.at(-1);
+    if (last && idOf(last.first) + BigInt(last.batch) === idOf(lease)) last.batch++;
+    else runs.push({ first: lease, batch: 1 });
+  }
+  return runs;
+}
+
+function checkCount(name: string, count: number, min: number): void {
+  if (Number.isInteger(count) && count >= min && count <= BATCH_MAX) return;
+  throw new RangeError(`\`${name}\` must be a whole number from ${min} to ${BATCH_MAX}`);
+}
