@@ -80,7 +80,7 @@ impl<'a> Turns<'a> {
             return Err(format!("helio work ended with {}", output.status));
         }
         let size = format!("{} ", self.ground.image.len());
-        self.receive_all(|_, bytes| bytes.starts_with(size.as_bytes()))?;
+        self.receive_all(|bytes| bytes.starts_with(size.as_bytes()))?;
         client.retain_by_default(Duration::ZERO).map_err(failed("the default history"))?;
         self.check_empty().map(|()| rate)
     }
@@ -175,19 +175,20 @@ impl<'a> Turns<'a> {
         flying.into_iter().try_for_each(accepted)
     }
 
-    /// Expects all images in their order, each of that length.
+    /// Expects each image once, with that length. Pools have no order.
     fn receive(&self, length: usize) -> Result<f64, String> {
-        self.receive_all(|number, bytes| bytes.len() == length && bytes.starts_with(&number.to_le_bytes()))
+        let mut left = BTreeSet::from_iter((0..self.images).map(u64::to_le_bytes));
+        self.receive_all(|bytes| bytes.len() == length && left.remove(&bytes[..8]))
     }
 
-    fn receive_all(&self, is_right: impl Fn(u64, &[u8]) -> bool) -> Result<f64, String> {
+    fn receive_all(&self, mut is_right: impl FnMut(&[u8]) -> bool) -> Result<f64, String> {
         let began = Instant::now();
         let mut inbox = Inbox::open(self.ground.options.clone(), RECEIVER).map_err(failed("receiver"))?;
         for number in 0..self.images {
             let image = inbox.receive(PATIENCE).map_err(failed("receiver"))?;
             let image = image.ok_or_else(|| format!("image {number} did not come"))?;
-            if !is_right(number, &image.bytes) {
-                return Err(format!("another image came instead of number {number}"));
+            if !is_right(&image.bytes) {
+                return Err(format!("a wrong or repeated image came after {number} others"));
             }
             inbox.acknowledge(image.head.seq).map_err(failed("receiver"))?;
         }
