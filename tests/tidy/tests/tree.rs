@@ -60,7 +60,7 @@ fn complain(findings: Vec<String>) {
     assert!(findings.is_empty(), "\n{}", findings.join("\n"));
 }
 
-/// The user chose these folders. Files that tools leave behind must not be added by mistake.
+/// The top level is fixed. Files that tools leave behind must not be added by mistake.
 #[test]
 fn top_level_has_only_the_chosen_folders_and_documents() {
     const CHOSEN: &[&str] =
