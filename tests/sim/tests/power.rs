@@ -5,7 +5,7 @@ use sim::world::Plan;
 
 const CUTS: u64 = 40;
 
-/// Blueprint, section 5: alive after a power cut of the whole cluster in the middle of rounds of several sectors.
+/// Alive after a power cut of the whole cluster in the middle of rounds of several sectors.
 #[test]
 fn a_cluster_comes_back_by_itself_from_power_cuts() {
     let worlds = if std::env::var_os("HELIO_FULL").is_some() { 25 } else { 6 };
