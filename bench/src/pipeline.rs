@@ -96,7 +96,7 @@ pub fn run(arguments: &PipelineArguments) -> Result<(), String> {
     } else {
         shape::print(shape::plain(1));
         say!("{}", table(&["", "images/s", "beside", "images/s", "share"], &rows));
-        say!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
+        say!("medians of {} rounds; lost 0, duplicates 0", arguments.rounds);
     }
     Ok(())
 }
