@@ -124,26 +124,31 @@ fn head(place: u64, length: u64, is_damaged: bool) -> ImageHead {
     }
 }
 
-fn check(script: &str) {
-    let inputs: Vec<&str> = script.lines().filter(|line| !line.trim().starts_with('>')).collect();
-    compare(&play(&inputs.join("\n")), script);
-}
-
-#[test]
-fn bytes_pass_as_the_other_cluster_permits_and_its_acceptance_is_the_acknowledgement() {
-    check(
+/// The relay starts and begins image 7, which has `length` bytes. Then `rest` follows.
+fn check_after_begin(length: &str, rest: &str) {
+    let script = format!(
         "wait 1
          > Event(Open)
          welcome
          > open @c/3
          opened 6
-         head 7 3M
+         head 7 {length}
          > connect a for gallery
          up 1
          > open session q1 of @00000000000000000000000000000007
          session
          > begin s9.7 low 7 to gallery
-         from 7 1M
+         {rest}"
+    );
+    let inputs: Vec<&str> = script.lines().filter(|line| !line.trim().starts_with('>')).collect();
+    compare(&play(&inputs.join("\n")), &script);
+}
+
+#[test]
+fn bytes_pass_as_the_other_cluster_permits_and_its_acceptance_is_the_acknowledgement() {
+    check_after_begin(
+        "3M",
+        "from 7 1M
          > permit 3M
          chunk 7 0
          chunk 7 1M
@@ -168,19 +173,9 @@ fn bytes_pass_as_the_other_cluster_permits_and_its_acceptance_is_the_acknowledge
 
 #[test]
 fn refusal_means_not_yet() {
-    check(
-        "wait 1
-         > Event(Open)
-         welcome
-         > open @c/3
-         opened 6
-         head 7 3M
-         > connect a for gallery
-         up 1
-         > open session q1 of @00000000000000000000000000000007
-         session
-         > begin s9.7 low 7 to gallery
-         refused 7 NoSpace
+    check_after_begin(
+        "3M",
+        "refused 7 NoSpace
          > Event(Close)
          > close
          wait 90000
@@ -203,19 +198,9 @@ fn refusal_means_not_yet() {
 
 #[test]
 fn later_images_wait_until_the_mark_has_passed_a_damaged_one() {
-    check(
-        "wait 1
-         > Event(Open)
-         welcome
-         > open @c/3
-         opened 6
-         head 7 10
-         > connect a for gallery
-         up 1
-         > open session q1 of @00000000000000000000000000000007
-         session
-         > begin s9.7 low 7 to gallery
-         from 7 0
+    check_after_begin(
+        "10",
+        "from 7 0
          > permit 2M
          chunk 7 0
          > forward 7 from 0
@@ -232,19 +217,9 @@ fn later_images_wait_until_the_mark_has_passed_a_damaged_one() {
 
 #[test]
 fn image_that_was_accepted_before_needs_no_bytes() {
-    check(
-        "wait 1
-         > Event(Open)
-         welcome
-         > open @c/3
-         opened 6
-         head 7 3M
-         > connect a for gallery
-         up 1
-         > open session q1 of @00000000000000000000000000000007
-         session
-         > begin s9.7 low 7 to gallery
-         accepted 7
+    check_after_begin(
+        "3M",
+        "accepted 7
          > ack 7
          > permit 8M
          chunk 7 0
@@ -259,19 +234,9 @@ fn image_that_was_accepted_before_needs_no_bytes() {
 /// not permitted so many.
 #[test]
 fn relay_starts_over_when_its_node_leaves_out_the_rest_of_an_acknowledged_image() {
-    check(
-        "wait 1
-         > Event(Open)
-         welcome
-         > open @c/3
-         opened 6
-         head 7 3M
-         > connect a for gallery
-         up 1
-         > open session q1 of @00000000000000000000000000000007
-         session
-         > begin s9.7 low 7 to gallery
-         accepted 7
+    check_after_begin(
+        "3M",
+        "accepted 7
          > ack 7
          > permit 8M
          chunk 7 0
