@@ -5,7 +5,6 @@ use proto::client::{ClientReply, ClientRequest, Target};
 use proto::ids::{Address, CoreId, InboxSeq, RequestId};
 use proto::versions::Version;
 
-use crate::setup::SESSION_IDLE_MS;
 use crate::user::{SenderUser, ask_once, hello, register_as};
 use crate::world::{Heard, Plan, World};
 
@@ -14,18 +13,7 @@ const IMAGES: u64 = 30;
 
 /// The longest time between the first node and the last one that tells of an image.
 pub fn spread_us(nodes: u64, seed: u64) -> u64 {
-    let mut world = World::new(Plan {
-        seed,
-        nodes,
-        cores: 1,
-        is_busy: false,
-        is_mixed: false,
-        is_unequal: false,
-        upload_idle_us: 60_000_000,
-        segment_bytes: 1 << 20,
-        trace_lines: 0,
-        session_idle_ms: SESSION_IDLE_MS,
-    });
+    let mut world = World::new(Plan::quiet(seed, nodes));
     while world.checks.enabled() < Version::BATCHES || ask_once(&mut world, register_as(NAME)).is_err() {
         assert!(world.now_us < 60_000_000, "the cluster does not form");
         world.run();

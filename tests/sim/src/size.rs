@@ -6,7 +6,6 @@ use proto::ids::{NodeId, RequestId};
 use proto::members::{ClusterChange, Settings};
 
 use crate::faults::Fault;
-use crate::setup::SESSION_IDLE_MS;
 use crate::user::{ask_once, register_as};
 use crate::world::{Plan, World};
 
@@ -42,18 +41,7 @@ pub struct Cost {
 
 /// Forms a cluster, watches its leader, and kills it. Panics if the nodes do not agree in time.
 pub fn measure(nodes: u64, seed: u64) -> Cost {
-    let mut world = World::new(Plan {
-        seed,
-        nodes,
-        cores: 1,
-        is_busy: false,
-        is_mixed: false,
-        is_unequal: false,
-        upload_idle_us: 60_000_000,
-        segment_bytes: 1 << 20,
-        trace_lines: 0,
-        session_idle_ms: SESSION_IDLE_MS,
-    });
+    let mut world = World::new(Plan::quiet(seed, nodes));
     let formed_us = agree(&mut world, nodes);
     let change = ClusterChange::Set(Settings { voters: Some(VOTERS), ..Settings::default() });
     while ask_once(&mut world, ClientRequest::ChangeCluster { request: RequestId(1), change: change.clone() }).is_err()

@@ -22,6 +22,7 @@ use crate::lines::{Lines, Pulse};
 use crate::network::Network;
 use crate::node::{Buffer, Done, Node};
 use crate::random::Random;
+use crate::setup::SESSION_IDLE_MS;
 use crate::snapshots::SnapshotPart;
 use crate::trace::Trace;
 use crate::versions::Programs;
@@ -213,6 +214,24 @@ pub struct Plan {
     pub trace_lines: usize,
     /// A session ends when it has been idle for this long.
     pub session_idle_ms: u64,
+}
+
+impl Plan {
+    /// Equal nodes of this release with one core each, which is never busy.
+    pub fn quiet(seed: u64, nodes: u64) -> Plan {
+        Plan {
+            seed,
+            nodes,
+            cores: 1,
+            is_busy: false,
+            is_mixed: false,
+            is_unequal: false,
+            upload_idle_us: 60_000_000,
+            segment_bytes: 1 << 20,
+            trace_lines: 0,
+            session_idle_ms: SESSION_IDLE_MS,
+        }
+    }
 }
 
 /// Nodes, links, time.

@@ -8,8 +8,8 @@ use sim::scenario::{Limits, Run, plan};
 use sim::shrink::try_run;
 use sim::world::Plan;
 
-/// Clusters of three and five nodes; more with `HELIO_FULL`.
-fn runs(count: u64) -> impl Iterator<Item = Run> {
+/// Clusters of three and five nodes; more, also with several cores, with `HELIO_FULL`.
+pub fn runs(count: u64) -> impl Iterator<Item = Run> {
     let count = if std::env::var_os("HELIO_FULL").is_some() { 56 } else { count };
     (2..2 + count).map(|seed| {
         println!("seed {seed}");

@@ -6,18 +6,7 @@ use sim::scenario::Run;
 use sim::world::Plan;
 
 fn small_logs(seed: u64, segment_bytes: u32) -> Run {
-    Run::new(Plan {
-        segment_bytes,
-        seed,
-        nodes: 3,
-        cores: 1,
-        is_busy: false,
-        is_mixed: false,
-        is_unequal: false,
-        upload_idle_us: 60_000_000,
-        trace_lines: 0,
-        session_idle_ms: 7 * 24 * 3_600_000,
-    })
+    Run::new(Plan { segment_bytes, ..Plan::quiet(seed, 3) })
 }
 
 /// Small records filled the log to its last byte, and then no leader could be elected and nothing acknowledged.

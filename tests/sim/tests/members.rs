@@ -7,15 +7,9 @@ use sim::world::Plan;
 fn world(seed: u64, nodes: u64) -> Run {
     Run::new(Plan {
         segment_bytes: if seed.is_multiple_of(2) { 1 << 20 } else { 16 << 10 },
-        seed,
-        nodes,
         cores: 2,
         is_busy: seed.is_multiple_of(3),
-        is_mixed: false,
-        is_unequal: false,
-        upload_idle_us: 60_000_000,
-        session_idle_ms: 7 * 24 * 3_600_000,
-        trace_lines: 0,
+        ..Plan::quiet(seed, nodes)
     })
 }
 

@@ -8,20 +8,14 @@ const CUTS: u64 = 40;
 /// Alive after a power cut of the whole cluster in the middle of rounds of several sectors.
 #[test]
 fn a_cluster_comes_back_by_itself_from_power_cuts() {
-    let worlds = if std::env::var_os("HELIO_FULL").is_some() { 25 } else { 6 };
+    let worlds: u64 = if std::env::var_os("HELIO_FULL").is_some() { 25 } else { 6 };
     let (mut torn, mut healed, mut snapshots, mut images) = (0, 0, 0, 0);
     for seed in 1..=worlds {
         let mut run = Run::new(Plan {
-            seed,
-            nodes: 3,
             cores: 1 + (seed % 2) as u16,
             is_busy: seed.is_multiple_of(2),
-            is_mixed: false,
-            is_unequal: false,
-            upload_idle_us: 60_000_000,
-            session_idle_ms: 7 * 24 * 3_600_000,
             segment_bytes: if seed.is_multiple_of(3) { 1 << 20 } else { 16 << 10 },
-            trace_lines: 0,
+            ..Plan::quiet(seed, 3)
         });
         run.cut_power(CUTS, seed);
         let done = run.settle();

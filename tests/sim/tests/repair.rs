@@ -5,18 +5,8 @@ use sim::scenario::{Limits, Run, plan};
 use sim::world::Plan;
 
 fn world(seed: u64) -> Run {
-    Run::new(Plan {
-        segment_bytes: 1 << 20,
-        seed,
-        nodes: if seed.is_multiple_of(3) { 5 } else { 3 },
-        cores: 2,
-        is_busy: seed.is_multiple_of(2),
-        is_mixed: false,
-        is_unequal: false,
-        upload_idle_us: 60_000_000,
-        session_idle_ms: 7 * 24 * 3_600_000,
-        trace_lines: 0,
-    })
+    let nodes = if seed.is_multiple_of(3) { 5 } else { 3 };
+    Run::new(Plan { cores: 2, is_busy: seed.is_multiple_of(2), ..Plan::quiet(seed, nodes) })
 }
 
 #[test]

@@ -5,18 +5,7 @@ use sim::scenario::{Limits, Run, plan};
 use sim::world::Plan;
 
 fn world(seed: u64, nodes: u64, segment_bytes: u32) -> Run {
-    Run::new(Plan {
-        segment_bytes,
-        seed,
-        nodes,
-        cores: 1,
-        is_busy: seed.is_multiple_of(2),
-        is_mixed: false,
-        is_unequal: false,
-        upload_idle_us: 60_000_000,
-        session_idle_ms: 7 * 24 * 3_600_000,
-        trace_lines: 0,
-    })
+    Run::new(Plan { segment_bytes, is_busy: seed.is_multiple_of(2), ..Plan::quiet(seed, nodes) })
 }
 
 #[test]

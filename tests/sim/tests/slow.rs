@@ -1,18 +1,10 @@
 //! One slow node slows nobody.
 
 use sim::faults::Fault;
-use sim::scenario::{Limits, Run, plan};
+
+use crate::bad_days::runs;
 
 const WAYS: [Fault; 2] = [Fault::Pauses, Fault::DyingDisk];
-
-/// Clusters of three and five nodes; more, also with several cores, with `HELIO_FULL`.
-fn runs(count: u64) -> impl Iterator<Item = Run> {
-    let count = if std::env::var_os("HELIO_FULL").is_some() { 56 } else { count };
-    (2..2 + count).map(|seed| {
-        println!("seed {seed}");
-        Run::new(plan(seed, Limits { versions: false, ..Limits::FULL }))
-    })
-}
 
 #[test]
 fn slow_follower_is_avoided_unless_it_is_needed() {

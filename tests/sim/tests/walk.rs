@@ -7,18 +7,7 @@ use sim::scenario::{Done, Limits, Run, plan, run};
 use sim::world::Plan;
 
 fn healthy(seed: u64, nodes: u64) -> Run {
-    Run::new(Plan {
-        segment_bytes: 1 << 20,
-        seed,
-        nodes,
-        cores: 2,
-        is_busy: seed.is_multiple_of(2),
-        is_mixed: false,
-        is_unequal: false,
-        upload_idle_us: 60_000_000,
-        session_idle_ms: 7 * 24 * 3_600_000,
-        trace_lines: 0,
-    })
+    Run::new(Plan { cores: 2, is_busy: seed.is_multiple_of(2), ..Plan::quiet(seed, nodes) })
 }
 
 #[test]
