@@ -427,9 +427,10 @@ def refused_key_is_an_error_at_the_start(stage):
 
 @scenario()
 def stop_lets_running_jobs_finish(stage):
-    stage.send_alone("a.wait", "b.lazy.wait", "left")
+    stage.send_alone("a.wait", "b.lazy.wait")
     worker = stage.start(jobs=2)
     stage.begun("a", "b")
+    stage.send("left")  # Only now: a worker at another node might have got it first.
     worker.send_signal(signal.SIGTERM)
     pause(3)
     stage.release("a", "b")
