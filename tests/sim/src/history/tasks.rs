@@ -139,7 +139,8 @@ impl Task {
     pub fn check_refusal(&self, refusal: Refusal, checks: &Checks) {
         let is_justified = match (self, refusal) {
             (Task::Ask(Question::PreviewHistory(..)), Refusal::UnknownReceiver) => true,
-            (_, Refusal::UnknownReceiver) => {
+            // A name that was registered anew may have a shorter image at the place (seed 554000541).
+            (_, Refusal::UnknownReceiver) | (Task::Read(..), Refusal::BadRequest) => {
                 self.inbox().is_some_and(|inbox| checks.state().inboxes().name_of(inbox).is_none())
             }
             (Task::Read(_, place, _), Refusal::NotWaiting | Refusal::Damaged) => {
