@@ -76,14 +76,13 @@ export async function verdicts() {
 
 /** An administrator decides several images at once, and takes that back. */
 export async function bulkUndo() {
-  await helio("register", "heap", "--pool");
-  await helio("register", "heaped");
-  await send(numbered(3), "--to=heap");
-  const page = await signedIn(adminKey, `${site()}/#/inboxes/heap?to=heaped`);
+  await helio("register", "bundle", "--pool");
+  await helio("register", "bundled");
+  await send(numbered(3), "--to=bundle");
+  const page = await signedIn(adminKey, `${site()}/#/inboxes/bundle?to=bundled`);
   const decide = async (letter) => {
     await page.reload();
     await inView(page);
-    await page.locator("#pulse").waitFor();
     await click(page, "Select all");
     await click(page, "Decide 3 selected");
     await page.keyboard.press(letter);
@@ -94,10 +93,10 @@ export async function bulkUndo() {
   for (const letter of ["d", "r", "s"]) {
     await decide(letter);
     await undoes(page, "3 images wait again");
-    assert.deepEqual((await lines("find", "heap")).map(({ state }) => state), ["waiting", "waiting", "waiting"]);
+    assert.deepEqual((await lines("find", "bundle")).map(({ state }) => state), ["waiting", "waiting", "waiting"]);
   }
   await decide("s");
-  await helio("drop", "heaped", "4", "--yes");
+  await helio("drop", "bundled", "4", "--yes");
   await undoes(page, "Undone: 2 of 3 images. 1.jpg cannot be undone");
   await page.context().close();
 }
