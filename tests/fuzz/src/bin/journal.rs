@@ -48,6 +48,11 @@ mod file_name {
     }
 }
 
+/// Stands in for that of `watch`, which no journal stores.
+mod mount {
+    pub type Mount = ();
+}
+
 /// All that a journal says.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct State {
