@@ -895,6 +895,7 @@ pub enum ClientReply {
         /// Ascending. More may follow if there are `MISSING_PAGE`.
         objects: Vec<ObjectId>,
         /// Images that have lost all holders, but are not called damaged yet: a new copy may have been made in time.
+        /// On the first page of stranded ones: the copies that the core still tries to repair.
         unconfirmed: u64,
     },
 }

@@ -404,7 +404,9 @@ impl Stages {
             }
             ClientRequest::Missing { request, after, is_stranded: true } => {
                 let objects = self.holder.stranded_after(after);
-                cx.reply(conn, ClientReply::Missing { request, objects, unconfirmed: 0 });
+                // Counting takes a walk, so further pages go without.
+                let unconfirmed = if after == Default::default() { self.holder.unconfirmed_losses() } else { 0 };
+                cx.reply(conn, ClientReply::Missing { request, objects, unconfirmed });
             }
             ClientRequest::TakeBack { request, image, fingerprint, offset, .. } => {
                 let body = body.expect("the shell gives a chunk its body");

@@ -163,6 +163,19 @@ fn stranded_images_are_taken_back_from_what_a_rejoin_has_set_aside() {
 }
 
 #[test]
+fn take_back_waits_for_a_node_that_is_still_asking_for_its_images() {
+    let (mut cluster, ledger, holders) = with_images(Setup { nodes: 3, drives: 1, ..shaped() }, &[]);
+    // The first one stays down, so each question to it takes seconds.
+    cluster.kill_together(&holders[..2]).unwrap();
+    chunk_files(&cluster, holders[1]).iter().for_each(|path| fs::remove_file(path).unwrap());
+    cluster.start_node(holders[1]).unwrap();
+    wait_whole(&mut cluster, holders[1], 1);
+    let taken = cluster.helio(&format!("cluster take-back {}", cluster.data_path(holders[0]).display())).ok();
+    assert_eq!(taken.stdout.trim(), "took back 3 images");
+    receive_and_check(&cluster, &ledger, "gallery");
+}
+
+#[test]
 fn node_that_is_removed_with_its_last_copies_says_to_take_them_back() {
     let (mut cluster, ledger, holders) = with_images(Setup { nodes: 3, drives: 1, ..shaped() }, &["copies = 1"]);
     let victim = holders[0];

@@ -132,7 +132,7 @@ Example:
     #[command(after_help = "\
 Use this when a volume turns up after its node has rejoined or was removed. The cluster takes the images that \
 still wait or are retained and whose bytes it misses, in their old places. Erased images stay erased. The directories \
-are only read, and the command may be repeated. It ends with code 16 if images are still missing.
+are only read, and the command may be repeated. It ends with code 16 if images are still missing, or may be.
 
 Example:
   helio cluster take-back /mnt/old/heliograph")]

@@ -38,34 +38,63 @@ pub(super) fn run(nodes: &Nodes, paths: &[PathBuf]) -> Result<(), Failure> {
             "these directories belong to another cluster: check --nodes, or send their images with `helio salvage`";
         return Err(Failure::new(Cause::Refused, text));
     }
-    let unconfirmed = cluster.wait_for_none(|| Ok(cluster.open_any()?.unconfirmed()?))?;
-    let before = cluster.missing()?;
-    let mut sent = BTreeSet::new();
-    if !before.is_empty() {
-        note!("the cluster misses {}; reading the directories", counted(before.len() as u64, "image"));
-        let chunks = Chunks::find_only(&directories, Some(before.keys().copied().collect()));
+    let (mut missing, mut undecided) = wait_until_decided(nodes)?;
+    let mut taken = 0;
+    // A core works on a bounded number of repairs, and lists further images only when those are back.
+    while !missing.is_empty() {
+        note!("the cluster misses {}; reading the directories", counted(missing.len() as u64, "image"));
+        let sought = missing;
+        let chunks = Chunks::find_only(&directories, Some(sought.keys().copied().collect()));
         // That may have taken hours.
-        sent = Cluster::reach(nodes)?.send_all(&chunks)?;
+        let sent = Cluster::reach(nodes)?.send_all(&chunks)?;
+        Cluster::reach(nodes)?.wait_for(&sent)?;
+        taken += sent.len() as u64;
+        (missing, undecided) = wait_until_decided(nodes)?;
+        if sent.is_empty() || missing.keys().all(|object| sought.contains_key(object)) {
+            break;
+        }
     }
-    let cluster = Cluster::reach(nodes)?;
-    let left = cluster.wait_for(&sent)?;
-    say!("took back {}", counted(sent.len() as u64, "image"));
-    if unconfirmed > 0 {
+    say!("took back {}", counted(taken, "image"));
+    if !missing.is_empty() {
         let text = format!(
-            "the cluster cannot tell yet whether it misses {}: start all nodes, and run this again",
-            counted(unconfirmed, "further image")
+            "the cluster still misses {}: name the other former directories and drives, too",
+            counted(missing.len() as u64, "image")
         );
         return Err(Failure::new(Cause::Damaged, text));
     }
-    if left > 0 {
+    if undecided > 0 {
         let text = format!(
-            "the cluster still misses {}: name the other former directories and drives, too",
-            counted(left as u64, "image")
+            "the cluster cannot tell yet whether it misses {}: start all nodes, let the repairs in `helio status` \
+             end, and run this again",
+            counted(undecided, "further image")
         );
         return Err(Failure::new(Cause::Damaged, text));
     }
     note!("Keep the directories until `helio status` says healthy. Run this again if it reports more damaged images.");
     Ok(())
+}
+
+/// What is missing, and of how many more images nobody knows it yet. Waits for those as long as missing ones turn up.
+fn wait_until_decided(nodes: &Nodes) -> Result<(Missing, u64), Failure> {
+    let mut most = None;
+    let mut progress = Instant::now();
+    loop {
+        let cluster = Cluster::reach(nodes)?;
+        // In this order, or an image that is decided in between would be in neither.
+        let undecided = cluster.undecided()?;
+        let missing = cluster.missing()?;
+        if most.is_none() && undecided > 0 {
+            note!("waiting while the cluster looks for {}", counted(undecided, "image"));
+        }
+        if Some(missing.len()) > most {
+            most = Some(missing.len());
+            progress = Instant::now();
+        }
+        if undecided == 0 || progress.elapsed() >= cluster.timeout {
+            return Ok((missing, undecided));
+        }
+        thread::sleep(PAUSE);
+    }
 }
 
 struct Cluster {
@@ -105,13 +134,29 @@ impl Cluster {
         self.open(Address { node: self.takers[0].node, core: CoreId(0) })
     }
 
+    /// The cores that may have repairs. A node that has just started counts them all on its first core.
+    fn repairing_cores(&self) -> impl Iterator<Item = Address> {
+        let nodes = self.takers.iter().filter(|status| repairs(status) > 0);
+        nodes.flat_map(|status| status.cores.iter().map(|core| Address { node: status.node, core: core.core }))
+    }
+
+    fn undecided(&self) -> Result<u64, Failure> {
+        let is_unasked = |status: &&NodeStatus| self.takers.iter().all(|taker| taker.node != status.node);
+        let mut images: u64 = self.survey.nodes.values().map(|(_, it)| it).filter(is_unasked).map(repairs).sum();
+        for at in self.repairing_cores() {
+            let mut core = self.open(at)?;
+            if at.core == CoreId(0) {
+                core.unconfirmed()?; // The node answers this once it has applied all that is committed.
+            }
+            images += core.repairing()?;
+        }
+        Ok(images + self.open_any()?.unconfirmed()?)
+    }
+
     fn missing(&self) -> Result<Missing, Failure> {
         let mut missing = Missing::new();
-        for status in &self.takers {
-            for core in status.cores.iter().filter(|core| core.repairs > 0) {
-                let at = Address { node: status.node, core: core.core };
-                missing.extend(self.open(at)?.stranded()?.into_iter().map(|object| (object, Some(at))));
-            }
+        for at in self.repairing_cores() {
+            missing.extend(self.open(at)?.stranded()?.into_iter().map(|object| (object, Some(at))));
         }
         let damaged = self.open_any()?.damaged()?;
         missing.extend(damaged.into_iter().map(|object| (object, None)));
@@ -143,36 +188,33 @@ impl Cluster {
         Ok(sent)
     }
 
-    /// Waits until none of these is missing. Returns how many others are.
-    fn wait_for(&self, sent: &BTreeSet<ObjectId>) -> Result<usize, Failure> {
-        let open = self.wait_for_none(|| Ok(self.missing()?.keys().filter(|it| sent.contains(it)).count() as u64))?;
-        if open > 0 {
-            let text = format!(
-                "the cluster has not stored {open} of {}: see `helio status` for full or failed drives, and run this \
-                 again",
-                counted(sent.len() as u64, "image")
-            );
-            return Err(Failure::new(Cause::Damaged, text));
-        }
-        Ok(self.missing()?.len())
-    }
-
-    /// Waits until `count` is 0, for as long as it falls. Returns its last value.
-    fn wait_for_none(&self, count: impl Fn() -> Result<u64, Failure>) -> Result<u64, Failure> {
-        let mut fewest = u64::MAX;
+    /// Waits until none of these is missing, for as long as their number falls.
+    fn wait_for(&self, sent: &BTreeSet<ObjectId>) -> Result<(), Failure> {
+        let mut fewest = usize::MAX;
         let mut progress = Instant::now();
         loop {
-            let left = count()?;
-            if left < fewest {
-                fewest = left;
-                progress = Instant::now();
+            let open = self.missing()?.keys().filter(|it| sent.contains(it)).count();
+            if open == 0 {
+                return Ok(());
             }
-            if left == 0 || progress.elapsed() >= self.timeout {
-                return Ok(left);
+            if open < fewest {
+                fewest = open;
+                progress = Instant::now();
+            } else if progress.elapsed() >= self.timeout {
+                let text = format!(
+                    "the cluster has not stored {open} of {}: see `helio status` for full or failed drives, and run \
+                     this again",
+                    counted(sent.len() as u64, "image")
+                );
+                return Err(Failure::new(Cause::Damaged, text));
             }
             thread::sleep(PAUSE);
         }
     }
+}
+
+fn repairs(status: &NodeStatus) -> u64 {
+    status.cores.iter().map(|core| core.repairs).sum()
 }
 
 fn send(core: &mut TakingBack<'_>, object: ObjectId, bytes: &Bytes) -> Result<(), Failure> {

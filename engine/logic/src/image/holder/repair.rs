@@ -372,6 +372,12 @@ impl Holder {
         following.filter(|object| object.image > after && is_stranded(object)).take(MISSING_PAGE).collect()
     }
 
+    /// How many more of its own copies may turn out to be stranded or lost. Unheard claims count as one.
+    pub fn unconfirmed_losses(&self) -> u64 {
+        let others = self.repairs.coming.union(&self.repairs.stranded).count() as u64 + self.packed.deferred_coming();
+        self.repairs().saturating_sub(others) + u64::from(!self.claims_complete)
+    }
+
     /// Writes a chunk, unless it is here. After an error the caller still holds the body.
     pub fn take_back(
         &mut self,

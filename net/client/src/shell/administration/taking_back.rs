@@ -52,11 +52,12 @@ impl<'a> TakingBack<'a> {
 
     /// How many further images will probably be `damaged` soon. After a rejoin, the cluster needs a moment to tell.
     pub fn unconfirmed(&mut self) -> Result<u64, ClientError> {
-        let request = ClientRequest::Missing { request: REQUEST, after: Default::default(), is_stranded: false };
-        self.ask(&request, &[], |reply| match reply {
-            ClientReply::Missing { unconfirmed, .. } => Some(unconfirmed),
-            _ => None,
-        })
+        self.count(false)
+    }
+
+    /// How many of its copies this core still tries to repair. They may end up `stranded` or `damaged`.
+    pub fn repairing(&mut self) -> Result<u64, ClientError> {
+        self.count(true)
     }
 
     /// The images that this core cannot read, and that no other holder supplies. Only this core takes them.
@@ -73,6 +74,14 @@ impl<'a> TakingBack<'a> {
             return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
         }
         self.ask(&request, chunk, |reply| matches!(reply, ClientReply::ProbeDone { .. }).then_some(()))
+    }
+
+    fn count(&mut self, is_stranded: bool) -> Result<u64, ClientError> {
+        let request = ClientRequest::Missing { request: REQUEST, after: Default::default(), is_stranded };
+        self.ask(&request, &[], |reply| match reply {
+            ClientReply::Missing { unconfirmed, .. } => Some(unconfirmed),
+            _ => None,
+        })
     }
 
     fn list(&mut self, is_stranded: bool) -> Result<Vec<ObjectId>, ClientError> {
