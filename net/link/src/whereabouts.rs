@@ -18,7 +18,7 @@ pub(crate) struct Whereabouts {
     announced: String,  // by the node itself
     configured: String, // the first one that logic named
     failing_since: Option<Instant>,
-    is_reported: bool, // that it fails
+    reported: Vec<String>, // to the operator, in this outage
 }
 
 impl Whereabouts {
@@ -56,7 +56,8 @@ impl Whereabouts {
     pub(crate) fn on_reached(&mut self, address: &str) {
         address.clone_into(&mut self.worked);
         address.clone_into(&mut self.current);
-        (self.failing_since, self.is_reported) = (None, false);
+        self.failing_since = None;
+        self.reported.clear();
         // What the node said before may be out of date, and dead addresses would delay each reconnection.
         self.announced.clear();
         if address == self.recorded {
@@ -64,7 +65,7 @@ impl Whereabouts {
         }
     }
 
-    /// A dial has failed. Returns whether it is time to tell the operator, once for each outage.
+    /// A dial has failed. Returns whether it is time to tell the operator, once for each outage and address.
     pub(crate) fn on_failed(&mut self, address: &str, now: Instant) -> bool {
         // Several links may fail at one address. Only the first moves on.
         if address == self.current {
@@ -73,7 +74,11 @@ impl Whereabouts {
             self.current = all.get(next).map_or(address, |next| next).to_owned();
         }
         let is_due = now - *self.failing_since.get_or_insert(now) >= QUIET;
-        is_due && !std::mem::replace(&mut self.is_reported, true)
+        let is_news = is_due && self.all().contains(&address) && !self.reported.iter().any(|other| other == address);
+        if is_news {
+            self.reported = self.all().into_iter().map(str::to_owned).collect();
+        }
+        is_news
     }
 
     /// All addresses in the order in which they are tried, none twice.
@@ -143,12 +148,14 @@ mod tests {
     }
 
     #[test]
-    fn outage_is_reported_once_and_not_at_once() {
+    fn outage_is_reported_once_for_each_address_and_not_at_once() {
         let (mut node, start) = (Whereabouts::default(), Instant::now());
         node.set("a");
         assert_eq!(
             [0, 2, 3, 9].map(|s| node.on_failed("a", start + Duration::from_secs(s))),
             [false, false, true, false]
         );
+        node.announce("b");
+        assert_eq!(["a", "b", "a", "b"].map(|at| node.on_failed(at, start + QUIET)), [false, true, false, false]);
     }
 }
