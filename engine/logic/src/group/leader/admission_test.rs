@@ -11,6 +11,7 @@ use proto::pools::{InboxAction, InboxChange};
 use proto::record::{Record, RecordBody};
 use proto::terms::{SignIn, SignInStep};
 use proto::versions::Version;
+use proto::workers::WorkerFacts;
 
 use super::{Admission, LeaderDesk};
 use crate::group::consensus::{Desk, LogRoom, Request};
@@ -34,16 +35,12 @@ fn admit(body: LeaderRequest) -> (Vec<RecordBody>, usize) {
     (admission.due.into_iter().map(|(_, body)| body).collect(), out.len())
 }
 
-/// Found by the simulator, seed 5001512: a leader that was deposed while it was paused does not know what came after that.
-#[test]
-fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
-    let (image, low_water) = (ImageId { session: SessionId(4), sequence: Sequence(1) }, Sequence(1));
-    let fingerprint = Fingerprint { length: 10, checksum: 1 };
-    let intent = Intent {
-        key: 1,
-        image,
-        low_water,
-        fingerprint,
+fn intent(key: u128) -> Intent {
+    Intent {
+        key,
+        image: ImageId { session: cluster().1, sequence: Sequence(1) },
+        low_water: Sequence(1),
+        fingerprint: Fingerprint { length: 10, checksum: 1 },
         description: Description::named("a.png"),
         receivers: vec!["a".into()],
         origin: None,
@@ -53,7 +50,14 @@ fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
         passes: false,
         output: 0,
         witness: 0,
-    };
+    }
+}
+
+/// Found by the simulator, seed 5001512: a leader that was deposed while it was paused does not know what came after that.
+#[test]
+fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
+    let intent = Intent { image: ImageId { session: SessionId(4), sequence: Sequence(1) }, ..intent(1) };
+    let Intent { image, low_water, fingerprint, .. } = intent;
     let withdraw = |if_abandoned: bool| LeaderRequest::Withdraw {
         image,
         low_water,
@@ -79,20 +83,40 @@ fn leader_that_lacks_a_pool_lets_the_log_judge_its_worker() {
     assert_eq!(admit(request), (vec![RecordBody::ChangeInbox(change, None)], 0));
 }
 
+/// Returns how many answers the leader gives at once.
+fn ask_lease(admission: &mut Admission, feed: &PoolFeed, request: u64, lease: u64, wait_ms: u32) -> usize {
+    let body = InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms };
+    let name = feed.state.inboxes().name_of(feed.inbox).unwrap().to_owned();
+    let worker = Some(Box::new(WorkerFacts::new("gpu", 0)));
+    let body = LeaderRequest::ChangeInbox(InboxChange { name, inbox: feed.inbox, body }, worker);
+    let mut out = Vec::new();
+    let mut desk = LeaderDesk { admission, state: &feed.state, now: Now::default(), out: &mut out };
+    desk.admit(Request { origin: Address::default(), request: RequestId(request), hops: 0, body, by: None });
+    out.len()
+}
+
 #[test]
 fn repeated_lease_is_not_told_that_the_pool_is_empty_while_its_record_is_under_way() {
     let feed = PoolFeed::of(true, Default::default()).with(1);
     let mut admission = Admission::default();
-    let answers = [7, 7, 8].map(|lease| {
-        let body = InboxAction::Lease { lease, lease_ms: 0, place: InboxSeq(0), done: InboxSeq(0), wait_ms: 0 };
-        let name = feed.state.inboxes().name_of(feed.inbox).unwrap().to_owned();
-        let body = LeaderRequest::ChangeInbox(InboxChange { name, inbox: feed.inbox, body }, None);
+    assert_eq!([7, 7, 8].map(|lease| ask_lease(&mut admission, &feed, lease, lease, 0)), [0, 0, 1]);
+}
+
+#[test]
+fn repeat_that_crosses_the_end_of_its_wait_leases_nothing() {
+    // The worker is called, or its time is up.
+    for mono_us in [0, 1_000_000] {
+        let mut feed = PoolFeed::of(true, Default::default());
+        feed.apply(RecordBody::Enable { version: Version::WORKERS, is_new: false });
+        let mut admission = Admission::default();
+        assert_eq!(ask_lease(&mut admission, &feed, 1, 7, 1000), 0);
+        let feed = feed.with(1);
         let mut out = Vec::new();
-        let mut desk = LeaderDesk { admission: &mut admission, state: &feed.state, now: Now::default(), out: &mut out };
-        desk.admit(Request { origin: Address::default(), request: RequestId(lease), hops: 0, body, by: None });
-        out.len()
-    });
-    assert_eq!(answers, [0, 0, 1]);
+        admission.look_after_inboxes(&mut out, &feed.state, Now { mono_us, wall_ms: 0 });
+        assert_eq!(out.len(), 1);
+        assert_eq!((ask_lease(&mut admission, &feed, 1, 7, 1000), admission.due.len()), (1, 0), "the repeat");
+        assert_eq!((ask_lease(&mut admission, &feed, 2, 7, 1000), admission.due.len()), (0, 1), "a new request");
+    }
 }
 
 /// Found by the simulator, seed 11069: a new node died before its log was complete, and got a vote that it could never use.
@@ -128,21 +152,6 @@ fn no_version_is_enabled_while_a_node_is_being_admitted() {
 
 #[test]
 fn image_is_refused_in_the_session_of_somebody_else_or_after_one_of_a_forgotten_session() {
-    let intent = |key: u128| Intent {
-        key,
-        image: ImageId { session: cluster().1, sequence: Sequence(1) },
-        low_water: Sequence(1),
-        fingerprint: Fingerprint { length: 10, checksum: 1 },
-        description: Description::named("a.png"),
-        receivers: vec!["a".into()],
-        origin: None,
-        seals: 0,
-        after: None,
-        input: None,
-        passes: false,
-        output: 0,
-        witness: 0,
-    };
     let is_refused = |key: u128| admit(LeaderRequest::Intent(intent(key))) == (Vec::new(), 1);
     assert!(!is_refused(1) && is_refused(2));
     let after = Some(ImageId { session: SessionId(1), sequence: Sequence(5) });

@@ -68,6 +68,10 @@ impl LeaderDesk<'_> {
             {
                 None
             }
+            // A repeat has crossed the answer. Nobody would hear of its image, which would lose an attempt.
+            InboxAction::Lease { lease, .. } if self.admission.workers.is_dismissed(inbox, lease, asker) => {
+                Some(nothing)
+            }
             InboxAction::Lease { done, place, wait_ms, .. }
                 if state.leases().is_out((inbox, done)) && (place.0 > 0 || wait_ms == 0) =>
             {
@@ -158,7 +162,7 @@ impl Admission {
             if finishes(&idle.change) {
                 self.propose_change(idle.asker, idle.change, idle.worker);
             } else {
-                answer_without_image(out, &idle);
+                self.answer_without_image(out, &idle);
             }
         }
         self.workers.roster.on_tick(now.mono_us);
@@ -230,9 +234,15 @@ impl Admission {
                 self.propose_change(idle.asker, idle.change, idle.worker);
             } else {
                 self.workers.call(inbox);
-                answer_without_image(out, &idle);
+                self.answer_without_image(out, &idle);
             }
         }
+    }
+
+    fn answer_without_image(&mut self, out: &mut Vec<Effect>, idle: &Idle) {
+        self.workers.dismiss(idle, self.log_ms);
+        let nothing = InboxChanged { inbox: idle.change.inbox, ..InboxChanged::default() };
+        answer(out, idle.asker, LeaderAnswer::InboxChanged(nothing));
     }
 
     fn propose_change(&mut self, asker: Asker, change: InboxChange, worker: Option<Box<WorkerFacts>>) {
@@ -262,9 +272,4 @@ fn spare(action: &mut InboxAction, contradicted: &[Witness]) -> bool {
 /// Whether a request for a lease also finishes an image.
 fn finishes(change: &InboxChange) -> bool {
     matches!(change.body, InboxAction::Lease { done, .. } if done.0 > 0)
-}
-
-fn answer_without_image(out: &mut Vec<Effect>, idle: &Idle) {
-    let nothing = InboxChanged { inbox: idle.change.inbox, ..InboxChanged::default() };
-    answer(out, idle.asker, LeaderAnswer::InboxChanged(nothing));
 }
