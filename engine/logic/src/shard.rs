@@ -403,7 +403,7 @@ impl Stages {
                 cx.reply(conn, ClientReply::ProbeDone { request, index: LogIndex(0) });
             }
             ClientRequest::Missing { request, after, is_stranded: true } => {
-                let objects = self.holder.stranded_after(after);
+                let objects = self.holder.stranded_after(cx, after);
                 // Counting takes a walk, so further pages go without.
                 let unconfirmed = if after == Default::default() { self.holder.unconfirmed_losses() } else { 0 };
                 cx.reply(conn, ClientReply::Missing { request, objects, unconfirmed });

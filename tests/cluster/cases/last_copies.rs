@@ -164,14 +164,19 @@ fn stranded_images_are_taken_back_from_what_a_rejoin_has_set_aside() {
 
 #[test]
 fn take_back_waits_for_a_node_that_is_still_asking_for_its_images() {
-    let (mut cluster, ledger, holders) = with_images(Setup { nodes: 3, drives: 1, ..shaped() }, &[]);
-    // The first one stays down, so each question to it takes seconds.
+    // At this rate a core asks for its next image only after the command's timeout.
+    let (mut cluster, mut ledger, holders) =
+        with_images(Setup { nodes: 3, drives: 1, ..shaped() }, &["copy_bytes_per_second = 65536"]);
+    let sender = cluster.camera(Routing::Any);
+    (0..12).for_each(|number| _ = send(&sender, &mut ledger, &number.to_string(), &["gallery"], 1 << 20));
     cluster.kill_together(&holders[..2]).unwrap();
     chunk_files(&cluster, holders[1]).iter().for_each(|path| fs::remove_file(path).unwrap());
     cluster.start_node(holders[1]).unwrap();
     wait_whole(&mut cluster, holders[1], 1);
-    let taken = cluster.helio(&format!("cluster take-back {}", cluster.data_path(holders[0]).display())).ok();
-    assert_eq!(taken.stdout.trim(), "took back 3 images");
+    cluster.until_status(holders[1], "the other is down", |status| !status.ring.members()[holders[0] as usize - 1].up);
+    let former = cluster.data_path(holders[0]);
+    let taken = cluster.helio(&format!("cluster take-back {} --timeout 10", former.display())).ok();
+    assert!(taken.stderr.contains("waiting while"), "{taken:?}");
     receive_and_check(&cluster, &ledger, "gallery");
 }
 
@@ -181,13 +186,15 @@ fn node_that_is_removed_with_its_last_copies_says_to_take_them_back() {
     let victim = holders[0];
     cluster.kill(victim).unwrap();
     cluster.until_status(victim % 3 + 1, "it counts as down", |status| !status.ring.members()[victim as usize - 1].up);
+    let take_back = format!("cluster take-back {}", cluster.data_path(victim).display());
+    cluster.helio(&format!("{take_back} --timeout 5")).fails(16, &format!("start n{victim}"));
     cluster.helio(&format!("cluster remove {victim}")).fails(3, "up with --lose. They are \"image-20000\"");
     let removed = cluster.helio(&format!("cluster remove {victim} --lose")).ok();
     assert!(removed.stderr.contains("is given up, although"), "{removed:?}");
     cluster.start_node(victim).unwrap();
     assert_eq!(cluster.wait_ended(victim, PATIENCE).unwrap().code(), Some(0));
     cluster.until_logged(victim, "take-back` on it before you delete it");
-    cluster.helio(&format!("cluster take-back {}", cluster.data_path(victim).display())).ok();
+    cluster.helio(&take_back).ok();
     receive_and_check(&cluster, &ledger, "gallery");
 }
 

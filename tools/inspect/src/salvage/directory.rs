@@ -89,7 +89,7 @@ pub fn cluster_of(directories: &[Directory]) -> Result<ClusterId, Error> {
     let mut named = directories.iter().flat_map(Directory::clusters);
     let Some((cluster, first)) = named.next() else { return Ok(ClusterId::UNKNOWN) };
     let Some((_, other)) = named.find(|(other, _)| *other != cluster) else { return Ok(cluster) };
-    let text = format!("{} and {} are of different clusters: salvage each by itself", first.display(), other.display());
+    let text = format!("{} and {} are of different clusters: name only one of them", first.display(), other.display());
     Err(Error::Data(text))
 }
 

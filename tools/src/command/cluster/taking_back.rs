@@ -13,7 +13,7 @@ use client::{ImageSource, KeySource, TakingBack};
 use inspect::salvage::chunks::{Bytes, Chunks};
 use inspect::salvage::directory::{self, InUse};
 use proto::client::NodeStatus;
-use proto::ids::{Address, ClusterId, CoreId, ObjectId};
+use proto::ids::{Address, ClusterId, CoreId, NodeId, ObjectId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::ring::serving_core;
 use proto::versions::Version;
@@ -55,26 +55,22 @@ pub(super) fn run(nodes: &Nodes, paths: &[PathBuf]) -> Result<(), Failure> {
         }
     }
     say!("took back {}", counted(taken, "image"));
-    if !missing.is_empty() {
-        let text = format!(
-            "the cluster still misses {}: name the other former directories and drives, too",
-            counted(missing.len() as u64, "image")
-        );
-        return Err(Failure::new(Cause::Damaged, text));
+    if missing.is_empty() && undecided == 0 {
+        note!("The cluster knows of no missing image. Read docs/recovery.md before you wipe the directories.");
+        return Ok(());
     }
-    if undecided > 0 {
-        let text = format!(
-            "the cluster cannot tell yet whether it misses {}: start all nodes, let the repairs in `helio status` \
-             end, and run this again",
-            counted(undecided, "further image")
-        );
-        return Err(Failure::new(Cause::Damaged, text));
-    }
-    note!("Keep the directories until `helio status` says healthy. Run this again if it reports more damaged images.");
-    Ok(())
+    let mut remedies = Vec::from_iter(Cluster::reach(nodes)?.absent().map(|node| format!("start {node}")));
+    remedies.extend((undecided > 0).then(|| "let the repairs in `helio status` end".to_owned()));
+    let finding = if missing.is_empty() {
+        "cannot tell yet whether it misses images".to_owned()
+    } else {
+        remedies.push("name the other former directories and drives, too".to_owned());
+        format!("still misses {}", counted(missing.len() as u64, "image"))
+    };
+    Err(Failure::new(Cause::Damaged, format!("the cluster {finding}: {}; then run this again", remedies.join("; "))))
 }
 
-/// What is missing, and of how many more images nobody knows it yet. Waits for those as long as missing ones turn up.
+/// What is missing, and of how many copies nobody knows it yet. Waits for those as long as missing ones turn up.
 fn wait_until_decided(nodes: &Nodes) -> Result<(Missing, u64), Failure> {
     let mut most = None;
     let mut progress = Instant::now();
@@ -84,7 +80,7 @@ fn wait_until_decided(nodes: &Nodes) -> Result<(Missing, u64), Failure> {
         let undecided = cluster.undecided()?;
         let missing = cluster.missing()?;
         if most.is_none() && undecided > 0 {
-            note!("waiting while the cluster looks for {}", counted(undecided, "image"));
+            note!("waiting while the cluster finds out what it misses; `helio status` shows how far it is");
         }
         if Some(missing.len()) > most {
             most = Some(missing.len());
@@ -107,7 +103,9 @@ struct Cluster {
 impl Cluster {
     fn reach(nodes: &Nodes) -> Result<Cluster, Failure> {
         let survey = survey(nodes)?;
-        let is_up = |status: &&NodeStatus| survey.ring.member(status.node).is_some_and(|member| member.up);
+        let is_up = |status: &&NodeStatus| {
+            survey.ring.member(status.node).is_some_and(|member| member.up && member.incarnation == status.incarnation)
+        };
         let mut takers: Vec<NodeStatus> =
             survey.nodes.values().map(|(_, status)| status).filter(is_up).cloned().collect();
         takers.retain(|status| status.version >= Version::LAST_COPIES && status.enabled >= Version::TIMELINES);
@@ -140,9 +138,23 @@ impl Cluster {
         nodes.flat_map(|status| status.cores.iter().map(|core| Address { node: status.node, core: core.core }))
     }
 
+    /// The members that cannot be asked.
+    fn absent(&self) -> impl Iterator<Item = NodeId> {
+        let members = self.survey.ring.members().iter().map(|member| member.node);
+        members.filter(|node| self.takers.iter().all(|taker| taker.node != *node))
+    }
+
+    /// How many images only absent members store. A very large cluster does not say that, so each counts as one.
+    fn only_on_absent(&self) -> u64 {
+        let absent = Vec::from_iter(self.absent());
+        let newest = self.takers.iter().max_by_key(|status| status.applied);
+        let sets = newest.and_then(|status| self.survey.conditions.get(&status.node)?.holder_sets.as_ref());
+        let Some(sets) = sets else { return absent.len() as u64 };
+        sets.iter().filter(|set| set.nodes.iter().all(|node| absent.contains(node))).map(|set| set.images).sum()
+    }
+
     fn undecided(&self) -> Result<u64, Failure> {
-        let is_unasked = |status: &&NodeStatus| self.takers.iter().all(|taker| taker.node != status.node);
-        let mut images: u64 = self.survey.nodes.values().map(|(_, it)| it).filter(is_unasked).map(repairs).sum();
+        let mut images = self.only_on_absent();
         for at in self.repairing_cores() {
             let mut core = self.open(at)?;
             if at.core == CoreId(0) {

@@ -363,12 +363,17 @@ impl Holder {
 /// is reported as `Stored` once it is whole, and a `Found` record claims it. Only the log makes them count, so those of
 /// an image that was received or erased are dropped.
 impl Holder {
-    /// The next page of the objects that neither a drive nor another holder supplies.
-    pub fn stranded_after(&self, after: ImageId) -> Vec<ObjectId> {
+    /// The next page of the objects that neither a drive nor another holder supplies. While a member is down, finding
+    /// that out takes a timeout for each object, so all own copies that need a repair are listed.
+    pub fn stranded_after(&self, cx: &Context<'_>, after: ImageId) -> Vec<ObjectId> {
         let following = self.repairs.lacking.from(ObjectId { image: after, ..ObjectId::default() });
+        let lists_all = cx.view.ring.members().iter().any(|member| !member.up);
         // One that was supplied stays listed until all its chunks are sound.
-        let is_stranded =
-            |object: &ObjectId| self.repairs.stranded.contains(object) || self.objects[object].supplied_until_us > 0;
+        let is_stranded = |object: &ObjectId| {
+            self.repairs.stranded.contains(object)
+                || self.objects[object].supplied_until_us > 0
+                || lists_all && !self.repairs.coming.contains(object)
+        };
         following.filter(|object| object.image > after && is_stranded(object)).take(MISSING_PAGE).collect()
     }
 

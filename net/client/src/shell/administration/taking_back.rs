@@ -61,6 +61,7 @@ impl<'a> TakingBack<'a> {
     }
 
     /// The images that this core cannot read, and that no other holder supplies. Only this core takes them.
+    /// While a node is down, those that the core has not asked for yet are among them.
     pub fn stranded(&mut self) -> Result<Vec<ObjectId>, ClientError> {
         self.list(true)
     }
