@@ -36,6 +36,13 @@ mod frozen {
         mod signatures;
         mod types;
     }
+
+    #[path = "e34648de"]
+    pub mod fifth {
+        pub mod library;
+        mod signatures;
+        mod types;
+    }
 }
 
 use std::fs;
@@ -314,6 +321,58 @@ mod fourth_release {
     }
 }
 
+/// What e34648de added.
+mod fifth_release {
+    use super::{frozen, site};
+
+    #[test]
+    fn every_flag_is_understood() {
+        site().run(include_str!("e34648de/flags.steps"));
+    }
+
+    #[test]
+    fn commands_send_frames_and_make_keys_for_reading() {
+        site().run(include_str!("e34648de/commands.steps"));
+    }
+
+    #[test]
+    fn commands_archive_find_erase_and_replay() {
+        site().run(include_str!("e34648de/archive.steps"));
+    }
+
+    #[test]
+    fn node_uses_only_its_drive_gains_a_core_and_takes_an_image_back() {
+        site().run(include_str!("e34648de/config.steps"));
+    }
+
+    #[test]
+    fn every_route_answers() {
+        site().run(include_str!("e34648de/http.steps"));
+    }
+
+    #[test]
+    fn rust_program_works() {
+        frozen::fifth::library::run(site()).unwrap();
+    }
+
+    #[test]
+    fn stored_node_and_archives_open_whole_and_continue() {
+        let mut site = site();
+        site.run(include_str!("e34648de/unpack.steps"));
+        site.run(include_str!("e34648de/stored.steps"));
+    }
+
+    #[test]
+    fn values_are_those_of_the_release() {
+        site().run(include_str!("e34648de/values.steps"));
+    }
+
+    #[test]
+    fn jobs_that_the_release_began_are_finished() {
+        site().run(include_str!("e34648de/jobs.steps"));
+    }
+}
+
 /// The lines that `sha256sum` prints for all files in `folder`.
 fn checksums(folder: &Path) -> Vec<String> {
     let lines = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).flat_map(|path| {
@@ -329,7 +388,7 @@ fn checksums(folder: &Path) -> Vec<String> {
 
 #[test]
 fn frozen_files_are_unchanged() {
-    let folders = ["238621f", "3dc9b88", "981ba18", "93aacb89", "fb2e7839", "archive1"];
+    let folders = ["238621f", "3dc9b88", "981ba18", "93aacb89", "fb2e7839", "e34648de", "archive1"];
     let found = folders.map(|folder| checksums(&Path::new(COMPAT).join(folder))).concat();
     let listed: Vec<String> = include_str!("SHA256SUMS").lines().map(str::to_owned).collect();
     let odd = found.iter().chain(&listed).filter(|line| !found.contains(line) || !listed.contains(line));
