@@ -179,13 +179,11 @@ pub(crate) struct Core {
 impl Core {
     /// Runs an operation of logic. A panic in it ends the node, since logic waits for its completion.
     pub(crate) fn operate(self: &Rc<Core>, what: &'static str, operation: impl Future<Output = ()> + 'static) {
-        // Boxed, since each future around it would otherwise copy it, and double its size.
         self.operations.spawn(what, self.ending.clone().unless_it_panics(self.me.core, what, Box::pin(operation)));
     }
 
     /// Runs a task for as long as the core lives. A panic in it ends the node.
     pub(crate) fn attend(self: &Rc<Core>, what: &'static str, attendance: impl Future<Output = ()> + 'static) {
-        // Boxed, since each layer would keep a copy of it on the stack.
         self.background.spawn(what, self.ending.clone().unless_it_panics(self.me.core, what, Box::pin(attendance)));
     }
 

@@ -1,10 +1,9 @@
 //! Ends all cores of a node together: on request, or because one of them cannot continue.
 
-use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use futures_lite::future::BoxedLocal;
 use link::guarded;
-
 use proto::ids::CoreId;
 
 use crate::error::NodeError;
@@ -48,7 +47,9 @@ impl Ending {
     }
 
     /// Runs something on a core that others wait for. A panic in it ends the node.
-    pub(crate) async fn unless_it_panics(self, core: CoreId, what: &'static str, future: impl Future<Output = ()>) {
+    ///
+    /// The future is boxed, since each layer around it would otherwise hold a copy, and be compiled for each caller.
+    pub(crate) async fn unless_it_panics(self, core: CoreId, what: &'static str, future: BoxedLocal<()>) {
         if guarded(what, future).await.is_none() {
             let text = format!("a panic in {what}: see the log above; start the node again");
             self.fail(NodeError::Fatal { core: core.0, text });
@@ -90,9 +91,9 @@ mod tests {
         let ending = Ending::new(StopHandle::new());
         let of_core = ending.clone();
         executor::run("ending", async move {
-            of_core.clone().unless_it_panics(CoreId(3), "good work", async {}).await;
+            of_core.clone().unless_it_panics(CoreId(3), "good work", Box::pin(async {})).await;
             assert!(!of_core.is_due());
-            of_core.unless_it_panics(CoreId(3), "bad work", async { panic!("for the test") }).await;
+            of_core.unless_it_panics(CoreId(3), "bad work", Box::pin(async { panic!("for the test") })).await;
         })
         .unwrap();
         assert!(ending.is_due());
