@@ -3,7 +3,7 @@
 //! After a start or a received snapshot, a *walk* tells all claims: a batch, and the next one when every core has taken it. Each batch
 //! is of the present state, and travels in order with the claims that records make and end.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use proto::ids::{CoreId, Holder, ImageId, Incarnation, LogIndex, NodeId};
 use proto::record::RecordBody;
@@ -13,6 +13,7 @@ use crate::seam::context::Context;
 use crate::seam::io::{Claim, ClaimChange, CoreNote, Effect, Urgency};
 use crate::seam::limits::{CLAIMS_MAX, REPORT_US};
 use crate::seam::mutant::{Mutant, sized};
+use crate::seam::small_map::SmallMap;
 
 /// See the top of this file.
 pub(super) struct Claims {
@@ -21,7 +22,7 @@ pub(super) struct Claims {
     cores: u16,
     walk: Option<(LogIndex, LogIndex)>, // where it continues, and the last record that it must tell
     replaced: VecDeque<(Images, LogIndex)>, // of states whose claims may have ended, and where to continue in them
-    untold: BTreeMap<CoreId, Vec<ClaimChange>>,
+    untold: SmallMap<CoreId, Vec<ClaimChange>>,
     awaited: u16, // cores that have not taken the last batch
     tell_all_us: u64,
 }
@@ -57,7 +58,7 @@ impl Claims {
         if let Some((from, upto)) = self.walk {
             let (claims, next) =
                 state.images().claims(me, from, count, |index, image| state.urgency(index, image, Some(self.node)));
-            let mut by_core: BTreeMap<CoreId, Vec<Claim>> = BTreeMap::new();
+            let mut by_core: SmallMap<CoreId, Vec<Claim>> = SmallMap::new();
             for (holder, claim) in claims.into_iter().filter(|(_, claim)| claim.index <= upto) {
                 by_core.entry(holder.address.core).or_default().push(claim);
             }

@@ -4,7 +4,7 @@
 //! would free images of the other. Therefore a node follows nobody with whom it has not lately compared its `Chain`: such messages
 //! wait here for one round trip. See `docs/design/log.md#two-histories`.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use proto::chain::Comparison;
 use proto::discards::Discard;
@@ -15,6 +15,7 @@ use crate::group::consensus::{group_address, is_from_leader};
 use crate::group::state::{Likeness, State};
 use crate::seam::context::Context;
 use crate::seam::mutant::Mutant;
+use crate::seam::small_map::SmallMap;
 
 /// A comparison is repeated after this long, while the other node sends entries.
 const RENEW_US: u64 = 2_000_000;
@@ -41,8 +42,8 @@ pub(super) struct Source {
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Histories {
-    peers: BTreeMap<NodeId, Peer>,
-    contradicting: BTreeMap<NodeId, Incarnation>,
+    peers: SmallMap<NodeId, Peer>,
+    contradicting: SmallMap<NodeId, Incarnation>,
     held: VecDeque<(Source, PeerMessage)>,
     poll_us: u64, // when to ask all voters again, while somebody contradicts
 }

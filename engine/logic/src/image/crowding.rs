@@ -1,11 +1,10 @@
 //! Which nodes do not keep up with one ingest. While a home is among them, its images are placed by their ids, on all
 //! nodes.
 
-use std::collections::BTreeMap;
-
 use proto::ids::NodeId;
 
 use crate::seam::io::Now;
+use crate::seam::small_map::SmallMap;
 
 /// An image is queued when it has waited for this long after its last chunk was sent.
 const QUEUED_US: u64 = 200_000;
@@ -21,14 +20,14 @@ const RELIEF_US: u64 = 10_000_000;
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Crowding {
-    ticks: BTreeMap<NodeId, u32>,
-    until_us: BTreeMap<NodeId, u64>,
+    ticks: SmallMap<NodeId, u32>,
+    until_us: SmallMap<NodeId, u64>,
 }
 
 impl Crowding {
     /// `waits`: each holder of each image that was sent whole, and since when.
     pub fn on_tick(&mut self, now: Now, data_cores: u16, waits: impl Iterator<Item = (NodeId, u64)>) {
-        let mut queued: BTreeMap<NodeId, usize> = BTreeMap::new();
+        let mut queued: SmallMap<NodeId, usize> = SmallMap::new();
         for (holder, _) in waits.filter(|(_, since_us)| now.mono_us >= since_us + QUEUED_US) {
             *queued.entry(holder).or_default() += 1;
         }

@@ -1,17 +1,16 @@
 //! Cores without room, and the core of the same node that takes their images meanwhile. Without that memory, every image would be
 //! sent twice.
 
-use std::collections::BTreeMap;
-
 use proto::ids::{Address, CoreId};
 
 use crate::seam::io::Now;
 use crate::seam::limits::DETOUR_US;
+use crate::seam::small_map::SmallMap;
 
 /// See the top of this file. At most one entry for each core of the cluster.
 #[derive(Debug, Default)]
 pub(super) struct Detours {
-    of_planned: BTreeMap<Address, (CoreId, u64)>, // and until when
+    of_planned: SmallMap<Address, (CoreId, u64)>, // and until when
 }
 
 impl Detours {

@@ -4,17 +4,16 @@
 //! past, the other holders of the image, and the time that sending again would take. One that still finishes other images is
 //! only busy, and a rival would add to the load.
 
-use std::collections::BTreeMap;
-
 use proto::ids::NodeId;
 
 use crate::seam::io::Now;
 use crate::seam::limits::{RIVAL_AFTER_US, RIVAL_FACTOR, RIVALLED_US, TICK_US};
+use crate::seam::small_map::SmallMap;
 
 /// How fast the holders of one ingest usually are. One entry for each node that it has used.
 #[derive(Debug, Default)]
 pub(super) struct Rivals {
-    holders: BTreeMap<NodeId, Habit>,
+    holders: SmallMap<NodeId, Habit>,
     tick_us: u64,
     awake_us: u64, // since when this core has been running without a pause
 }
@@ -42,7 +41,9 @@ impl Rivals {
 
     /// A holder has finished an image.
     pub fn on_progress(&mut self, node: NodeId, now: Now) {
-        self.holders.entry(node).and_modify(|habit| habit.progress_us = now.mono_us);
+        if let Some(habit) = self.holders.get_mut(&node) {
+            habit.progress_us = now.mono_us;
+        }
     }
 
     /// An image that was sent to this node was accepted so long after its last chunk.

@@ -1,17 +1,16 @@
 //! Lanes on which bytes queue up. An answer that is late because of them is not lost.
 
-use std::collections::BTreeMap;
-
 use proto::ids::Address;
 use proto::peer::Lane;
 
 use crate::seam::io::Now;
 use crate::seam::limits::{BACKLOG_US_MAX, LANE_MOVING_US};
+use crate::seam::small_map::SmallMap;
 
 /// When each lane last had a pulse (`Input::PeerPulse`). At most two entries for each core of the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Backlogs {
-    pulses_us: BTreeMap<(Address, Lane), u64>,
+    pulses_us: SmallMap<(Address, Lane), u64>,
 }
 
 impl Backlogs {

@@ -1,7 +1,6 @@
 //! What every stage of a shard gets with an input: the time, its own address, the view of the cluster, and the list of
 //! effects.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::client::ClientReply;
@@ -18,6 +17,7 @@ use crate::seam::io::{Body, BufId, ConnId, CoreNote, Effect, Now, Ticket, View};
 use crate::seam::limits::SUSPECT_US;
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::Requests;
+use crate::seam::small_map::SmallMap;
 
 /// The context of one step.
 pub(crate) struct Context<'a> {
@@ -118,7 +118,7 @@ impl Context<'_> {
 /// Nodes that could not be reached lately.
 #[derive(Debug, Default)]
 pub(crate) struct Suspects {
-    until: BTreeMap<NodeId, u64>, // monotonic microseconds
+    until: SmallMap<NodeId, u64>, // monotonic microseconds
 }
 
 impl Suspects {

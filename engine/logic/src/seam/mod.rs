@@ -15,6 +15,7 @@
 //! | `reread` | when a failed read of log or snapshot is tried again |
 //! | `limits`, `load` | every bound, and how full things are |
 //! | `table`, `page` | rows of integers, packed into pages that snapshots share |
+//! | `small_map` | a map for nodes and cores that is cheap to compile |
 //! | `mutant` | planted mistakes that the simulator must find, and its tiny pages and bounds |
 
 pub(crate) mod backlogs;
@@ -33,6 +34,7 @@ pub(crate) mod page;
 pub(crate) mod requests;
 pub(crate) mod reread;
 pub(crate) mod rooms;
+pub(crate) mod small_map;
 pub(crate) mod stalls;
 pub mod start;
 pub(crate) mod table;

@@ -6,7 +6,7 @@
 //! raft returns the context in the answer, so the leader learns the round trip. It tells each follower its slack: the ticks by which
 //! both wait longer for each other. On a local network that is 0.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use proto::ids::NodeId;
 use proto::peer::RaftMessage;
@@ -15,11 +15,12 @@ use raft::eraftpb::MessageType;
 use crate::group::consensus::convert::kind_of;
 use crate::seam::io::Now;
 use crate::seam::limits::{ROUND_TRIPS_KEPT, SLACK_ROUND_TRIPS, SLACK_TICKS_MAX, TICK_US};
+use crate::seam::small_map::SmallMap;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Distance {
-    round_trips_us: BTreeMap<NodeId, VecDeque<u64>>, // of voters; the last ones, at least one
+    round_trips_us: SmallMap<NodeId, VecDeque<u64>>, // of voters; the last ones, at least one
     told_ticks: u8,                                  // by the last leader
     held_back: usize,                                // see `holds_back`
 }

@@ -7,7 +7,7 @@
 //! Only committed entries are passed on. They are the same on all nodes, so it does not matter who sent them, in which term, or how often.
 //! A child asks anew when its parent changes, and when entries that the leader named do not come.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use proto::ids::{LogIndex, NodeId, Term};
 use proto::limits::RAFT_ENTRIES_MAX;
@@ -21,6 +21,7 @@ use crate::group::log::Log;
 use crate::seam::io::Effect;
 use crate::seam::limits::{CHILD_SILENT_TICKS, CHILDREN_KNOWN_MAX, FOLLOW_BEATS, PASSED_BYTES_MAX};
 use crate::seam::mutant::Mutant;
+use crate::seam::small_map::SmallMap;
 
 /// A node that gets the log from this one.
 #[derive(Debug)]
@@ -33,7 +34,7 @@ struct Child {
 /// The nodes that get the log from this one.
 #[derive(Debug, Default)]
 pub(super) struct Children {
-    known: BTreeMap<NodeId, Child>,
+    known: SmallMap<NodeId, Child>,
 }
 
 impl Children {
@@ -53,7 +54,7 @@ impl Children {
     pub fn pass_on(&mut self, raw: &mut RawNode<Log>, effects: &mut Vec<Effect>) {
         let log = &raw.raft.raft_log;
         let upto = if Mutant::PassUncommitted.is_planted() { log.last_index() } else { log.committed };
-        for (node, child) in &mut self.known {
+        for (node, child) in self.known.iter_mut() {
             while child.next <= upto && child.bytes_left > 0 {
                 let high = (upto + 1).min(child.next + RAFT_ENTRIES_MAX as u64);
                 // What is not in memory is read meanwhile, and sent in a later turn.

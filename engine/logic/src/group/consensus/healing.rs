@@ -18,7 +18,7 @@
 //! damaged. So once every voter has answered, this node votes for logs that go at least as far as the furthest of them,
 //! and campaigns if its own does.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use proto::ids::{LogIndex, NodeId, Term};
 use proto::limits::{NODES_MAX, VOTERS_MAX};
@@ -33,6 +33,7 @@ use crate::group::log::vote::Healing;
 use crate::seam::io::Effect;
 use crate::seam::limits::POSITION_MAX;
 use crate::seam::mutant::Mutant;
+use crate::seam::small_map::SmallMap;
 
 /// Ticks between two `HealAsk` messages.
 const ASK_TICKS: u32 = 4;
@@ -62,7 +63,7 @@ pub(super) struct Patient {
     lost: Healing,
     nonce: u64,
     node: NodeId,
-    answers: BTreeMap<NodeId, HealAnswer>,
+    answers: SmallMap<NodeId, HealAnswer>,
     heard: BTreeSet<NodeId>, // nodes that sent something: the log may have lost who votes
     leader: Option<(NodeId, Term, LogIndex)>, // who leads, and what it had
     ticks: u32,              // since it began
@@ -71,7 +72,7 @@ pub(super) struct Patient {
 impl Patient {
     /// Begins to heal `node`, whose log lost `lost`.
     pub fn new(lost: Healing, nonce: u64, node: NodeId) -> Patient {
-        Patient { lost, nonce, node, answers: BTreeMap::new(), heard: BTreeSet::new(), leader: None, ticks: 0 }
+        Patient { lost, nonce, node, answers: SmallMap::new(), heard: BTreeSet::new(), leader: None, ticks: 0 }
     }
 
     /// `leader` relies on an entry that `node` acknowledged and does not have. The disk does not show such a loss: somebody

@@ -51,6 +51,7 @@ use crate::group::log::{FetchId, Log, LogFetch, LogRead, SnapshotMark};
 use crate::seam::io::{DiskError, Effect, Now, SegmentId, Ticket};
 use crate::seam::limits::{POSITION_MAX, RETURN_LAG_MAX, TICK_US};
 use crate::seam::mutant::Mutant;
+use crate::seam::small_map::SmallMap;
 
 /// Only tickets of the manager have this bit, so they never equal those of the shard.
 pub const TICKET_SPACE: u64 = 1 << 62;
@@ -123,7 +124,7 @@ pub struct RaftManager {
     random: Random,
     // The election timeout in ticks, with the term and role for which it was drawn.
     timeout: Option<((u64, StateRole), usize)>,
-    links: BTreeMap<NodeId, u64>, // newest link heard from each member
+    links: SmallMap<NodeId, u64>, // newest link heard from each member
     durability: Durability,
     asked: BTreeMap<Ticket, Asked>, // operations of the disk that have not finished
     ticket_last: u64,
@@ -180,7 +181,7 @@ impl RaftManager {
             raw,
             random: Random::new(config.seed),
             timeout: None,
-            links: BTreeMap::new(),
+            links: SmallMap::new(),
             durability: Durability::new(vote),
             asked: BTreeMap::new(),
             ticket_last: TICKET_SPACE,

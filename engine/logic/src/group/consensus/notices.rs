@@ -9,7 +9,7 @@
 //!
 //! To raft, a message that is held back looks like a slow link, and one that is left out looks like a lost message.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use proto::ids::{LogIndex, NodeId, Term};
 use proto::peer::RaftMessage;
@@ -17,6 +17,7 @@ use raft::eraftpb::MessageType;
 
 use crate::group::consensus::convert;
 use crate::group::consensus::outgoing::is_append;
+use crate::seam::small_map::SmallMap;
 
 /// The nodes whose notices are sent now.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -46,7 +47,7 @@ impl Audience {
 /// The newest notice to each node that was held back. Bounded by the number of members.
 #[derive(Debug, Default)]
 pub(super) struct Notices {
-    held: BTreeMap<NodeId, RaftMessage>,
+    held: SmallMap<NodeId, RaftMessage>,
     answered: (Term, LogIndex, LogIndex), // as follower: term, index and commit of the last answer to an append
 }
 

@@ -8,7 +8,7 @@
 //! The leader computes who follows whom: a tree whose root it is. It passes the log on to two observers only. The other voters, and then the
 //! observers themselves, have up to `CHILDREN_MAX` each. `following` is about parents and children.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use proto::ids::{LogIndex, NodeId, Term};
 use proto::peer::PeerMessage;
@@ -18,6 +18,7 @@ use crate::group::consensus::outgoing;
 use crate::group::log::Log;
 use crate::seam::io::Effect;
 use crate::seam::limits::{BEAT_TICKS, BEAT_TICKS_OF_MANY, CHILDREN_MAX, CHILDREN_OF_LEADER, OBSERVER_SILENT_TICKS};
+use crate::seam::small_map::SmallMap;
 
 /// What the leader knows of another member. See the top of this file.
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,8 +38,8 @@ struct Order {
 /// All other members, and from whom the observers among them get the log.
 #[derive(Debug, Default)]
 pub(super) struct Observers {
-    others: BTreeMap<NodeId, Heard>,
-    parents: BTreeMap<NodeId, NodeId>,
+    others: SmallMap<NodeId, Heard>,
+    parents: SmallMap<NodeId, NodeId>,
     order: Order, // from which `parents` came
     ticks: u32,   // as leader
 }
@@ -115,7 +116,7 @@ impl Observers {
 
 impl Order {
     /// From whom each observer gets the log: always from a node that comes earlier, so never in a circle. A change moves few.
-    fn parents(&self, leader: NodeId) -> BTreeMap<NodeId, NodeId> {
+    fn parents(&self, leader: NodeId) -> SmallMap<NodeId, NodeId> {
         let feeder = |place: usize| self.feeders.iter().chain(&self.up).nth(place).copied();
         let parent_of = |place: usize| match place.checked_sub(CHILDREN_OF_LEADER) {
             Some(place) => feeder(place / CHILDREN_MAX).unwrap_or(leader),
@@ -133,11 +134,11 @@ mod tests {
         numbers.map(NodeId).collect()
     }
 
-    fn tree(voters: u64, all: u64) -> BTreeMap<NodeId, NodeId> {
+    fn tree(voters: u64, all: u64) -> SmallMap<NodeId, NodeId> {
         Order { feeders: nodes(2..=voters), up: nodes(voters + 1..=all), down: Vec::new() }.parents(NodeId(1))
     }
 
-    fn depth(tree: &BTreeMap<NodeId, NodeId>, node: NodeId) -> usize {
+    fn depth(tree: &SmallMap<NodeId, NodeId>, node: NodeId) -> usize {
         tree.get(&node).map_or(0, |parent| 1 + depth(tree, *parent))
     }
 

@@ -3,7 +3,7 @@
 //! All records of a turn go to raft in one batch. Everything here is only in memory: a new leader starts empty, and
 //! whoever waits for an answer asks again.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto::audit::Author;
@@ -42,6 +42,7 @@ use crate::seam::io::{Effect, Now};
 use crate::seam::limits::{PENDING_MAX, PENDING_RESERVED, REQUEST_RETRY_US, RETURN_LAG_MAX, RING_PATIENCE_US, TICK_US};
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
+use crate::seam::small_map::SmallMap;
 
 const TEXT_OF_CROWDED: &str = "the leader has too many images under way; try again";
 const TEXT_OF_OTHERS: &str = "the image is in the session of another sender";
@@ -63,9 +64,9 @@ pub(crate) struct Admission {
     pub(super) yielders: Yielders,
     pub(super) fence: Fence,
     pub log_ms: u64,                      // log time, as of the last turn or tick
-    ring_asked: BTreeMap<NodeId, u64>,    // until when no further ring change is proposed for a node
+    ring_asked: SmallMap<NodeId, u64>,    // until when no further ring change is proposed for a node
     look_us: u64,                         // when undecided images are looked through next
-    lives: BTreeMap<NodeId, Incarnation>, // incarnations that this node proposed as leader
+    lives: SmallMap<NodeId, Incarnation>, // incarnations that this node proposed as leader
 }
 
 /// Who waits for a record, if anyone.

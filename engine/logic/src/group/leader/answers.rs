@@ -1,7 +1,5 @@
 //! The leader's answers. Those that accept images wait until a whole batch of entries is applied, and share a message.
 
-use std::collections::BTreeMap;
-
 use proto::error::Refusal;
 use proto::ids::{Address, Holder, LogIndex, RequestId};
 use proto::peer::{Lane, LeaderAnswer, PeerMessage};
@@ -11,6 +9,7 @@ use proto::versions::Version;
 use crate::group::consensus::Request;
 use crate::group::state::State;
 use crate::seam::io::Effect;
+use crate::seam::small_map::SmallMap;
 
 /// Who waits for an answer.
 pub(super) type Asker = (Address, RequestId);
@@ -36,7 +35,7 @@ fn send(out: &mut Vec<Effect>, to: Address, message: PeerMessage) {
 
 /// The accepted images that their ingests were not told yet.
 #[derive(Debug, Default)]
-pub(crate) struct Acceptances(BTreeMap<Address, Vec<Accepted>>);
+pub(crate) struct Acceptances(SmallMap<Address, Vec<Accepted>>);
 
 impl Acceptances {
     /// Notes that the record at `index` has accepted an image. `Version::BATCHES` must be enabled.

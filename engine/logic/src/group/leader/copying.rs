@@ -8,7 +8,7 @@
 //! A new holder chooses its own pace, so it gets orders at once until it has `COMING_MAX`. Further ones come at a fixed rate, because those
 //! that it has may wait for a node that never returns. So do all orders while nodes of the first release, which fetch at once, may run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use proto::ids::{Holder, LogIndex, NodeId};
 use proto::limits::LOST_MAX;
@@ -20,6 +20,7 @@ use crate::group::leader::admission::Admission;
 use crate::group::state::{State, Wanting};
 use crate::seam::io::{Now, Urgency};
 use crate::seam::limits::{COPY_AVOID_US, COPY_BYTES_PER_SECOND, COPY_LOOK_US, COPY_LOOKS_MAX};
+use crate::seam::small_map::SmallMap;
 use crate::seam::view::{Fill, counterpart, fill_of, next_with_room};
 
 /// Images that a node is told to fetch ahead.
@@ -37,12 +38,12 @@ const LOADING_GRACE_MS: u64 = 3_600_000;
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Copying {
-    searches: BTreeMap<Urgency, [u64; 2]>, // where each continues
-    loading: BTreeMap<NodeId, u64>,        // when nodes last said that they are loading
+    searches: SmallMap<Urgency, [u64; 2]>, // where each continues
+    loading: SmallMap<NodeId, u64>,        // when nodes last said that they are loading
     look_us: u64,                          // when to look again whether any does
     paid_us: u64,                          // the copies ordered so far may take until then
-    avoided: BTreeMap<NodeId, u64>,        // nodes that get only the copies that no other takes, and since when
-    failures: BTreeMap<NodeId, u16>,       // how often each was avoided since no image lacked a copy
+    avoided: SmallMap<NodeId, u64>,        // nodes that get only the copies that no other takes, and since when
+    failures: SmallMap<NodeId, u16>,       // how often each was avoided since no image lacked a copy
 }
 
 impl Copying {
@@ -91,13 +92,13 @@ impl Copying {
     fn order(&mut self, state: &State, admission: &mut Admission, now: Now, wanting: &[Wanting]) -> Option<[u64; 2]> {
         self.avoided.retain(|_, since_us| now.mono_us < *since_us + COPY_AVOID_US);
         let mut late = None;
-        let mut orders: BTreeMap<(Holder, Option<Holder>), Vec<LogIndex>> = BTreeMap::new();
+        let mut orders: SmallMap<(Holder, Option<Holder>), Vec<LogIndex>> = SmallMap::new();
         let ring = state.ring();
         let up = ring.members().iter().filter(|member| member.up).count() as u64;
-        let mut coming = if wanting.is_empty() { BTreeMap::new() } else { state.images().coming() };
+        let mut coming = if wanting.is_empty() { SmallMap::new() } else { state.images().coming() };
         let is_free = |member: &Member| member.up && member.weight > 0 && !self.avoided.contains_key(&member.node);
         let is_urgent = !wanting.is_empty() && state.few_copies() > 0;
-        let mut outside: BTreeMap<&str, Vec<&Member>> = BTreeMap::new();
+        let mut outside: SmallMap<&str, Vec<&Member>> = SmallMap::new();
         for Wanting { index, at, length, receiver, core, served, crowded, is_relief, yielding, .. } in wanting {
             if self.paid_us > now.mono_us + COPY_LOOK_US {
                 late = Some(*at);
@@ -173,7 +174,7 @@ impl Copying {
 }
 
 /// A node that has been down for too long. Nobody is gone while many are down: then the network is at fault, or this node.
-fn gone(state: &State, log_time_ms: u64, loading: &BTreeMap<NodeId, u64>) -> Option<NodeId> {
+fn gone(state: &State, log_time_ms: u64, loading: &SmallMap<NodeId, u64>) -> Option<NodeId> {
     let down: Vec<_> = state.members().down().filter(|(_, down)| !down.is_gone).collect();
     let is_fault = down.len() > 1 && down.len() * 4 > state.ring().members().len();
     let gone_ms = state.cluster().settings().gone_s.map_or(u64::MAX, |seconds| u64::from(seconds) * 1000);

@@ -3,17 +3,16 @@
 //! A core can be told to make a copy, to free it, and to make it again. Its report of the first copy must not count for
 //! the second, or another holder would free the only bytes. So a report says how much of the log its core had heard of.
 
-use std::collections::BTreeMap;
-
 use proto::ids::{Address, LogIndex};
 
 use crate::group::state::Outcome;
+use crate::seam::small_map::SmallMap;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Fence {
     since: Option<LogIndex>,            // earlier records may have freed any copy
-    freed: BTreeMap<Address, LogIndex>, // the last record that took a copy from a core, while its image stayed
+    freed: SmallMap<Address, LogIndex>, // the last record that took a copy from a core, while its image stayed
 }
 
 impl Fence {

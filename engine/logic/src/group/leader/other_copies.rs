@@ -4,8 +4,6 @@
 //! a decision depends on, for as long as it does. Until `Version::LAST_COPIES` is enabled, it relies on those that are
 //! up.
 
-use std::collections::BTreeMap;
-
 use proto::copies::LastCopies;
 use proto::ids::{LogIndex, NodeId};
 use proto::peer::PeerMessage;
@@ -17,6 +15,7 @@ use crate::seam::context::Context;
 use crate::seam::io::Now;
 use crate::seam::limits::{COPIES_KNOWN_US, COPIES_TIMEOUT_US, REQUEST_RETRY_US};
 use crate::seam::mutant::Mutant;
+use crate::seam::small_map::SmallMap;
 
 /// Nodes that a refusal names.
 const NODES_SHOWN: usize = 5;
@@ -24,7 +23,7 @@ const NODES_SHOWN: usize = 5;
 /// See the top of this file. It has at most one entry for each member.
 #[derive(Debug, Default)]
 pub(crate) struct OtherCopies {
-    asked: BTreeMap<NodeId, Asked>,
+    asked: SmallMap<NodeId, Asked>,
 }
 
 #[derive(Debug, Default)]

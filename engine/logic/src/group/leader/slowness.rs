@@ -8,8 +8,6 @@
 //!
 //! Only the verdicts are records. A new leader begins every probation anew.
 
-use std::collections::BTreeMap;
-
 use proto::ids::NodeId;
 use proto::record::RecordBody;
 use proto::ring::{Member, Ring};
@@ -20,13 +18,14 @@ use crate::seam::limits::{
     SLOW_PROBE_US,
 };
 use crate::seam::mutant::Mutant;
+use crate::seam::small_map::SmallMap;
 
 /// See the top of this file. The maps have only members.
 #[derive(Debug, Default)]
 pub(super) struct Slowness {
-    lags: BTreeMap<NodeId, (u64, u64)>, // the last report, and when it came; nodes without one have no lag
-    doubted: BTreeMap<NodeId, (bool, u64)>, // the verdict that is due instead of the ring's, and since when
-    recovered: BTreeMap<NodeId, (u64, u64)>, // its last probation, and when that ended
+    lags: SmallMap<NodeId, (u64, u64)>, // the last report, and when it came; nodes without one have no lag
+    doubted: SmallMap<NodeId, (bool, u64)>, // the verdict that is due instead of the ring's, and since when
+    recovered: SmallMap<NodeId, (u64, u64)>, // its last probation, and when that ended
     look_us: u64,
     probe_us: u64, // when the next probe is due
 }

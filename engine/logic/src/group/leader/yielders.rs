@@ -10,6 +10,7 @@ use proto::record::{Copies, RecordBody};
 
 use crate::group::state::{State, Wanting};
 use crate::seam::limits::LACKING_MAX;
+use crate::seam::small_map::SmallMap;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
@@ -39,7 +40,7 @@ impl Yielders {
 
     /// The records which say that a core has these new copies, and whom they replace.
     pub fn conclude(&mut self, copied: Copies) -> Vec<RecordBody> {
-        let mut by_yielder: BTreeMap<Option<Holder>, Vec<LogIndex>> = BTreeMap::new();
+        let mut by_yielder: SmallMap<Option<Holder>, Vec<LogIndex>> = SmallMap::new();
         for index in copied.records {
             self.asked.remove(&index);
             by_yielder.entry(self.by_record.remove(&index)).or_default().push(index);

@@ -9,13 +9,12 @@
 //! The nonce is drawn once for a data directory, and is durable before it is sent. So an emptied directory can never
 //! pass for the one that the member had (an emptied node never silently rejoins).
 
-use std::collections::BTreeMap;
-
 use proto::ids::{ClusterId, Incarnation, NodeId};
 use proto::peer;
 
 use crate::group::membership::identity::{MemberIdentity, Membership};
 use crate::seam::mutant::Mutant;
+use crate::seam::small_map::SmallMap;
 
 /// Seed of the hash that mints the cluster's identity.
 const MINT_SEED: u64 = 0x4845_4c49_4f4d_494e; // "HELIOMIN"
@@ -35,7 +34,7 @@ pub struct Bootstrap {
     me: MemberIdentity,
     members: Vec<NodeId>,
     members_hash: u64,
-    heard: BTreeMap<NodeId, MemberIdentity>,
+    heard: SmallMap<NodeId, MemberIdentity>,
     warned: bool,
     is_stranger: bool,
 }
@@ -52,7 +51,7 @@ impl Bootstrap {
             me,
             members,
             members_hash,
-            heard: BTreeMap::from([(me.node, me)]),
+            heard: SmallMap::from_iter([(me.node, me)]),
             warned: false,
             is_stranger: false,
         }

@@ -1,23 +1,22 @@
 //! When this node last heard from the others.
 
-use std::collections::BTreeMap;
-
 use proto::ids::NodeId;
 
 use crate::seam::io::Now;
 use crate::seam::limits::TICK_US;
+use crate::seam::small_map::SmallMap;
 
 /// All times are on this process's clock.
 #[derive(Debug)]
 pub(crate) struct Heard {
-    last_us: BTreeMap<NodeId, u64>, // greetings do not count
+    last_us: SmallMap<NodeId, u64>, // greetings do not count
     awake_us: u64,                  // since when this core has been running without a pause
     tick_us: u64,                   // the last tick
 }
 
 impl Heard {
     pub fn new(now: Now) -> Heard {
-        Heard { last_us: BTreeMap::new(), awake_us: now.mono_us, tick_us: now.mono_us }
+        Heard { last_us: SmallMap::new(), awake_us: now.mono_us, tick_us: now.mono_us }
     }
 
     /// Time passes.

@@ -1,7 +1,5 @@
 //! Tells the leader the lag of this node: that of its slowest core. A node without any says nothing.
 
-use std::collections::BTreeMap;
-
 use proto::ids::{CoreId, NodeId};
 use proto::peer::PeerMessage;
 use proto::versions::Version;
@@ -11,11 +9,12 @@ use crate::seam::context::Context;
 use crate::seam::io::CoreLag;
 use crate::seam::lag::of_node_us;
 use crate::seam::limits::LAG_US_MIN;
+use crate::seam::small_map::SmallMap;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(crate) struct Lags {
-    of_cores: BTreeMap<CoreId, CoreLag>, // their last reports
+    of_cores: SmallMap<CoreId, CoreLag>, // their last reports
     told_us: u64,
 }
 

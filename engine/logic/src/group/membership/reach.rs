@@ -3,7 +3,7 @@
 //!
 //! In a small cluster each node pings all others. In a large one it pings only those that it has reason to doubt.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto::ids::NodeId;
@@ -13,6 +13,7 @@ use proto::versions::Version;
 use crate::group::consensus::group_address;
 use crate::group::state::State;
 use crate::seam::context::Context;
+use crate::seam::small_map::SmallMap;
 
 /// Time between two rounds of pings. Everything else counts in rounds, so that a pause of this process proves nothing.
 const ROUND_US: u64 = 500_000;
@@ -30,7 +31,7 @@ const PROBES_MAX: usize = 64;
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(crate) struct Reach {
-    probes: BTreeMap<NodeId, Probe>,
+    probes: SmallMap<NodeId, Probe>,
     unreached: Arc<BTreeSet<NodeId>>,
     round_us: u64,
 }

@@ -13,6 +13,7 @@ use proto::ids::{CoreId, LogIndex, RequestId};
 use super::asker::Asker;
 use crate::seam::io::ConnId;
 use crate::seam::mutant::Mutant;
+use crate::seam::small_map::SmallMap;
 
 /// What one connection asks.
 #[derive(Debug)]
@@ -27,7 +28,7 @@ pub(super) struct Waiter {
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     pub conns: BTreeMap<ConnId, Waiter>,
-    pub cores: BTreeMap<CoreId, u64>, // the round of each core that asks for the grants
+    pub cores: SmallMap<CoreId, u64>, // the round of each core that asks for the grants
 }
 
 #[derive(Debug, Default)]

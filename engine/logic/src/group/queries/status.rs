@@ -1,7 +1,7 @@
 //! Status reports of this node's cores, the clients that wait for them, and what the cores need to know of each other: their room,
 //! and the pace of those that lack chunks.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto::client::{CoreStatus, DriveStatus, NodeStatus};
@@ -17,6 +17,7 @@ use crate::seam::context::Context;
 use crate::seam::io::{ConnId, CoreNote, CoreReport, CoreRoom, Pace};
 use crate::seam::limits::REPORT_US;
 use crate::seam::rooms;
+use crate::seam::small_map::SmallMap;
 use crate::seam::stalls::Stalls;
 
 /// The cluster counts as idle when it has accepted no image for this long.
@@ -28,7 +29,7 @@ const RATE_LOOKS: usize = 60;
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     cores: u16,
-    last: BTreeMap<CoreId, CoreReport>,
+    last: SmallMap<CoreId, CoreReport>,
     asked: Vec<Asked>,
     pace: Pace,             // as last told to the cores
     rooms: Arc<[CoreRoom]>, // the same

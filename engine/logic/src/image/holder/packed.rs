@@ -4,14 +4,13 @@
 //! found at a start --Claim--> claimed      either --anything else--> Object --claimed and sound--> claimed
 //! ```
 
-use std::collections::BTreeMap;
-
 use proto::ids::{Fingerprint, ImageId, LogIndex, Sequence, SessionId};
 
 use crate::image::store::drives::Drives;
 use crate::image::store::layout::{file_of_number, number_of_file};
 use crate::image::store::slot::Slot;
 use crate::seam::io::{Claim, FileId, Urgency};
+use crate::seam::small_map::SmallMap;
 use crate::seam::table::Table;
 
 /// A chunk.
@@ -40,7 +39,7 @@ pub(super) struct Packed {
     rows: Table<5, 6>,
     claimed: u64,                             // objects
     unjudged: u64,                            // rows
-    deferred: BTreeMap<Urgency, Table<2, 6>>, // claims that need a repair while too many others do
+    deferred: SmallMap<Urgency, Table<2, 6>>, // claims that need a repair while too many others do
     deferred_coming: u64,                     // those of them that are new copies
 }
 

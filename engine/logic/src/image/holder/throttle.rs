@@ -6,13 +6,12 @@
 //! and a busy disk is left to the senders. Cores that fetch at the same time share that weight and the operator's
 //! rates.
 
-use std::collections::BTreeMap;
-
 use proto::ids::NodeId;
 use proto::limits::{CHUNK_BYTES_MAX, LANE_CREDIT_BYTES};
 
 use crate::seam::io::Pace;
 use crate::seam::limits::{COPY_BYTES_PER_SECOND, TICK_US};
+use crate::seam::small_map::SmallMap;
 
 /// Weight under way in an idle cluster: one half is read while the other is sent and written.
 const IDLE_WEIGHT: u64 = 2 * LANE_CREDIT_BYTES;
@@ -32,7 +31,7 @@ pub(super) struct Throttle {
     capped_us: u64,        // the cap allows the next chunk from then on
     owed_us: u64,          // the minimum rate demands it from then on
     window: u64,
-    quickest_us: BTreeMap<(Option<NodeId>, u32), u64>, // by source, and the logarithm of the weight
+    quickest_us: SmallMap<(Option<NodeId>, u32), u64>, // by source, and the logarithm of the weight
     rested_us: u64,                                    // a window of less than a chunk is kept by resting until then
     is_resting: bool,
 }

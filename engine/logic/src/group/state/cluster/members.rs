@@ -1,8 +1,6 @@
 //! The nodes of the cluster: which are up, slow or leaving, and with which incarnation. So also which holders still
 //! count.
 
-use std::collections::BTreeMap;
-
 use proto::ids::{Holder, Incarnation, LogIndex, NodeId, RingEpoch};
 use proto::limits::NODES_REMOVED_MAX;
 use proto::members::{Leaving, Seat};
@@ -12,14 +10,15 @@ use proto::snapshot::Down;
 
 use crate::group::state::shared::{Holders, Outcome};
 use crate::seam::mutant::Mutant;
+use crate::seam::small_map::SmallMap;
 
 /// Each incarnation of a node follows the one before it, and a data directory begins only one.
 #[derive(Clone, Debug, Default)]
 pub struct Members {
     ring: Ring,
-    down: BTreeMap<NodeId, Down>,           // the members that are not up
-    removed: BTreeMap<NodeId, Incarnation>, // nodes that were members, with their last incarnation
-    rejoined: BTreeMap<NodeId, u128>,       // nodes that rejoined, with the nonce of their data directory
+    down: SmallMap<NodeId, Down>,           // the members that are not up
+    removed: SmallMap<NodeId, Incarnation>, // nodes that were members, with their last incarnation
+    rejoined: SmallMap<NodeId, u128>,       // nodes that rejoined, with the nonce of their data directory
 }
 
 /// How a node has come back.

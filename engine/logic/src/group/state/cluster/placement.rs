@@ -11,8 +11,6 @@
 //! Likewise, a copy on a full node moves to one that has much room. A holder that yields (`Replacing`, `Replaced`) also
 //! stays until the new copy is whole.
 
-use std::collections::BTreeMap;
-
 use proto::condition::Condition;
 use proto::ids::{Holder, NodeId};
 use proto::limits::HOLDERS_MAX;
@@ -23,6 +21,7 @@ use proto::versions::Version;
 use super::members::Members;
 use crate::group::state::shared::Holders;
 use crate::seam::mutant::Mutant;
+use crate::seam::small_map::SmallMap;
 use crate::seam::view::{Capacities, Fill, fill_of};
 
 /// What every image should have, with the members as they are now.
@@ -64,8 +63,8 @@ impl<'a> Placement<'a> {
     /// Fills in what a node's condition says about copies, from the lists of holders and how many images have each.
     pub fn count<'h>(&self, lists: impl Iterator<Item = (&'h Holders, u64)>, condition: &mut Condition) {
         let is_zoned = name_several_zones(self.members.all());
-        let mut sole: BTreeMap<NodeId, u64> = BTreeMap::new();
-        let mut last: BTreeMap<NodeId, u64> = BTreeMap::new();
+        let mut sole: SmallMap<NodeId, u64> = SmallMap::new();
+        let mut last: SmallMap<NodeId, u64> = SmallMap::new();
         condition.copies_min = u8::MAX;
         condition.in_one_zone = 0;
         for (holders, count) in lists.filter(|(holders, _)| !holders.whole.is_empty()) {

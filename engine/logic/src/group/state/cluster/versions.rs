@@ -3,20 +3,19 @@
 //! A node of the first release leaves the reports out of its snapshots, so two nodes may know different ones. Therefore
 //! no record is judged by them. A missing report only keeps the gate closed until its member repeats it.
 
-use std::collections::BTreeMap;
-
 use proto::ids::NodeId;
 use proto::ring::Member;
 use proto::snapshot::Reported;
 use proto::versions::{Span, Version};
 
 use crate::seam::limits::{VERSION_REPORT_MEMBER_MS, VERSION_REPORT_MS, VERSION_REPORTS_MISSED};
+use crate::seam::small_map::SmallMap;
 
 /// The enabled version never falls.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Versions {
     enabled: Version,
-    reports: BTreeMap<NodeId, Reported>,
+    reports: SmallMap<NodeId, Reported>,
 }
 
 impl Versions {

@@ -30,6 +30,7 @@ use super::shared::{Freed, Holders, Interned};
 use crate::seam::io::{Claim, Urgency};
 use crate::seam::mutant::Mutant;
 use crate::seam::page::Page;
+use crate::seam::small_map::SmallMap;
 use crate::seam::table::Table;
 
 /// A row stays while an inbox or a forward needs it, and its description as long as the row.
@@ -109,7 +110,7 @@ impl Images {
 
     /// How many undelivered images each node stores.
     pub fn stored(&self) -> Vec<(NodeId, u64)> {
-        let mut stored: BTreeMap<NodeId, u64> = BTreeMap::new();
+        let mut stored: SmallMap<NodeId, u64> = SmallMap::new();
         for (holders, count) in self.lists_of_holders() {
             let nodes: BTreeSet<NodeId> = holders.whole.iter().map(|holder| holder.address.node).collect();
             nodes.into_iter().for_each(|node| *stored.entry(node).or_default() += count);
@@ -118,8 +119,8 @@ impl Images {
     }
 
     /// How many images each node is getting as new copies.
-    pub fn coming(&self) -> BTreeMap<NodeId, u64> {
-        let mut coming = BTreeMap::new();
+    pub fn coming(&self) -> SmallMap<NodeId, u64> {
+        let mut coming = SmallMap::new();
         for (holders, count) in self.lists_of_holders() {
             holders.coming.iter().for_each(|holder| *coming.entry(holder.address.node).or_default() += count);
         }
