@@ -10,13 +10,13 @@ from plant import ADDRESS, ARCHIVE
 USAGE, REFUSED, UNREACHABLE = 2, 3, 4
 
 
-def cargo_test(plant, program):
+def cargo_test(plant, *chosen):
     plant.make_bucket("versioned", is_versioned=True)
     foreign = ("AWS_", "HELIO_INSTANCE_CREDENTIALS", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY")
     environment = {name: value for name, value in os.environ.items() if not name.upper().startswith(foreign)}
     environment.update({name: value for name, value in plant.environment.items() if name.startswith("AWS_")})
     environment.update(HELIO_TEST_BUCKET="plant", HELIO_TEST_VERSIONED_BUCKET="versioned")
-    command = ["cargo", "test", "--workspace", "--frozen", "--quiet", "--test", program]
+    command = ["cargo", "test", "--workspace", "--frozen", "--quiet", "--test", *chosen]
     subprocess.run(command, cwd=Path(__file__).parent, env=environment, check=True)
     assert "<Key>" in plant.s3("GET", "plant"), "the tests did not use the bucket"
 
@@ -26,7 +26,7 @@ def schedules(plant):
 
 
 def commands(plant):
-    cargo_test(plant, "archive")
+    cargo_test(plant, "cluster", "archive::")
 
 
 def refused(plant, archive, code, remedy, **environment):

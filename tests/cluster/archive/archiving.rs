@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use cluster::Setup;
 
-use crate::proxy::Fault;
+use crate::archive::proxy::Fault;
+use crate::archive::site::{FOLLOW, Site};
+use crate::archive::store::Kind;
 use crate::setup::shaped;
-use crate::site::{FOLLOW, Site};
-use crate::store::Kind;
 
 #[test]
 fn two_archivers_with_a_workers_key_create_one_archive_and_share_the_pool() {

@@ -2,9 +2,9 @@
 
 use cluster::Setup;
 
-use crate::proxy::Fault;
-use crate::site::{Site, single};
-use crate::store::Kind;
+use crate::archive::proxy::Fault;
+use crate::archive::site::{Site, single};
+use crate::archive::store::Kind;
 
 const ERASE: &str = "helio erase --everywhere --archive $A --label customer=acme";
 

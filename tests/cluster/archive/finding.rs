@@ -4,8 +4,8 @@ use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::site::Site;
-use crate::store::Kind;
+use crate::archive::site::Site;
+use crate::archive::store::Kind;
 
 /// Seven images, with a forward, a result and one that was passed on.
 const IMAGES: &str = "mkdir -p in/Été; echo a >in/Été/Caf\u{e9}.JPG; echo b >cafe\u{301}.png; echo c >old.tif

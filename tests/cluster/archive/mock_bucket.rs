@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::proxy::listen;
+use crate::archive::proxy::listen;
 
 pub const ACCESS_KEY: &str = "mock-access-key";
 

@@ -2,9 +2,9 @@
 
 use cluster::Setup;
 
+use crate::archive::site::{FOLLOW, REGISTER, Site, single};
+use crate::archive::store::Kind;
 use crate::setup::PATIENCE;
-use crate::site::{FOLLOW, REGISTER, Site, single};
-use crate::store::Kind;
 
 /// One directory has all data, and with one core the ids repeat.
 fn site() -> Site {

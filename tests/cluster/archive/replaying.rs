@@ -2,8 +2,8 @@
 
 use cluster::Setup;
 
-use crate::site::{Site, single};
-use crate::store::Kind;
+use crate::archive::site::{Site, single};
+use crate::archive::store::Kind;
 
 const REPLAY: &str = "helio replay --archive $A --to gallery";
 

@@ -9,8 +9,8 @@ use cluster::{Cluster, Process, Setup, json_lines};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::archive::store::{Kind, Store};
 use crate::setup::{HELIO, PATIENCE, Ran, run, shaped, start, wait_enabled};
-use crate::store::{Kind, Store};
 
 /// `send 'a b' FLAGS` sends files that contain their names. `archive FLAGS` drains the pool.
 const PRELUDE: &str = r#"PATH=$0:$PATH

@@ -7,8 +7,8 @@ use std::{env, fs};
 
 use archive::{Intent, Location, Object};
 
-use crate::mock_bucket::{self, ACCESS_KEY, MockBucket};
-use crate::proxy::Proxy;
+use crate::archive::mock_bucket::{self, ACCESS_KEY, MockBucket};
+use crate::archive::proxy::Proxy;
 use crate::setup::PATIENCE;
 
 /// What a test needs.

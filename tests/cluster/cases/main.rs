@@ -1,5 +1,5 @@
 //! Tests with real node processes: what must be true of the product, checked from outside. These belong to
-//! `cargo test-long`; `features.rs` has the main paths.
+//! `cargo test-optimised`; `features.rs` has the main paths.
 //!
 //! Clusters have the shape of `tests/shape` and `HELIO_SHAPE`, unless a test says why it needs another one.
 //!
@@ -10,22 +10,31 @@
 
 mod addresses;
 mod ageing;
+#[path = "../archive/mod.rs"]
+mod archive;
 mod archives;
 mod auto_join;
 mod capacity;
 mod cores;
 mod crowd;
 mod definitions;
+mod details;
 mod errors;
+mod fanout;
+#[path = "../../compat/format1/mod.rs"]
+mod format1;
 mod frames;
 mod garbage;
 mod handlers;
 mod healing;
 mod histories;
 mod history;
+#[path = "../http/mod.rs"]
+mod http;
 mod inspector;
 mod key_files;
 mod last_copies;
+mod links;
 mod logs;
 mod majority;
 mod members;
@@ -33,6 +42,7 @@ mod mistakes;
 mod one_address;
 mod outputs;
 mod pauses;
+mod receiving;
 mod rejoin;
 mod remedies;
 mod repair;
@@ -40,6 +50,7 @@ mod repeats;
 mod restores;
 mod retries;
 mod salvage;
+mod seals;
 mod secrets;
 mod servers;
 #[allow(dead_code, reason = "two programs share it")]

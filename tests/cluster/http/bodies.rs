@@ -13,7 +13,7 @@ use gateway::Running;
 use ring::digest::{SHA256, SHA512, digest};
 use serde_json::json;
 
-use crate::ground::{Judge, alone, ask, gateway};
+use crate::http::ground::{Judge, alone, ask, gateway};
 use crate::setup::{PATIENCE, shaped, start};
 
 pub const SEND: &str = "POST /v1/images?from=camera&to=gallery";
@@ -269,7 +269,7 @@ fn bodies_past_the_limit_are_refused_before_they_end() {
 
 #[test]
 fn stalled_bodies_hold_no_session_and_arrive_when_they_go_on() {
-    alone("bodies::stalled_bodies_hold_no_session_and_arrive_when_they_go_on", stall_bodies);
+    alone("http::bodies::stalled_bodies_hold_no_session_and_arrive_when_they_go_on", stall_bodies);
 }
 
 /// They are more than there are permits, and have sent more than the memory for bodies holds.

@@ -9,7 +9,7 @@ use client::{ClientError, Inbox, Routing};
 use gateway::Running;
 use serde_json::Value;
 
-use crate::ground::{Judge, ask, gateway};
+use crate::http::ground::{Judge, ask, gateway};
 use crate::setup::{PATIENCE, cluster, helio, register, three_nodes};
 
 /// The stream of a claim on the inbox of `gallery`.

@@ -8,7 +8,7 @@ use cluster::{Cluster, Setup};
 use gateway::{Decoder, Gateway, Running, Settings, serve_with};
 use serde_json::{Value, json};
 
-use crate::ground::{Judge, ask, gateway, header};
+use crate::http::ground::{Judge, ask, gateway, header};
 use crate::setup::{PATIENCE, cluster, shaped, start};
 
 const CAT: &[u8] = include_bytes!("../../../tools/images/chelsea.png");

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use crate::bodies::Gallery;
-use crate::ground::Judge;
+use crate::http::bodies::Gallery;
+use crate::http::ground::Judge;
 
 #[test]
 fn description_has_the_methods_that_each_path_allows() {

@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::bodies::{Gallery, SEND, gzip};
-use crate::forms::{FORM, file, form, part};
-use crate::ground::{Judge, header};
+use crate::http::bodies::{Gallery, SEND, gzip};
+use crate::http::forms::{FORM, file, form, part};
+use crate::http::ground::{Judge, header};
 
 const LIST: &str = "GET /v1/inboxes/gallery";
 

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::bodies::{Gallery, LIMIT, SEND, answer_of, chunk, gzip, picture, sha256};
-use crate::ground::Judge;
+use crate::http::bodies::{Gallery, LIMIT, SEND, answer_of, chunk, gzip, picture, sha256};
+use crate::http::ground::Judge;
 
 pub const FORM: (&str, &str) = ("Content-Type", "Multipart/Form-Data; charset=utf-8; boundary=\"a=b\"");
 const END: &[u8] = b"--a=b--\r\n";

@@ -4,8 +4,8 @@ use client::{Image, Routing};
 use cluster::http::Answer;
 use serde_json::{Value, json};
 
-use crate::bodies::{Gallery, SEND};
-use crate::ground::{Judge, ask, gateway, header};
+use crate::http::bodies::{Gallery, SEND};
+use crate::http::ground::{Judge, ask, gateway, header};
 
 const GALLERY: &str = "/v1/inboxes/gallery";
 

@@ -6,8 +6,8 @@ use std::net::TcpStream;
 use gateway::Running;
 use serde_json::{Value, json};
 
-use crate::bodies::Gallery;
-use crate::ground::{Judge, ask, gateway};
+use crate::http::bodies::Gallery;
+use crate::http::ground::{Judge, ask, gateway};
 use crate::setup::{PATIENCE, cluster, helio};
 
 #[test]

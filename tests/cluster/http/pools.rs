@@ -7,7 +7,7 @@ use std::time::Duration;
 use client::RouteRule;
 use serde_json::{Value, json};
 
-use crate::ground::{Judge, ask, gateway};
+use crate::http::ground::{Judge, ask, gateway};
 use crate::setup::cluster;
 
 #[test]

@@ -9,8 +9,8 @@ use proto::client::{ClientReply, ClientRequest, Target};
 use proto::error::Refusal;
 use proto::ids::{ClusterId, InboxSeq, RequestId};
 
-use crate::bodies::{Gallery, SEND, head_of, picture};
-use crate::ground::Judge;
+use crate::http::bodies::{Gallery, SEND, head_of, picture};
+use crate::http::ground::Judge;
 use crate::setup::{PATIENCE, helio};
 
 const READ: &str = "GET /v1/inboxes/gallery/1";

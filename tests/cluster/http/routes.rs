@@ -5,11 +5,11 @@ use cluster::Cluster;
 use cluster::wait::poll;
 use serde_json::{Value, json};
 
-use crate::bodies::Gallery;
-use crate::forms::{FORM, file, form};
-use crate::ground::Judge;
+use crate::http::bodies::Gallery;
+use crate::http::forms::{FORM, file, form};
+use crate::http::ground::Judge;
+use crate::http::tus::Tus;
 use crate::setup::{PATIENCE, register};
-use crate::tus::Tus;
 
 /// Adds a rule for the images whose label `to` names this inbox.
 pub fn add_rule(cluster: &Cluster, route: &str, inbox: &str) {

@@ -9,9 +9,9 @@ use cluster::http::{Answer, ask};
 use cluster::{Cluster, Setup};
 use gateway::{Gateway, Running, S3Door, Settings, serve_s3};
 
-use crate::bodies::Gallery;
-use crate::ground::{Judge, header, options_at};
-use crate::routes::add_rule;
+use crate::http::bodies::Gallery;
+use crate::http::ground::{Judge, header, options_at};
+use crate::http::routes::add_rule;
 use crate::setup::{helio, shaped, start};
 
 /// Of "cat".

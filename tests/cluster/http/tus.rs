@@ -13,8 +13,8 @@ use gateway::Running;
 use proto::checksum::crc64;
 use serde_json::{Value, json};
 
-use crate::details::told;
-use crate::ground::{Judge, gateway, header};
+use crate::http::details::told;
+use crate::http::ground::{Judge, gateway, header};
 use crate::setup::{HELIO, PATIENCE, register, shaped, start, wait_enabled};
 
 const BYTES: (&str, &str) = ("Content-Type", "application/offset+octet-stream");

@@ -13,8 +13,8 @@ use proto::checksum::session_key;
 use proto::client::{ClientRequest, Target};
 use proto::ids::{ClusterId, SessionId};
 
-use crate::fixture::{Fixture, Listed, content};
-use crate::{HELIO, check, command, listed};
+use super::fixture::{Fixture, Listed, content};
+use super::{HELIO, check, command, listed};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -4,8 +4,8 @@ use std::fs::{self, File};
 
 use serde_json::Value;
 
-use crate::fixture::{Fixture, Inboxes, overwrite};
-use crate::{check, listed};
+use super::fixture::{Fixture, Inboxes, overwrite};
+use super::{check, listed};
 
 /// Checks that a dry run finds every image, and prints `part`.
 #[track_caller]

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use super::site::{Site, bytes_until_closed, connect, exchange, until};
 use super::waits::gateway;
-use crate::ground::Judge;
+use crate::http::ground::Judge;
 
 #[test]
 fn full_gateway_says_so_and_replaces_those_that_stall() {

@@ -5,7 +5,7 @@ use std::fs;
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 
 use super::site::{Site, connect, connect_tls, connect_version, exchange, until};
-use crate::ground::Judge;
+use crate::http::ground::Judge;
 use crate::setup::helio;
 
 fn words(words: &[&str]) -> Vec<String> {

@@ -11,7 +11,7 @@ use flate2::write::GzEncoder;
 
 use super::site::{Site, answer, connect, connect_tls, exchange, head};
 use super::waits::narrow;
-use crate::ground::Judge;
+use crate::http::ground::Judge;
 
 const CROWD: usize = 1000;
 const IMAGE_BYTES_MAX: usize = 8 << 20;

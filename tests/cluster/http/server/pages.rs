@@ -1,7 +1,7 @@
 //! Which hosts and pages may use a gateway, and what their browsers are told.
 
 use super::site::{Site, connect, exchange};
-use crate::ground::Judge;
+use crate::http::ground::Judge;
 
 #[test]
 fn page_of_a_named_site_may_read_answers_and_others_are_refused() {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use super::site::{Site, connect, exchange, until};
-use crate::ground::Judge;
+use crate::http::ground::Judge;
 use crate::setup::PATIENCE;
 
 /// As haproxy, Kubernetes and others send them.

@@ -12,7 +12,7 @@ use serde_json::json;
 use socket2::{Domain, SockFilter, SockRef, Socket, Type};
 
 use super::site::{Site, answer, bytes_until_closed, connect, connect_tls, exchange, head, is_held, until};
-use crate::ground::Judge;
+use crate::http::ground::Judge;
 use crate::setup::PATIENCE;
 
 const SILENCE: Duration = Duration::from_secs(2);

@@ -1,13 +1,5 @@
 //! `bench --nodes` leaves a cluster as it found it, however the run ends.
 
-#![allow(clippy::unwrap_used)]
-
-#[path = "../src/failure.rs"]
-mod failure;
-#[allow(dead_code)]
-#[path = "../src/keys.rs"]
-mod keys;
-
 use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
@@ -22,7 +14,8 @@ use proto::members::ClusterChange;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use tempfile::TempDir;
 
-const BENCH: &str = env!("CARGO_BIN_EXE_bench");
+use crate::{BENCH, keys};
+
 const TIMEOUT: Duration = Duration::from_secs(60);
 const BRIEF: &str = "images --in-flight 4 --seconds 0.1";
 

@@ -1,6 +1,4 @@
-//! What `bench` prints and writes, from runs that are as brief as possible. No speed is judged.
-
-#![allow(clippy::unwrap_used)]
+//! What `bench` prints and writes.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,7 +7,8 @@ use std::process::Command;
 
 use serde_json::Value;
 
-const BENCH: &str = env!("CARGO_BIN_EXE_bench");
+use crate::BENCH;
+
 const SCALING: &str = "scaling --nodes 1 --cameras 2 --in-flight 2 --size 4K --seconds 0.05 --json";
 
 fn bench(dir: &Path, words: &str) -> Command {

@@ -1,7 +1,5 @@
 //! `helio migrate`, on directories that the program of format 1 wrote, and into real nodes.
 
-#![allow(clippy::unwrap_used)]
-
 mod fixture;
 mod moving;
 mod reading;
@@ -11,7 +9,7 @@ use std::process::Command;
 use cluster::Ran;
 use serde_json::Value;
 
-use crate::fixture::{Fixture, Inboxes};
+use self::fixture::{Fixture, Inboxes};
 
 const HELIO: &str = env!("CARGO_BIN_EXE_helio");
 

@@ -1,10 +1,8 @@
-//! The commands on an archive, with real processes. It is a part of `cargo test`.
+//! The commands on an archive, with real processes.
 //!
 //! Archives are folders, and a mock serves where only a bucket will do. With `HELIO_TEST_BUCKET` and
 //! `HELIO_TEST_VERSIONED_BUCKET` they are new prefixes of those, at the loopback server that `AWS_*` names.
 //! Full drives, mounts and power cuts are in `../fulldisk/archiving.rs`.
-
-#![allow(clippy::unwrap_used)]
 
 mod archiving;
 mod erasing;
@@ -13,8 +11,5 @@ mod mock_bucket;
 mod proxy;
 mod rebuilding;
 mod replaying;
-#[allow(dead_code, reason = "several programs share it")]
-#[path = "../cases/setup.rs"]
-mod setup;
 mod site;
 mod store;

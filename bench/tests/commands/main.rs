@@ -1,0 +1,13 @@
+//! Runs of the program `bench` that are as brief as possible. No speed is judged.
+
+#![allow(clippy::unwrap_used)]
+
+#[path = "../../src/failure.rs"]
+mod failure;
+mod in_use;
+#[allow(dead_code)]
+#[path = "../../src/keys.rs"]
+mod keys;
+mod reports;
+
+const BENCH: &str = env!("CARGO_BIN_EXE_bench");
