@@ -160,6 +160,9 @@ fn main() -> ExitCode {
     ::disk::memory::keep_huge_pages();
     let command = arguments().command;
     if !matches!(command, Command::Node(_) | Command::Gateway { .. } | Command::Manual { .. }) {
+        if !logic::seam::profile::IS_RELEASE_BUILD {
+            output::note("this build is unoptimised, so its figures mislead: use `cargo run --release -p bench`");
+        }
         progress::start();
     }
     let outcome = match command {

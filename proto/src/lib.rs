@@ -42,7 +42,6 @@ pub mod ring;
 pub mod routes;
 pub mod rules;
 pub mod runs;
-#[cfg(any(test, feature = "samples"))]
 pub mod samples;
 pub mod seals;
 pub mod search;

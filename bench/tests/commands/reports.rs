@@ -99,3 +99,10 @@ fn closed_pipe_changes_no_exit_code_but_a_full_disk_does() {
     let full = File::options().write(true).open("/dev/full").unwrap();
     check_failure(bench(dir.path(), brief).stdout(full), 1, "cannot print");
 }
+
+#[test]
+fn only_an_unoptimised_build_warns_of_its_figures() {
+    let dir = tempfile::tempdir().unwrap();
+    let ran = cluster::run(bench(dir.path(), "placement --nodes 8 --clients 100 --receivers 10")).ok();
+    assert_eq!(ran.stderr.contains("this build is unoptimised"), cfg!(debug_assertions), "{}", ran.stderr);
+}

@@ -170,6 +170,9 @@ pub fn run_with(mut config: NodeConfig, listeners: Listeners, stop: StopHandle) 
         false => growth::open(&config, cores)?,
     });
     tracing::info!(node = config.node, data = %config.data.display(), cores, "starting");
+    if !logic::seam::profile::IS_RELEASE_BUILD {
+        tracing::warn!("this build is unoptimised, and several times slower: for real use, build with --release");
+    }
     tell_sizes(sizes);
     if begins {
         beginning::tell_alone(&config);

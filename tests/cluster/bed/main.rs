@@ -1,9 +1,9 @@
 //! The test bed: nodes and clients on hosts of their own, with keys, joined by lines that are slow, long or lossy.
 //!
 //! ```text
-//! cargo test -p tools --test bed -- --short                  every scenario, side by side
-//! cargo test -p tools --test bed -- --full                   the same with larger pictures
-//! cargo test -p tools --test bed -- --only satellite-send    one scenario; --list names them
+//! cargo test --profile checked -p tools --test bed -- --short                  every scenario, side by side
+//! cargo test --profile checked -p tools --test bed -- --full                   the same with larger pictures
+//! cargo test --profile checked -p tools --test bed -- --only satellite-send    one scenario; --list names them
 //! cargo test --release -p tools --test bed -- --soak         30 minutes on every route at every node
 //! ```
 //!

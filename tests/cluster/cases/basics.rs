@@ -85,3 +85,14 @@ fn status_and_log_say_what_happened() {
     assert_eq!(ready[0]["index"], receipt.index.0);
     assert_eq!(ready[0]["record"]["body"]["name"], "one.png");
 }
+
+#[test]
+fn only_an_unoptimised_demo_and_its_nodes_say_so() {
+    let folder = tempfile::tempdir().unwrap();
+    let ran = helio("", &["demo", "--keep", "--json", "--dir", folder.path().to_str().unwrap()]).ok();
+    assert_eq!(ran.stderr.contains("not those of a release"), cfg!(debug_assertions), "{}", ran.stderr);
+    assert_eq!(cluster::json_lines(&ran.stdout)[0]["exactly_once"], true);
+    let kept = fs::read_dir(&folder).unwrap().next().unwrap().unwrap().path();
+    let log = fs::read_to_string(kept.join("node1.log")).unwrap();
+    assert_eq!(log.contains("this build is unoptimised"), cfg!(debug_assertions), "{log}");
+}

@@ -3,8 +3,8 @@
 //! ```text
 //! cargo test --release -p tools --test damages -- --full       10,000 damages and 300 rounds for each size of sectors
 //! cargo test --release -p tools --test damages -- --full --sector-bytes 4096 --device
-//! cargo test -p tools --test damages -- --count 500 --rounds 0
-//! HELIO_DAMAGES=10000 cargo test -p tools --test damages
+//! cargo test --profile checked -p tools --test damages -- --count 500 --rounds 0
+//! HELIO_DAMAGES=10000 cargo test --profile checked -p tools --test damages
 //! ```
 //!
 //! First: one block of one file is flipped, zeroed, cut off, duplicated or swapped; `helio log verify` says what the node

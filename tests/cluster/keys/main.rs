@@ -1,7 +1,7 @@
 //! Who gets in, and what those who do can do to others, with real nodes.
 //!
 //! ```text
-//! cargo test --release -p tools --test keys               wrong keys, rights, key files, new keys under load; also in `cargo test-long`
+//! cargo test --release -p tools --test keys               wrong keys, rights, key files, new keys under load; also in `cargo test-optimised`
 //! cargo test --release -p tools --test keys -- --full     more new keys, and attacks by a client with a valid key
 //! cargo test --release -p tools --test keys -- --only attacks
 //! ```

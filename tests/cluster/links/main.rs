@@ -1,7 +1,7 @@
 //! Clusters of real nodes that send to each other while nodes on all sides are killed. Every image is checked.
 //!
 //! ```text
-//! cargo test --release -p tools --test links                 two clusters, half a minute; also in `cargo test-long`
+//! cargo test --release -p tools --test links                 two clusters, half a minute; also in `cargo test-optimised`
 //! cargo test --release -p tools --test links -- --full       line, ring, diamond and full mesh, with long outages
 //! ```
 //!

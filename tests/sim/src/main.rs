@@ -88,6 +88,10 @@ fn mask(names: &str) -> Result<Mask, String> {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if !logic::seam::mutant::IS_AVAILABLE {
+        eprintln!("a release build lacks the switches that the simulator needs: run `cargo sim` instead");
+        return ExitCode::from(2);
+    }
     let jobs = match arguments.jobs {
         0 => thread::available_parallelism().map_or(1, usize::from),
         jobs => jobs,

@@ -127,7 +127,7 @@ pub fn shrink(seed: u64, limits: Limits) -> Option<Shrunk> {
 
 /// The command that repeats a run.
 pub fn command(seed: u64, limits: Limits) -> String {
-    let mut command = format!("cargo run --release -p sim -- --seed {seed}");
+    let mut command = format!("cargo sim --seed {seed}");
     if limits.links {
         command.push_str(" --links");
     }

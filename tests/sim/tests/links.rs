@@ -8,7 +8,7 @@ fn images_cross_exactly_once_and_in_order() {
     for seed in 1..=12 {
         let limits = Limits { links: true, ..Limits::FULL };
         if let Err(failure) = try_run(seed, limits) {
-            panic!("seed {seed}: {}\nrepeat: cargo run --release -p sim -- --links --seed {seed}", failure.text);
+            panic!("seed {seed}: {}\nrepeat: cargo sim --links --seed {seed}", failure.text);
         }
     }
 }

@@ -18,7 +18,7 @@ pub struct Modules {
 impl Modules {
     /// Reads the sources in `folder` (from the root of the workspace, up to `src`).
     pub fn read(folder: &str) -> Modules {
-        let mut files: Vec<(Path, Source)> = sources(folder)
+        let mut files: Vec<(Path, &Source)> = sources(folder)
             .into_iter()
             .filter(|file| !file.code_without_tests().is_empty() && !file.is_generated())
             .map(|file| (path_of(&file.path[folder.len()..]), file))

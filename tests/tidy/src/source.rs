@@ -1,6 +1,7 @@
 //! The tree as the checks see it: all source files, with comments and literals blanked where that matters.
 
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 /// A Rust file of the tree.
 pub struct Source {
@@ -63,11 +64,14 @@ pub fn root() -> PathBuf {
 }
 
 /// Every Rust file under `folder` (from the root), sorted by path. Build output is left out.
-pub fn sources(folder: &str) -> Vec<Source> {
-    let mut found = Vec::new();
-    collect(&root(), &root().join(folder), &mut found);
-    found.sort_by(|a, b| a.path.cmp(&b.path));
-    found
+pub fn sources(folder: &str) -> Vec<&'static Source> {
+    static ALL: LazyLock<Vec<Source>> = LazyLock::new(|| {
+        let mut found = Vec::new();
+        collect(&root(), &root(), &mut found);
+        found.sort_by(|a, b| a.path.cmp(&b.path));
+        found
+    });
+    ALL.iter().filter(|file| Path::new(&file.path).starts_with(folder)).collect()
 }
 
 fn collect(root: &Path, folder: &Path, found: &mut Vec<Source>) {

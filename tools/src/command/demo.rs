@@ -53,10 +53,12 @@ pub fn run(arguments: &DemoArguments, log: Option<&str>) -> Result<(), Failure> 
     let outcome = if arguments.clusters == 1 {
         let outcome = Demo::new(&mut cluster, &photographs, interrupt.clone()).run();
         let outcome = outcome.map(|result| result.print(arguments, &photographs, start.elapsed()));
+        let outcome = outcome.inspect(|()| tell_if_unoptimised());
         if arguments.stay { outcome.and_then(|()| stay(&mut cluster, &photographs, &interrupt)) } else { outcome }
     } else {
         prepare(arguments, log, interrupt.clone())
             .and_then(|mut east| pair::run(arguments, &photographs, &mut cluster, &mut east))
+            .inspect(|()| tell_if_unoptimised())
     };
     match outcome {
         Ok(()) => {
@@ -72,6 +74,12 @@ pub fn run(arguments: &DemoArguments, log: Option<&str>) -> Result<(), Failure> 
             let folder = cluster.keep_folder();
             Err(Failure::new(Cause::Failed, format!("{problem}; the nodes' logs are in {}", folder.display())))
         }
+    }
+}
+
+fn tell_if_unoptimised() {
+    if !logic::seam::profile::IS_RELEASE_BUILD {
+        note!("this build is unoptimised, so these times are not those of a release: for those, build with --release");
     }
 }
 

@@ -156,6 +156,6 @@ fn end_of_claim(image: ImageId, index: LogIndex, is_lost: bool) -> ClaimChange {
     if is_lost { ClaimChange::Lost(image, index) } else { ClaimChange::Freed(image, index) }
 }
 
-#[cfg(all(test, feature = "mutants"))]
+#[cfg(test)]
 #[path = "claims_test.rs"]
 mod tests;

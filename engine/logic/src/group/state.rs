@@ -70,7 +70,7 @@ pub use self::trail::Trail;
 pub use self::transactions::{Standing, Wanting, id_of_returned, text_of_pool};
 pub(crate) use self::views::Fetched;
 pub use self::views::{Addressed, Reader, Remembered, Scan};
-#[cfg(all(test, feature = "mutants"))]
+#[cfg(test)]
 pub(crate) use self::{persist::Life, transactions::Site};
 #[cfg(test)]
 pub(crate) use self::{persist::picture, transactions::PoolFeed};

@@ -16,6 +16,7 @@
 //! | `limits`, `load` | every bound, and how full things are |
 //! | `table`, `page` | rows of integers, packed into pages that snapshots share |
 //! | `small_map` | a map for nodes and cores that is cheap to compile |
+//! | `profile` | whether this build is optimised, and for real use |
 //! | `mutant` | planted mistakes that the simulator must find, and its tiny pages and bounds |
 
 pub(crate) mod backlogs;
@@ -26,11 +27,9 @@ pub mod io;
 pub(crate) mod lag;
 pub mod limits;
 pub mod load;
-#[cfg(feature = "mutants")]
 pub mod mutant;
-#[cfg(not(feature = "mutants"))]
-pub(crate) mod mutant;
 pub(crate) mod page;
+pub mod profile;
 pub(crate) mod requests;
 pub(crate) mod reread;
 pub(crate) mod rooms;

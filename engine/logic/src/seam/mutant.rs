@@ -1,11 +1,13 @@
 //! Deliberate wrong decisions, each of which the simulator must catch.
 //!
-//! A mutant is planted for one thread, and only with the feature `mutants`. Cargo unifies features in a workspace, so
-//! any program may be built with it; but only the simulator and tests plant mutants. Without the feature, every check
-//! is false at compile time. In the same way the simulator shrinks the table of keys and the pages, which it could not fill otherwise.
+//! A mutant is planted for one thread, and only by the simulator and tests. In the same way the simulator shrinks the
+//! table of keys and the pages, which it could not fill otherwise.
+//!
+//! In a release build, every check is false at compile time. A feature would do that, too, but then the tests
+//! could not reuse the engine that `cargo run` has built.
 
-#[cfg(feature = "mutants")]
 use std::cell::Cell;
+use std::thread::LocalKey;
 
 use proto::limits::GRANTS_MAX;
 
@@ -20,7 +22,6 @@ macro_rules! mutants {
             $($(#[$meta])* $variant,)*
         }
 
-        #[cfg(feature = "mutants")]
         impl Mutant {
             /// Every mutant except `None`.
             pub const ALL: [Mutant; [$($name),*].len()] = [$(Mutant::$variant),*];
@@ -312,7 +313,9 @@ mutants! {
     RevokedStaysConnected = "revoked-stays-connected",
 }
 
-#[cfg(feature = "mutants")]
+/// Whether this build can plant mutants and shrink limits.
+pub const IS_AVAILABLE: bool = cfg!(test) || super::profile::IS_DEVELOPMENT;
+
 thread_local! {
     static PLANTED: Cell<Mutant> = const { Cell::new(Mutant::None) };
     static GRANTS: Cell<usize> = const { Cell::new(GRANTS_MAX) };
@@ -321,74 +324,60 @@ thread_local! {
 
 impl Mutant {
     /// Whether this mutant is planted on this thread.
-    #[cfg(feature = "mutants")]
     pub(crate) fn is_planted(self) -> bool {
-        PLANTED.get() == self
-    }
-
-    /// Always false: mutants exist only for the simulator.
-    #[cfg(not(feature = "mutants"))]
-    pub(crate) const fn is_planted(self) -> bool {
-        false
+        IS_AVAILABLE && PLANTED.get() == self
     }
 
     /// Plants this mutant on this thread while `act` runs.
-    #[cfg(feature = "mutants")]
     pub fn while_planted<R>(self, act: impl FnOnce() -> R) -> R {
-        struct Before(Mutant);
-        impl Drop for Before {
-            fn drop(&mut self) {
-                PLANTED.set(self.0);
-            }
-        }
-        let _before = Before(PLANTED.replace(self));
+        let _setting = Setting::new(&PLANTED, self);
         act()
     }
 }
 
 /// How many keys a cluster knows at most.
 pub(crate) fn grants_max() -> usize {
-    #[cfg(feature = "mutants")]
-    return GRANTS.get();
-    #[cfg(not(feature = "mutants"))]
-    GRANTS_MAX
+    if IS_AVAILABLE { GRANTS.get() } else { GRANTS_MAX }
 }
 
 /// Clusters on this thread know at most `count` keys while `act` runs.
-#[cfg(feature = "mutants")]
 pub fn with_grants_max<R>(count: usize, act: impl FnOnce() -> R) -> R {
-    struct Before(usize);
-    impl Drop for Before {
-        fn drop(&mut self) {
-            GRANTS.set(self.0);
-        }
-    }
-    let _before = Before(GRANTS.replace(count));
+    let _setting = Setting::new(&GRANTS, count);
     act()
 }
 
 /// A limit, or what takes its place in `with_tiny_pages`.
 pub fn sized<T>(usual: T, tiny: T) -> T {
-    #[cfg(feature = "mutants")]
-    let is_tiny = IS_TINY.get();
-    #[cfg(not(feature = "mutants"))]
-    let is_tiny = false;
-    if is_tiny { tiny } else { usual }
+    if IS_AVAILABLE && IS_TINY.get() { tiny } else { usual }
 }
 
 /// Pages, caches and batches on this thread hold only a few items while `act` runs.
-#[cfg(feature = "mutants")]
 pub fn with_tiny_pages<R>(act: impl FnOnce() -> R) -> R {
-    struct Before(bool);
-    impl Drop for Before {
-        fn drop(&mut self) {
-            IS_TINY.set(self.0);
-        }
-    }
-    let _before = Before(IS_TINY.replace(true));
+    let _setting = Setting::new(&IS_TINY, true);
     act()
 }
 
-#[cfg(all(test, feature = "mutants"))]
+/// Gives a switch of this thread a value until it is dropped, also by a panic.
+struct Setting<T: Copy + 'static> {
+    switch: &'static LocalKey<Cell<T>>,
+    before: T,
+}
+
+impl<T: Copy> Setting<T> {
+    fn new(switch: &'static LocalKey<Cell<T>>, value: T) -> Self {
+        if !IS_AVAILABLE {
+            panic!("a release build has no mutants: use --profile checked instead");
+        }
+        Self { switch, before: switch.replace(value) }
+    }
+}
+
+impl<T: Copy> Drop for Setting<T> {
+    fn drop(&mut self) {
+        self.switch.set(self.before);
+    }
+}
+
+#[cfg(test)]
 #[path = "mutant_test.rs"]
 mod tests;

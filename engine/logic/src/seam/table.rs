@@ -262,7 +262,6 @@ mod tests {
     #[test]
     fn table_behaves_like_a_map_and_its_clones_never_change() {
         compare(16_000);
-        #[cfg(feature = "mutants")]
         crate::seam::mutant::with_tiny_pages(|| compare(4000));
     }
 

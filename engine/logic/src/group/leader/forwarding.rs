@@ -62,6 +62,6 @@ impl LeaderDesk<'_> {
     }
 }
 
-#[cfg(all(test, feature = "mutants"))]
+#[cfg(test)]
 #[path = "forwarding_test.rs"]
 mod tests;

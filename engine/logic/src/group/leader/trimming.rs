@@ -69,6 +69,6 @@ impl Trimming {
     }
 }
 
-#[cfg(all(test, feature = "mutants"))]
+#[cfg(test)]
 #[path = "trimming_test.rs"]
 mod tests;

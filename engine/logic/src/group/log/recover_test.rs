@@ -15,6 +15,7 @@ use crate::group::log::segments::LogFlush;
 use crate::group::log::verdict::{Fault, Judgement, Proof, RecoverError, Trace};
 use crate::group::log::vote::Healing;
 use crate::seam::io::{LogFile, LogWrite, SegmentId};
+use crate::seam::profile::scaled;
 
 /// Ten rounds of one entry each, all flushed, in one segment.
 pub(in crate::group::log) fn ten_rounds() -> (Disk, Log) {
@@ -539,11 +540,11 @@ fn power_cut_never_loses_flushed_entries() {
 
 fn check_power_cuts(sector_bytes: usize) {
     let mut seen = Seen::default();
-    for seed in 0..400 {
+    for seed in 0..scaled(400).max(100) {
         run((seed, sector_bytes), 400, &mut seen);
     }
     let all = [seen.clean, seen.torn, seen.uncertain, seen.kept_part, seen.rolled, seen.replaced, seen.mend_cut];
-    assert!(all.iter().all(|count| *count > 20), "{seen:?}");
+    assert!(all.iter().all(|count| *count > scaled(20)), "{seen:?}");
 }
 
 #[test]

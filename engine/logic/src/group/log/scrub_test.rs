@@ -11,6 +11,7 @@ use crate::group::log::verdict::Judgement;
 use crate::group::log::vote::Healing;
 use crate::group::log::walk::SnapshotMark;
 use crate::seam::io::{DiskError, LogFile};
+use crate::seam::profile::scaled;
 
 /// Small segments with entries of many lengths, some of them replaced by entries of later terms.
 fn random_log(random: &mut Random) -> (Disk, Log) {
@@ -85,7 +86,7 @@ fn scrub_reads_all_durable_entries_and_reports_no_false_corruption() {
 fn next_start_is_clean_after_a_snapshot_that_covers_the_corruption() {
     let mut random = Random::new(12);
     let (mut found, mut headers) = (0, 0);
-    for turn in 0..3000 {
+    for turn in 0..scaled(3000) {
         let (mut disk, mut log) = random_log(&mut random);
         let (_, active) = disk.segments.iter().rfind(|(_, bytes)| bytes[512..].iter().any(|byte| *byte != 0)).unwrap();
         let active = active.clone();
@@ -123,7 +124,7 @@ fn next_start_is_clean_after_a_snapshot_that_covers_the_corruption() {
         pass(&mut disk, &mut log);
         assert!(log.rot().is_none(), "turn {turn}: {:?}", log.rot());
     }
-    assert!(found > 2000 && headers > 200, "{found} {headers}");
+    assert!(found > scaled(2000) && headers > scaled(200), "{found} {headers}");
 }
 
 #[test]

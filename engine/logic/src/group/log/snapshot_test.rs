@@ -8,6 +8,7 @@ use crate::group::log::log::Log;
 use crate::group::log::verdict::Judgement;
 use crate::group::log::vote::Healing;
 use crate::group::log::walk::SnapshotMark;
+use crate::seam::profile::scaled;
 
 fn mark(index: u64, term: u64) -> SnapshotMark {
     SnapshotMark { index: LogIndex(index), term: Term(term) }
@@ -60,7 +61,7 @@ fn damage_below_a_snapshot_does_not_prevent_a_start_and_no_later_entry_is_lost()
     let (disk, _, whole) = several_segments();
     let (mut random, last) = (Random::new(5), whole.len() as u64);
     let mut clean = 0;
-    for turn in 0..3000 {
+    for turn in 0..scaled(3000) {
         let at = 1 + random.below(last);
         let newest = mark(at, whole[at as usize - 1].0);
         let mut damaged = disk.clone();
@@ -95,7 +96,7 @@ fn damage_below_a_snapshot_does_not_prevent_a_start_and_no_later_entry_is_lost()
         assert_eq!((log.judgement(), again.len()), (Judgement::Clean, content.len() + 9), "turn {turn}");
         assert_eq!(again[..content.len()], content[..], "turn {turn}");
     }
-    assert!(clean > 500, "{clean}");
+    assert!(clean as u64 > scaled(500), "{clean}");
 }
 
 /// Entries do not know their position. If a block was written to the wrong place, its entries are still intact.
@@ -103,7 +104,7 @@ fn damage_below_a_snapshot_does_not_prevent_a_start_and_no_later_entry_is_lost()
 fn entries_that_lie_where_they_were_not_written_are_not_taken_for_the_log() {
     let (disk, _, whole) = several_segments();
     let (mut random, last) = (Random::new(7), whole.len() as u64);
-    for turn in 0..6000 {
+    for turn in 0..scaled(6000) {
         let at = 1 + random.below(last);
         let newest = mark(at, whole[at as usize - 1].0);
         let mut damaged = disk.clone();

@@ -263,7 +263,7 @@ impl Output {
     }
 }
 
-#[cfg(all(test, feature = "mutants"))]
+#[cfg(test)]
 #[allow(clippy::unwrap_used)]
 #[path = "writer_test.rs"]
 mod tests;

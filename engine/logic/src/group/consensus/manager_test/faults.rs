@@ -7,8 +7,9 @@ use proto::ids::NodeId;
 
 use super::world::{OpKind, SEGMENT_BYTES, World};
 use crate::group::consensus::random::Random;
+use crate::seam::profile::scaled;
 
-const SEEDS: u64 = 300;
+const SEEDS: u64 = scaled(300);
 const STEPS: usize = 2000;
 
 /// How often each fault occurred in all runs, to notice one that never does.

@@ -12,7 +12,6 @@ mod disk;
 mod faults;
 mod guards;
 mod losses;
-#[cfg(feature = "mutants")]
 mod mutants;
 mod observers;
 mod rules;

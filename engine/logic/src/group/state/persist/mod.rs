@@ -11,7 +11,7 @@ mod pieces;
 mod rebuild;
 mod rebuild_pages;
 
-#[cfg(all(test, feature = "mutants"))]
+#[cfg(test)]
 pub(crate) use self::pieces::tests::Life;
 #[cfg(test)]
 pub(crate) use self::rebuild::picture;

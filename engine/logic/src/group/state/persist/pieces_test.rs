@@ -11,6 +11,7 @@ use proto::snapshot::Piece;
 
 use crate::group::state::{BadSnapshot, Outcome, Rebuild, State, picture};
 use crate::seam::mutant::with_tiny_pages;
+use crate::seam::profile::scaled;
 
 /// Deterministic noise (xorshift64*).
 struct Noise(u64);
@@ -172,7 +173,7 @@ fn rebuild(upto: LogIndex, pieces: Vec<Piece>) -> Result<State, BadSnapshot> {
 #[test]
 fn pieces_taken_while_records_are_applied_give_the_state_at_the_freeze() {
     let mut items = [0; 5];
-    for seed in 0..60 {
+    for seed in 0..scaled(60) {
         let mut life = Life::new(seed);
         for _ in 0..3 {
             for _ in 0..life.noise.below(6000) {
@@ -199,7 +200,7 @@ fn pieces_taken_while_records_are_applied_give_the_state_at_the_freeze() {
             assert_eq!(picture(&rebuilt), picture(&then), "seed {seed}");
         }
     }
-    assert!(items.iter().all(|items| *items > 5_000), "{items:?}");
+    assert!(items.iter().all(|items| *items as u64 > scaled(5_000)), "{items:?}");
 }
 
 #[test]

@@ -224,7 +224,7 @@ fn other_bytes(record: LogIndex, original: ImageId) -> Fault {
     (Refusal::BadRequest, format!("record {record} does not have the bytes of image {original}"))
 }
 
-#[cfg(all(test, feature = "mutants"))]
+#[cfg(test)]
 #[allow(clippy::unwrap_used)]
 #[path = "history_changes_test.rs"]
 pub(super) mod tests;

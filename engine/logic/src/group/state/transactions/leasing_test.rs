@@ -15,6 +15,7 @@ use proto::workers::WorkerFacts;
 
 use crate::group::state::{Outcome, Rebuild, State};
 use crate::seam::mutant::Mutant;
+use crate::seam::profile::scaled;
 
 const LEASE_MS: u64 = 15_000;
 const DAY_MS: u64 = 86_400_000;
@@ -423,7 +424,7 @@ fn million_images_pass_a_stuck_one_and_leave_nothing() {
     let mut feed = Feed::pool(1);
     feed.lease(u64::MAX);
     feed.back(u64::MAX, Back::Reject);
-    for place in 2..=1_000_001 {
+    for place in 2..=1 + scaled(1_000_000) {
         feed.time_ms += 100;
         feed.send(None);
         assert_eq!((feed.lease(place), feed.done(place)), (Some(place), 1));

@@ -21,7 +21,7 @@ mod undoing;
 pub use self::accepting::Standing;
 pub use self::configuring::text_of_pool;
 pub use self::copying::Wanting;
-#[cfg(all(test, feature = "mutants"))]
+#[cfg(test)]
 pub(crate) use self::history_changes::tests::Site;
 #[cfg(test)]
 pub(crate) use self::leasing::tests::Feed as PoolFeed;

@@ -1,6 +1,6 @@
 //! The files for containers and services, as far as they can be judged without Docker and systemd.
 
-use tidy::source::root;
+use crate::source::root;
 
 /// The lines of a file in `tools/container`, without indentation and comments.
 fn lines(name: &str) -> Vec<String> {

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
+use crate::source;
 use serde_json::Value;
-use tidy::source;
 
 /// Each crate of the workspace and the crates of the workspace it may name, for whatever kind of dependency.
 const ARROWS: &[(&str, &[&str])] = &[

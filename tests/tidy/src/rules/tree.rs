@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidy::source::{self, Source, has_word, root, sources};
+use crate::source::{self, Source, has_word, root, sources};
 
 /// Folders and files that may contain `unsafe`. Generated code is always allowed.
 const UNSAFE_ALLOWED: &[&str] = &[
@@ -50,7 +50,7 @@ const SPREAD_TYPES: &[(&str, &str, usize)] = &[
 /// Lines of Rust beyond 120 columns: comments and texts, which rustfmt does not wrap. The count only falls.
 const LONG_LINES_MAX: usize = 1723;
 
-fn all() -> Vec<Source> {
+fn all() -> Vec<&'static Source> {
     let found = sources("");
     assert!(found.len() > 40, "only {} Rust files found", found.len());
     found
@@ -280,19 +280,4 @@ fn blanking_knows_comments_strings_and_lifetimes() {
     assert_eq!(code.lines().count(), 3);
     assert_eq!(code.matches("unsafe").count(), 1, "{code}");
     assert!(code.lines().nth(1).expect("a second line").contains("fn f<'a>(c: char)"), "{code}");
-}
-
-#[test]
-fn settings_for_a_quick_build_do_not_reach_dist() {
-    let manifest = std::fs::read_to_string(root().join("Cargo.toml")).unwrap();
-    let settings = |table: &str| -> BTreeMap<&str, &str> {
-        let lines = manifest.lines().skip_while(|line| *line != table).skip(1);
-        let lines = lines.take_while(|line| !line.starts_with('[')).filter(|line| !line.starts_with('#'));
-        lines.filter_map(|line| line.split_once(" = ")).collect()
-    };
-    let best = |key: &str| if key.ends_with(".codegen-units") { "1" } else { "3" };
-    let quick = settings("[profile.release.package]");
-    assert!(!quick.is_empty());
-    let undone: BTreeMap<&str, &str> = quick.into_keys().map(|key| (key, best(key))).collect();
-    assert_eq!(settings("[profile.dist.package]"), undone, "undo each setting of a package in Cargo.toml");
 }

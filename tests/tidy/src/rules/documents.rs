@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
+use crate::source::root;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
-use tidy::source::root;
 
 /// Where the package puts the documents, under the same paths as in the tree.
 const INSTALLED: &str = "usr/share/doc/heliograph/";
@@ -253,12 +253,14 @@ fn every_action_that_needs_proof_names_a_test_that_exists() {
         .filter(|line| line.starts_with("| ") && !line.starts_with("| action |"));
     let names: Vec<&str> =
         rows.filter_map(|row| row.rsplit('|').nth(1)).map(|cell| cell.trim_matches([' ', '`'])).collect();
-    let exists = |name: &str| {
-        // Tests with a harness of their own have their names in a table.
-        let heads =
-            [format!("fn {name}("), format!("def {name}("), format!("function {name}("), format!("    (\"{name}\", ")];
-        tree.values().any(|text| heads.iter().any(|head| text.contains(head)))
-    };
-    let missing: Vec<_> = names.iter().filter(|name| !exists(name)).collect();
+    // Tests with a harness of their own have their names in a table.
+    let forms = [("fn ", "("), ("def ", "("), ("function ", "("), ("    (\"", "\", ")];
+    let mut defined = BTreeSet::new();
+    for (path, text) in &tree {
+        for (before, after) in forms.iter().filter(|_| !path.contains("/generated/")) {
+            defined.extend(text.split(before).skip(1).filter_map(|rest| Some(rest.split_once(after)?.0)));
+        }
+    }
+    let missing: Vec<_> = names.iter().filter(|name| !defined.contains(*name)).collect();
     assert!(names.len() > 100 && missing.is_empty(), "{} rows; no such tests: {missing:?}", names.len());
 }

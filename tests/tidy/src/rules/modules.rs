@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tidy::modules::{Modules, Path, circle};
-use tidy::source::{Source, sources};
+use crate::modules::{Modules, Path, circle};
+use crate::source::{Source, sources};
 
 fn text_of(way: &[Path]) -> String {
     way.iter().map(|path| path.join("::")).collect::<Vec<_>>().join(" -> ")
@@ -68,7 +68,7 @@ fn layers_of_the_gateway_name_only_what_all_share() {
 #[test]
 fn files_of_each_crate_name_each_other_in_one_direction() {
     // In the code that a macro writes, `crate` is the crate that uses it.
-    let is_checked = |file: &Source| !file.code_without_tests().is_empty() && !file.path.starts_with("proto/derive/");
+    let is_checked = |file: &&Source| !file.code_without_tests().is_empty() && !file.path.starts_with("proto/derive/");
     let files = sources("").into_iter().filter(is_checked);
     let folders: BTreeSet<String> =
         files.filter_map(|file| Some(format!("{}/src", file.path.split_once("/src/")?.0))).collect();

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::source::{has_word, root, sources};
 use serde_json::Value;
-use tidy::source::{has_word, root, sources};
 
 /// The files that read `HELIO_FULL`, and the arguments of cargo that run their tests.
 const FULL_FORMS: [(&str, &[&str]); 3] = [

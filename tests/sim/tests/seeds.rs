@@ -1,0 +1,28 @@
+//! A few short seeds for `cargo test`. Without optimisation each takes seconds, so the others run by `cargo test-optimised`.
+
+use sim::scenario::Limits;
+use sim::shrink::{command, try_run};
+
+const SHORT: Limits = Limits { phases: 3, ..Limits::FULL };
+
+fn check(seed: u64, limits: Limits) {
+    match try_run(seed, limits) {
+        Ok(done) => assert!(done.deliveries > 0, "seed {seed} delivered nothing"),
+        Err(failure) => panic!("{}\nrepeat: {}", failure.text, command(seed, limits)),
+    }
+}
+
+#[test]
+fn inboxes_get_every_image_through_faults() {
+    check(1, SHORT);
+}
+
+#[test]
+fn pools_and_history_keep_their_promises_through_faults() {
+    check(2, Limits { pools: true, history: true, ..SHORT });
+}
+
+#[test]
+fn images_cross_to_another_cluster_through_faults() {
+    check(3, Limits { links: true, ..SHORT });
+}
