@@ -10,7 +10,6 @@
 #[macro_use]
 extern crate terminal;
 
-mod access;
 mod arguments;
 mod command;
 #[cfg(test)]
@@ -310,7 +309,7 @@ mod tests {
 
     #[test]
     fn commands_look_for_a_node_where_it_listens_by_default() {
-        assert_eq!(access::connect::NODES_DEFAULT, node::config::CLIENT_ADDRESS_DEFAULT);
+        assert_eq!(admin::access::connect::NODES_DEFAULT, node::config::CLIENT_ADDRESS_DEFAULT);
     }
 
     #[test]

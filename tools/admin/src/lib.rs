@@ -5,6 +5,7 @@
 #[macro_use]
 extern crate terminal;
 
+pub mod access;
 pub mod definitions;
 pub mod inboxes;
 #[cfg(feature = "engine")]

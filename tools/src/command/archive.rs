@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use admin::access::archives;
+use admin::access::connect::{self, Watch};
 use archive::{Archive, Error, Intent, Location};
 use client::{ClientError, Worker};
 use terminal::exit::{Cause, Failure};
@@ -18,8 +20,6 @@ use workers::archiver::progress::{Progress, Reporter, Reporting};
 use workers::archiver::upkeep::Upkeep;
 
 pub use self::arguments::ArchiveArguments;
-use crate::access::archives;
-use crate::access::connect::{self, Watch};
 use crate::process::signals::{self, Second};
 
 const LOOK: Duration = Duration::from_millis(20);

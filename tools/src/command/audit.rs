@@ -1,5 +1,6 @@
 //! `helio audit`: prints the audit trail.
 
+use admin::access::connect::{self, Nodes};
 use admin::inboxes::filters;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
@@ -9,8 +10,6 @@ use serde_json::{Value, json};
 use terminal::exit::Failure;
 use terminal::table::{Table, counted, grouped};
 use terminal::when;
-
-use crate::access::connect::{self, Nodes};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

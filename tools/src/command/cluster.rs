@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use admin::access::connect::{self, Nodes, Watch};
 use admin::inboxes::pages::warn_if_outdated;
 use admin::inboxes::rules;
 use admin::inboxes::tightening::{
@@ -29,7 +30,6 @@ use terminal::table::{Table, counted};
 
 pub use self::arguments::ClusterCommand;
 use self::arguments::ClusterSetArguments;
-use crate::access::connect::{self, Nodes, Watch};
 
 /// Between two looks at how far a drain is.
 const DRAIN_LOOK: Duration = Duration::from_millis(500);

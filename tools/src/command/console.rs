@@ -4,13 +4,13 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
+use admin::access::connect::{self, Nodes, Watch};
 use clap::Args;
 use client::{Client, ClientError, KeySource, Options, SignInKey, read_key_file};
 use proto::error::Refusal;
 use server::gateways;
 use terminal::exit::{Failure, refusal_of};
 
-use crate::access::connect::{self, Nodes, Watch};
 use crate::process::signals;
 
 /// How often it looks whether it is to end.

@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use admin::access::connect::{self, Nodes};
 use admin::definitions::links::FarSides;
 use admin::definitions::plan::Plan;
 use admin::definitions::present::Present;
@@ -16,8 +17,6 @@ use serde_json::json;
 use terminal::consent::need_consent;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
-
-use crate::access::connect::{self, Nodes};
 
 #[derive(Subcommand, Debug)]
 pub enum DefinitionsCommand {

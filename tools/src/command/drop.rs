@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal;
 
+use admin::access::connect::{self, Nodes};
 use admin::inboxes::history::{self, Search};
 use admin::routing::routes;
 use clap::{Args, ValueEnum};
@@ -14,8 +15,6 @@ use serde_json::json;
 use terminal::consent::need_consent;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
-
-use crate::access::connect::{self, Nodes};
 
 /// Images that are deleted between two moves of the progress bar.
 const STEP_IMAGES: usize = 16_384;

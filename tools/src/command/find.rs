@@ -7,6 +7,7 @@ mod source;
 
 use std::path::{Path, PathBuf};
 
+use admin::access::connect::{self, Nodes};
 use admin::inboxes::filters::{self, Filters};
 use admin::inboxes::history::{self, Search};
 use clap::Args;
@@ -20,7 +21,6 @@ use terminal::when;
 
 use self::saving::Saver;
 use self::source::{InCluster, Source};
-use crate::access::connect::{self, Nodes};
 
 /// A longer list is printed as several tables.
 const ROWS_MAX: u64 = 1000;

@@ -6,13 +6,13 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
+use admin::access::connect::{self, Nodes};
 use clap::Args;
 use node::NodeConfig;
 use server::gateways;
 use server::port::Port;
 use terminal::exit::{Cause, Failure};
 
-use crate::access::connect::{self, Nodes};
 use crate::process::signals::{Second, on_stop};
 
 /// How often a gateway looks whether it is to end.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use admin::access::connect::{self, Nodes, Watch};
 use admin::routing::routes;
 use clap::Args;
 use client::file_name::{printable, printable_path};
@@ -21,7 +22,6 @@ use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
 use self::outage::Outage;
-use crate::access::connect::{self, Nodes, Watch};
 use crate::process::signals::{self, Second};
 
 /// How often the command checks whether it was interrupted, and how long it waits to hear whether there are more images.

@@ -8,6 +8,7 @@ mod s3;
 
 use std::path::{Path, PathBuf};
 
+use admin::access::connect::{self, Nodes};
 use admin::keys::authority::Folder;
 use admin::keys::key_file::trusts_any;
 use admin::keys::twin::twin_of;
@@ -28,7 +29,6 @@ pub use self::arguments::KeysCommand;
 use self::arguments::{AuthorityStep, KeysClientArguments};
 use self::client_files::{ClientFiles, credentials_path};
 use self::former_keys::Rights;
-use crate::access::connect::{self, Nodes};
 
 /// Runs the subcommand.
 pub fn run(command: &KeysCommand) -> Result<(), Failure> {

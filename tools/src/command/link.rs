@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use admin::access::connect::{self, Nodes};
 use admin::inboxes::pages::warn_if_outdated;
 use admin::status::survey;
 use clap::{Args, Subcommand};
@@ -18,8 +19,6 @@ use serde_json::json;
 use terminal::exit::{Cause, Failure};
 use terminal::moment::{age, now_ms};
 use terminal::table::{Table, counted, grouped};
-
-use crate::access::connect::{self, Nodes};
 
 /// While images wait, their rate is measured for so long.
 const RATE_TIME: Duration = Duration::from_secs(1);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use admin::access::connect::{self, Nodes};
 use admin::inboxes::pages::{first_page, need_contact};
 use admin::inboxes::{history, retention, rules};
 use clap::Args;
@@ -13,8 +14,6 @@ use serde_json::json;
 use terminal::exit::{Cause, Failure};
 use terminal::moment::{age, now_ms};
 use terminal::table::{Table, counted, grouped};
-
-use crate::access::connect::{self, Nodes};
 
 /// Maximum lines of one table. A longer list is printed as several tables, so that any number of names fits into memory.
 const ROWS_MAX: usize = 10_000;

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use admin::access::sending;
 use admin::migration::transfer::{OldImage, OldInbox, Outcome, Source};
 use client::{Description, ImageSource};
 use inspect::format1::{self, Bytes, Image, Inbox, OldCluster};
@@ -19,7 +20,6 @@ use terminal::exit::{Cause, Failure};
 use terminal::table::{Table, counted, grouped};
 
 pub use self::arguments::MigrateArguments;
-use crate::access::sending;
 
 /// Time between two lines about the progress.
 const TELL_EVERY: Duration = Duration::from_secs(5);

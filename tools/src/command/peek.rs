@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use admin::access::connect::{self, Nodes};
 use admin::inboxes::failed::{has_failed, may_have_more_failed, need_pool};
 use clap::Args;
 use client::{Client, Details};
@@ -16,7 +17,6 @@ use terminal::exit::{Cause, Failure};
 use terminal::moment::{self, age};
 use terminal::table::{Table, counted, grouped};
 
-use crate::access::connect::{self, Nodes};
 use crate::output::new_file::NewFile;
 
 #[derive(Args, Debug)]

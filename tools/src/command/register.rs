@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use admin::access::connect::{self, Nodes};
 use admin::inboxes::history;
 use admin::inboxes::retention::{self, RetentionArguments};
 use admin::inboxes::rules::{self, RuleArguments};
@@ -16,8 +17,6 @@ use proto::name::check_receiver;
 use seal::Keys;
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
-
-use crate::access::connect::{self, Nodes};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

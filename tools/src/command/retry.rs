@@ -1,5 +1,6 @@
 //! `helio retry`: failed images of a pool wait again.
 
+use admin::access::connect::{self, Nodes};
 use admin::inboxes::failed::{has_failed, may_have_more_failed, need_pool};
 use admin::routing::routes;
 use clap::Args;
@@ -9,8 +10,6 @@ use proto::inboxes::{InboxStatus, WaitingImage};
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
-
-use crate::access::connect::{self, Nodes};
 
 #[derive(Args, Debug)]
 #[command(override_usage = "helio retry [OPTIONS] <NAME> <PLACE... | --all>")]

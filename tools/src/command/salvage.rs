@@ -8,6 +8,7 @@ mod report;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use admin::access::sending::{self, Destination, check_outside};
 use admin::migration::transfer::{OldImage, OldInbox, Outcome, Source};
 use clap::Args;
 use client::{Description, Details, ImageSource};
@@ -20,7 +21,6 @@ use terminal::table::counted;
 
 use self::folder::Folder;
 use self::report::{Report, title_of};
-use crate::access::sending::{self, Destination, check_outside};
 use crate::output::routes::text_of_route;
 
 #[derive(Args, Debug)]

@@ -14,6 +14,7 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use admin::access::connect::{self, Watch};
 use client::{Description, Details, ImageSource, OpenKey, PendingImage, Receipt, Sender};
 use proto::ids::ClusterId;
 use proto::limits::RECEIVERS_MAX;
@@ -26,7 +27,6 @@ use self::image::Image;
 use self::keyed::{Found, IMAGES_AHEAD, Keys, Reserved};
 use self::tally::Tally;
 use self::writing::Writers;
-use crate::access::connect::{self, Watch};
 
 /// Sends; the exit code is that of the first image that failed.
 pub fn run(arguments: &SendArguments) -> Result<(), Failure> {

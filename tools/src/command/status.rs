@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use admin::access::connect::{self, Nodes};
 use admin::inboxes::{history, retention};
 use admin::routing::case_misses::CaseMiss;
 use admin::status::health;
@@ -15,8 +16,6 @@ use proto::versions::Version;
 use terminal::exit::Failure;
 use terminal::moment::now_ms;
 use terminal::table::{Table, counted, grouped};
-
-use crate::access::connect::{self, Nodes};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

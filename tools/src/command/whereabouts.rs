@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use admin::access::connect::{self, Nodes};
 use admin::inboxes::history::{self, Search};
 use clap::Args;
 use client::file_name::printable;
@@ -14,7 +15,6 @@ use terminal::exit::Failure;
 use terminal::table::counted;
 use terminal::{details, when};
 
-use crate::access::connect::{self, Nodes};
 use crate::arguments::reference::{Reference, ReferenceArguments, at_records};
 
 #[derive(Args, Debug)]

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use admin::access::connect::{self, Watch};
 use client::file_name::printable;
 use client::{Client, ClientError, Ending, Fault, FileSource, Job, Options, Worker};
 use proto::links::is_remote;
@@ -21,7 +22,6 @@ use workers::subprocess::scratch::{self, Download, Scratch};
 use workers::subprocess::{child, running};
 
 pub use self::arguments::WorkArguments;
-use crate::access::connect::{self, Watch};
 use crate::process::signals::{self, Second};
 
 /// How long a worker waits for an image before it looks whether it should end.

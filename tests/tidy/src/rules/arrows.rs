@@ -27,7 +27,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("picture", &["seal"]),
     ("splitter", &["proto"]),
     ("terminal", &["archive", "client", "inspect", "proto", "seal", "units", "watch"]),
-    ("admin", &["client", "proto", "seal", "terminal", "units"]),
+    ("admin", &["archive", "client", "proto", "seal", "terminal", "units"]),
     ("workers", &["archive", "client", "proto", "terminal", "watch"]),
     ("server", &["admin", "client", "disk", "gateway", "inspect", "node", "proto", "terminal"]),
     ("local", &["client", "proto"]),

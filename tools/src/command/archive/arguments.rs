@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
+use admin::access::connect::Nodes;
 use clap::Args;
-
-use crate::access::connect::Nodes;
 
 #[derive(Args, Debug)]
 #[command(

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use admin::access::archives;
 use admin::inboxes::filters;
 use archive::{Error, Finding, Intent};
 use client::Query;
@@ -11,7 +12,6 @@ use terminal::exit::{Cause, Failure};
 use terminal::table::{counted, grouped};
 
 use super::arguments::ArchiveArguments;
-use crate::access::archives;
 
 const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
 

@@ -1,10 +1,9 @@
 //! The command line of `helio cluster`.
 
+use admin::access::connect::Nodes;
 use admin::inboxes::retention;
 use admin::settings::SettingFlags;
 use clap::{ArgGroup, Args, Subcommand};
-
-use crate::access::connect::Nodes;
 
 #[derive(Subcommand, Debug)]
 pub enum ClusterCommand {

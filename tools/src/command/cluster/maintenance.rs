@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use admin::access::connect::{self, Nodes};
 use admin::status::survey::{Survey, look_briefly};
 use client::give_up_unreadable;
 use client::health::Obstacle;
@@ -11,8 +12,6 @@ use proto::versions::Version;
 use terminal::consent::{agrees, has_terminal};
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
-
-use crate::access::connect::{self, Nodes};
 
 /// Time between two questions of `--wait`.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use admin::access::connect::{self, Nodes};
 use admin::status::survey::Survey;
 use client::losses::{self, Cores, Inquiry, Missing};
 use client::{ImageSource, KeySource, TakingBack};
@@ -23,7 +24,6 @@ use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
 use super::maintenance::survey;
-use crate::access::connect::{self, Nodes};
 
 /// Between two looks at what is still missing.
 const PAUSE: Duration = Duration::from_millis(500);

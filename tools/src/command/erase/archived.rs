@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use admin::access::archives;
 use admin::inboxes::filters;
 use archive::{Archive, Damage, Error, Family, Intent, ObjectName, Reached, Row};
 use client::{ClientError, Query};
@@ -17,7 +18,6 @@ use super::arguments::EraseArguments;
 use super::cluster::InCluster;
 use super::counterparts;
 use super::report::{self, ArchiveReport};
-use crate::access::archives;
 
 /// What arrives during an erasure was accepted after its start, by a clock that may be this far behind.
 const CLOCK_SLACK_MS: u64 = 3_600_000;

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use admin::access::connect::Nodes;
 use admin::inboxes::filters::Filters;
 use clap::Args;
 use client::{Erasure, Query, Reach};
@@ -9,7 +10,6 @@ use terminal::consent::need_consent;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
-use crate::access::connect::Nodes;
 use crate::arguments::reference::ReferenceArguments;
 
 #[derive(Args, Debug)]

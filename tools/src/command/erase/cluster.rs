@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use admin::access::connect::{self, Watch};
 use admin::inboxes::filters;
 use admin::inboxes::relatives::Traits;
 use client::file_name::printable;
@@ -12,7 +13,6 @@ use terminal::table::counted;
 
 use super::arguments::EraseArguments;
 use super::report::{self, ArchiveReport, Report};
-use crate::access::connect::{self, Watch};
 use crate::arguments::reference::Reference;
 
 /// Images with one path that a command takes.

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::path::Path;
 
+use admin::access::archives;
+use admin::access::connect::Nodes;
 use admin::inboxes::filters;
 use archive::{Archive, Intent, Latest, Row, Search, in_parallel};
 use client::{FoundImage, Query};
 use terminal::exit::Failure;
 
 use super::source::{Source, Take};
-use crate::access::archives;
-use crate::access::connect::Nodes;
 
 /// Hits whose objects are looked for together. It begins with one, so that a rare hit shows at once.
 const HITS_MAX: usize = 256;

@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader, Read, Seek, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use admin::access::connect;
 use admin::secret_file::{file_failure, is_taken, make_folder};
 use client::file_name::safe_name;
 use client::{ClientError, Export, FoundImage, Layout};
@@ -13,7 +14,6 @@ use terminal::details::opened;
 use terminal::exit::{Cause, Failure};
 
 use super::source::Source;
-use crate::access::connect;
 use crate::output::new_file::NewFile;
 
 /// Names that are tried for one image.

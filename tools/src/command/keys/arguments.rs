@@ -2,12 +2,11 @@
 
 use std::path::PathBuf;
 
+use admin::access::connect::Nodes;
 use admin::keys::authority::parse_host;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, ValueEnum};
 use units::DAYS;
-
-use crate::access::connect::Nodes;
 
 #[derive(Subcommand, Debug)]
 pub enum KeysCommand {

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::env;
 
+use admin::access::connect::{NODES_DEFAULT, Nodes};
 use admin::keys::wording::short;
 use client::{Client, KnownKey};
 use proto::grants::{Grant, KeyId, matches};
 use proto::links::is_link;
 use terminal::moment::now_ms;
-
-use crate::access::connect::{NODES_DEFAULT, Nodes};
 
 /// A key's rights.
 #[derive(Clone, Copy)]

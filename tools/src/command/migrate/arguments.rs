@@ -2,9 +2,8 @@
 
 use std::path::PathBuf;
 
+use admin::access::sending::Destination;
 use clap::Args;
-
-use crate::access::sending::Destination;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -6,6 +6,7 @@
 
 use std::path::Path;
 
+use admin::access::{archives, connect};
 use admin::inboxes::filters;
 use archive::{Archive, Intent, Latest, Row};
 use client::{Client, Query};
@@ -23,7 +24,6 @@ use super::journal::{Journal, Plan};
 use super::replayer::random_key;
 use super::report::Report;
 use super::uploader::{Outcome, Uploader};
-use crate::access::{archives, connect};
 
 /// Between two lines of the journal.
 const STEP_IMAGES: usize = 256;

@@ -2,14 +2,13 @@
 
 use std::path::PathBuf;
 
+use admin::access::connect::{self, Nodes};
 use admin::inboxes::filters::Filters;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use client::ClientError;
 use proto::name::check_name;
 use terminal::exit::Failure;
-
-use crate::access::connect::{self, Nodes};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use admin::access::connect::{self, Watch};
 use admin::inboxes::filters;
 use admin::routing::routes;
 use client::shell::replay_plan::ReplayPlan;
@@ -25,7 +26,6 @@ use terminal::when;
 use super::arguments::ReplayArguments;
 use super::journal::{Journal, Plan};
 use super::report::Report;
-use crate::access::connect::{self, Watch};
 
 /// The pause before a full receiver is tried again.
 const FULL_PAUSE: Duration = Duration::from_millis(100);

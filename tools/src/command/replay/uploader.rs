@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use admin::access::connect;
 use admin::routing::routes;
 use archive::{Archive, Error, ObjectName, Row, in_parallel};
 use client::{
@@ -20,7 +21,6 @@ use terminal::exit::{Cause, Failure, send_failure};
 use terminal::steps::Steps;
 
 use super::arguments::ReplayArguments;
-use crate::access::connect;
 
 /// What is in memory at a time, unless one image is larger.
 const IMAGES_MAX: usize = 64;

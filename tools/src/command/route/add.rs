@@ -1,5 +1,6 @@
 //! `helio route add`.
 
+use admin::access::connect::{self, Nodes};
 use admin::routing::conditions::Conditions;
 use admin::routing::{effects, routes};
 use clap::Args;
@@ -9,7 +10,6 @@ use serde_json::json;
 use terminal::exit::{Cause, Failure};
 
 use super::list;
-use crate::access::connect::{self, Nodes};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

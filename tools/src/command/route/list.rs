@@ -1,5 +1,6 @@
 //! `helio route list`, and how the other subcommands look a route up and print it.
 
+use admin::access::connect::{self, Nodes};
 use admin::inboxes::pages::{first_page, need_contact};
 use admin::routing::case_misses::CaseMiss;
 use admin::routing::{effects, routes};
@@ -10,8 +11,6 @@ use terminal::exit::{Cause, Failure};
 use terminal::moment::{age, now_ms};
 use terminal::table::{Table, counted, grouped};
 use terminal::when;
-
-use crate::access::connect::{self, Nodes};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -1,5 +1,6 @@
 //! `helio route remove`.
 
+use admin::access::connect::{self, Nodes};
 use admin::routing::{effects, routes};
 use clap::{ArgGroup, Args};
 use client::{Route, RouteRule};
@@ -8,7 +9,6 @@ use terminal::consent::need_consent;
 use terminal::exit::Failure;
 
 use super::list;
-use crate::access::connect::{self, Nodes};
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("what").required(true).multiple(true))]

@@ -1,5 +1,6 @@
 //! `helio route test`: applies a route's rules to an image that the user describes.
 
+use admin::access::connect::{self, Nodes};
 use admin::inboxes::filters::parse_sender;
 use admin::routing::routes;
 use clap::Args;
@@ -9,7 +10,6 @@ use terminal::exit::{Cause, Failure};
 use terminal::{details, when};
 
 use super::list;
-use crate::access::connect::{self, Nodes};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use admin::access::connect::Nodes;
 use clap::{Args, ValueEnum};
 use client::limits::RATE_MIN;
 use client::sidecar::Fields;
@@ -11,8 +12,6 @@ use client::{ClientError, Details, Options, Sender};
 use terminal::details::SidecarFormat;
 use terminal::exit::{Failure, send_failure};
 use watch::{PathLabels, Settings};
-
-use crate::access::connect::Nodes;
 
 /// What `helio send` waits for.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
+use admin::access::connect::Watch;
 use client::{Description, Details, Image, Options, PendingImage, Receipt, SendError, Sender};
 use proto::error::Refusal;
 use proto::name::check_file_name;
@@ -20,7 +21,6 @@ use terminal::table::counted;
 use super::arguments::SendArguments;
 use super::image::Subject;
 use super::tally::Tally;
-use crate::access::connect::Watch;
 use crate::process::signals::{self, Second};
 
 /// The frames under way have at most so many bytes, unless it is only one.

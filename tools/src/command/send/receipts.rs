@@ -3,6 +3,7 @@
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
+use admin::access::connect;
 use client::{Client, ClientError, Options, Receipt, Settled};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use proto::error::Refusal;
@@ -14,7 +15,6 @@ use terminal::table::counted;
 
 use super::arguments::SendArguments;
 use super::image::Subject;
-use crate::access::connect;
 
 /// Reports each image when all its receivers have it. Fails if that takes longer than `--timeout`; the images stay accepted.
 pub fn wait(

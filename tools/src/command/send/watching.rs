@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use admin::access::connect;
 use admin::status::survey;
 use client::file_name::{name_as_text, printable, printable_path};
 use client::{ClientError, Details, KeySource, Options, Sender};
@@ -18,7 +19,6 @@ use watch::{AfterSending, Connector, Event, JournalPlace, Settings};
 use super::arguments::SendArguments;
 use super::image::Subject;
 use super::tally::Tally;
-use crate::access::connect;
 use crate::process::signals::{self, Second};
 
 /// How long images that are under way may take after a signal. The next run finds out what became of the rest.

@@ -3,14 +3,13 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use admin::access::connect::Nodes;
 use clap::{ArgGroup, Args};
 use client::DetailsError;
 use client::shell::worker::{Changes, REMOVE_KEY};
 use proto::name::check_file_name;
 use terminal::exit::{Cause, Failure};
 use workers::subprocess::collecting::Wanted;
-
-use crate::access::connect::Nodes;
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("receivers").args(["result_to", "outputs_to"]).multiple(true))]

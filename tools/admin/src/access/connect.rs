@@ -6,13 +6,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use admin::secret_file::file_failure;
-use admin::status::survey;
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use client::{Client, KeySource, Options};
 use proto::ids::ClusterId;
 use terminal::exit::{Cause, Failure};
+
+use crate::secret_file::file_failure;
+use crate::status::survey;
 
 /// Where a node listens unless it is told otherwise.
 pub const NODES_DEFAULT: &str = "127.0.0.1:7400";

@@ -4,13 +4,13 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-use admin::migration::progress::Progress;
-use admin::migration::transfer::{Choices, InDoubt, Outcome, Source, Transfer};
 use clap::Args;
 use client::{Client, Options, Routing};
 use terminal::exit::{Cause, Failure};
 
 use super::connect::{self, Nodes, Watch};
+use crate::migration::progress::Progress;
+use crate::migration::transfer::{Choices, InDoubt, Outcome, Source, Transfer};
 
 /// Inboxes that are sent at a time. Each has one image under way, and one chunk in memory.
 const INBOXES_AT_ONCE: usize = 8;
