@@ -12,6 +12,7 @@ pub mod inboxes;
 pub mod keys;
 #[cfg(feature = "engine")]
 pub mod migration;
+pub mod replay;
 pub mod routing;
 pub mod secret_file;
 pub mod settings;

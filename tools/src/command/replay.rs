@@ -1,26 +1,18 @@
 //! `helio replay`: sends images of an inbox again, without moving their bytes.
 
-#[cfg(feature = "engine")]
-mod archived;
 mod arguments;
-mod backfill;
-mod journal;
-mod replayer;
-mod report;
-#[cfg(feature = "engine")]
-mod uploader;
 
 use std::collections::BTreeSet;
 
+use admin::replay::{self, Report};
+use client::shell::replay_plan::Places;
 use proto::history::FORWARD_RECEIVERS_MAX;
+use serde_json::json;
 use terminal::exit::{Cause, Failure};
+use terminal::table::{counted, grouped};
 
 pub use self::arguments::ReplayArguments;
-use self::journal::Journal;
-use self::replayer::{Replayer, carry_out};
-use self::report::Report;
 
-/// Carries out the replay. With a route, it may take several.
 pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
     if let Some(time) = arguments.filters.relative_time().filter(|_| arguments.idempotency_key.is_some()) {
         let text = format!(
@@ -33,30 +25,45 @@ pub fn run(arguments: &ReplayArguments) -> Result<(), Failure> {
         let text = format!("--to: a replay has at most {FORWARD_RECEIVERS_MAX} receivers; run several");
         return Err(Failure::new(Cause::Usage, text));
     }
+    let request = arguments.request();
     if let Some(address) = &arguments.archive {
         #[cfg(feature = "engine")]
-        return archived::run(address, arguments, &receivers);
+        return replay::from_archive(address, &request, &receivers, if arguments.json { print_json } else { print });
         #[cfg(not(feature = "engine"))]
         return Err(terminal::exit::needs_full_program());
     }
-    let query = arguments.filters.query(&arguments.name)?;
-    let mut journals = Vec::new();
-    // All are checked before any gets an image.
-    let replayer = Replayer::connect(arguments, &receivers, query)?;
-    let replays = match &arguments.before_route {
-        Some(route) => backfill::divide(replayer, route, &mut journals)?,
-        None => vec![replayer],
-    };
-    let mut total = Report { is_dry: arguments.dry_run, ..Report::default() };
-    for mut replayer in replays {
-        let report = if arguments.dry_run { replayer.rehearse()? } else { carry_out(replayer, &mut journals)? };
-        if !arguments.json {
-            report.print(&arguments.name);
-        }
-        total.add(report);
-    }
     if arguments.json {
-        total.print_json(&arguments.name);
+        replay::from_inbox(&request, &receivers, |_| (), |total| print_json(total, &arguments.name))
+    } else {
+        replay::from_inbox(&request, &receivers, |part| print(part, &arguments.name), |_| ())
     }
-    journals.into_iter().try_for_each(Journal::remove).and(total.outcome())
+}
+
+/// `name` is that of the source.
+fn print(report: &Report, name: &str) {
+    let to = report.to.join(", ");
+    if report.is_dry {
+        return say!(
+            "{name}: {} ({}) would be replayed to {to}",
+            counted(report.images, "image"),
+            counted(report.bytes, "byte")
+        );
+    }
+    let part = (report.earlier > 0).then(|| format!(", {} of them by an earlier run", grouped(report.earlier)));
+    say!("{name}: {} replayed to {to}{}", counted(report.replayed, "image"), part.unwrap_or_default());
+    let mut runs = Places::default();
+    report.missing.iter().for_each(|place| runs.push(*place, *place));
+    for (first, last) in runs.runs() {
+        say!("missing: {}", if first == last { format!("place {first}") } else { format!("places {first}-{last}") });
+    }
+}
+
+fn print_json(report: &Report, name: &str) {
+    let Report { is_dry, to, images, bytes, replayed, earlier, skipped, missing } = report;
+    let line = match is_dry {
+        true => json!({ "name": name, "to": to, "dry_run": true, "images": images, "bytes": bytes }),
+        false => json!({ "name": name, "to": to, "dry_run": false, "images": images, "replayed": replayed,
+                "earlier": earlier, "skipped": skipped, "missing": missing }),
+    };
+    say!("{line}");
 }

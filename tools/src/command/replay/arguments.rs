@@ -2,13 +2,11 @@
 
 use std::path::PathBuf;
 
-use admin::access::connect::{self, Nodes};
+use admin::access::connect::Nodes;
 use admin::inboxes::filters::Filters;
+use admin::replay::Request;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use client::ClientError;
-use proto::name::check_name;
-use terminal::exit::Failure;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -71,11 +69,18 @@ pub struct ReplayArguments {
 }
 
 impl ReplayArguments {
-    /// The name under which the images are sent.
-    pub fn sender(&self) -> Result<String, Failure> {
-        let own = connect::options(&self.nodes)?.key.and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
-        let sender = self.from.clone().or(own).unwrap_or_else(|| "helio".to_owned());
-        check_name(&sender).map_err(|reason| ClientError::NameInvalid { name: sender.clone(), reason })?;
-        Ok(sender)
+    pub(super) fn request(&self) -> Request<'_> {
+        Request {
+            nodes: &self.nodes,
+            name: &self.name,
+            filters: &self.filters,
+            latest: self.latest,
+            seal_key: self.seal_key.as_deref(),
+            from: self.from.as_deref(),
+            before_route: self.before_route.as_deref(),
+            idempotency_key: self.idempotency_key.as_deref(),
+            dry_run: self.dry_run,
+            restart: self.restart,
+        }
     }
 }

@@ -10,16 +10,16 @@ use client::ClientError;
 use proto::error::Refusal;
 use terminal::exit::{Cause, Failure};
 
-use super::arguments::ReplayArguments;
 use super::journal::Journal;
 use super::replayer::Replayer;
+use super::request::Request;
 
 type Replays<'a> = Vec<Replayer<'a>>;
 
 /// Divides the `joint` replay among its receivers, unless it has begun and can go on. `journals` are removed once
 /// all replays have ended.
 pub fn divide<'a>(mut joint: Replayer<'a>, name: &str, journals: &mut Vec<Journal>) -> Result<Replays<'a>, Failure> {
-    let arguments = joint.arguments;
+    let request = joint.request;
     let text = format!("--before-route: {name:?} is none of the routes that your key may read: see `helio route list`");
     let route = joint.client.route(name)?.ok_or_else(|| Failure::new(Cause::Usage, text))?;
     joint.query.before = Some(route.revision);
@@ -28,7 +28,7 @@ pub fn divide<'a>(mut joint: Replayer<'a>, name: &str, journals: &mut Vec<Journa
     for receiver in &joint.receivers {
         let missed = joint.query.clone().missed_by(&route, receiver);
         match joint.client.find(&missed.clone().at(0)) {
-            Ok(_) => replays.push(Replayer::connect(arguments, slice::from_ref(receiver), missed)?),
+            Ok(_) => replays.push(Replayer::connect(request, slice::from_ref(receiver), missed)?),
             Err(ClientError::Refused {
                 refusal: Refusal::BadRequest | Refusal::NotPermitted | Refusal::VersionUnsupported,
                 text,
@@ -43,9 +43,9 @@ pub fn divide<'a>(mut joint: Replayer<'a>, name: &str, journals: &mut Vec<Journa
         return Ok(vec![joint]);
     }
     if !others.is_empty() {
-        replays.push(Replayer::connect(arguments, &others, joint.query.clone())?);
+        replays.push(Replayer::connect(request, &others, joint.query.clone())?);
     }
-    if arguments.dry_run { Ok(replays) } else { after_joint(joint, replays, journals) }
+    if request.dry_run { Ok(replays) } else { after_joint(joint, replays, journals) }
 }
 
 /// Continues the joint replay if it alone has begun. Otherwise `replays` leave out what it has sent.
@@ -54,7 +54,7 @@ fn after_joint<'a>(
     mut replays: Replays<'a>,
     journals: &mut Vec<Journal>,
 ) -> Result<Replays<'a>, Failure> {
-    let ReplayArguments { idempotency_key, restart, .. } = joint.arguments;
+    let Request { idempotency_key, restart, .. } = joint.request;
     // With one receiver, both kinds have the same journal.
     let mut journal = if replays.len() > 1 { Some(joint.journal()?) } else { None };
     let unfinished = match &mut journal {

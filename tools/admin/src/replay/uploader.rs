@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use admin::access::connect;
-use admin::routing::routes;
 use archive::{Archive, Error, ObjectName, Row, in_parallel};
 use client::{
     Client, ClientError, Description, Image, MemorySource, Options, PendingImage, Recalled, SendError, Sender,
@@ -20,7 +18,9 @@ use terminal::details;
 use terminal::exit::{Cause, Failure, send_failure};
 use terminal::steps::Steps;
 
-use super::arguments::ReplayArguments;
+use super::request::Request;
+use crate::access::connect;
+use crate::routing::routes;
 
 /// What is in memory at a time, unless one image is larger.
 const IMAGES_MAX: usize = 64;
@@ -45,7 +45,7 @@ struct Upload {
 }
 
 pub struct Uploader<'a> {
-    arguments: &'a ReplayArguments,
+    request: &'a Request<'a>,
     archive: &'a Archive,
     options: Options,
     name: String,
@@ -61,12 +61,12 @@ pub struct Uploader<'a> {
 impl<'a> Uploader<'a> {
     /// Checks the receivers.
     pub fn new(
-        arguments: &'a ReplayArguments,
+        request: &'a Request<'a>,
         archive: &'a Archive,
         client: &mut Client,
         receivers: &'a [String],
     ) -> Result<Uploader<'a>, Failure> {
-        let name = arguments.sender()?;
+        let name = request.sender()?;
         let mut inboxes = Vec::new();
         for name in receivers {
             check_receiver(name).map_err(|reason| ClientError::NameInvalid { name: name.clone(), reason })?;
@@ -78,12 +78,12 @@ impl<'a> Uploader<'a> {
                 found => inboxes.push(found?.inbox.0),
             }
         }
-        connect::own_seal_key(arguments.seal_key.as_deref(), &name)?;
+        connect::own_seal_key(request.seal_key, &name)?;
         Ok(Uploader {
-            arguments,
+            request,
             archive,
             are_sealed: client.seals(receivers)?.iter().all(|seal| !seal.is_empty()),
-            options: Options { cluster: client.cluster(), ..connect::options(&arguments.nodes)? },
+            options: Options { cluster: client.cluster(), ..connect::options(request.nodes)? },
             destination: json!([client.cluster().to_string(), name, receivers, inboxes]).to_string(),
             name,
             receivers,
@@ -154,7 +154,7 @@ impl<'a> Uploader<'a> {
                 self.sender = Some(sender);
                 continue;
             };
-            if stall.cause != Cause::NoRoom || moved_at.elapsed().as_secs() >= self.arguments.nodes.timeout {
+            if stall.cause != Cause::NoRoom || moved_at.elapsed().as_secs() >= self.request.nodes.timeout {
                 return Err(stall);
             }
             if !std::mem::replace(&mut self.has_waited, true) {
@@ -182,7 +182,7 @@ impl<'a> Uploader<'a> {
             return Err(unopened("register the receivers with --seal, or save it with `helio find`"));
         }
         if !self.keys.contains_key(&row.pool) {
-            let file = connect::own_seal_key(self.arguments.seal_key.as_deref(), &row.pool)?;
+            let file = connect::own_seal_key(self.request.seal_key, &row.pool)?;
             let file = file.filter(|path| path.exists()).ok_or_else(|| unopened("name its key with --seal-key"))?;
             self.keys.insert(row.pool.clone(), connect::seal_keys(&file)?);
         }

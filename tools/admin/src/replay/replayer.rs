@@ -3,9 +3,6 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use admin::access::connect::{self, Watch};
-use admin::inboxes::filters;
-use admin::routing::routes;
 use client::shell::replay_plan::ReplayPlan;
 use client::{Client, ClientError, Fate, Forward, Query, Replay};
 use proto::checksum::session_key;
@@ -23,9 +20,12 @@ use terminal::steps::Steps;
 use terminal::table::{counted, grouped};
 use terminal::when;
 
-use super::arguments::ReplayArguments;
 use super::journal::{Journal, Plan};
 use super::report::Report;
+use super::request::Request;
+use crate::access::connect::{self, Watch};
+use crate::inboxes::filters;
+use crate::routing::routes;
 
 /// The pause before a full receiver is tried again.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
@@ -33,7 +33,7 @@ const FULL_PAUSE: Duration = Duration::from_millis(100);
 /// Plans or continues one replay. Adds its journal, which must stay until the outcome is told.
 pub fn carry_out(mut replayer: Replayer<'_>, journals: &mut Vec<Journal>) -> Result<Report, Failure> {
     let mut journal = replayer.journal()?;
-    let unfinished = if replayer.arguments.restart { None } else { journal.load()? };
+    let unfinished = if replayer.request.restart { None } else { journal.load()? };
     let plan = match unfinished {
         Some(plan) => {
             note!(
@@ -75,7 +75,7 @@ pub fn carry_out(mut replayer: Replayer<'_>, journals: &mut Vec<Journal>) -> Res
 
 pub struct Replayer<'a> {
     pub sent_upto: u64, // a replay under another key has sent the places up to here
-    pub arguments: &'a ReplayArguments,
+    pub request: &'a Request<'a>,
     pub client: Client,
     pub query: Query,
     watch: Watch,
@@ -86,14 +86,14 @@ pub struct Replayer<'a> {
 }
 
 impl<'a> Replayer<'a> {
-    pub fn connect(arguments: &'a ReplayArguments, receivers: &[String], mut query: Query) -> Result<Self, Failure> {
-        let sender = arguments.sender()?;
-        let (watch, mut client) = connect::watched(&arguments.nodes)?;
-        let source = routes::need_inbox(&mut client, &arguments.name)?;
+    pub fn connect(request: &'a Request<'a>, receivers: &[String], mut query: Query) -> Result<Self, Failure> {
+        let sender = request.sender()?;
+        let (watch, mut client) = connect::watched(request.nodes)?;
+        let source = routes::need_inbox(&mut client, request.name)?;
         let inboxes = check_receivers(&mut client, &source.name, receivers)?;
         query.inbox = source.inbox;
         let receivers = receivers.to_vec();
-        Ok(Self { sent_upto: 0, arguments, client, query, watch, source, sender, receivers, inboxes })
+        Ok(Self { sent_upto: 0, request, client, query, watch, source, sender, receivers, inboxes })
     }
 
     /// Equal for all replays between the same inboxes.
@@ -104,9 +104,9 @@ impl<'a> Replayer<'a> {
 
     /// The same for the same command, whenever it runs. With a key, also for other spellings of its filters.
     pub fn journal(&self) -> Result<Journal, Failure> {
-        Journal::of_user(&match &self.arguments.idempotency_key {
+        Journal::of_user(&match &self.request.idempotency_key {
             Some(key) => self.identity_under(key),
-            None => self.identity_of(&json!(self.arguments.filters)),
+            None => self.identity_of(&json!(self.request.filters)),
         })
     }
 
@@ -119,7 +119,7 @@ impl<'a> Replayer<'a> {
     }
 
     fn identity_of(&self, command: &Value) -> String {
-        let command = json!([command, self.query.content_type, self.arguments.before_route]).to_string();
+        let command = json!([command, self.query.content_type, self.request.before_route]).to_string();
         let command = command + &self.query.image.map(|image| image.to_string()).unwrap_or_default();
         format!("{}-{:032x}", self.route(), session_key(&self.sender, &command))
     }
@@ -127,11 +127,11 @@ impl<'a> Replayer<'a> {
     /// The key under which the cluster remembers the progress. The user's alone would share that with other filters,
     /// and skip their images.
     pub fn key(&self) -> Result<String, Failure> {
-        let ReplayArguments { idempotency_key, restart, .. } = self.arguments;
+        let Request { idempotency_key, restart, .. } = self.request;
         // What a rule has missed arrives once, even if the receiver retains nothing of it. States change, so they
         // cannot share.
         let is_once = self.query.missed().is_some() && self.query.fates == 0 && !restart;
-        let Some(key) = idempotency_key.as_deref().or(is_once.then_some("")) else { return random_key() };
+        let Some(key) = idempotency_key.or(is_once.then_some("")) else { return random_key() };
         let revision = self.query.missed().and(self.query.before).map(|revision| format!("-{revision}"));
         Ok(self.identity_under(key) + &revision.unwrap_or_default())
     }
@@ -217,7 +217,7 @@ impl<'a> Replayer<'a> {
     }
 
     fn send(&mut self, replay: &mut Replay, journal: &mut Journal, images: u64) -> Result<(), Failure> {
-        let patience = Duration::from_secs(self.arguments.nodes.timeout.max(1));
+        let patience = Duration::from_secs(self.request.nodes.timeout.max(1));
         let mut steps = Steps::new(images, "image", "replayed");
         let mut moved_at = Instant::now();
         let mut has_waited = false;

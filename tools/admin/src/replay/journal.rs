@@ -13,13 +13,14 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use admin::access::connect;
-use admin::secret_file::{make_folder, sync_name};
 use client::shell::replay_plan::Places;
 use proto::ids::{InboxSeq, LogIndex};
 use proto::timelines::Past;
 use serde::{Deserialize, Serialize};
 use terminal::exit::{Cause, Failure};
+
+use crate::access::connect;
+use crate::secret_file::{make_folder, sync_name};
 
 /// What is fixed at the start.
 #[derive(Debug, Default, Deserialize, Serialize)]

@@ -1,4 +1,4 @@
-//! `helio replay --archive`: uploads archived images anew.
+//! Uploads archived images anew.
 //!
 //! Each has an idempotency key, made of the replay's key and its object, so the cluster prevents duplicates. The journal
 //! keeps that key and the times that the filters meant. Its "places" are seconds of acceptance, counted from 1. The
@@ -6,8 +6,6 @@
 
 use std::path::Path;
 
-use admin::access::{archives, connect};
-use admin::inboxes::filters;
 use archive::{Archive, Intent, Latest, Row};
 use client::{Client, Query};
 use proto::checksum::session_key;
@@ -19,48 +17,56 @@ use terminal::steps::Steps;
 use terminal::table::counted;
 use terminal::when;
 
-use super::arguments::ReplayArguments;
 use super::journal::{Journal, Plan};
 use super::replayer::random_key;
 use super::report::Report;
+use super::request::Request;
 use super::uploader::{Outcome, Uploader};
+use crate::access::{archives, connect};
+use crate::inboxes::filters;
 
 /// Between two lines of the journal.
 const STEP_IMAGES: usize = 256;
 /// With more seconds that have a skipped image, the journal stops advancing.
 const SKIPPED_SECONDS_MAX: usize = 1_000_000;
 
-pub fn run(address: &Path, arguments: &ReplayArguments, receivers: &[String]) -> Result<(), Failure> {
-    let query = arguments.filters.query_of_archive()?;
-    let archive = archives::open(address, Intent::Open, &arguments.nodes)?;
-    let (watch, mut client) = connect::watched(&arguments.nodes)?;
-    let uploader = Uploader::new(arguments, &archive, &mut client, receivers)?;
+/// `tell` gets the report and the archive's name, also of a replay that has failed midway.
+pub fn from_archive(
+    address: &Path,
+    request: &Request<'_>,
+    receivers: &[String],
+    tell: impl FnOnce(&Report, &str),
+) -> Result<(), Failure> {
+    let query = request.filters.query_of_archive()?;
+    let archive = archives::open(address, Intent::Open, request.nodes)?;
+    let (watch, mut client) = connect::watched(request.nodes)?;
+    let uploader = Uploader::new(request, &archive, &mut client, receivers)?;
     drop(watch);
-    let mut report = Report { is_dry: arguments.dry_run, to: receivers.to_vec(), ..Report::default() };
-    if arguments.dry_run {
+    let mut report = Report { is_dry: request.dry_run, to: receivers.to_vec(), ..Report::default() };
+    if request.dry_run {
         filters::echo_times(archive.name(), &query);
-        let latest = arguments.latest.then(|| Latest::find(&archive, &query, None)).transpose()?;
+        let latest = request.latest.then(|| Latest::find(&archive, &query, None)).transpose()?;
         let mut search = archives::search(&archive, &query, latest.as_ref())?;
         while let Some(row) = search.next_row()? {
             report.images += 1;
             report.bytes += row.bytes;
         }
-        print(&report, &archive, arguments);
+        tell(&report, archive.name());
         return archives::check_search(&search);
     }
-    let command = json!([archive.name(), uploader.destination(), arguments.filters, arguments.idempotency_key]);
-    let command = if arguments.latest { json!([command, "latest"]) } else { command };
+    let command = json!([archive.name(), uploader.destination(), request.filters, request.idempotency_key]);
+    let command = if request.latest { json!([command, "latest"]) } else { command };
     let mut journal = Journal::of_user(&format!("archive-{:032x}", session_key("", &command.to_string())))?;
-    let plan = match if arguments.restart { None } else { journal.load()? } {
+    let plan = match if request.restart { None } else { journal.load()? } {
         Some(plan) => resume(plan, &mut journal, &mut client)?,
         None => {
-            let plan = plan(&archive, &query, arguments, &client)?;
+            let plan = plan(&archive, &query, request, &client)?;
             journal.begin(&plan).map(|()| plan)?
         }
     };
     let mut replay = Replay { archive: &archive, client, uploader, journal, report, postponed: None };
-    let outcome = replay.send(query, &plan, arguments.latest);
-    print(&replay.report, &archive, arguments);
+    let outcome = replay.send(query, &plan, request.latest);
+    tell(&replay.report, archive.name());
     if let Some(failure) = outcome.err().or(replay.postponed) {
         return Err(Failure::new(failure.cause, format!("{failure}; the same command continues")));
     }
@@ -77,12 +83,8 @@ pub fn run(address: &Path, arguments: &ReplayArguments, receivers: &[String]) ->
     }
 }
 
-fn print(report: &Report, archive: &Archive, arguments: &ReplayArguments) {
-    if arguments.json { report.print_json(archive.name()) } else { report.print(archive.name()) }
-}
-
 /// It ends with the newest image of the archive, so it never meets its own images if those are archived, too.
-fn plan(archive: &Archive, query: &Query, arguments: &ReplayArguments, client: &Client) -> Result<Plan, Failure> {
+fn plan(archive: &Archive, query: &Query, request: &Request<'_>, client: &Client) -> Result<Plan, Failure> {
     filters::echo_times(archive.name(), query);
     let mut newest = Query::everywhere();
     newest.is_backwards = true;
@@ -94,7 +96,7 @@ fn plan(archive: &Archive, query: &Query, arguments: &ReplayArguments, client: &
     let until_ms = query.until_ms.into_iter().chain([end_ms]).min();
     Ok(Plan {
         cluster: client.cluster().to_string(),
-        key: arguments.idempotency_key.clone().map_or_else(random_key, Ok)?,
+        key: request.idempotency_key.map(str::to_owned).map_or_else(random_key, Ok)?,
         began_ms: now_ms(),
         times: [query.since_ms, until_ms, query.modified_since_ms, query.modified_until_ms],
         ..Plan::default()

@@ -1,0 +1,48 @@
+//! What a replay has sent, or would send.
+
+use std::collections::BTreeSet;
+
+use terminal::exit::{Cause, Failure};
+use terminal::table::counted;
+
+/// Of one replay, or the sum of several.
+#[derive(Default)]
+pub struct Report {
+    pub is_dry: bool,
+    pub to: Vec<String>,
+    /// Those that were planned.
+    pub images: u64,
+    /// Only of a dry run.
+    pub bytes: u64,
+    pub replayed: u64,
+    /// Those of `replayed` that an earlier run has sent.
+    pub earlier: u64,
+    pub skipped: u64,
+    pub missing: BTreeSet<u64>,
+}
+
+impl Report {
+    pub fn add(&mut self, other: Report) {
+        self.to.extend(other.to);
+        self.to.sort();
+        self.images += other.images;
+        self.bytes += other.bytes;
+        self.replayed += other.replayed;
+        self.earlier += other.earlier;
+        self.skipped += other.skipped;
+        self.missing.extend(other.missing);
+    }
+
+    /// Fails if some images were not replayed.
+    pub fn outcome(&self) -> Result<(), Failure> {
+        let (count, why) = match (self.skipped, self.missing.len() as u64) {
+            (0, 0) => return Ok(()),
+            (0, missing) => (missing, "deleted or lost meanwhile. The replay is finished, so do not repeat it"),
+            (skipped, _) => (
+                skipped,
+                "an earlier run with this key passed over them, since they did not fit then. Use --place for them",
+            ),
+        };
+        Err(Failure::new(Cause::Damaged, format!("{} not replayed: {why}", counted(count, "image"))))
+    }
+}

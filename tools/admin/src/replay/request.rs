@@ -1,0 +1,34 @@
+//! What a replay is asked to do.
+
+use std::path::Path;
+
+use client::ClientError;
+use proto::name::check_name;
+use terminal::exit::Failure;
+
+use crate::access::connect::{self, Nodes};
+use crate::inboxes::filters::Filters;
+
+/// The fields mean what the flags of `helio replay` mean.
+pub struct Request<'a> {
+    pub nodes: &'a Nodes,
+    pub name: &'a str,
+    pub filters: &'a Filters,
+    pub latest: bool,
+    pub seal_key: Option<&'a Path>,
+    pub from: Option<&'a str>,
+    pub before_route: Option<&'a str>,
+    pub idempotency_key: Option<&'a str>,
+    pub dry_run: bool,
+    pub restart: bool,
+}
+
+impl Request<'_> {
+    /// The name under which the images are sent.
+    pub(super) fn sender(&self) -> Result<String, Failure> {
+        let own = connect::options(self.nodes)?.key.and_then(|key| Some(key.load().ok()?.name()?.to_owned()));
+        let sender = self.from.map(str::to_owned).or(own).unwrap_or_else(|| "helio".to_owned());
+        check_name(&sender).map_err(|reason| ClientError::NameInvalid { name: sender.clone(), reason })?;
+        Ok(sender)
+    }
+}
