@@ -7,6 +7,7 @@ extern crate terminal;
 
 pub mod access;
 pub mod definitions;
+pub mod erasure;
 pub mod inboxes;
 #[cfg(feature = "engine")]
 pub mod keys;

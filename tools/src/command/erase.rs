@@ -3,15 +3,14 @@
 #[cfg(feature = "engine")]
 mod archived;
 mod arguments;
-mod cluster;
-#[cfg(feature = "engine")]
-mod counterparts;
+mod named;
 mod report;
 
+use admin::access::connect;
+use admin::erasure::InCluster;
 use terminal::exit::Failure;
 
 pub use self::arguments::EraseArguments;
-use self::cluster::InCluster;
 
 /// Lists, asks, erases and reports.
 pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
@@ -23,14 +22,18 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     }
     let mut cluster = match arguments.query()? {
         Some(query) => {
-            let cluster = InCluster::search(arguments, query)?;
+            let cluster = InCluster::search(&arguments.request(), query)?;
             arguments.need_consent(&cluster.erasure)?;
             cluster
         }
-        None => InCluster::ask_about_image(arguments)?,
+        None => {
+            let (watch, mut client) = connect::watched(&arguments.nodes)?;
+            let erasure = named::plan_image(&mut client, arguments)?;
+            InCluster::of(watch, client, erasure)?
+        }
     };
     if !arguments.dry_run {
         cluster.carry_out()?;
     }
-    cluster.report(arguments, &[])
+    report::print(&cluster.finish()?, &[], arguments.dry_run, arguments.json)
 }

@@ -1,54 +1,20 @@
-//! `helio erase --archive`: lists the images as erased, erases them in the cluster, and then deletes objects and rows.
-
-use std::collections::BTreeSet;
+//! `helio erase --archive`.
 
 use admin::access::archives;
-use admin::inboxes::filters;
-use archive::{Archive, Damage, Error, Family, Intent, ObjectName, Reached, Row};
-use client::{ClientError, Query};
-use proto::checksum::crc64;
-use proto::error::Refusal;
+use admin::erasure::{self, Erased};
 use terminal::consent::need_consent;
 use terminal::exit::{Cause, Failure};
-use terminal::moment::now_ms;
-use terminal::steps::Steps;
 use terminal::table::counted;
 
 use super::arguments::EraseArguments;
-use super::cluster::InCluster;
-use super::counterparts;
-use super::report::{self, ArchiveReport};
-
-/// What arrives during an erasure was accepted after its start, by a clock that may be this far behind.
-const CLOCK_SLACK_MS: u64 = 3_600_000;
+use super::report;
 
 pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     let query = arguments.query_of_archive()?;
-    let began_ms = now_ms();
-    let opened = arguments.archive.iter().map(|address| archives::open(address, Intent::Open, &arguments.nodes));
-    let mut opened = opened.collect::<Result<Vec<_>, _>>()?;
-    let mut names = BTreeSet::new();
-    opened.retain(|archive| names.insert(archive.name().to_owned()));
-    // Images move from the cluster to an archive, so in this order no image passes between the searches.
-    let mut cluster = arguments.everywhere.then(|| InCluster::search(arguments, query.clone())).transpose()?;
-    if cluster.is_none() {
-        filters::echo_times("archive", &query);
-    }
-    let (mut plans, known) = plan(arguments, &query, &opened, cluster.as_mut())?;
-    let all = BTreeSet::from_iter(plans.iter().flat_map(|plan| plan.rounds.iter().flatten()));
-    if !arguments.all {
-        check_id(&all, &query)?;
-    }
-    let in_cluster = cluster.as_ref().map_or(0, |cluster| cluster.erasure.pictures());
-    ask(arguments, in_cluster + (all.len() - known) as u64)?;
-    if !arguments.dry_run {
-        carry_out(arguments, &query, &mut plans, cluster.as_mut())?;
-        plans.iter_mut().try_for_each(|plan| plan.count_arrivals(query.clone(), began_ms)).map_err(unfinished)?;
-    }
-    let damage = Damage::from_iter(plans.iter().flat_map(|plan| plan.damage.clone()));
-    let reports = Vec::from_iter(plans.into_iter().map(Plan::into_report));
+    let Erased { cluster, reports, damage } =
+        erasure::with_archives(&arguments.request(), query, |images| ask(arguments, images))?;
     match cluster {
-        Some(cluster) => cluster.report(arguments, &reports)?,
+        Some(cluster) => report::print(&cluster.finish()?, &reports, arguments.dry_run, arguments.json)?,
         None => report::print_without_cluster(&reports, arguments.dry_run, arguments.json),
     }
     archives::check_damage(&damage)?;
@@ -60,95 +26,6 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Also returns how many images the cluster erases.
-fn plan<'a>(
-    arguments: &EraseArguments,
-    query: &Query,
-    archives: &'a [Archive],
-    mut cluster: Option<&mut InCluster>,
-) -> Result<(Vec<Plan<'a>>, usize), Failure> {
-    let mut family = Family::new(archives, arguments.derived);
-    let mut known = cluster.as_mut().map_or(Ok(BTreeSet::new()), |it| counterparts::take_planned(it, &mut family))?;
-    let plans = archives.iter().enumerate().map(|(at, archive)| Plan::search(archive, at, query, &mut family));
-    let mut plans = plans.collect::<Result<Vec<_>, _>>()?;
-    family.complete()?;
-    if let Some(cluster) = cluster
-        && let more = counterparts::unplanned(cluster, &family)?
-        && !more.is_empty()
-    {
-        cluster.add(more, arguments, &client::order_of(query)?)?;
-        known = counterparts::take_planned(cluster, &mut family)?;
-        family.complete()?;
-    }
-    for (at, plan) in plans.iter_mut().enumerate() {
-        plan.extend(family.reached(at), &known)?;
-    }
-    if let Some(damage) = plans.iter().flat_map(|plan| plan.damage.values()).next()
-        && family.has_later_stages()
-    {
-        let text = format!(
-            "{damage}. Nothing was erased: it may have other stages, which could not be found afterwards. If it is \
-             lost, delete it"
-        );
-        return Err(Failure::new(Cause::Damaged, text));
-    }
-    Ok((plans, known.len()))
-}
-
-/// The audit trail gets one event before anything is erased, and one when an archive is finished.
-fn carry_out(
-    arguments: &EraseArguments,
-    query: &Query,
-    plans: &mut [Plan<'_>],
-    mut cluster: Option<&mut InCluster>,
-) -> Result<(), Failure> {
-    let derived = if arguments.derived { "--derived " } else { "" };
-    let audit = |cluster: &mut Option<&mut InCluster>, plan: &Plan<'_>, state: &str, images| {
-        let Some(InCluster { client, .. }) = cluster else { return Ok(()) };
-        let order = format!("{derived}{} --archive {}", client::order_of(query)?, plan.archive.name());
-        match client.note_erasure(&format!("{state} (selection {:08x}): {order}", plan.digest()), images) {
-            Err(error @ ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }) => {
-                note!("helio: warning: keep this line as your record: {state}: {order}; {error}");
-                Ok(())
-            }
-            noted => noted,
-        }
-    };
-    for plan in &*plans {
-        audit(&mut cluster, plan, &format!("begun for {}", counted(plan.report.images, "image")), 0)?;
-    }
-    // All lists come first: afterwards the cluster no longer knows the results. The last round goes first, since a
-    // repetition finds relatives only while the rows that led to them exist.
-    for round in (0..plans[0].rounds.len()).rev() {
-        plans.iter().try_for_each(|plan| plan.archive.list_as_erased(&plan.rounds[round])).map_err(unfinished)?;
-    }
-    cluster.as_deref_mut().map_or(Ok(()), InCluster::carry_out)?;
-    for plan in plans {
-        plan.carry_out().map_err(unfinished)?;
-        let state = match (plan.damage.is_empty(), plan.archive.store().has_versions()) {
-            (false, _) => "incomplete",
-            (true, true) => "hidden, not destroyed",
-            (true, false) => "finished",
-        };
-        audit(&mut cluster, plan, state, plan.report.images).map_err(unfinished)?;
-    }
-    Ok(())
-}
-
-/// A rebuilt or restored cluster uses ids again, and several clusters may share an archive.
-fn check_id(names: &BTreeSet<&ObjectName>, query: &Query) -> Result<(), Failure> {
-    let count = names.iter().filter(|name| Some(name.image()) == query.image).count();
-    if count < 2 {
-        return Ok(());
-    }
-    let text = format!(
-        "{count} different images have this id, so nothing was erased: tell them apart with --since, --until or \
-         --path, or add --all"
-    );
-    Err(Failure::new(Cause::Refused, text))
-}
-
-/// An image that cluster and archives have counts once.
 fn ask(arguments: &EraseArguments, images: u64) -> Result<(), Failure> {
     if let Some(expected) = arguments.at_most
         && images > expected
@@ -161,97 +38,4 @@ fn ask(arguments: &EraseArguments, images: u64) -> Result<(), Failure> {
     }
     let question = format!("Erase {} for good?", counted(images, "image"));
     need_consent(arguments.yes || arguments.dry_run || images == 0, &question, "nothing was erased")
-}
-
-fn unfinished(error: impl Into<Failure>) -> Failure {
-    let failure = error.into();
-    Failure::new(failure.cause, format!("{failure}. The erasure is not finished: the same command continues"))
-}
-
-/// For one archive.
-struct Plan<'a> {
-    archive: &'a Archive,
-    rounds: Vec<Vec<ObjectName>>, // see `Reached`
-    damage: Damage,
-    report: ArchiveReport,
-}
-
-impl<'a> Plan<'a> {
-    /// Adds the rows that fit to the family, in which the archive has this position.
-    fn search(archive: &'a Archive, at: usize, query: &Query, family: &mut Family<'_>) -> Result<Plan<'a>, Error> {
-        let mut report = ArchiveReport { name: archive.name().to_owned(), ..ArchiveReport::default() };
-        let mut search = archive.search(query)?.with_erased();
-        while let Some(row) = search.next_row()? {
-            if is_exact(&row, query) {
-                family.take(&row, Some(at))?;
-                report.images += 1;
-            } else {
-                report.other_spelling += 1;
-            }
-        }
-        report.sealed = search.has_hidden();
-        Ok(Plan { archive, rounds: Vec::new(), damage: search.damage().clone(), report })
-    }
-
-    /// `known` are the cluster's images, which may be archived at any moment.
-    fn extend(&mut self, reached: Reached, known: &BTreeSet<ObjectName>) -> Result<(), Error> {
-        let ids = |names: &[ObjectName]| names.iter().map(|name| name.image().to_string()).collect();
-        self.report.results = ids(&reached.results);
-        self.report.suspected = ids(&reached.suspects);
-        self.damage.extend(reached.damage);
-        self.rounds = reached.rounds;
-        self.rounds.iter().try_for_each(|names| self.archive.look_for_versions(names))?;
-        let others = Vec::from_iter(known.iter().filter(|name| !self.takes(name)));
-        // Only an object whose index file is lost has no row.
-        let sizes = archive::in_parallel(&others, |name| self.archive.store().size(&name.to_string()))?;
-        let images = (self.rounds.iter().map(Vec::len).sum::<usize>() + sizes.iter().flatten().count()) as u64;
-        self.report.relatives = images - self.report.images;
-        self.report.images = images;
-        note!("{}: {}", self.archive.name(), counted(images, "image"));
-        self.rounds[0].extend(others);
-        self.rounds[0].sort_unstable();
-        Ok(())
-    }
-
-    fn takes(&self, name: &ObjectName) -> bool {
-        self.rounds.iter().any(|names| names.binary_search(name).is_ok())
-    }
-
-    /// Tells a repeated erasure from another one with the same filters.
-    fn digest(&self) -> u32 {
-        self.rounds.iter().flatten().fold(0, |sum, name| sum.wrapping_add(crc64(name.to_string().as_bytes()) as u32))
-    }
-
-    fn carry_out(&mut self) -> Result<(), Error> {
-        // An earlier run may have listed results that only the cluster knew.
-        let days = self.archive.unfinished_days()?;
-        let mut steps = Steps::new(days.len() as u64, "day", "of the archive done");
-        for (done, day) in days.into_iter().enumerate() {
-            match self.archive.finish_erasures(day) {
-                Ok(damage) => self.damage.extend(damage),
-                Err(error) => error.note_in(&mut self.damage)?,
-            }
-            steps.show(done as u64 + 1);
-        }
-        Ok(())
-    }
-
-    /// Cameras and workers went on after the search. Nobody has agreed to erase what they added.
-    fn count_arrivals(&mut self, mut query: Query, began_ms: u64) -> Result<(), Error> {
-        query.since_ms = query.since_ms.max(Some(began_ms.saturating_sub(CLOCK_SLACK_MS) as i64));
-        let mut search = self.archive.search(&query)?.with_erased();
-        while let Some(row) = search.next_row()? {
-            self.report.arrived += u64::from(is_exact(&row, &query) && !self.takes(&row.object));
-        }
-        Ok(())
-    }
-
-    fn into_report(self) -> ArchiveReport {
-        let versioned = self.archive.store().has_versions();
-        ArchiveReport { versioned, unreadable: self.damage.into_keys().collect(), ..self.report }
-    }
-}
-
-fn is_exact(row: &Row, query: &Query) -> bool {
-    row.description.details().has_exact_labels_of(&query.details)
 }

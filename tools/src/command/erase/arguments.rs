@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use admin::access::connect::Nodes;
+use admin::erasure::Request;
 use admin::inboxes::filters::Filters;
 use clap::Args;
-use client::{Erasure, Query, Reach};
+use client::{Erasure, Query};
 use terminal::consent::need_consent;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
@@ -73,8 +74,9 @@ pub struct EraseArguments {
 }
 
 impl EraseArguments {
-    pub(super) fn reach(&self) -> Reach {
-        if self.derived { Reach::Derived } else { Reach::Copies }
+    pub(super) fn request(&self) -> Request<'_> {
+        let EraseArguments { everywhere, derived, all, dry_run, .. } = *self;
+        Request { nodes: &self.nodes, archive: &self.archive, everywhere, derived, all, dry_run }
     }
 
     /// `None` if they name an image.

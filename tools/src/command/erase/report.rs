@@ -1,31 +1,34 @@
 //! What an erasure has removed, or would remove, and what remains.
 
-use std::collections::BTreeMap;
-
+use admin::erasure::{ArchiveReport, Outcome};
 use admin::inboxes::history;
 use admin::inboxes::relatives::Separated;
-use client::{Erasure, Whereabouts};
-use serde::Serialize;
+use client::Whereabouts;
 use serde_json::json;
+use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
 /// Images that a line of text names.
 const NAMED_MAX: usize = 10;
 
-pub struct Report<'a> {
-    pub erasure: &'a Erasure,
-    /// The inboxes whose images the filters could not see.
-    pub sealed: Vec<String>,
-    /// The images that stay since they spell a truth value differently.
-    pub other_spelling: u64,
-    pub separated: Separated,
-    pub archives: &'a [ArchiveReport],
-    pub is_dry: bool,
+/// Fails if a place stays.
+pub fn print(cluster: &Outcome, archives: &[ArchiveReport], is_dry: bool, is_json: bool) -> Result<(), Failure> {
+    Report { cluster, archives, is_dry }.print(is_json);
+    match cluster.erasure.kept().len() as u64 {
+        0 => Ok(()),
+        kept => Err(Failure::new(Cause::Refused, format!("the image stays in {}", counted(kept, "place")))),
+    }
+}
+
+struct Report<'a> {
+    cluster: &'a Outcome,
+    archives: &'a [ArchiveReport],
+    is_dry: bool,
 }
 
 impl Report<'_> {
-    pub fn print(&self, is_json: bool) {
-        let erasure = self.erasure;
+    fn print(&self, is_json: bool) {
+        let erasure = &self.cluster.erasure;
         let erased: Vec<&Whereabouts> = erasure.places().map(|(_, at)| at).collect();
         for at in erasure.kept() {
             let reason = if erasure.is_read_only(at) {
@@ -46,16 +49,16 @@ impl Report<'_> {
                 "kept": Vec::from_iter(erasure.kept().map(history::json_of_fate)),
                 "results": Vec::from_iter(erasure.remaining().map(|image| image.image.to_string())),
                 "linked": erasure.linked(),
-                "sealed": self.sealed,
-                "other_spelling": self.other_spelling,
-                "separated": Vec::from_iter(self.separated.images.iter().map(ToString::to_string)),
-                "separated_incomplete": self.separated.is_incomplete,
+                "sealed": self.cluster.sealed,
+                "other_spelling": self.cluster.other_spelling,
+                "separated": Vec::from_iter(self.cluster.separated.images.iter().map(ToString::to_string)),
+                "separated_incomplete": self.cluster.separated.is_incomplete,
                 "archives": self.archives,
             });
             return say!("{line}");
         }
         for archive in self.archives {
-            say!("{}", archive.headline(self.is_dry));
+            say!("{}", headline(archive, self.is_dry));
         }
         let (images, places) = (counted(erasure.pictures(), "image"), counted(erased.len() as u64, "place"));
         let images = if self.archives.is_empty() { images } else { format!("In the cluster, {images}") };
@@ -67,7 +70,7 @@ impl Report<'_> {
     }
 
     fn print_remains(&self) {
-        let erasure = self.erasure;
+        let erasure = &self.cluster.erasure;
         if !erasure.is_everywhere() {
             say!("  the image and its results in inboxes of other keys, if any: an administrator can erase those");
         }
@@ -78,9 +81,9 @@ impl Report<'_> {
                 if self.is_dry { ", or add --derived" } else { "" }
             );
         }
-        print_other_spelling(self.other_spelling, "image");
+        print_other_spelling(self.cluster.other_spelling, "image");
         self.print_separated();
-        for name in &self.sealed {
+        for name in &self.cluster.sealed {
             say!("  the images of {name}, which are sealed: no filter sees their paths and labels");
         }
         for name in erasure.linked() {
@@ -94,7 +97,7 @@ impl Report<'_> {
     }
 
     fn print_separated(&self) {
-        let Separated { images, is_incomplete } = &self.separated;
+        let Separated { images, is_incomplete } = &self.cluster.separated;
         let remedy = "erase with --everywhere and a label, or by id";
         if !images.is_empty() {
             let named = first_of(images);
@@ -110,65 +113,42 @@ impl Report<'_> {
     }
 }
 
-/// The same for an archive.
-#[derive(Default, Serialize)]
-pub struct ArchiveReport {
-    pub name: String,
-    pub images: u64,
-    /// Those of them that do not fit the filters: other stages, and results.
-    pub relatives: u64,
-    /// The ids of results that stay.
-    pub results: Vec<String>,
-    /// The same for images whose relation the index does not prove.
-    pub suspected: Vec<String>,
-    pub other_spelling: u64,
-    /// Images that fit, and came after the search.
-    pub arrived: u64,
-    /// It has images that the filters could not see.
-    pub sealed: bool,
-    pub versioned: bool,
-    /// Files of its index.
-    pub unreadable: Vec<String>,
+fn headline(report: &ArchiveReport, is_dry: bool) -> String {
+    let mood = if is_dry { "would be " } else { "" };
+    let verb = if report.versioned { "hidden, not destroyed," } else { "erased" };
+    let line = format!("{} {mood}{verb} in {}.", counted(report.images, "image"), report.name);
+    match report.relatives {
+        0 => line,
+        relatives => format!("{line} Other stages and results among them: {relatives}."),
+    }
 }
 
-impl ArchiveReport {
-    fn headline(&self, is_dry: bool) -> String {
-        let mood = if is_dry { "would be " } else { "" };
-        let verb = if self.versioned { "hidden, not destroyed," } else { "erased" };
-        let line = format!("{} {mood}{verb} in {}.", counted(self.images, "image"), self.name);
-        match self.relatives {
-            0 => line,
-            relatives => format!("{line} Other stages and results among them: {relatives}."),
-        }
+fn print_remains_of(report: &ArchiveReport) {
+    let archive = &report.name;
+    if report.versioned {
+        say!("  old versions of the objects and of the index in {archive}, until the bucket expires them");
     }
-
-    fn print_remains(&self) {
-        let archive = &self.name;
-        if self.versioned {
-            say!("  old versions of the objects and of the index in {archive}, until the bucket expires them");
-        }
-        for name in &self.unreadable {
-            say!("  the images of {name}, which cannot be read");
-        }
-        if !self.results.is_empty() {
-            let results = counted(self.results.len() as u64, "result");
-            say!("  {results} in {archive} ({}): they go with --derived, or later by --image", first_of(&self.results));
-        }
-        if !self.suspected.is_empty() {
-            let images = counted(self.suspected.len() as u64, "image");
-            say!(
-                "  warning: {images} in {archive} that may be copies or results ({}). The index does not prove it: \
+    for name in &report.unreadable {
+        say!("  the images of {name}, which cannot be read");
+    }
+    if !report.results.is_empty() {
+        let results = counted(report.results.len() as u64, "result");
+        say!("  {results} in {archive} ({}): they go with --derived, or later by --image", first_of(&report.results));
+    }
+    if !report.suspected.is_empty() {
+        let images = counted(report.suspected.len() as u64, "image");
+        say!(
+            "  warning: {images} in {archive} that may be copies or results ({}). The index does not prove it: \
                  look at each, and erase it by --image",
-                first_of(&self.suspected)
-            );
-        }
-        if self.arrived > 0 {
-            say!("  {} archived after the search: run it again", counted(self.arrived, "image"));
-        }
-        print_other_spelling(self.other_spelling, "archived image");
-        if self.sealed {
-            say!("  the archive's sealed images: only --since, --until, --sender and --image find those");
-        }
+            first_of(&report.suspected)
+        );
+    }
+    if report.arrived > 0 {
+        say!("  {} archived after the search: run it again", counted(report.arrived, "image"));
+    }
+    print_other_spelling(report.other_spelling, "archived image");
+    if report.sealed {
+        say!("  the archive's sealed images: only --since, --until, --sender and --image find those");
     }
 }
 
@@ -176,7 +156,7 @@ pub fn print_without_cluster(archives: &[ArchiveReport], is_dry: bool, is_json: 
     if is_json {
         return say!("{}", json!({ "dry_run": is_dry, "archives": archives }));
     }
-    archives.iter().for_each(|archive| say!("{}", archive.headline(is_dry)));
+    archives.iter().for_each(|archive| say!("{}", headline(archive, is_dry)));
     say!("{}", if is_dry { "What would remain:" } else { "What remains:" });
     say!("  whatever the cluster has, including images that it has yet to archive: --everywhere erases those");
     print_remains_in(archives);
@@ -186,7 +166,7 @@ fn print_remains_in(archives: &[ArchiveReport]) {
     if archives.is_empty() {
         return say!("  every copy in an archive: erase there with --everywhere --archive ARCHIVE");
     }
-    archives.iter().for_each(ArchiveReport::print_remains);
+    archives.iter().for_each(print_remains_of);
     say!("  archived results whose input is not archived, unless they fit the filters or the cluster knows them");
     say!("  objects whose index file was deleted, if any: `helio archive --verify` names them");
     say!("  every copy in other archives, replicas and backups");
@@ -204,11 +184,4 @@ fn print_other_spelling(count: u64, noun: &str) {
             "  {images} with the other spelling of a label (True or true, False or false): run it again with that one"
         );
     }
-}
-
-/// How many images each inbox loses.
-pub fn places_by_inbox(erasure: &Erasure) -> BTreeMap<&str, u64> {
-    let mut counts = BTreeMap::new();
-    erasure.places().for_each(|(_, at)| *counts.entry(at.name.as_str()).or_default() += 1);
-    counts
 }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use admin::inboxes::relatives;
 use archive::{Family, ObjectName, Row};
 use client::{FoundImage, Query};
 use terminal::exit::{Cause, Failure};
 
 use super::cluster::InCluster;
+use crate::inboxes::relatives;
 
 /// With more pictures, one pass over the cluster's images is cheaper than a search for each.
 const SEARCHES_MAX: usize = 32;

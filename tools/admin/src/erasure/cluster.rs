@@ -1,0 +1,101 @@
+//! The part of an erasure that happens in the cluster.
+
+use std::collections::BTreeMap;
+
+use client::{Client, Erasure, Query};
+use terminal::exit::Failure;
+use terminal::steps::Steps;
+use terminal::table::counted;
+
+use super::request::Request;
+use crate::access::connect::{self, Watch};
+use crate::inboxes::filters;
+use crate::inboxes::relatives::{Separated, Traits};
+
+/// An erasure that is planned.
+pub struct InCluster {
+    pub(super) client: Client,
+    pub erasure: Erasure,
+    watch: Watch,
+    query: Option<Query>,
+    sealed: Vec<String>, // the inboxes whose images the filters cannot see
+    traits: Traits,
+}
+
+pub struct Outcome {
+    pub erasure: Erasure,
+    /// The inboxes whose images the filters could not see.
+    pub sealed: Vec<String>,
+    /// The images that stay since they spell a truth value differently.
+    pub other_spelling: u64,
+    pub separated: Separated,
+}
+
+impl InCluster {
+    /// The caller asks for consent.
+    pub fn search(request: &Request<'_>, mut query: Query) -> Result<InCluster, Failure> {
+        let (watch, mut client) = connect::watched(request.nodes)?;
+        if !request.everywhere {
+            query.inbox = client.inbox(&query.name)?.inbox;
+        }
+        let sealed = filters::explain(&mut client, &query)?;
+        let erasure = client.plan_erasure(&query, request.reach())?;
+        for (name, places) in places_by_inbox(&erasure) {
+            note!("{name}: {}", counted(places, "image"));
+        }
+        let traits = Traits::of(&mut client, &erasure)?;
+        Ok(InCluster { client, erasure, watch, query: Some(query), sealed, traits })
+    }
+
+    /// For an erasure that the caller has planned.
+    pub fn of(watch: Watch, mut client: Client, erasure: Erasure) -> Result<InCluster, Failure> {
+        let traits = Traits::of(&mut client, &erasure)?;
+        Ok(InCluster { client, erasure, watch, query: None, sealed: Vec::new(), traits })
+    }
+
+    /// Also erases these images.
+    #[cfg(feature = "engine")]
+    pub(super) fn add(
+        &mut self,
+        mut images: Vec<client::FoundImage>,
+        request: &Request<'_>,
+        order: &str,
+    ) -> Result<(), Failure> {
+        images.extend(self.erasure.images().cloned());
+        self.erasure = self.client.plan_erasure_of(&images, order, request.reach())?;
+        self.traits = Traits::of(&mut self.client, &self.erasure)?;
+        Ok(())
+    }
+
+    pub fn carry_out(&mut self) -> Result<(), Failure> {
+        let all = self.erasure.left();
+        let mut steps = Steps::new(all, "image", "erased");
+        while self.erasure.left() > 0 {
+            if let Err(failure) = self.client.continue_erasure(&mut self.erasure).map_err(Failure::from) {
+                let left = counted(self.erasure.left(), "image");
+                return Err(Failure::new(
+                    failure.cause,
+                    format!("{failure}; up to {left} left: the same command continues"),
+                ));
+            }
+            self.watch.on_news();
+            steps.show(all.saturating_sub(self.erasure.left()));
+        }
+        Ok(())
+    }
+
+    /// Looks for what the erasure leaves behind.
+    pub fn finish(self) -> Result<Outcome, Failure> {
+        let InCluster { mut client, erasure, query, sealed, traits, .. } = self;
+        let other_spelling = query.map_or(Ok(0), |query| client.count_other_spelling(&query))?;
+        let separated = traits.find_separated(&mut client);
+        Ok(Outcome { erasure, sealed, other_spelling, separated })
+    }
+}
+
+/// How many images each inbox loses.
+fn places_by_inbox(erasure: &Erasure) -> BTreeMap<&str, u64> {
+    let mut counts = BTreeMap::new();
+    erasure.places().for_each(|(_, at)| *counts.entry(at.name.as_str()).or_default() += 1);
+    counts
+}
