@@ -2,13 +2,9 @@
 
 mod arguments;
 mod frames;
-mod image;
-mod keyed;
 mod receipts;
-mod selection;
 mod tally;
 mod watching;
-mod writing;
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -19,14 +15,15 @@ use client::{Description, Details, ImageSource, OpenKey, PendingImage, Receipt, 
 use proto::ids::ClusterId;
 use proto::limits::RECEIVERS_MAX;
 use proto::name::{check_file_name, check_receiver};
+use sources::image::Image;
+use sources::keyed::{Found, IMAGES_AHEAD, Keys, Reserved};
+use sources::selection;
+use sources::writing::Writers;
 use terminal::details;
 use terminal::exit::{Cause, Failure, send_failure};
 
 pub use self::arguments::SendArguments;
-use self::image::Image;
-use self::keyed::{Found, IMAGES_AHEAD, Keys, Reserved};
 use self::tally::Tally;
-use self::writing::Writers;
 
 /// Sends; the exit code is that of the first image that failed.
 pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
@@ -52,7 +49,7 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
     let mut tally = Tally::new(arguments);
     // Files that cannot be read are reported before anything is sent. The others are sent all the same.
     let mut images = Vec::new();
-    for choice in selection::choose(arguments)? {
+    for choice in selection::choose(&arguments.request())? {
         match choice {
             Ok(image) => images.push(image),
             Err((subject, failure)) => tally.failed(&subject, &failure),
@@ -178,8 +175,8 @@ impl Sending<'_, '_> {
         if self.arguments.sidecar.is_some() {
             image.wait_for_sidecar(&mut self.writers)?;
         }
-        let description =
-            image.description(&self.given, self.arguments, |subject, text| self.tally.warn(subject, text))?;
+        let description = image
+            .description(&self.given, &self.arguments.request(), |subject, text| self.tally.warn(subject, text))?;
         Ok(Opened { source, description })
     }
 

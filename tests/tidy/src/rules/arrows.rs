@@ -28,6 +28,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("splitter", &["proto"]),
     ("terminal", &["archive", "client", "inspect", "proto", "seal", "units", "watch"]),
     ("admin", &["archive", "client", "proto", "seal", "terminal", "units"]),
+    ("sources", &["client", "proto", "splitter", "terminal", "watch"]),
     ("workers", &["archive", "client", "proto", "terminal", "watch"]),
     ("server", &["admin", "client", "disk", "gateway", "inspect", "node", "proto", "terminal"]),
     ("local", &["client", "proto"]),
@@ -38,7 +39,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "tools",
         &[
             "node", "watch", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster", "inspect",
-            "local", "picture", "units", "archive", "admin", "server", "splitter", "terminal", "workers",
+            "local", "picture", "units", "archive", "admin", "server", "sources", "splitter", "terminal", "workers",
         ],
     ),
     ("bench", &["node", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster"]),

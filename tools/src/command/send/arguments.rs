@@ -9,6 +9,7 @@ use clap::{Args, ValueEnum};
 use client::limits::RATE_MIN;
 use client::sidecar::Fields;
 use client::{ClientError, Details, Options, Sender};
+use sources::request::Request;
 use terminal::details::SidecarFormat;
 use terminal::exit::{Failure, send_failure};
 use watch::{PathLabels, Settings};
@@ -165,6 +166,20 @@ pub struct WatchArguments {
 }
 
 impl SendArguments {
+    pub(super) fn request(&self) -> Request<'_> {
+        Request {
+            files: &self.files,
+            name: self.name.as_deref(),
+            recursive: self.recursive,
+            hidden: self.hidden,
+            include: &self.include,
+            exclude: &self.exclude,
+            labels_from_path: self.labels_from_path.as_ref(),
+            sidecar: self.sidecar.is_some(),
+            sidecar_fields: self.sidecar_fields.as_ref(),
+        }
+    }
+
     /// The sender that they describe.
     pub fn connect(&self, mut options: Options) -> Result<Sender, ClientError> {
         options.seals.pinned.clone_from(&self.receiver_key);

@@ -14,12 +14,12 @@ use proto::error::Refusal;
 use proto::name::check_file_name;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
+use sources::image::Subject;
 use splitter::{FRAME_BYTES_MAX, Format, Piece, Run, Skip, Splitter};
 use terminal::exit::{Cause, Failure, send_failure};
 use terminal::table::counted;
 
 use super::arguments::SendArguments;
-use super::image::Subject;
 use super::tally::Tally;
 use crate::process::signals::{self, Second};
 

@@ -10,11 +10,11 @@ use proto::error::Refusal;
 use proto::ids::ClusterId;
 use proto::timelines::Past;
 use serde_json::json;
+use sources::image::Subject;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
 use super::arguments::SendArguments;
-use super::image::Subject;
 
 /// Reports each image when all its receivers have it. Fails if that takes longer than `--timeout`; the images stay accepted.
 pub fn wait(

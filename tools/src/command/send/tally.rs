@@ -7,12 +7,12 @@ use client::file_name::printable;
 use client::{Details, Receipt};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::json;
+use sources::image::Subject;
 use terminal::details;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
 use super::arguments::{SendArguments, WaitFor};
-use super::image::Subject;
 use crate::output::holders::node_names;
 
 /// The results of all images.

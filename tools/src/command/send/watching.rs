@@ -12,12 +12,12 @@ use admin::status::survey;
 use client::file_name::{name_as_text, printable, printable_path};
 use client::{ClientError, Details, KeySource, Options, Sender};
 use sd_notify::NotifyState;
+use sources::image::Subject;
 use terminal::exit::{Cause, Failure, watch_failure};
 use terminal::table::counted;
 use watch::{AfterSending, Connector, Event, JournalPlace, Settings};
 
 use super::arguments::SendArguments;
-use super::image::Subject;
 use super::tally::Tally;
 use crate::process::signals::{self, Second};
 

@@ -18,9 +18,9 @@ use terminal::exit::{Cause, Failure, watch_failure};
 use terminal::table::counted;
 use watch::Patterns;
 
-use super::arguments::SendArguments;
-use super::image::{Image, Origin, Subject};
-use super::writing::Stamp;
+use crate::image::{Image, Origin, Subject};
+use crate::request::Request;
+use crate::writing::Stamp;
 
 /// The argument that means standard input, as everywhere.
 const STDIN: &str = "-";
@@ -32,29 +32,28 @@ const HINT_BYTES_MAX: usize = 64 << 20;
 pub type Choice = Result<Image, (Subject, Failure)>;
 
 /// Selects all images that the arguments name, in their order. Reports what is left out of directories, and names that change.
-pub fn choose(arguments: &SendArguments) -> Result<Vec<Choice>, Failure> {
-    let patterns_for = |directory| {
-        Patterns::of(&arguments.include, &arguments.exclude, directory).map_err(|error| watch_failure(&error))
-    };
+pub fn choose(request: &Request<'_>) -> Result<Vec<Choice>, Failure> {
+    let patterns_for =
+        |directory| Patterns::of(request.include, request.exclude, directory).map_err(|error| watch_failure(&error));
     let mut unmatched = patterns_for(Path::new(""))?.unmatched();
     let mut chosen = Vec::new();
-    for path in &arguments.files {
+    for path in request.files {
         if path.as_os_str() == STDIN {
-            if arguments.sidecar.is_some() {
+            if request.sidecar {
                 return Err(Failure::new(Cause::Usage, "standard input has no sidecar; give its labels with --label"));
             }
             let subject = Subject { name: "standard input".to_owned(), path: None, is_name_clear: true };
             chosen.push(read_stdin().map_err(|failure| (subject, failure)));
         } else if path.is_dir() {
             let patterns = patterns_for(path)?;
-            chosen.extend(choose_directory(path, arguments, &patterns));
+            chosen.extend(choose_directory(path, request, &patterns));
             let here = patterns.unmatched();
             unmatched.retain(|pattern| here.contains(pattern));
         } else {
             chosen.push(choose_file(path, "", ""));
         }
     }
-    if arguments.sidecar.is_some() {
+    if request.sidecar {
         leave_out_sidecars(&mut chosen)?;
     } else if let Some(path) =
         chosen.iter().filter_map(path_of).find(|path| sidecar::is_json(path) && path.with_extension("").is_file())
@@ -67,11 +66,12 @@ pub fn choose(arguments: &SendArguments) -> Result<Vec<Choice>, Failure> {
     for pattern in unmatched {
         note!("helio: {pattern} matches nothing in any directory that you named");
     }
-    match (&arguments.name, &mut chosen[..]) {
+    match (request.name, &mut chosen[..]) {
         (None, _) | (_, [Err(_)]) => {}
         (Some(name), [Ok(only)]) => {
-            (only.subject.name, only.inner_path, only.former_name) = (name.clone(), name.clone(), name.clone());
-            only.relative_path = Some(name.clone()).filter(|name| !name.is_empty());
+            (only.subject.name, only.inner_path, only.former_name) =
+                (name.to_owned(), name.to_owned(), name.to_owned());
+            only.relative_path = Some(name.to_owned()).filter(|name| !name.is_empty());
         }
         (Some(name), more) => {
             return Err(Failure::new(Cause::Usage, format!("--name {name}: is for one image, not {}", more.len())));
@@ -81,7 +81,7 @@ pub fn choose(arguments: &SendArguments) -> Result<Vec<Choice>, Failure> {
     chosen.iter().flatten().for_each(|image| *counts.entry(image.subject.name.clone()).or_default() += 1);
     for image in chosen.iter_mut().flatten() {
         image.subject.is_name_clear &= counts[&image.subject.name] == 1;
-        tell_renaming(image, arguments.name.is_some());
+        tell_renaming(image, request.name.is_some());
     }
     Ok(chosen)
 }
@@ -122,18 +122,18 @@ enum LeftOut {
 
 /// The way through one directory of the command line.
 struct Walk<'a> {
-    arguments: &'a SendArguments,
+    request: &'a Request<'a>,
     patterns: &'a Patterns,
     prefix: String, // of every path: empty, or the directory's name and '/'
     chosen: Vec<Choice>,
     left_out: BTreeMap<LeftOut, u64>,
 }
 
-fn choose_directory(directory: &Path, arguments: &SendArguments, patterns: &Patterns) -> Vec<Choice> {
+fn choose_directory(directory: &Path, request: &Request<'_>, patterns: &Patterns) -> Vec<Choice> {
     let text = directory.as_os_str().as_encoded_bytes();
-    let is_contents = arguments.files.len() == 1 || text.ends_with(b"/.") || text.ends_with(b"/./");
+    let is_contents = request.files.len() == 1 || text.ends_with(b"/.") || text.ends_with(b"/./");
     let prefix = if is_contents { String::new() } else { folder_name(directory) };
-    let mut walk = Walk { arguments, patterns, prefix, chosen: Vec::new(), left_out: BTreeMap::new() };
+    let mut walk = Walk { request, patterns, prefix, chosen: Vec::new(), left_out: BTreeMap::new() };
     walk.enter(directory, "");
     if walk.chosen.is_empty() {
         walk.chosen.push(refuse(directory, "has no files to send"));
@@ -157,15 +157,15 @@ impl Walk<'_> {
         for entry in entries {
             let path = entry.path();
             // An archive's own files are no images, even with --hidden.
-            if self.arguments.sidecar.is_some() && entry.file_name().as_encoded_bytes().starts_with(b".heliograph-") {
+            if self.request.sidecar && entry.file_name().as_encoded_bytes().starts_with(b".heliograph-") {
                 continue;
             }
             let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
             if !self.patterns.allow(&Path::new(inner).join(entry.file_name()), is_folder) {
                 *self.left_out.entry(LeftOut::Unwanted).or_default() += 1;
-            } else if !self.arguments.hidden && entry.file_name().as_encoded_bytes().starts_with(b".") {
+            } else if !self.request.hidden && entry.file_name().as_encoded_bytes().starts_with(b".") {
                 self.leave_out(&path, LeftOut::Hidden, "it is hidden; add --hidden to send it");
-            } else if is_folder && self.arguments.recursive {
+            } else if is_folder && self.request.recursive {
                 folders.push(path);
             } else if is_folder {
                 self.leave_out(&path, LeftOut::Folder, "it is a folder");

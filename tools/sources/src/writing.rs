@@ -23,9 +23,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// What a file looked like at one moment.
 #[derive(Clone, Copy)]
 pub struct Stamp {
-    /// Its length.
     pub bytes: u64,
-    /// Its modification time.
     pub modified: SystemTime,
     seen_at: Instant,
 }
@@ -54,7 +52,6 @@ pub enum Written {
     Closed(Stamp),
     /// It does not change, but is open for writing.
     Open(Stamp),
-    /// It keeps changing.
     Changing,
 }
 

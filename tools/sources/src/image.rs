@@ -9,8 +9,8 @@ use client::{Description, Details, FileSource, ImageSource, MemorySource, SendEr
 use serde_json::Value;
 use terminal::exit::{Cause, Failure, send_failure};
 
-use super::arguments::SendArguments;
-use super::writing::{Stamp, Writers, Written};
+use crate::request::Request;
+use crate::writing::{Stamp, Writers, Written};
 
 /// What a line of output is about. It is shown with its whole path.
 #[derive(Clone)]
@@ -43,7 +43,6 @@ impl Display for Subject {
     }
 }
 
-/// An image to send.
 pub struct Image {
     /// Has the name that receivers see.
     pub subject: Subject,
@@ -53,7 +52,6 @@ pub struct Image {
     pub inner_path: String,
     /// The name that releases without paths gave it.
     pub former_name: String,
-    /// Where its bytes are.
     pub origin: Origin,
 }
 
@@ -124,7 +122,7 @@ impl Image {
     pub fn description(
         &self,
         of_flags: &Details,
-        arguments: &SendArguments,
+        request: &Request<'_>,
         warn: impl Fn(&Subject, &str),
     ) -> Result<Description, Failure> {
         let modified = match &self.origin {
@@ -135,19 +133,19 @@ impl Image {
         let unfit = |error| Failure::new(Cause::File, error);
         let path = self.relative_path.as_deref();
         let mut given = of_flags.clone();
-        if let Some(pattern) = &arguments.labels_from_path {
+        if let Some(pattern) = request.labels_from_path {
             given = pattern.add_to(given, path.unwrap_or(&self.subject.name)).map_err(unfit)?;
         }
         let described = watch::describe(&self.subject.name, path, modified, &given, warn)
             .map_err(|error| Failure::new(Cause::Usage, error))?;
-        match self.subject.path.as_ref().filter(|_| arguments.sidecar.is_some()) {
+        match self.subject.path.as_ref().filter(|_| request.sidecar) {
             Some(file) => {
                 let add = |described: &Description, given: &Details| {
-                    watch::add_sidecar_fields(described, given, file, arguments.sidecar_fields.as_ref())
+                    watch::add_sidecar_fields(described, given, file, request.sidecar_fields)
                 };
                 let as_in_path = || {
                     let name = &self.subject.name;
-                    let pattern = arguments.labels_from_path.as_ref()?;
+                    let pattern = request.labels_from_path?;
                     let given = pattern.add_as_in_path(of_flags.clone(), path.unwrap_or(name)).ok()?;
                     add(&watch::describe(name, path, modified, &given, |_: &str| ()).ok()?, &given).ok()
                 };

@@ -16,7 +16,7 @@ use client::{Description, OpenKey, PendingKey, Recalled, Receipt, SendError, Sen
 use proto::error::Refusal;
 use terminal::exit::{Failure, send_failure};
 
-use super::image::Image;
+use crate::image::Image;
 
 /// Keys are opened so many images before they are needed, since each takes a commit.
 pub const IMAGES_AHEAD: usize = 32;
@@ -28,7 +28,6 @@ const KEY_FRESH: Duration = Duration::from_secs(10);
 /// Asks whether a key stands for the image: as it is sent today, or under the given description.
 pub type Recall<'r> = &'r dyn Fn(OpenKey, Option<&Description>) -> Result<Recalled, Failure>;
 
-/// The result of a search.
 pub enum Found {
     /// The image was accepted before.
     Accepted(Receipt),
