@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
 use std::fs;
+use std::time::UNIX_EPOCH;
 
 use proto::ids::{Fingerprint, ImageId, NodeId, ObjectId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, CHUNK_HEADER_BYTES};
@@ -91,6 +92,26 @@ fn chunks_of_every_size_come_back_as_they_were_written() {
             block += slot.extent.blocks;
         }
         assert_eq!(pool.used_bytes(), 0);
+    })
+    .unwrap();
+}
+
+#[test]
+fn reading_a_chunk_leaves_the_access_time_of_its_file() {
+    let temp = test_dir();
+    let dir = open(temp.path());
+    executor::run("chunks", async {
+        let (writer, pool) = start(&dir).await;
+        writer.create(FILE, SIGNATURE).await.unwrap().unwrap();
+        let [slot, ..] = write_three(&writer, &pool).await;
+        let file = File::open(writer.path(FILE)).unwrap();
+        file.set_times(fs::FileTimes::new().set_accessed(UNIX_EPOCH)).unwrap();
+        let (reader, _) = start(&dir).await;
+        for files in [writer, reader] {
+            files.read(slot.extent).await.unwrap();
+            assert_eq!(file.metadata().unwrap().accessed().unwrap(), UNIX_EPOCH);
+            files.close().await.unwrap();
+        }
     })
     .unwrap();
 }

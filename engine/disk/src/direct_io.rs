@@ -33,13 +33,24 @@ pub(crate) fn padded(bytes: &[u8]) -> DmaBuffer {
 
 /// Opens an existing file for reading and writing; `flags` as for open(2).
 pub(crate) async fn open(path: &Path, flags: i32) -> io::Result<DmaFile> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).custom_flags(flags).dma_open(path).await.map_err(from_glommio)
+    open_existing(OpenOptions::new().read(true).write(true), path, flags).await
 }
 
 /// Opens an existing file only for reading.
 pub(crate) async fn open_to_read(path: &Path) -> io::Result<DmaFile> {
-    DmaFile::open(path).await.map_err(from_glommio)
+    open_existing(OpenOptions::new().read(true), path, 0).await
+}
+
+/// The kernel updates a file's access time on the thread that submits the read, and may wait for the filesystem's
+/// journal there. A drive that hangs would stop the whole core.
+async fn open_existing(options: &mut OpenOptions, path: &Path, flags: i32) -> io::Result<DmaFile> {
+    match options.custom_flags(flags | libc::O_NOATIME).dma_open(path).await.map_err(from_glommio) {
+        // Only the file's owner may use that flag.
+        Err(error) if error.raw_os_error() == Some(libc::EPERM) => {
+            options.custom_flags(flags).dma_open(path).await.map_err(from_glommio)
+        }
+        opened => opened,
+    }
 }
 
 /// Creates an empty file, which must not exist yet.
