@@ -200,13 +200,16 @@ fn compare_logs(cluster: &mut Cluster) -> Result<(), Problem> {
     let mut compared = 0u64;
     for number in cluster.numbers() {
         let data = cluster.data_path(number);
+        // A log also has the entries that a later leader has replaced. The last one of an index counts.
+        let mut own = BTreeMap::new();
         for line in cluster::run(cluster::command(HELIO).args(["log", "dump", "--json"]).arg(&data)).stdout.lines() {
             let entry: serde_json::Value = serde_json::from_str(line).map_err(problem("a dumped entry"))?;
             let (Some(index), Some(term)) = (entry["index"].as_u64(), entry["term"].as_u64()) else { continue };
-            if index > committed || entry["kind"] == "seal" {
-                continue;
+            if index <= committed && entry["kind"] != "seal" {
+                own.insert(index, (term, entry["record"].to_string()));
             }
-            let found = (term, entry["record"].to_string());
+        }
+        for (index, found) in own {
             let before = known.entry(index).or_insert_with(|| found.clone());
             if *before != found {
                 return Err(Problem(format!(
