@@ -27,7 +27,7 @@ pub enum WaitFor {
 #[command(after_help = "\
 An image is accepted when at least `copies` nodes have its bytes and a majority of the nodes has its record, all synced to \
 disk. The exit code is 0 only if every image was accepted. You may repeat an interrupted `send`, but then it sends new images, \
-so that some may arrive twice.
+so that some may arrive twice. To prevent that, give both runs the same --idempotency-key.
 
 Each file is sent with its path, modification time and content type. For example, day1/a.jpg gets the path a.jpg if \
 you name that file or only day1, and day1/a.jpg if you name day1 and day2. `helio inbox --keep-paths` restores them. \
@@ -95,7 +95,7 @@ pub struct SendArguments {
     #[arg(long, value_name = "PATTERN")]
     pub labels_from_path: Option<PathLabels>,
     /// Take the labels of a.jpg from a.jpg.json or a.json, or all details if `helio inbox` wrote that file. A picture is sent only
-    /// with its whole sidecar, and --remove removes both.
+    /// with its whole sidecar, and --remove removes both. It cannot be combined with --name.
     #[arg(long, value_enum, ignore_case = true, value_name = "FORMAT", conflicts_with = "name")]
     pub sidecar: Option<SidecarFormat>,
     /// Take only these fields of each sidecar, as verdict,lens.mm,'sensor*'. A field that is named without a * must be
