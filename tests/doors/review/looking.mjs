@@ -149,13 +149,16 @@ export async function hostile() {
   const before = await memory();
   let [most, slowest] = [before, 0];
   const sampling = setInterval(async () => (most = Math.max(most, await memory())), 5);
-  for (const [at, name] of Object.keys(bad).entries()) {
-    const began = Date.now();
-    assert.equal((await thumbnail(at + 1)).status, 422, name);
-    slowest = Math.max(slowest, Date.now() - began);
+  try {
+    for (const [at, name] of Object.keys(bad).entries()) {
+      const began = Date.now();
+      assert.equal((await thumbnail(at + 1)).status, 422, name);
+      slowest = Math.max(slowest, Date.now() - began);
+    }
+    assert.equal((await thumbnail(9)).status, 200);
+  } finally {
+    clearInterval(sampling);
   }
-  assert.equal((await thumbnail(9)).status, 200);
-  clearInterval(sampling);
   console.log(`bad files are refused within ${slowest} ms; the node grew by ${Math.round(most - before)} MiB`);
   assert(slowest < 1000 && most - before < 32);
 
