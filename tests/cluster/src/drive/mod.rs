@@ -35,6 +35,8 @@ pub use volume::{Mounted, Volume};
 
 /// Unit of the crash model.
 pub const SECTOR_BYTES: usize = 512;
+/// The superblock of ext4 has one checksum for both its sectors. If a cut tore it, nothing could be mounted.
+const SUPERBLOCK: [u64; 2] = [2, 3];
 
 type Sector = [u8; SECTOR_BYTES];
 
@@ -151,15 +153,20 @@ impl Drive {
     }
 
     /// Cuts the power. `survives` decides for each unflushed sector, in their order on the drive, whether it was written.
-    /// From now on every request fails.
+    /// Those of `SUPERBLOCK` share the first decision. From now on every request fails.
     pub fn cut(&self, mut survives: impl FnMut() -> bool) -> io::Result<Cut> {
         let mut state = self.lock();
         assert!(state.power != Power::Off, "the power is off");
         state.power = Power::Off;
         let cache = std::mem::take(&mut state.cache);
         let mut cut = Cut { unsynced: cache.len(), lost: 0 };
+        let mut superblock_survives = None;
         for (number, sector) in cache {
-            if survives() {
+            let mut is_written = survives();
+            if SUPERBLOCK.contains(&number) {
+                is_written = *superblock_survives.get_or_insert(is_written);
+            }
+            if is_written {
                 state.base.write_all_at(&sector, number * SECTOR_BYTES as u64)?;
             } else {
                 cut.lost += 1;
@@ -306,6 +313,17 @@ mod tests {
         assert_eq!(cut, Cut { unsynced: 4, lost: 2 });
         assert!(drive.flush().is_err() && drive.write(0, &[4; SECTOR_BYTES]).is_err());
         check(&drive, &base, "1310300020000000", "off");
+    }
+
+    #[test]
+    fn a_cut_never_tears_the_superblock() {
+        for (first, expected) in [(true, "1011100000000000"), (false, "0100010000000000")] {
+            let (drive, base) = drive();
+            drive.write(0, &[1; 6 * SECTOR_BYTES]).unwrap();
+            let mut survives = [first, !first].into_iter().cycle();
+            drive.cut(|| survives.next().unwrap()).unwrap();
+            check(&drive, &base, expected, "off");
+        }
     }
 
     #[test]
