@@ -6,12 +6,15 @@ use std::path::Path;
 
 use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 
+use super::SECTOR_BYTES;
 use crate::network::run;
 use crate::{Problem, problem};
 
 /// The smallest XFS that `mkfs.xfs` makes, and what it keeps of a small one for itself.
 const XFS_BYTES_MIN: u64 = 300 << 20;
 const XFS_OWN_BYTES: u64 = 96 << 20;
+/// The size of an XFS's blocks, and what `format` tells it that its drive writes atomically.
+const XFS_SECTOR_BYTES: u64 = 4096;
 /// Inodes of an ext4: a node makes a few dozen files. The default would take seconds to write.
 const INODES: &str = "4096";
 
@@ -26,10 +29,23 @@ pub fn kind() -> &'static str {
     chosen().unwrap_or("ext4")
 }
 
+/// The first of the sectors that survive a power cut together with `sector`, or not at all. If they were torn, the
+/// filesystem could not be mounted, whatever the program under test did.
+pub(super) fn atomic_unit(kind: &str, sector: u64) -> u64 {
+    match (kind, sector) {
+        // Recovery skips a block whose first 512 bytes are new, and then finds its checksum wrong.
+        ("xfs", _) => sector - sector % (XFS_SECTOR_BYTES / SECTOR_BYTES as u64),
+        // The superblock of ext4 has one checksum for sectors 2 and 3. Its journal repairs all other torn blocks.
+        (_, 3) => 2,
+        _ => sector,
+    }
+}
+
 /// Makes a sparse file with an empty filesystem, which has room for about `bytes`, or more.
 pub fn format(kind: &str, file: &Path, bytes: u64) -> Result<(), Problem> {
+    let sectors = format!("size={XFS_SECTOR_BYTES}");
     let (bytes, options): (u64, &[&str]) = match kind {
-        "xfs" => (XFS_BYTES_MIN.max(bytes + XFS_OWN_BYTES), &["-f", "-K", "-s", "size=4096"]),
+        "xfs" => (XFS_BYTES_MIN.max(bytes + XFS_OWN_BYTES), &["-f", "-K", "-s", &sectors]),
         _ => (
             bytes,
             &["-F", "-b", "4096", "-m", "0", "-N", INODES, "-E", "lazy_itable_init=0,lazy_journal_init=0,nodiscard"],

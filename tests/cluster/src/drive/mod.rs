@@ -11,6 +11,7 @@
 //! a sync or rely on the order of writes.
 //!
 //! The loop device may show larger sectors. They are still torn in parts of 512 bytes, as LUKS2 on such a drive would have it.
+//! But a cut never tears what the filesystem needs whole in order to mount: see `filesystem::atomic_unit`.
 //!
 //! Not covered are drives that lie about their flushes, mix old and new bytes in one sector, or lose data that was flushed
 //! long ago. That is rot, not a power cut.
@@ -35,8 +36,6 @@ pub use volume::{Mounted, Volume};
 
 /// Unit of the crash model.
 pub const SECTOR_BYTES: usize = 512;
-/// The superblock of ext4 has one checksum for both its sectors. If a cut tore it, nothing could be mounted.
-const SUPERBLOCK: [u64; 2] = [2, 3];
 
 type Sector = [u8; SECTOR_BYTES];
 
@@ -65,6 +64,8 @@ struct Shared {
 struct State {
     base: File,
     length: u64,
+    // The filesystem on it.
+    kind: &'static str,
     // By sector number; newer than the base file.
     cache: BTreeMap<u64, Sector>,
     power: Power,
@@ -92,11 +93,12 @@ enum Hold {
 }
 
 impl Drive {
-    fn over(base: File) -> io::Result<Drive> {
+    fn over(base: File, kind: &'static str) -> io::Result<Drive> {
         let length = base.metadata()?.len();
         let state = State {
             base,
             length,
+            kind,
             cache: BTreeMap::new(),
             power: Power::On,
             hold: Hold::No,
@@ -153,20 +155,17 @@ impl Drive {
     }
 
     /// Cuts the power. `survives` decides for each unflushed sector, in their order on the drive, whether it was written.
-    /// Those of `SUPERBLOCK` share the first decision. From now on every request fails.
+    /// Those of one `filesystem::atomic_unit` share the first decision. From now on every request fails.
     pub fn cut(&self, mut survives: impl FnMut() -> bool) -> io::Result<Cut> {
         let mut state = self.lock();
         assert!(state.power != Power::Off, "the power is off");
         state.power = Power::Off;
         let cache = std::mem::take(&mut state.cache);
         let mut cut = Cut { unsynced: cache.len(), lost: 0 };
-        let mut superblock_survives = None;
+        let mut decisions = BTreeMap::new();
         for (number, sector) in cache {
-            let mut is_written = survives();
-            if SUPERBLOCK.contains(&number) {
-                is_written = *superblock_survives.get_or_insert(is_written);
-            }
-            if is_written {
+            let unit = filesystem::atomic_unit(state.kind, number);
+            if *decisions.entry(unit).or_insert(survives()) {
                 state.base.write_all_at(&sector, number * SECTOR_BYTES as u64)?;
             } else {
                 cut.lost += 1;
@@ -283,9 +282,13 @@ mod tests {
     const LENGTH: usize = 16 * SECTOR_BYTES;
 
     fn drive() -> (Drive, std::fs::File) {
+        drive_with("ext4")
+    }
+
+    fn drive_with(kind: &'static str) -> (Drive, std::fs::File) {
         let base = tempfile::tempfile().unwrap();
         base.set_len(LENGTH as u64).unwrap();
-        (Drive::over(base.try_clone().unwrap()).unwrap(), base)
+        (Drive::over(base.try_clone().unwrap(), kind).unwrap(), base)
     }
 
     /// The first byte of each sector of the base file, and of the drive if it has power.
@@ -316,11 +319,16 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_never_tears_the_superblock() {
-        for (first, expected) in [(true, "1011100000000000"), (false, "0100010000000000")] {
-            let (drive, base) = drive();
-            drive.write(0, &[1; 6 * SECTOR_BYTES]).unwrap();
-            let mut survives = [first, !first].into_iter().cycle();
+    fn a_cut_never_tears_what_the_filesystem_needs_whole() {
+        for (kind, first, expected) in [
+            ("ext4", true, "1000001001001000"),
+            ("ext4", false, "0111110110110100"),
+            ("xfs", true, "1111111100000000"),
+            ("xfs", false, "0000000011111100"),
+        ] {
+            let (drive, base) = drive_with(kind);
+            drive.write(0, &[1; 14 * SECTOR_BYTES]).unwrap();
+            let mut survives = [first, !first, !first].into_iter().cycle();
             drive.cut(|| survives.next().unwrap()).unwrap();
             check(&drive, &base, expected, "off");
         }

@@ -66,7 +66,8 @@ impl Volume {
         let mut options = OpenOptions::new();
         options.read(true).write(true);
         let file = options.open(base).map_err(problem(format!("cannot open {}", base.display())))?;
-        let drive = Drive::over(file).map_err(problem(format!("cannot read {}", base.display())))?;
+        let drive =
+            Drive::over(file, filesystem::kind()).map_err(problem(format!("cannot read {}", base.display())))?;
         let device = options.open("/dev/fuse").map_err(problem("cannot open /dev/fuse"))?;
         let data = format!("fd={},rootmode=40000,user_id=0,group_id=0\0", device.as_raw_fd());
         let data = std::ffi::CString::from_vec_with_nul(data.into_bytes()).expect("one zero, at the end");
