@@ -15,6 +15,7 @@ fn every_flag_is_understood() {
     check(include_str!("93aacb89/bench_flags.steps"));
     check(include_str!("fb2e7839/bench_flags.steps"));
     check(include_str!("e34648de/bench_flags.steps"));
+    check(include_str!("faaa16c1/bench_flags.steps"));
 }
 
 #[test]
@@ -40,6 +41,11 @@ fn commands_of_the_fourth_release_measure() {
 #[test]
 fn commands_of_the_fifth_release_measure() {
     check(include_str!("e34648de/bench.steps"));
+}
+
+#[test]
+fn commands_of_the_sixth_release_measure() {
+    check(include_str!("faaa16c1/bench.steps"));
 }
 
 #[test]

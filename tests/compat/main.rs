@@ -43,6 +43,12 @@ mod frozen {
         mod signatures;
         mod types;
     }
+
+    #[path = "faaa16c1"]
+    pub mod sixth {
+        pub mod library;
+        mod signatures;
+    }
 }
 
 use std::fs;
@@ -373,6 +379,49 @@ mod fifth_release {
     }
 }
 
+/// What faaa16c1 added.
+mod sixth_release {
+    use super::{Site, frozen, site};
+
+    fn unpacked() -> Site {
+        let mut site = site();
+        site.run(include_str!("faaa16c1/unpack.steps"));
+        site
+    }
+
+    #[test]
+    fn every_flag_is_understood() {
+        site().run(include_str!("faaa16c1/flags.steps"));
+    }
+
+    #[test]
+    fn commands_create_archives_split_streams_and_verify_images() {
+        site().run(include_str!("faaa16c1/commands.steps"));
+    }
+
+    #[test]
+    fn rust_program_works() {
+        frozen::sixth::library::run(site()).unwrap();
+    }
+
+    #[test]
+    fn stored_archive_keeps_its_stages_and_erasures() {
+        unpacked().run(include_str!("faaa16c1/stored.steps"));
+    }
+
+    #[test]
+    fn jobs_that_the_release_began_are_finished() {
+        unpacked().run(include_str!("faaa16c1/jobs.steps"));
+    }
+
+    #[test]
+    fn killed_receivers_lose_no_image_with_their_drafts() {
+        let mut site = unpacked();
+        site.run("$ rm killed/.heliograph-partial* described/.heliograph-partial*");
+        site.run(include_str!("faaa16c1/jobs.steps"));
+    }
+}
+
 /// The lines that `sha256sum` prints for all files in `folder`.
 fn checksums(folder: &Path) -> Vec<String> {
     let lines = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).flat_map(|path| {
@@ -388,7 +437,7 @@ fn checksums(folder: &Path) -> Vec<String> {
 
 #[test]
 fn frozen_files_are_unchanged() {
-    let folders = ["238621f", "3dc9b88", "981ba18", "93aacb89", "fb2e7839", "e34648de", "archive1"];
+    let folders = ["238621f", "3dc9b88", "981ba18", "93aacb89", "fb2e7839", "e34648de", "faaa16c1", "archive1"];
     let found = folders.map(|folder| checksums(&Path::new(COMPAT).join(folder))).concat();
     let listed: Vec<String> = include_str!("SHA256SUMS").lines().map(str::to_owned).collect();
     let odd = found.iter().chain(&listed).filter(|line| !found.contains(line) || !listed.contains(line));
