@@ -1,6 +1,7 @@
 //! The released program beside today's build, with every image checked. `tests/compat/upgrade` builds it and runs this.
 //!
 //! All load comes from the released `helio send` and `helio inbox`, and the released program makes the keys.
+//! Nodes have several cores, unless they run a release that fails with those.
 
 #![allow(clippy::unwrap_used)]
 
@@ -16,7 +17,7 @@ use clap::Parser;
 use cluster::ledger::{Findings, bytes_of};
 use cluster::nodes::READY_PATIENCE;
 use cluster::runner::{Completion, EXIT_NOT_RUN, Runner, strict_exit_code, trial};
-use cluster::{Cluster, Ledger, Problem, Process, Received, Setup, ensure, problem, run};
+use cluster::{Cluster, Ledger, Problem, Process, Received, Release, Setup, Shape, ensure, problem, run};
 use proto::ids::InboxSeq;
 use proto::versions::Version;
 use serde_json::Value;
@@ -32,10 +33,11 @@ const BATCHES_MAX: u64 = 500;
 /// Batches of all senders that must be accepted between two changes of the cluster.
 const BATCHES_BETWEEN: u64 = 6;
 const PATIENCE: Duration = Duration::from_secs(120);
+const SHAPE: Shape = Shape { cores: 3, has_keys: true, ..Shape::PLAIN };
 
 /// The released program, as a client of one cluster.
 struct Released {
-    program: PathBuf,
+    release: Release,
     folder: PathBuf,
     nodes: String,
     batches: AtomicU64,
@@ -57,22 +59,27 @@ fn main() -> ExitCode {
         eprintln!("not run: the upgrade needs the released program: run tests/compat/upgrade");
         return ExitCode::from(EXIT_NOT_RUN);
     };
-    let test = |name, check: fn(&Path) -> Result<(), Problem>| {
-        let program = program.clone();
-        trial(name, move || check(&program).map(|()| Completion::Completed))
+    let release = Release::of(&program).unwrap_or_else(|problem| panic!("{problem}"));
+    println!("release {}: {}", release.name, release.limit(SHAPE));
+    let test = |name, check: fn(&Release) -> Result<(), Problem>| {
+        let release = release.clone();
+        trial(name, move || check(&release).map(|()| Completion::Completed))
     };
-    let details = if knows_pools(&program) { upgrade_details::check_kept } else { upgrade_details::check_left_out };
+    let details =
+        if release.speaks(Version::DETAILS) { upgrade_details::check_kept } else { upgrade_details::check_left_out };
     let trials = [
-        test("released-clients", |program| under_load(program, false, restart_each)),
-        test("rolling-upgrade", |program| under_load(program, true, upgrade_each)),
+        test("released-clients", |release| under_load(release, false, restart_each)),
+        test("rolling-upgrade", |release| under_load(release, true, upgrade_each)),
         test("paths-and-labels", details),
     ];
     strict_exit_code(&runner.run(trials, Some(1)))
 }
 
-/// The first release has neither pools nor details.
-fn knows_pools(program: &Path) -> bool {
-    run(cluster::command(program.to_str().unwrap()).args(["work", "--help"])).code == 0
+/// A cluster whose nodes begin with this release, or with today's program.
+fn setup(first: Option<&Release>, nodes: u64) -> Setup {
+    let shape = first.map_or(SHAPE, |release| release.limit(SHAPE));
+    let others = first.map_or_else(Vec::new, |release| vec![release.clone(); nodes as usize]);
+    Setup { nodes, others, ..Setup::of_shape(TODAY, shape) }
 }
 
 /// Kills each of today's nodes in turn.
@@ -93,7 +100,7 @@ fn upgrade_each(cluster: &mut Cluster, released: &Released) -> Result<(), Proble
     numbers.sort_by_key(|number| *number != leader);
     numbers.swap(0, 1);
     // Just after a release, today's build still has its version.
-    let is_older = cluster.status(leader)?.version < Version::OWN;
+    let is_older = !released.release.speaks(Version::OWN);
     output_of(released.command_of(Path::new(TODAY), &["keys", "client", "auditor", "--read", "*", "--audit"]))?;
     for number in numbers {
         if is_older && check_upgraded(released).is_ok() {
@@ -138,17 +145,16 @@ fn output_of(mut command: Command) -> Result<String, Problem> {
 
 /// Runs `change` on a cluster under load, and checks every image.
 fn under_load(
-    program: &Path,
+    release: &Release,
     begins_released: bool,
     change: fn(&mut Cluster, &Released) -> Result<(), Problem>,
 ) -> Result<(), Problem> {
     let folder = tempfile::tempdir().unwrap();
-    let mut setup = Setup::new(TODAY);
-    setup.others = vec![program.to_owned(); if begins_released { 3 } else { 0 }];
+    let mut setup = setup(begins_released.then_some(release), 3);
     setup.keys = Some(folder.path().join("heliograph-keys"));
     let mut cluster = Cluster::prepare(setup)?;
     let released = &Released {
-        program: program.to_owned(),
+        release: release.clone(),
         folder: folder.path().to_owned(),
         nodes: cluster.client_addresses().join(","),
         batches: AtomicU64::new(0),
@@ -195,7 +201,7 @@ impl Released {
     }
 
     fn ask(&self, arguments: &[&str]) -> Result<String, Problem> {
-        output_of(self.command_of(&self.program, arguments))
+        output_of(self.command_of(&self.release.program, arguments))
     }
 
     /// Sends batches until the end. All images of a batch are in flight together, and must keep their order.
@@ -228,7 +234,7 @@ impl Released {
     fn follow(&self, receiver: &str) -> Process {
         let lines = fs::File::create(self.folder.join(format!("{receiver}.json"))).unwrap();
         let arguments = ["inbox", receiver, "--out", receiver, "--json", "--follow"];
-        Process::spawn(self.command_of(&self.program, &arguments).stdout(lines)).unwrap()
+        Process::spawn(self.command_of(&self.release.program, &arguments).stdout(lines)).unwrap()
     }
 
     /// Empties the inbox, and returns all that ever came from it.

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::process::Command;
 
 use cluster::nodes::READY_PATIENCE;
-use cluster::{Cluster, Problem, Setup};
+use cluster::{Cluster, Problem, Release};
 use serde_json::Value;
 
-use crate::{PATIENCE, TODAY, output_of};
+use crate::{PATIENCE, TODAY, output_of, setup};
 
 /// Runs both programs in one folder.
 struct User<'a> {
@@ -17,11 +17,11 @@ struct User<'a> {
 }
 
 /// For a release that knows details and pools: both programs use them, before and after the upgrade.
-pub fn check_kept(released: &Path) -> Result<(), Problem> {
+pub fn check_kept(release: &Release) -> Result<(), Problem> {
     let folder = tempfile::tempdir().unwrap();
-    let user = User::with_card(released, folder.path());
-    let mut old = Cluster::start(Setup { nodes: 1, others: vec![released.to_owned()], ..Setup::new(TODAY) })?;
-    let new = Cluster::start(Setup { nodes: 1, ..Setup::new(TODAY) })?;
+    let user = User::with_card(&release.program, folder.path());
+    let mut old = Cluster::start(setup(Some(release), 1))?;
+    let new = Cluster::start(setup(None, 1))?;
     old.wait_for("the release enables its version", PATIENCE, |old| user.released(old, "cluster upgraded"))?;
     user.released(&old, "register review linked")?;
     user.today(&old, "register detect --pool --attempts 2")?;
@@ -30,7 +30,7 @@ pub fn check_kept(released: &Path) -> Result<(), Problem> {
     user.today(&old, "work detect --result-to review -- cat")?;
     user.today(&old, &send("during"))?;
 
-    user.today(&new, &format!("link add old {}", old.address(1).client))?;
+    user.link(&new, &old)?;
     user.today(&new, "register linked@old")?;
     user.released(&new, "send -r card --to linked@old --label line=3")?;
     old.wait_for("details cross the link", PATIENCE, |old| {
@@ -54,11 +54,11 @@ pub fn check_kept(released: &Path) -> Result<(), Problem> {
 }
 
 /// For the first release, which knows only file names.
-pub fn check_left_out(released: &Path) -> Result<(), Problem> {
+pub fn check_left_out(release: &Release) -> Result<(), Problem> {
     let folder = tempfile::tempdir().unwrap();
-    let user = User::with_card(released, folder.path());
-    let mut old = Cluster::start(Setup { nodes: 1, others: vec![released.to_owned()], ..Setup::new(TODAY) })?;
-    let new = Cluster::start(Setup { nodes: 1, ..Setup::new(TODAY) })?;
+    let user = User::with_card(&release.program, folder.path());
+    let mut old = Cluster::start(setup(Some(release), 1))?;
+    let new = Cluster::start(setup(None, 1))?;
     user.released(&old, "register gallery linked")?;
     user.released(&old, "register vault --seal")?;
     let send = |to: &str, more: &str| format!("send -r card --from camera --to {to} {more}");
@@ -73,7 +73,7 @@ pub fn check_left_out(released: &Path) -> Result<(), Problem> {
     assert!(refused.0.contains("upgraded"), "{refused}");
     user.today(&old, &send("vault", "--label line=3"))?;
 
-    user.today(&new, &format!("link add old {}", old.address(1).client))?;
+    user.link(&new, &old)?;
     user.today(&new, "register linked@old")?;
     user.today(&new, &send("linked@old", "--label line=3"))?;
     old.wait_for("the link counts what it dropped", PATIENCE, |_| match user.today(&new, "link list")? {
@@ -106,8 +106,8 @@ impl<'a> User<'a> {
     }
 
     fn command(&self, program: &Path, cluster: &Cluster, line: &str) -> Command {
-        let mut command = cluster::command(program.to_str().unwrap());
-        command.args(line.split_whitespace()).current_dir(self.folder).env("HELIO_NODES", &cluster.address(1).client);
+        let mut command = cluster.client_command(program.to_str().unwrap());
+        command.args(line.split_whitespace()).current_dir(self.folder);
         command.envs(["HOME", "XDG_CONFIG_HOME", "XDG_STATE_HOME", "XDG_CACHE_HOME"].map(|name| (name, self.folder)));
         command
     }
@@ -118,6 +118,12 @@ impl<'a> User<'a> {
 
     fn released(&self, cluster: &Cluster, line: &str) -> Result<String, Problem> {
         output_of(self.command(self.released, cluster, line))
+    }
+
+    /// Lets `new` send to `old`, with a key that the release has made.
+    fn link(&self, new: &Cluster, old: &Cluster) -> Result<(), Problem> {
+        self.released(old, "keys client new --link")?;
+        self.today(new, &format!("link add old {} --access new.pem", old.address(1).client)).map(drop)
     }
 
     /// The names of all images that the released program receives, sorted in pairs.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use cluster::ledger::Findings;
 use cluster::nodes::Place;
-use cluster::{Cluster, Problem, Setup, Shape, problem};
+use cluster::{Cluster, Problem, Release, Setup, Shape, problem};
 
 use crate::HELIO;
 use crate::load::{Load, PATIENCE, Plan, Tally};
@@ -47,7 +47,7 @@ pub struct Case {
     /// What happened so far.
     pub outcome: Outcome,
     /// What the first nodes of each cluster run, if they are of another version.
-    pub others: Vec<PathBuf>,
+    pub others: Vec<Release>,
 }
 
 /// What a part did and found.
@@ -108,7 +108,8 @@ impl Case {
     /// The setup for clusters of this part, in the shape of the run. Most faults need a certain number of nodes; the others pass
     /// `shape.nodes`.
     pub fn setup(&self, nodes: u64, places: Vec<Place>) -> Setup {
-        let mut setup = Setup::shaped(HELIO);
+        let mut setup = Setup::of_shape(HELIO, self.shape);
+        setup.checks_discards = true;
         setup.nodes = nodes;
         setup.places = places;
         setup.parent = Some(self.folder.clone());

@@ -21,6 +21,7 @@ pub mod network;
 pub mod nodes;
 pub mod probes;
 pub mod random;
+mod release;
 #[cfg(feature = "harness")]
 pub mod runner;
 pub mod shape;
@@ -35,4 +36,5 @@ pub use commands::json_lines;
 pub use commands::{Ran, command, command_at, node_arguments, run};
 pub use local::{Ledger, Problem, Process, Received, address, ensure, ledger, problem, process, receive};
 pub use nodes::{Cluster, Setup};
+pub use release::Release;
 pub use shape::Shape;

@@ -23,12 +23,14 @@ use tempfile::TempDir;
 use crate::address::{free_ports, own_address};
 use crate::process::Process;
 use crate::wait::wait_for;
-use crate::{Problem, Shape, discards, ensure, files, keyring, problem};
+use crate::{Problem, Release, Shape, discards, ensure, files, keyring, problem};
 
 /// How long a node may take to stop cleanly.
 pub const STOP_PATIENCE: Duration = Duration::from_secs(20);
 /// Lines of each node's log shown when a test fails.
 const LOG_TAIL_LINES: usize = 40;
+/// The offset of the floor in a node's identity file. The first release has zeros there.
+const IDENTITY_FLOOR_AT: usize = 42;
 
 /// What `Setup::observer` hears.
 #[derive(Clone, Copy, Debug)]
@@ -46,9 +48,9 @@ pub enum Moment {
 pub struct Setup {
     /// The executable whose subcommand `node` runs a node.
     pub program: PathBuf,
-    /// The executables of the first nodes, if they are others: a cluster of two versions. These nodes change between the
-    /// two versions at each start, so that each reads what the other wrote, until the cluster leaves the older one.
-    pub others: Vec<PathBuf>,
+    /// What the first nodes run in a cluster of two versions. These nodes change between the two versions at each start,
+    /// so that each reads what the other wrote, until the cluster leaves the older one.
+    pub others: Vec<Release>,
     /// Whether the last founder always runs the first of `others`. Then the cluster cannot leave that version.
     pub stays_mixed: bool,
     /// How many nodes form it.
@@ -63,7 +65,7 @@ pub struct Setup {
     pub drives: u16,
     /// Whether the cluster keeps its default history. Otherwise the first `wait_ready` turns it off.
     pub has_history: bool,
-    /// Whether `prepare` makes keys with `PROGRAM keys init`, unless `keys` names some.
+    /// Whether `prepare` makes keys with `keys init`, unless `keys` names some. The first of `others` does that, if any.
     pub makes_keys: bool,
     /// Whether dropping the cluster panics if a node logged an unexpected discard. Turn it off for hostile peer traffic.
     pub checks_discards: bool,
@@ -193,7 +195,8 @@ impl Cluster {
         setup.makes_keys &= setup.keys.is_none();
         if setup.makes_keys {
             let keys = path.join("cluster-keys");
-            let mut command = crate::command(&setup.program.to_string_lossy());
+            let founder = setup.others.first().map_or(&setup.program, |other| &other.program);
+            let mut command = crate::command(&founder.to_string_lossy());
             run(command.args(["keys", "init", "--nodes", &count.to_string(), "--dir"]).arg(&keys))?;
             setup.keys = Some(keys);
         }
@@ -284,7 +287,7 @@ impl Cluster {
             Some(other) => Some(other).filter(|_| !self.upgraded.contains(&number)),
             None => self.setup.others.first().filter(|_| self.setup.stays_mixed && number == self.setup.nodes),
         };
-        let node = other.filter(|_| !self.has_floor()).unwrap_or(&self.setup.program);
+        let node = other.filter(|other| other.speaks(self.floor())).map_or(&self.setup.program, |other| &other.program);
         let mut command = match prefix {
             [] => Command::new(node),
             [program, arguments @ ..] => {
@@ -304,11 +307,13 @@ impl Cluster {
         command
     }
 
-    /// Whether the directory of some node refuses the first release, by the format version of its identity file.
-    pub fn has_floor(&self) -> bool {
-        let mut identities = (1..=self.setup.nodes + self.setup.spare)
-            .filter_map(|number| fs::read(self.data_path(number).join("identity")).ok());
-        identities.any(|bytes| bytes.get(8..10) == Some(&[3, 0]))
+    /// The oldest version that the directories of all nodes take, by their identity files.
+    fn floor(&self) -> Version {
+        let floors = (1..=self.setup.nodes + self.setup.spare).filter_map(|number| {
+            let identity = fs::read(self.data_path(number).join("identity")).ok()?;
+            Some(u16::from_le_bytes(*identity.get(IDENTITY_FLOOR_AT..)?.first_chunk()?))
+        });
+        Version(floors.max().unwrap_or(0))
     }
 
     /// A node's configuration file.
@@ -740,6 +745,21 @@ mod tests {
         let panic = catch_unwind(AssertUnwindSafe(|| drop(cluster))).unwrap_err();
         assert!(panic.downcast_ref::<String>().unwrap().ends_with(&format!("node2.log: {LINE}")));
         assert_eq!(with_discard(false).check_discards(), Ok(()));
+    }
+
+    #[test]
+    fn cluster_stays_mixed_until_its_floor_is_past_the_release() {
+        let release = Release { program: "released".into(), name: "0.4.0", protocol: Version(11) };
+        let setup = Setup { others: vec![release], stays_mixed: true, ..Setup::new("helio") };
+        let cluster = Cluster::prepare(setup).unwrap();
+        fs::create_dir(cluster.data_path(2)).unwrap();
+        let programs = |floor: u16| {
+            let identity = [&b"HELIOIDY\x03\0"[..], &[0; 32], &floor.to_le_bytes()].concat();
+            fs::write(cluster.data_path(2).join("identity"), identity).unwrap();
+            [1, 2, 3].map(|number| cluster.command(number).get_program().to_owned())
+        };
+        assert_eq!(programs(11), ["released", "helio", "released"]);
+        assert_eq!(programs(12), ["helio"; 3]);
     }
 
     #[test]
