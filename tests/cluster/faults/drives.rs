@@ -41,6 +41,7 @@ impl Site {
         fs::create_dir(&folder).map_err(problem(name))?;
         let data = has_data_there.then(|| folder.join("mounted/node"));
         let mut setup = case.setup(nodes, vec![Place { data, ..Place::default() }]);
+        // The subject is how today's node 1 treats its drive.
         setup.others.clear();
         // The only further drive is the one that fails.
         setup.drives = 1;
@@ -297,6 +298,7 @@ pub fn failed_drives(case: &mut Case) -> Result<(), Problem> {
 /// A node that never runs for `scrub_seconds` finds a wrong byte.
 pub fn scrub_restarts(case: &mut Case) -> Result<(), Problem> {
     let mut setup = case.setup(1, Vec::new());
+    // A single node is no mixed cluster.
     setup.others.clear();
     setup.settings.push("scrub_seconds = 4".to_owned());
     let mut cluster = case.start(setup)?;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use cluster::network::Network;
-use cluster::{Cluster, Problem};
+use cluster::{Cluster, Problem, Release};
 use proto::client::RoleKind;
 
 use crate::case::{Case, Rights};
@@ -125,8 +125,7 @@ pub fn partitions(case: &mut Case) -> Result<(), Problem> {
             load.wait_received(name)?;
         }
         let is_one_pair = matches!(cut, Cut::OneWayToOne | Cut::OnePair);
-        // The first release neither reports a cut nor hands over for one.
-        if is_one_pair && case.others.is_empty() {
+        if is_one_pair && case.others.iter().all(Release::detects_cuts) {
             // Another node leads, so all are up again, and nothing but the cut is wrong.
             wait_troubles(&mut cluster, name, &["cut"])?;
             load.wait_accepted(10, name)?;
