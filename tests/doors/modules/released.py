@@ -1,11 +1,11 @@
-"""Upgrades a node of the first release, and checks that no request and no module loses a path or a label on the way.
+"""Upgrades a node of a release, and checks that no request and no module loses a path or a label on the way.
 
     released.py HELIO RELEASED FOLDER
 
 FOLDER has user.mjs, and the TypeScript module beside it. This program needs the Python module.
 
-The shape is that of the first release, in any run: it has no further drives and no history, and released programs fail with several
-cores. One node without keys is enough for what requests say across versions; tests/compat/upgrade upgrades whole clusters.
+The node has keys and three cores, in any run. One node is enough for what requests say across versions; tests/compat/upgrade upgrades
+whole clusters.
 """
 
 import base64
@@ -22,7 +22,7 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[2]))
 from harness.checks import until, workspace  # noqa: E402
-from harness.cluster import Cluster  # noqa: E402
+from harness.cluster import Cluster, token_of  # noqa: E402
 from harness.process import Process  # noqa: E402
 from shape import Shape  # noqa: E402
 
@@ -30,13 +30,18 @@ helio, released, folder = sys.argv[1:]
 ip = f"127.253.{random.randrange(2, 250)}.{random.randrange(2, 250)}"  # Of this run alone.
 NODE, GATEWAY = f"http://{ip}:7480", f"http://{ip}:7481"
 USERS = [[sys.executable, Path(__file__).with_name("user.py")], ["node", Path(folder, "user.mjs")]]
-SHAPE = Shape(cores=1, keys=False, drives=1, history=True, nodes=1)
+VERSION = subprocess.check_output([released, "--version"], text=True).split()[1]
+# 981ba18 has the version of the first release, but knows pools and details.
+IS_FIRST = VERSION == "0.1.0" and subprocess.run([released, "work", "--help"], capture_output=True).returncode != 0
+# These drop images that pass between their own cores.
+SHAPE = Shape(cores=1 if VERSION in ("0.1.0", "0.2.0") else 3, keys=True, drives=1, history=True, nodes=1)
 LABELS = {"labels": {"line": "3"}}
 
 
 def ask(address, method, path, headers=None, body=None):
+    headers = cluster.headers | (headers or {})
     try:
-        answer = urllib.request.urlopen(urllib.request.Request(address + path, body, headers or {}, method=method), timeout=60)
+        answer = urllib.request.urlopen(urllib.request.Request(address + path, body, headers, method=method), timeout=60)
     except urllib.error.HTTPError as refusal:
         answer = refusal
     with answer:
@@ -46,7 +51,7 @@ def ask(address, method, path, headers=None, body=None):
 @contextlib.contextmanager
 def gateway(program):
     until("the node", cluster.is_ready, 60)
-    process = Process([program, "gateway", f"--http={ip}:7481"], Path("gateway.log"), cluster.environment)
+    process = Process([program, "gateway", f"--http={ip}:7481"], Path("gateway.log"), cluster.environment | cluster.admin)
     try:
         until("the gateway", lambda: cluster.is_ready(port=7481), 60)
         yield
@@ -56,6 +61,7 @@ def gateway(program):
 
 def use(user, addresses, do, **job):
     job = {"do": do, "addresses": addresses, "name": "gallery", "path": "cat.png", "key_file": None, "patience": 0, **job}
+    job["token"] = token_of(cluster.folder / "tester.pem")
     return json.loads(subprocess.run([*user, json.dumps(job)], stdout=subprocess.PIPE, check=True).stdout)
 
 
@@ -76,8 +82,34 @@ def waiting():
     return json.loads(ask(NODE, "GET", "/v1/inboxes/gallery")[2])["waiting"]
 
 
-def before_the_upgrade():
-    ask(NODE, "PUT", "/v1/inboxes/gallery")
+def send_with_details():
+    """Each module sends one image through each address, with a path and a key that it has always used."""
+    paths = []
+    for number, user in enumerate(USERS):
+        for name, address in ("node", NODE), ("gateway", GATEWAY):
+            path = f"{number}/{name}/cat.png"
+            facts = use(user, [address], "send", details={"path": path, "modified": 1, **LABELS}, key=path)
+            assert "result" in facts and not facts["result"].get("notes"), facts
+            paths.append(path)
+    return paths
+
+
+def check_kept():
+    """Before and after the upgrade of a release that knows details. Nothing arrives twice."""
+    assert send_as_ever(NODE, "node") == send_as_ever(GATEWAY, "gateway")
+    paths = send_with_details()
+    assert waiting() == 8
+    for user in USERS:
+        for address in NODE, GATEWAY:
+            images = use(user, [address], "waiting")["result"]
+            assert [image["path"] for image in images] == [None, "b/a.png"] * 2 + paths, images
+            images = use(user, [address], "waiting", **LABELS)["result"]
+            found = [(image["path"], image["modified"], image["labels"]) for image in images]
+            assert found == [(path, 1, LABELS["labels"]) for path in paths], images
+
+
+def check_left_out():
+    """Before the upgrade of the first release."""
     send_as_ever(NODE, "old")
     assert all("upgraded" in notes for notes in send_as_ever(GATEWAY, "mixed"))
     headers = {"Tus-Resumable": "1.0.0", "Upload-Length": "3"}
@@ -93,8 +125,8 @@ def before_the_upgrade():
     assert waiting() == 8
 
 
-def after_the_upgrade():
-    cluster.run("cluster", "upgraded")
+def check_caught_up():
+    """After it."""
     for key in "old", "mixed":
         send_as_ever(NODE, key)
     for number, user in enumerate(USERS):
@@ -107,14 +139,17 @@ def after_the_upgrade():
         assert [image["is_known"] for image in use(user, [GATEWAY], "waiting")["result"]] == [False] * (8 + count)
 
 
+before_the_upgrade, after_the_upgrade = (check_left_out, check_caught_up) if IS_FIRST else (check_kept, check_kept)
 with workspace("released") as site, Cluster(released, site / "cluster", SHAPE, "--http={host}:7480", [ip]) as cluster:
     os.chdir(cluster.folder)
     os.environ["XDG_CONFIG_HOME"] = str(site)
     Path("cat.png").write_bytes(os.urandom(300_000))
     with gateway(helio):
+        ask(NODE, "PUT", "/v1/inboxes/gallery")
         before_the_upgrade()
     cluster.stop([1])
     cluster.helio = helio
     cluster.start()
     with gateway(released):
+        cluster.run("cluster", "upgraded")
         after_the_upgrade()
