@@ -32,8 +32,8 @@ pub struct Row {
 }
 
 impl Row {
-    /// For an image that was leased, and not opened.
-    pub fn of(cluster: ClusterId, pool: &str, job: &Job, original: Option<ImageId>) -> Row {
+    /// For an image that was leased, and not opened. `found` is what a search of the pool says of it.
+    pub fn of(cluster: ClusterId, pool: &str, job: &Job, found: Option<&FoundImage>) -> Row {
         let head = &job.head;
         Row {
             object: ObjectName::new(cluster, head.image, job.accepted_ms(), head.fingerprint.checksum, &head.name),
@@ -42,7 +42,7 @@ impl Row {
             place: head.seq.0,
             sender: head.sender.clone(),
             description: Description::new(&head.name, head.details.clone()).expect("the codec has checked the name"),
-            original,
+            original: found.map(|found| found.original),
         }
     }
 

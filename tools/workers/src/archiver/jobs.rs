@@ -10,6 +10,7 @@ use archive::{Archive, Error, Fate, Fates, Row};
 use client::{Client, ClientError, Job, Options, Query, RawBatch, Worker};
 use proto::batches::BATCH_BYTES_MAX;
 use proto::error::Refusal;
+use proto::finding::FoundImage;
 use proto::ids::{ClusterId, ImageId};
 use terminal::exit::Failure;
 
@@ -135,8 +136,8 @@ impl<'a> Archiver<'a> {
             Some(client) => client,
             none => none.insert(Client::new(self.settings.options.clone())?),
         };
-        let originals = originals_of(client, pool, jobs)?;
-        Ok(jobs.iter().map(|job| Row::of(cluster, pool, job, originals.get(&job.head.image).copied())).collect())
+        let found = find_leased(client, pool, jobs)?;
+        Ok(jobs.iter().map(|job| Row::of(cluster, pool, job, found.get(&job.head.image))).collect())
     }
 
     /// What the store has confirmed is finished, also if other images fail.
@@ -216,25 +217,25 @@ impl<'a> Archiver<'a> {
     }
 }
 
-/// A lease does not say whose bytes an image has, but a search does. One that was erased meanwhile is left out.
-fn originals_of(client: &mut Client, pool: &str, jobs: &[Job]) -> Result<BTreeMap<ImageId, ImageId>, ClientError> {
+/// A lease does not name an image's relatives, but a search does. An image that was erased meanwhile is left out.
+fn find_leased(client: &mut Client, pool: &str, jobs: &[Job]) -> Result<BTreeMap<ImageId, FoundImage>, ClientError> {
     let places = || jobs.iter().map(|job| job.head.seq.0);
     let mut query = Query::of(pool);
     query.inbox = jobs[0].head.inbox;
     query.first = places().min().unwrap_or(0);
     query.last = places().max();
     query.fates = proto::finding::Fate::Leased.bit();
-    let mut originals = BTreeMap::new();
+    let mut found = BTreeMap::new();
     let mut rest = Some(query);
     while let Some(query) = rest {
         let page = match client.find(&query) {
             Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }) => break,
             page => page?,
         };
-        originals.extend(page.images.iter().map(|image| (image.image, image.original)));
         rest = query.after(&page);
+        found.extend(page.images.into_iter().map(|image| (image.image, image)));
     }
-    Ok(originals)
+    Ok(found)
 }
 
 fn bytes_of(batch: &RawBatch<'_>) -> u64 {
