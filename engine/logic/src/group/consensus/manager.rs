@@ -742,6 +742,13 @@ impl RaftManager {
         snapshot.index.0 > self.raw.raft.raft_log.committed && !self.is_serving()
     }
 
+    /// Whether a fetched snapshot must replace the log. It must not if the log has its last entry: this node may have
+    /// acknowledged later ones. Then the snapshot only proves that entry to be committed (Raft paper, figure 13).
+    pub fn must_install(&mut self, snapshot: SnapshotMark) -> bool {
+        self.raw.raft.raft_log.maybe_commit(snapshot.index.0, snapshot.term.0);
+        self.lacks(snapshot)
+    }
+
     /// Whether the snapshot's term is durable here. That must come before the snapshot is durable, or else the next
     /// start would conclude that term and vote are lost.
     pub fn knows_term_of(&self, snapshot: SnapshotMark) -> bool {

@@ -245,7 +245,7 @@ impl Snapshots {
         manager: &mut RaftManager,
     ) -> Option<(State, Written, Address)> {
         let &Incoming { mark, from, .. } = self.incoming.as_ref().filter(|incoming| incoming.is_durable())?;
-        if !manager.lacks(mark) {
+        if !manager.must_install(mark) {
             // The entries arrived through the log first, or this node leads now.
             manager.resume();
             self.with_incoming(cx, |_, _| Err(Failed));

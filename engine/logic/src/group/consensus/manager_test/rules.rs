@@ -8,6 +8,7 @@ use raft::eraftpb::MessageType;
 use super::world::{OpKind, World};
 use crate::group::consensus::RoleKind;
 use crate::group::consensus::manager::ProposeError;
+use crate::group::log::SnapshotMark;
 
 /// Section 5.2: a candidate with the votes of a majority becomes leader, and all others follow it.
 #[test]
@@ -334,6 +335,22 @@ fn restarted_follower_has_what_it_acknowledged_and_gets_the_rest() {
     assert_eq!(world.records(3), ["a", "b", "c"]);
     let state = world.node(3).up().state();
     assert_eq!((state.term, state.last), (Term(1), LogIndex(4)));
+}
+
+/// Figure 13: a follower whose log has the last entry of a snapshot keeps the entries after it.
+#[test]
+fn snapshot_does_not_replace_acknowledged_entries_that_follow_it() {
+    let mut world = World::elected(3, 0);
+    world.held.extend([(1, OpKind::Flush), (2, OpKind::Flush)]);
+    world.propose(1, &["a", "b"]).unwrap();
+    world.settle();
+    assert_eq!(world.durable(3), [1, 1, 1]);
+    let follower = world.node(3).up();
+    let mark = |index, term| SnapshotMark { index: LogIndex(index), term: Term(term) };
+    assert!(follower.must_install(mark(4, 1)) && follower.must_install(mark(2, 2)));
+    assert_eq!(follower.state().committed, LogIndex(1));
+    assert!(!follower.must_install(mark(2, 1)));
+    assert_eq!((follower.state().committed, follower.state().last), (LogIndex(2), LogIndex(3)));
 }
 
 /// Figure 2, persistent state: the whole group restarts and loses nothing.
