@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -196,7 +196,7 @@ impl LogDevice {
                 let path = dir.segment_path(segment);
                 // On a full disk, even a new name may find no room.
                 if spare.exists() || fs::rename(&path, &spare).is_err() {
-                    fs::remove_file(&path)?;
+                    remove_segment(&path)?;
                 }
             }
             sync_dir(&dir.log_dir())
@@ -204,17 +204,20 @@ impl LogDevice {
         .await
     }
 
-    /// Removes the segments from `first` on. The last one goes first, so that a crash leaves the earlier ones.
-    pub async fn drop_from(&self, first: SegmentId) -> io::Result<()> {
+    /// Makes the writes durable, and then removes the segments from `drop_from` on, the last one first.
+    ///
+    /// The writes void the identifiers of those segments. In the other order, a crash would leave proof of entries that are
+    /// gone, and the next start would take that for a loss.
+    pub async fn flush_and_drop(&self, writes: Vec<LogWrite>, drop_from: Option<SegmentId>) -> io::Result<()> {
+        self.flush(writes).await?;
+        let Some(first) = drop_from else { return Ok(()) };
         let device = &*self.device;
-        // A directory without segments and without the ring looks as if it had been emptied.
-        device.ensure_rounds().await?;
         self.forget(|segment| segment >= first);
         let dir = device.dir.clone();
         new_file::blocking(move || {
             for segment in dir.segments()?.into_iter().rev().filter(|segment| *segment >= first) {
                 tracing::warn!(segment = segment.0, "a log segment that cannot be used is removed");
-                fs::remove_file(dir.segment_path(segment))?;
+                remove_segment(&dir.segment_path(segment))?;
             }
             sync_dir(&dir.log_dir())
         })
@@ -321,6 +324,14 @@ impl Device {
         new_file::make(&self.dir.rounds_path(), file).await?;
         self.has_rounds.set(true);
         Ok(())
+    }
+}
+
+/// `retire` and `flush_and_drop` may run at the same time, so the other one may have removed it.
+fn remove_segment(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
     }
 }
 

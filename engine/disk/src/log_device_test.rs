@@ -345,3 +345,26 @@ fn a_segment_that_was_cut_off_keeps_what_is_left_and_gets_its_length_back() {
         assert!(LogFiles::open(&dir).unwrap().repairs().is_empty());
     }
 }
+
+/// A folder in the place of a segment cannot be removed. That stops the flush at this step, as a kill would.
+#[test]
+fn writes_are_durable_before_the_first_segment_is_removed_and_the_last_segment_goes_first() {
+    for (method, stuck) in METHODS.into_iter().flat_map(|method| (1..=4).map(move |stuck| (method, stuck))) {
+        let temp = test_dir();
+        let (dir, files) = open(temp.path());
+        let obstacle = dir.view().segment_path(SegmentId(stuck));
+        let result = executor::run("log", async {
+            let device = LogDevice::start(method, files, SEGMENT_BYTES).await.unwrap();
+            for segment in 1..=4 {
+                device.prepare(SegmentId(segment), header(segment as u8)).await.unwrap().unwrap();
+            }
+            fs::remove_file(&obstacle).unwrap();
+            fs::create_dir(&obstacle).unwrap();
+            let writes = vec![LogWrite { file: LogFile::Rounds, offset: 0, bytes: bytes(1, ROUNDS_BYTES) }];
+            device.flush_and_drop(writes, Some(SegmentId(2))).await
+        });
+        assert_eq!(result.unwrap().is_ok(), stuck == 1, "{method}, segment {stuck}");
+        assert!(fs::read(dir.view().rounds_path()).unwrap() == bytes(1, ROUNDS_BYTES), "{method}, segment {stuck}");
+        assert_eq!(dir.view().segments().unwrap(), (1..=stuck).map(SegmentId).collect::<Vec<_>>(), "{method}");
+    }
+}

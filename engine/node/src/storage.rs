@@ -209,13 +209,7 @@ pub(crate) fn log_flush(core: &Rc<Core>, ticket: Ticket, drop_from: Option<Segme
     let own = core.clone();
     core.operate("log flush", async move {
         let _write = own.writes.begin(DriveId(0));
-        let log = &group(&own).log;
-        if let Some(first) = drop_from
-            && let Err(error) = log.drop_from(first).await
-        {
-            return fatal(&own, "remove log segments that cannot be used", &error);
-        }
-        match log.flush(writes).await {
+        match group(&own).log.flush_and_drop(writes, drop_from).await {
             Ok(()) => own.inputs.push(Input::LogFlushed { ticket }),
             Err(error) => fatal(&own, "make the log durable", &error),
         }

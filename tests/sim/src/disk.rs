@@ -295,11 +295,6 @@ impl GroupDisk {
         }
     }
 
-    /// Removes the segments from `first` on, if it is given.
-    pub fn drop_from(&mut self, first: Option<SegmentId>) {
-        self.segments.retain(|segment, _| first.is_none_or(|first| *segment < first));
-    }
-
     /// Removes the segments before `end`, which are not needed any more.
     pub fn retire(&mut self, end: SegmentId) {
         let before = self.segments.len();
@@ -315,13 +310,28 @@ impl GroupDisk {
         }
     }
 
-    /// Carries out a complete flush.
-    pub fn flush(&mut self, writes: &[LogWrite]) {
+    /// Carries out a complete flush: the writes, and then the removal of the segments from `drop_from` on.
+    pub fn flush(&mut self, writes: &[LogWrite], drop_from: Option<SegmentId>) {
         self.write(writes, |_| true);
+        self.segments.retain(|segment, _| drop_from.is_none_or(|first| *segment < first));
     }
 
-    /// The process ends in the middle of a flush.
-    pub fn tear(&mut self, writes: &[LogWrite], tear: Tear, random: &mut Random) {
+    /// The number of places at which `cut_flush` can end a flush.
+    pub fn cuts(&self, drop_from: Option<SegmentId>) -> u64 {
+        drop_from.map_or(1, |first| 2 + self.segments.range(first..).count() as u64)
+    }
+
+    /// The process ends during a flush, whose steps are those of `LogDevice::flush_and_drop`. Cut 0 tears the writes. At cut
+    /// n + 1 they are durable, and the last n segments are removed.
+    pub fn cut_flush(&mut self, writes: &[LogWrite], cut: u64, tear: Tear, random: &mut Random) {
+        if cut == 0 {
+            return self.tear(writes, tear, random);
+        }
+        self.write(writes, |_| true);
+        (1..cut).for_each(|_| _ = self.segments.pop_last());
+    }
+
+    fn tear(&mut self, writes: &[LogWrite], tear: Tear, random: &mut Random) {
         match tear {
             Tear::Power => {
                 // Writes that share a sector share its fate.

@@ -43,6 +43,7 @@ mod random;
 mod readers;
 mod rejoin;
 mod repairs;
+mod replacing;
 mod rollback;
 mod rot;
 mod routes;

@@ -221,10 +221,15 @@ impl World {
 
     /// Whether the node would have to heal if it started with its disk as it is now.
     pub fn would_heal(&self, id: NodeId) -> bool {
+        Mutant::None.while_planted(|| self.starts_healing(id))
+    }
+
+    /// The same as the node itself judges it, with the mutant of this run.
+    pub(crate) fn starts_healing(&self, id: NodeId) -> bool {
         let group = &self.nodes[&id].group;
         let start = ShardStart { files: Vec::new(), room: room(FS_FREE_BYTES), group: Some(group.start()) };
         let config = shard_config(&self.plan, Address { node: id, core: CoreId(0) }, &self.members_for(id), [0; 4]);
-        let shard = Mutant::None.while_planted(|| Shard::new(config, start, Now::default(), &mut Vec::new()));
+        let shard = Shard::new(config, start, Now::default(), &mut Vec::new());
         // A lone node cannot heal, and refuses to start.
         shard.map_or(true, |shard| shard.standing().is_some_and(|standing| standing.healing))
     }
@@ -377,11 +382,8 @@ impl World {
         node.heals = heals;
     }
 
-    /// How `fault` may tear the writes under way of a node.
+    /// How `fault` tears the writes under way of a node.
     fn tear(&self, id: NodeId, fault: Fault) -> Tear {
-        if !self.may_damage(id) && !self.may_tear(id) {
-            return Tear::Whole;
-        }
         let node = &self.nodes[&id];
         match fault {
             Fault::Power | Fault::PowerAll | Fault::FailedSync => Tear::Power,
@@ -397,9 +399,22 @@ impl World {
         self.events.values().filter(is_its).count()
     }
 
+    /// The writes of a node's flush that is under way and removes segments, and the first of those.
+    pub(crate) fn dropping_flush(&self, id: NodeId) -> Option<(&[LogWrite], SegmentId)> {
+        self.events.values().find_map(|event| match event {
+            Event::Done { at, done: Done::Flush { writes, drop_from: Some(first), .. }, .. } if at.node == id => {
+                Some((&writes[..], *first))
+            }
+            _ => None,
+        })
+    }
+
     /// Ends the process by `fault`.
     pub fn crash(&mut self, id: NodeId, fault: Fault) {
-        let tear = self.tear(id, fault);
+        let unspared = self.tear(id, fault);
+        let tear = if self.may_damage(id) || self.may_tear(id) { unspared } else { Tear::Whole };
+        let must_stay_whole =
+            self.dropping_flush(id).is_some() && !self.nodes[&id].group.is_damaged && !self.starts_healing(id);
         let node = self.nodes.get_mut(&id).expect("a known node");
         if node.process.take().is_none() {
             return;
@@ -426,20 +441,11 @@ impl World {
                 Done::FileOpen { file } if happens => core.open(file),
                 Done::FileRemove { file } if happens => core.remove(file),
                 Done::FileClose { file, table } if happens => core.close(file, table),
-                Done::Flush { writes, drop_from: Some(first), .. } if tear == Tear::Whole && happens => {
-                    node.group.drop_from(Some(first));
-                    node.group.flush(&writes);
-                }
-                // Done in part, it would make the log heal like one with a torn round.
-                Done::Flush { drop_from: Some(_), .. } if tear == Tear::Whole => {}
                 Done::Flush { writes, drop_from, .. } => {
-                    let gone = node.group.segments.keys().rev().copied();
-                    let gone = gone.take_while(|segment| drop_from.is_some_and(|first| *segment >= first)).collect();
-                    node.group.tear_removal(gone, &mut self.random);
+                    let tear = if drop_from.is_some() { unspared } else { tear };
                     self.torn_rounds += u64::from(tear == Tear::Power && is_long(&writes));
-                    if drop_from.is_none_or(|first| node.group.segments.keys().all(|segment| *segment < first)) {
-                        node.group.tear(&writes, tear, &mut self.random);
-                    }
+                    let cut = self.random.within(0, node.group.cuts(drop_from));
+                    node.group.cut_flush(&writes, cut, tear, &mut self.random);
                 }
                 Done::Retire { end } => {
                     let gone = node.group.segments.keys().copied().take_while(|segment| *segment < end).collect();
@@ -455,6 +461,7 @@ impl World {
             }
         }
         node.group.snapshots.crash();
+        assert!(!must_stay_whole || !self.starts_healing(id), "{id} must heal: it ended while its log was replaced");
         self.close_conns_of(id);
         self.drop_waiting(|from, to| from.node == id || to.node == id);
     }
@@ -634,8 +641,7 @@ impl World {
                 Input::FileCreated { file, result: result.map(|()| signature) }
             }
             Done::Flush { ticket, drop_from, writes } => {
-                node.group.drop_from(drop_from);
-                node.group.flush(&writes);
+                node.group.flush(&writes, drop_from);
                 node.group.add_durable(&writes, &mut node.durable);
                 if drop_from.is_some() {
                     self.caught_up += u64::from(node.group.segments.is_empty());

@@ -142,7 +142,7 @@ impl Run {
     }
 
     /// Images wait, and snapshots have their descriptions if the segments are small.
-    fn pile_up(&mut self, count: u64) {
+    pub(crate) fn pile_up(&mut self, count: u64) {
         self.send_away(true);
         self.pass(3 * SECOND_US);
         for _ in 0..count {

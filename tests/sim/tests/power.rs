@@ -1,4 +1,4 @@
-//! A whole cluster loses its power again and again, in the middle of writes, and comes back by itself.
+//! Nodes lose their power again and again, in the middle of writes, and come back by themselves.
 
 use sim::scenario::Run;
 use sim::world::Plan;
@@ -29,4 +29,12 @@ fn a_cluster_comes_back_by_itself_from_power_cuts() {
         worlds * CUTS
     );
     assert!(torn >= worlds * CUTS, "only {torn} rounds of several sectors were cut");
+}
+
+#[test]
+fn node_that_ends_while_its_log_is_replaced_need_not_heal() {
+    for seed in 1..=4 {
+        Run::new(Plan { segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) })
+            .node_ends_while_its_log_is_replaced(seed > 2);
+    }
 }

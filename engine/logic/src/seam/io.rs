@@ -545,7 +545,7 @@ pub enum Effect {
     LogFlush {
         /// For the completion.
         ticket: Ticket,
-        /// Segments from this one on are removed first. Only used to repair a log.
+        /// Segments from this one on are removed once the writes are durable. Only used to repair or replace a log.
         drop_from: Option<SegmentId>,
         /// The writes. All belong to one flush round.
         writes: Vec<LogWrite>,

@@ -97,6 +97,8 @@ mutants! {
     TruncateRot = "truncate-rot",
     /// A damaged last round that may have been acknowledged is truncated, as if it was torn (P4).
     TruncateUncertain = "truncate-uncertain",
+    /// The segments that a replaced log has removed count as lost: after a kill, the node cannot vote (P15).
+    ReplacedIsLost = "replaced-is-lost",
     /// A node whose log lost entries votes as if it had them (P1, P4).
     VoteWhileHealing = "vote-while-healing",
     /// Healing ends as soon as a leader is known (P1, P4).

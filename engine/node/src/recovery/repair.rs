@@ -94,12 +94,7 @@ async fn carry_out(dir: &DataDir) -> Result<(), NodeError> {
 async fn write(device: &LogDevice, small: &SmallFiles, change: Effect) -> io::Result<()> {
     match change {
         Effect::VoteWrite { sector, .. } => small.write_vote(sector).await,
-        Effect::LogFlush { drop_from, writes, .. } => {
-            if let Some(first) = drop_from {
-                device.drop_from(first).await?;
-            }
-            device.flush(writes).await
-        }
+        Effect::LogFlush { drop_from, writes, .. } => device.flush_and_drop(writes, drop_from).await,
         other => unreachable!("no change of the files: {other:?}"),
     }
 }

@@ -145,8 +145,8 @@ impl Disk {
                 log.on_prepared(segment, Ok(()));
             }
             let Some(flush) = log.take_flush() else { return };
-            self.segments.retain(|segment, _| flush.drop_from.is_none_or(|first| *segment < first.0));
             self.write(&flush.writes);
+            self.segments.retain(|segment, _| flush.drop_from.is_none_or(|first| *segment < first.0));
             log.on_flushed(flush.round);
         }
     }

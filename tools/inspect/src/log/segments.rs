@@ -91,6 +91,11 @@ impl Log {
             log.segments.iter_mut().for_each(|segment| segment.writing_from = written);
         }
         let last_needed = log.check_segments(written);
+        let last = log.segments.last().map(|segment| segment.header.segment);
+        // A snapshot is replacing this log: its identifiers are void, and its segments are being removed.
+        if log.store.zip(last).is_some_and(|(store, last)| rounds_of(store).begins_after(last)) {
+            return log;
+        }
         // Copies of some segments need not be a whole log.
         let is_whole = only.is_none() && folder.join("../HELIOGRAPH").exists();
         if is_whole {

@@ -160,8 +160,8 @@ impl Disk {
                 log.on_prepared(segment, Ok(()));
             }
             let Some(LogFlush { round, writes, drop_from }) = log.take_flush() else { return };
-            self.segments.retain(|segment, _| drop_from.is_none_or(|from| *segment < from.0));
             self.write(&writes);
+            self.segments.retain(|segment, _| drop_from.is_none_or(|from| *segment < from.0));
             log.on_flushed(round);
             log.check_invariants();
         }

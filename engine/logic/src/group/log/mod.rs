@@ -25,6 +25,9 @@ mod log;
 #[allow(clippy::unwrap_used)]
 mod range_test;
 mod recover;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod replace_test;
 pub mod rounds;
 mod runs;
 mod scrub;

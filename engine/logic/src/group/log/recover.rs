@@ -15,6 +15,9 @@
 //! Entries that a snapshot covers are not needed: damage there does not prevent the start (`walk`). A snapshot that
 //! cannot be read proves that its entries were there: the log may have been emptied because of it.
 //!
+//! A log that a snapshot replaces first voids all its identifiers, and then removes its segments. So a ring that still
+//! names a missing segment proves a loss, and segments beside a wholly void ring are left over (`is_replaced`).
+//!
 //! A power cut leaves any subset of the sectors of the current round, and everything of earlier rounds. A sector of
 //! 4096 bytes is eight of 512 that share their fate, so the same rules hold for it (`sector_test`). After a torn
 //! end, `mend` must be durable before anything else is written. It zeroes the remains, and writes an identifier for the
@@ -96,10 +99,18 @@ pub struct Examined<'a> {
 pub fn examine<'a>(input: &RecoverInput<'a>) -> Result<Examined<'a>, RecoverError> {
     let rounds = Rounds::new(input.rounds, input.config.store);
     let slots = open_segments(input)?;
-    let mut walk = Walk::after(input.snapshots.last().copied().unwrap_or_default());
-    let fault = walk.run(&slots);
-    let readers: Vec<Reader<'a>> = slots.iter().filter_map(|slot| slot.reader.ok()).collect();
-    let broken = broken(&walk, &slots);
+    let snapshot = input.snapshots.last().copied().unwrap_or_default();
+    let mut walk = Walk::after(snapshot);
+    let mut fault = walk.run(&slots);
+    let counted = if is_replaced(&walk, &slots, &rounds) {
+        walk = Walk::after(snapshot);
+        fault = walk.run(&[]);
+        &[]
+    } else {
+        &slots[..]
+    };
+    let readers: Vec<Reader<'a>> = counted.iter().filter_map(|slot| slot.reader.ok()).collect();
+    let broken = broken(&walk, counted);
     let evidence = Evidence::gather(&walk, &readers, &rounds);
     let of_snapshot = (walk.snapshot.index, walk.snapshot.term);
     let of_entry = evidence.term_max;
@@ -155,6 +166,16 @@ pub fn examine<'a>(input: &RecoverInput<'a>) -> Result<Examined<'a>, RecoverErro
         snapshot: walk.snapshot.index,
         drop_from,
     })
+}
+
+/// Whether the segments are left over from a log that the snapshot was replacing. Then any of them may be gone.
+fn is_replaced(walk: &Walk, slots: &[Slot<'_>], rounds: &Rounds<'_>) -> bool {
+    let is_voided = slots.last().is_some_and(|last| rounds.begins_after(last.segment));
+    // Otherwise the ring is older than the entries, or has lost their identifiers.
+    let is_current = walk.round == 0 || rounds.has_reached(walk.round);
+    // Otherwise the snapshot that replaced them is gone.
+    let is_covered = walk.snapshot.index.0 > 0 && walk.commit <= walk.snapshot.index.0;
+    is_voided && is_current && is_covered && !Mutant::ReplacedIsLost.is_planted()
 }
 
 /// The decision table. `cut`: the last round that has entries is incomplete.
@@ -380,7 +401,8 @@ fn mend(walk: &Walk, round_max: u64, readers: &[Reader<'_>], rounds: &Rounds<'_>
     // A round number a whole turn ahead shares the slot of the last round, whose identifier matters more.
     let passed_over = (walk.round + 1..=round_max).rev().take(VOID_ROUNDS_MAX);
     // After a loss, no identifier may refer to lost entries: their positions are written again.
-    let lost = rounds.records().filter(|record| record.round > walk.round && !record.is_void());
+    // A log that begins anew also moves the void ones, which would prove that its segments were there.
+    let lost = rounds.records().filter(|record| record.round > walk.round && (walk.begins_anew || !record.is_void()));
     let passed_over: BTreeSet<u64> = passed_over.chain(lost.map(|record| record.round)).collect();
     let passed_over =
         passed_over.into_iter().map(void).filter(|void| last.is_none_or(|last| last.offset() != void.offset()));
@@ -397,7 +419,8 @@ fn mend(walk: &Walk, round_max: u64, readers: &[Reader<'_>], rounds: &Rounds<'_>
         }
     }
     for record in written {
-        if rounds.record(record.round).is_none_or(|found| found.end != record.end) {
+        let differs = |found: RoundRecord| if walk.begins_anew { found != record } else { found.end != record.end };
+        if rounds.record(record.round).is_none_or(differs) {
             let bytes = record.encode(store).to_vec();
             writes.push(LogWrite { file: LogFile::Rounds, offset: record.offset(), bytes });
         }

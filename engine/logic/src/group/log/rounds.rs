@@ -193,6 +193,18 @@ impl<'a> Rounds<'a> {
         })
     }
 
+    /// Whether the ring says that the log begins anew after `segment`: every slot is readable, there are records, and
+    /// all are void ones of such a log. A log that is replaced writes them before it removes any segment.
+    pub fn begins_after(&self, segment: SegmentId) -> bool {
+        let is_anew = |record: RoundRecord| record.durable == 0 && record.start.segment > segment;
+        self.is_void() && self.records().next().is_some() && self.records().all(is_anew)
+    }
+
+    /// Whether the ring has the record of `round`, or a later one in its slot.
+    pub fn has_reached(&self, round: u64) -> bool {
+        matches!(self.slot(slot_of(round)), Slot::Record(record) if record.round >= round)
+    }
+
     /// The record of `round`, if the ring has it.
     pub fn record(&self, round: u64) -> Option<RoundRecord> {
         match self.slot(slot_of(round)) {

@@ -11,8 +11,8 @@ use proto::ids::{LogIndex, Term};
 use raft::eraftpb::Entry;
 
 use crate::group::log::layout::{
-    EntryCodec, EntryHeader, EntryKind, LogConfig, PAYLOAD_BYTES_MAX, Position, SEAL_BYTES, SEGMENT_HEADER_BYTES,
-    SegmentHeader, entry_bytes,
+    EntryCodec, EntryHeader, EntryKind, LogConfig, PAYLOAD_BYTES_MAX, Position, SEAL_BYTES, SEGMENT_FIRST,
+    SEGMENT_HEADER_BYTES, SegmentHeader, entry_bytes,
 };
 use crate::group::log::recover::Examined;
 use crate::group::log::rounds::{ROUNDS_SLOTS, RoundRecord};
@@ -29,7 +29,7 @@ const _: () = assert!(PAYLOAD_BYTES_MAX < FLUSH_BYTES_MAX);
 pub struct LogFlush {
     /// Pass it to `on_flushed`.
     pub round: u64,
-    /// Segments from here on are removed before the writes.
+    /// Segments from here on are removed once the writes are durable.
     pub drop_from: Option<SegmentId>,
     /// The writes. They do not overlap; offsets and lengths are not aligned.
     pub writes: Vec<LogWrite>,
@@ -123,8 +123,7 @@ impl Segments {
             Next::Ready(header) => Some(header.segment),
             _ => None,
         };
-        let there = || self.headers.iter().map(|header| header.segment).chain(spare);
-        let last = there().max().unwrap_or(self.end.segment);
+        let last = spare.or(self.headers.last().map(|header| header.segment)).unwrap_or(self.end.segment);
         let end = Position::first(SegmentId(last.0 + 1));
         // No identifier may refer to the removed entries.
         let first = self.round_next.saturating_sub(ROUNDS_SLOTS).max(1);
@@ -144,7 +143,8 @@ impl Segments {
             signature_next: self.signature_next,
             entry_bytes: 0,
         };
-        (segments, LogFlush { round: 0, drop_from: there().min(), writes })
+        // Also those before the first header, which are damaged or being retired.
+        (segments, LogFlush { round: 0, drop_from: Some(SEGMENT_FIRST), writes })
     }
 
     /// The position just before the first entry that is present.
