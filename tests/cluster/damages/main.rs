@@ -9,7 +9,8 @@
 //!
 //! First: one block of one file is flipped, zeroed, cut off, duplicated or swapped; `helio log verify` says what the node
 //! will do; the node is started and must do exactly that (`trial`). Then: a cluster of three is killed under load, one node
-//! is damaged, and every accepted image must arrive (`rounds`).
+//! is damaged, and every accepted image must arrive (`rounds`). `replaced` tries what a kill leaves while a snapshot replaces
+//! a log.
 //!
 //! With `--sector-bytes 4096` damages are whole sectors of that size. `--device` also puts the directories on ext4 on a loop
 //! device with those sectors; it needs root.
@@ -19,6 +20,7 @@
 
 mod damage;
 mod ground;
+mod replaced;
 mod rounds;
 mod table;
 mod template;
@@ -96,7 +98,8 @@ fn main() -> ExitCode {
         let arguments = arguments.clone();
         trial(&format!("damages-{sector_bytes}"), move || run(&arguments, seed, sector_bytes))
     });
-    runner.run(tests, Some(1)).exit_code()
+    let replaced = trial("replaced-log", move || replaced::run(seed));
+    runner.run(tests.chain([replaced]), Some(1)).exit_code()
 }
 
 fn run(arguments: &Arguments, seed: u64, sector_bytes: u64) -> Result<Completion, Problem> {

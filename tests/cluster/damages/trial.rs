@@ -225,7 +225,7 @@ impl Seen {
 pub struct Foreseen {
     code: i32,
     value: Value,
-    text: String,
+    pub text: String,
 }
 
 /// Runs `helio log verify`.
@@ -235,7 +235,7 @@ pub fn verify(data: &Path) -> Result<Foreseen, Problem> {
 }
 
 /// Runs `helio log repair --yes`. Returns exit code and output.
-fn repair(data: &Path) -> Result<(i32, String), Problem> {
+pub fn repair(data: &Path) -> Result<(i32, String), Problem> {
     let ran = run(cluster::command(HELIO).args(["log", "repair", "--yes"]).arg(data));
     Ok((ran.code, ran.said()))
 }
@@ -244,6 +244,11 @@ impl Foreseen {
     /// The judgement of the log, in one word.
     pub fn judgement(&self) -> &str {
         self.value["log"]["judgement"].as_str().unwrap_or("nothing")
+    }
+
+    /// Whether it found nothing wrong, also in single files.
+    pub fn is_whole(&self) -> bool {
+        self.code == 0 && self.value["faults"].as_array().is_some_and(Vec::is_empty)
     }
 
     fn next_start(&self) -> &str {
