@@ -221,17 +221,17 @@ impl World {
 
     /// Whether the node would have to heal if it started with its disk as it is now.
     pub fn would_heal(&self, id: NodeId) -> bool {
-        Mutant::None.while_planted(|| self.starts_healing(id))
+        // A lone node cannot heal, and refuses to start.
+        Mutant::None.while_planted(|| self.starts_healing(id)).unwrap_or(true)
     }
 
-    /// The same as the node itself judges it, with the mutant of this run.
-    pub(crate) fn starts_healing(&self, id: NodeId) -> bool {
+    /// The same as the node itself judges it, with the mutant of this run. `None` if it would refuse to start.
+    pub(crate) fn starts_healing(&self, id: NodeId) -> Option<bool> {
         let group = &self.nodes[&id].group;
         let start = ShardStart { files: Vec::new(), room: room(FS_FREE_BYTES), group: Some(group.start()) };
         let config = shard_config(&self.plan, Address { node: id, core: CoreId(0) }, &self.members_for(id), [0; 4]);
-        let shard = Shard::new(config, start, Now::default(), &mut Vec::new());
-        // A lone node cannot heal, and refuses to start.
-        shard.map_or(true, |shard| shard.standing().is_some_and(|standing| standing.healing))
+        let shard = Shard::new(config, start, Now::default(), &mut Vec::new()).ok()?;
+        Some(shard.standing().is_some_and(|standing| standing.healing))
     }
 
     /// How many of a node's snapshots are good, and how many are not.
@@ -413,8 +413,9 @@ impl World {
     pub fn crash(&mut self, id: NodeId, fault: Fault) {
         let unspared = self.tear(id, fault);
         let tear = if self.may_damage(id) || self.may_tear(id) { unspared } else { Tear::Whole };
-        let must_stay_whole =
-            self.dropping_flush(id).is_some() && !self.nodes[&id].group.is_damaged && !self.starts_healing(id);
+        let must_stay_whole = self.dropping_flush(id).is_some()
+            && !self.nodes[&id].group.is_damaged
+            && self.starts_healing(id) == Some(false);
         let node = self.nodes.get_mut(&id).expect("a known node");
         if node.process.take().is_none() {
             return;
@@ -461,7 +462,8 @@ impl World {
             }
         }
         node.group.snapshots.crash();
-        assert!(!must_stay_whole || !self.starts_healing(id), "{id} must heal: it ended while its log was replaced");
+        let has_lost = must_stay_whole && self.starts_healing(id) == Some(true);
+        assert!(!has_lost, "{id} must heal: it ended while its log was replaced");
         self.close_conns_of(id);
         self.drop_waiting(|from, to| from.node == id || to.node == id);
     }

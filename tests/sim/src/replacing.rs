@@ -52,7 +52,8 @@ impl Run {
             let mut left = before.clone();
             left.cut_flush(&writes, cut, tear, &mut self.world.random);
             self.node(node).group = left;
-            assert!(!self.world.starts_healing(node), "{node} must heal after cut {cut} ({tear:?}) of a replacement");
+            let is_whole = self.world.starts_healing(node) == Some(false);
+            assert!(is_whole, "{node} must heal after cut {cut} ({tear:?}) of a replacement");
         }
         self.node(node).group = before;
     }
