@@ -53,6 +53,8 @@ pub enum Right<'a> {
     Any,
     /// To send under this name.
     SendAs(&'a str),
+    /// To send this image: under its sender's name, to its receivers, and as the result of its input.
+    Send(&'a Begin),
     /// To send to all of these.
     SendTo(&'a [String]),
     /// To send to all of these, and to receive for that pool.
@@ -98,10 +100,7 @@ impl ClientRequest {
             Self::EndSession { .. } | Self::Chunk(_) | Self::InboxCredit { .. } | Self::Ack { .. } => {
                 (None, Transfer, Right::Any)
             }
-            Self::Begin(Begin { receivers, input: Some(input), .. }) => {
-                (None, Transfer, Right::SendResult(receivers, &input.name))
-            }
-            Self::Begin(Begin { receivers, .. }) => (None, Transfer, Right::SendTo(receivers)),
+            Self::Begin(begin) => (None, Transfer, Right::Send(begin)),
             Self::OpenInbox { name, .. } => (None, Transfer, Right::Receive(name)),
             Self::Find { .. } => (None, Question, Right::Any),
             Self::Status { request } | Self::InboxEnd { request } => (Some(request), Question, Right::Any),

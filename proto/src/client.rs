@@ -501,7 +501,8 @@ pub struct Begin {
     /// What its sender says about it.
     #[wire(parts(name, details))]
     pub description: Description,
-    /// Who sends. It only tells the node where images for other clusters wait.
+    /// Who sends. It tells the node where images for other clusters wait, and which name the key must still allow.
+    /// Receivers get the name of the session.
     pub sender: String,
     /// Length in bytes and checksum of the whole image.
     pub fingerprint: Fingerprint,

@@ -4,7 +4,7 @@ use std::fmt;
 
 use wire_derive::Wire;
 
-use crate::links::is_outbox;
+use crate::links::{is_link, is_outbox, is_remote};
 
 /// What others than administrators are told about a link that does not work.
 pub const TEXT_OF_HIDDEN_TROUBLE: &str = "images do not get through; `helio status` tells an administrator why";
@@ -73,6 +73,25 @@ impl Grant {
     /// unknown certificate does.
     pub fn is_revoked_token(&self) -> bool {
         self.is_revoked() && self.until_ms > 0
+    }
+
+    /// Whether a key that is not an administrator's may send under this name, and learn the fate of its images.
+    ///
+    /// Only a pattern for links allows the session of a link, `@CLUSTER`. No pattern allows a client of another
+    /// cluster, `camera@CLUSTER`: that cluster chooses those names.
+    pub fn may_send_as(&self, sender: &str) -> bool {
+        let allows = |pattern: &String| is_link(pattern) == is_link(sender) && matches(pattern, sender);
+        !is_remote(sender) && self.send_as.iter().any(allows)
+    }
+
+    /// Whether a key that is not an administrator's may send to this receiver or route.
+    pub fn may_send_to(&self, name: &str) -> bool {
+        self.send_to.iter().any(|pattern| matches(pattern, name))
+    }
+
+    /// Whether another cluster may send with it.
+    pub fn is_for_link(&self) -> bool {
+        self.send_as.iter().any(|pattern| is_link(pattern))
     }
 
     /// Whether a key that is not an administrator's may see and read the inbox of `name`.

@@ -18,6 +18,7 @@ use proto::terms::{Secret, SignIn, SignInStep, Terms};
 use proto::versions::Report;
 
 use crate::image::ingest::NO_LEADER;
+use crate::image::redaction::redacted;
 use crate::image::refusals::Refusals;
 use crate::image::rights::{fault, fault_of_terms, grant_of, key_of, shown_inbox, trim_status};
 use crate::image::shares::{Payer, Shares};
@@ -418,7 +419,9 @@ impl Clients {
                 }
                 cx.reply(conn, ClientReply::Dropped { request, dropped });
             }
-            Answer::Other(LeaderAnswer::Refused { refusal, text }) => cx.fail(conn, request, refusal, &text),
+            Answer::Other(LeaderAnswer::Refused { refusal, text }) => {
+                cx.fail(conn, request, refusal, &redacted(self.grant(conn).as_deref(), text));
+            }
             other => {
                 tracing::warn!(?other, "the leader answered a client's request with something else");
                 cx.discard(Discard::Malformed);

@@ -28,6 +28,7 @@ use crate::image::crowding::{Crowding, QUEUED_US};
 use crate::image::detours::Detours;
 use crate::image::placing::{Placement, Placing};
 use crate::image::queued_lanes::QueuedLanes;
+use crate::image::redaction::redacted;
 use crate::image::refusals::Refusals;
 use crate::image::rivals::Rivals;
 use crate::image::shares::{Payer, Shares};
@@ -390,6 +391,7 @@ impl Ingest {
                 } else {
                     shares.on_bad(payer, cx.now.mono_us);
                 }
+                let text = redacted(payer.grant(&cx.view.grants), text);
                 self.end(cx, image, refusal, text);
             }
             other => {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `clients` | handshake of clients; passes their requests to the leader |
 //! | `rights`, `shares` | what each key allows, and how much of a core one client may take |
+//! | `redaction` | how much of the leader's refusal a key may see |
 //! | `strangers` | clients whose key is unknown wait until the node has caught up |
 //! | `ingest` | takes images from senders, feeds all holders, and asks the leader until the image is decided |
 //! | `placing` | which cores store an image |
@@ -26,6 +27,7 @@ pub(crate) mod holder;
 pub(crate) mod ingest;
 mod placing;
 mod queued_lanes;
+mod redaction;
 mod refusals;
 pub(crate) mod relays;
 pub(crate) mod rights;

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use proto::class::{Class, RequestKind, Right};
-use proto::client::NodeStatus;
-use proto::grants::{Grant, KeyId, TEXT_OF_HIDDEN_TROUBLE, matches};
+use proto::client::{Begin, NodeStatus};
+use proto::grants::{Grant, KeyId, TEXT_OF_HIDDEN_TROUBLE};
 use proto::inboxes::InboxStatus;
-use proto::links::is_link;
 use proto::terms::Terms;
 
 use crate::seam::io::{Caller, Now};
@@ -48,16 +47,14 @@ pub(crate) fn grant_of(grants: &Grants, caller: Caller, now: Now) -> Result<Opti
 /// Why a key lacks a right; `None` if it has it.
 pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
     let name = &grant.name;
-    let may = |patterns: &[String], wanted: &str| patterns.iter().any(|pattern| matches(pattern, wanted));
     let may_not_send_to = |refused: &String| format!("the key {name:?} may not send to {refused:?}");
     match right {
         Right::Any | Right::Redeem => None,
         Right::SendAs(sender) => {
-            // Other clusters send under names that no pattern for clients means.
-            let is_named = |pattern: &String| matches(pattern, sender) && is_link(pattern) == is_link(sender);
-            (!grant.send_as.iter().any(is_named)).then(|| format!("the key {name:?} may not send as {sender:?}"))
+            (!grant.may_send_as(sender)).then(|| format!("the key {name:?} may not send as {sender:?}"))
         }
-        Right::SendTo(names) => names.iter().find(|name| !may(&grant.send_to, name)).map(may_not_send_to),
+        Right::Send(begin) => fault_of_image(grant, begin),
+        Right::SendTo(names) => names.iter().find(|name| !grant.may_send_to(name)).map(may_not_send_to),
         Right::SendResult(names, pool) => {
             fault(grant, Right::SendTo(names)).or_else(|| fault(grant, Right::Receive(pool)))
         }
@@ -72,9 +69,9 @@ pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
             fault(grant, Right::SendTo(std::slice::from_ref(name))).or_else(|| fault(grant, Right::SendAs(sender)))
         }
         Right::SendToOrReceive(names) => {
-            names.iter().find(|name| !may(&grant.send_to, name) && !grant.may_read(name)).map(may_not_send_to)
+            names.iter().find(|name| !grant.may_send_to(name) && !grant.may_read(name)).map(may_not_send_to)
         }
-        Right::LookUp(wanted) if may(&grant.send_to, wanted) => None, // See `shown_inbox`.
+        Right::LookUp(wanted) if grant.may_send_to(wanted) => None, // See `shown_inbox`.
         Right::LookUp(wanted) | Right::Read(wanted) => {
             (!grant.may_read(wanted)).then(|| text_of_unreadable(grant, wanted))
         }
@@ -93,6 +90,18 @@ pub(crate) fn fault(grant: &Grant, right: Right<'_>) -> Option<String> {
         }),
         Right::Administer => Some(format!("only administrators may do that, and the key {name:?} is not theirs")),
     }
+}
+
+/// A session outlasts its connections, so its key may have lost the sender's name since it was opened.
+fn fault_of_image(grant: &Grant, begin: &Begin) -> Option<String> {
+    let right = match &begin.input {
+        Some(input) => Right::SendResult(&begin.receivers, &input.name),
+        None => Right::SendTo(&begin.receivers),
+    };
+    fault(grant, right).or_else(|| match begin.origin {
+        Some(_) => (!grant.is_for_link()).then(|| format!("the key {:?} may not send for a cluster", grant.name)),
+        None => fault(grant, Right::SendAs(&begin.sender)),
+    })
 }
 
 /// Why the terms of a key forbid a request, whatever its grant allows.
@@ -117,7 +126,7 @@ pub(crate) fn shown_inbox(grant: &Grant, status: InboxStatus) -> Result<InboxSta
     if grant.may_read(&status.name) {
         return Ok(status);
     }
-    if !grant.send_as.iter().any(|pattern| is_link(pattern)) {
+    if !grant.is_for_link() {
         return Err(text_of_unreadable(grant, &status.name));
     }
     Ok(InboxStatus { name: status.name, inbox: status.inbox, seal: status.seal, ..InboxStatus::default() })

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use proto::client::{ClientRequest, NodeStatus, RelayStatus};
 use proto::grants::{Grant, KeyId};
 use proto::history::Forwarding;
-use proto::ids::{InboxId, InboxSeq, RequestId};
+use proto::ids::{ImageId, InboxId, InboxSeq, RequestId};
 use proto::inboxes::InboxDrop;
 use proto::samples;
 
@@ -39,19 +39,29 @@ fn key_allows_what_its_grant_names() {
         |sender: &str| ClientRequest::OpenSession { request, sender: sender.into(), key: 1, is_temporary: false };
     let drop = |name: &str| InboxDrop { name: name.into(), inbox: InboxId(7), upto: InboxSeq(9), unregister: true };
     let list = |prefix: &str| ClientRequest::Inboxes { request, prefix: prefix.into(), after: String::new() };
-    let begin = |receivers: &[&str]| {
+    let begin = |sender: &str, origin, receivers: &[&str]| {
         let begin = samples::client_requests().into_iter().find_map(|sample| match sample {
             ClientRequest::Begin(begin) => Some(begin),
             _ => None,
         });
-        ClientRequest::Begin(proto::client::Begin { receivers: names(receivers), ..begin.unwrap() })
+        ClientRequest::Begin(proto::client::Begin {
+            sender: sender.into(),
+            origin,
+            receivers: names(receivers),
+            ..begin.unwrap()
+        })
     };
     check(&session("camera-1"), [true, false, false]);
     check(&session("gallery"), [false, false, false]);
     check(&session("@000000000000000000000000000000ff"), [false, false, true]);
-    check(&begin(&["gallery"]), [true, false, true]);
-    check(&begin(&["gallery", "a@east"]), [true, false, true]);
-    check(&begin(&["gallery", "other"]), [false, false, true]);
+    check(&session("camera-1@000000000000000000000000000000ff"), [false; 3]);
+    check(&begin("camera-1", None, &["gallery"]), [true, false, false]);
+    check(&begin("camera-1", None, &["gallery", "a@east"]), [true, false, false]);
+    check(&begin("camera-1", None, &["gallery", "other"]), [false; 3]);
+    check(&begin("scanner", None, &["gallery"]), [false; 3]);
+    let origin = Some(ImageId::default());
+    check(&begin("camera-1", origin, &["gallery"]), [false, false, true]);
+    check(&begin("camera-1", origin, &["gallery", "other"]), [false, false, true]);
     let seals = |receivers: &[&str]| ClientRequest::Seals { request, names: names(receivers) };
     check(&seals(&["gallery"]), [true, true, true]);
     check(&seals(&["gallery", "other"]), [false, false, true]);
@@ -93,6 +103,15 @@ fn key_allows_what_its_grant_names() {
     check(&ClientRequest::Probe { request, payload: vec![] }, [true; 3]);
     // Nobody reads an outbox over a connection, whatever its key says.
     assert!(fault(&grant(&["*"], &["*"], &["*"]), open("@east/3").class().right).is_some());
+}
+
+#[test]
+fn no_pattern_allows_the_name_of_another_clusters_client() {
+    for pattern in ["*", "camera-*", "*@*", "camera-1@east", "@*"] {
+        let key = grant(&[pattern], &[], &[]);
+        assert!(!key.may_send_as("camera-1@east"), "{pattern}");
+        assert_eq!(key.may_send_as("@east"), pattern == "@*", "{pattern}");
+    }
 }
 
 /// Each kind of request is either harmless, or judged by name above, or only for administrators.

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use proto::class::RequestKind;
-use proto::grants::KeyId;
+use proto::grants::{Grant, KeyId};
 
 use crate::image::rights::key_of;
 use crate::seam::io::{Caller, ConnId};
@@ -17,6 +17,7 @@ use crate::seam::limits::{
     ABANDONED_LEAK_US, QUESTIONS_PER_SECOND, RECORDS_PER_SECOND, REFUSALS_PER_SECOND, REPETITIONS_PER_SECOND,
     UNACCEPTED_BYTES_MAX,
 };
+use crate::seam::view::Grants;
 
 /// See `Allowance`.
 const BURST_US: u64 = 2_000_000;
@@ -35,6 +36,14 @@ pub(crate) enum Payer {
 impl Payer {
     pub fn of(caller: Caller, conn: ConnId) -> Payer {
         key_of(caller).map_or(Payer::Conn(conn), Payer::Key)
+    }
+
+    /// What its key allows. A derived key has the rights of the one that pays for it.
+    pub fn grant(self, grants: &Grants) -> Option<&Grant> {
+        match self {
+            Payer::Key(key) => grants.get(&key).map(|grant| &**grant),
+            Payer::Conn(_) => None,
+        }
     }
 }
 

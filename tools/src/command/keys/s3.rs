@@ -5,7 +5,7 @@ use std::path::Path;
 use admin::secret_file::{Draft, file_failure, is_taken};
 use client::credentials::TOKEN_BYTES;
 use gateway::S3Secret;
-use proto::grants::{Grant, matches};
+use proto::grants::Grant;
 use proto::name::check_name;
 use terminal::exit::{Cause, Failure};
 
@@ -25,7 +25,7 @@ pub fn is_only_for(text: &str, sender: &str) -> bool {
 
 /// The text of a file in the format of `~/.aws/credentials`.
 pub fn credentials(secret: &Path, grant: &Grant, token: &[u8; TOKEN_BYTES]) -> Result<String, Failure> {
-    let is_allowed = grant.send_as.is_empty() || grant.send_as.iter().any(|pattern| matches(pattern, &grant.name));
+    let is_allowed = grant.send_as.is_empty() || grant.may_send_as(&grant.name);
     let sender =
         if is_allowed { Some(&grant.name) } else { grant.send_as.iter().find(|name| check_name(name).is_ok()) };
     let unnamed =

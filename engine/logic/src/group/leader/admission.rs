@@ -322,10 +322,11 @@ impl LeaderDesk<'_> {
         if intent.fingerprint.length > bytes_max {
             return Err((Refusal::ImageTooLarge, format!("this cluster accepts images up to {bytes_max} bytes")));
         }
-        let addressed = self.state.address(intent)?;
+        // First, since a key is judged by the name of the input's pool. Other refusals could tell of any pool.
         if let Some(fault) = self.fault_of_input(intent) {
             return Err(fault);
         }
+        let addressed = self.state.address(intent)?;
         if !self.admission.undecided.is_wanted(intent.image)
             && let Some(name) = self.admission.full_there.find(&addressed.names, self.now.mono_us)
         {

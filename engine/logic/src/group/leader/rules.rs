@@ -2,6 +2,9 @@
 //!
 //! A rule changes nothing, and relies on no other one. Their order only decides which refusal a request hears if it
 //! breaks several.
+//!
+//! A key is judged by the name in a request. So a rule looks at the inbox with the request's id only if it has that
+//! name, or its refusal would tell of any inbox.
 
 use proto::error::Refusal;
 use proto::history::{HistoryAction, HistoryChange};
@@ -83,7 +86,8 @@ fn session_is_own_or_fits(state: &State, request: &LeaderRequest) -> Verdict {
 }
 
 fn dropped_image_was_seen(state: &State, request: &LeaderRequest) -> Verdict {
-    if let &LeaderRequest::Drop(InboxDrop { inbox, upto, .. }, digest @ 1..) = request
+    if let &LeaderRequest::Drop(InboxDrop { ref name, inbox, upto, .. }, digest @ 1..) = request
+        && state.inboxes().id_of(name) == Some(inbox)
         && state.contradicts(inbox, Witness { place: upto, digest })
     {
         // This leader may be deposed, and only lack the image.
@@ -94,9 +98,11 @@ fn dropped_image_was_seen(state: &State, request: &LeaderRequest) -> Verdict {
 }
 
 fn retention_has_a_meaning(state: &State, request: &LeaderRequest) -> Verdict {
-    let LeaderRequest::ChangeHistory(HistoryChange { inbox, body, .. }) = request else { return Ok(()) };
+    let LeaderRequest::ChangeHistory(HistoryChange { name, inbox, body }) = request else { return Ok(()) };
     let HistoryAction::Retain { retention: Some(retention) } = body else { return Ok(()) };
-    retention.check_meaning(state.inboxes().retention_of(*inbox)).map_err(|text| (Refusal::BadRequest, text.to_owned()))
+    let is_named = state.inboxes().id_of(name) == Some(*inbox);
+    let before = if is_named { state.inboxes().retention_of(*inbox) } else { None };
+    retention.check_meaning(before).map_err(|text| (Refusal::BadRequest, text.to_owned()))
 }
 
 fn core_speaks_for_itself(request: &Request) -> Verdict {

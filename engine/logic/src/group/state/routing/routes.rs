@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
-use proto::grants::{Grant, matches};
+use proto::grants::Grant;
 use proto::ids::{InboxId, LogIndex};
 use proto::routes::{
     ROUTE_BYTES_MAX, ROUTE_SENDERS_MAX, Route, RoutePage, RouteRule, RouteSender, RouteStatus, Routed,
@@ -50,7 +50,7 @@ impl RouteTable {
         for (name, status) in self.all.range::<str, _>((Included(first), Unbounded)) {
             let mut shown = match grant.filter(|grant| !grant.may_read(name)) {
                 None => RouteStatus::clone(status),
-                Some(grant) if grant.send_to.iter().any(|pattern| matches(pattern, name)) => hidden(status),
+                Some(grant) if grant.may_send_to(name) => hidden(status),
                 Some(_) => continue,
             };
             if bytes >= sized(ROUTE_BYTES_MAX, 1) {

@@ -274,10 +274,11 @@ impl State {
     fn outbox_for(&self, session: SessionId, receiver: &str) -> Result<InboxId, Fault> {
         let name = queue_of(receiver, &self.sessions.sender_of(session));
         let outbox = self.inboxes.id_of(&name).ok_or_else(|| unknown(receiver))?;
-        let images = self.inboxes.at(outbox).images;
-        if images >= self.cluster.outbox_images_max() {
+        let most = self.cluster.outbox_images_max();
+        if self.inboxes.at(outbox).images >= most {
+            // The limit is a setting, which every key sees. The count is not.
             let text = format!(
-                "{images} images wait for {receiver:?} already; `helio link list` shows why, and \
+                "{most} images wait for {receiver:?} already; `helio link list` shows why, and \
                  `helio link drop` deletes them"
             );
             return Err((Refusal::NoSpace, text));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proto::description::{Description, Details};
 use proto::finding::{Fate, FoundImage, RELATED_MAX, Whereabouts};
-use proto::grants::{Grant, matches};
+use proto::grants::Grant;
 use proto::history::ERASED_TYPE;
 use proto::ids::{InboxId, LogIndex};
 use proto::links::{is_outbox, is_remote, queue_of};
@@ -18,7 +18,7 @@ use crate::group::state::shared::Place;
 /// Whether a key may neither send as the image's sender nor read it.
 pub(super) fn is_hidden(state: &State, grant: &Grant, ready: &Image) -> bool {
     let mut receivers = ready.receivers.as_slice().iter().filter_map(|&inbox| state.inboxes.name_of(inbox));
-    !is_sender(grant, ready) && !receivers.any(|name| grant.may_read(name))
+    !grant.may_send_as(&ready.sender) && !receivers.any(|name| grant.may_read(name))
 }
 
 /// Who has sent the bytes.
@@ -69,8 +69,9 @@ pub(super) fn found_image(
     found.receivers = match place {
         Some(place) => vec![whereabouts(state, place, &ready).filter(|at| at.fate != Fate::Gone)?],
         None => {
-            let may_know =
-                |at: &Whereabouts| grant.is_none_or(|grant| is_sender(grant, &ready) || grant.may_read(&at.name));
+            let may_know = |at: &Whereabouts| {
+                grant.is_none_or(|grant| grant.may_send_as(&ready.sender) || grant.may_read(&at.name))
+            };
             ready
                 .receivers
                 .as_slice()
@@ -127,8 +128,4 @@ fn whereabouts(state: &State, place: Place, ready: &Image) -> Option<Whereabouts
         }
     }
     Some(at)
-}
-
-fn is_sender(grant: &Grant, ready: &Image) -> bool {
-    grant.send_as.iter().any(|pattern| matches(pattern, &ready.sender))
 }
