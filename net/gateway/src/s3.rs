@@ -18,6 +18,7 @@ mod history;
 mod list;
 mod multipart;
 mod object;
+mod operation;
 mod payload;
 mod policy;
 mod post;
@@ -45,6 +46,7 @@ use axum::response::{IntoResponse, Response};
 use self::call::{Call, S3};
 use self::fault::Fault;
 pub use self::fault::in_its_words;
+use self::operation::Operation;
 pub use self::secret::{S3Secret, S3SecretError};
 use self::secret_file::SecretFile;
 use self::uploads::Uploads;
@@ -109,37 +111,37 @@ async fn answer(call: Call, body: Body) -> Result<Response, Fault> {
         let (caller, request) = (call.caller.clone(), Request::from_parts(call.head, body));
         return relay::pass_s3(caller, node, request).await.map_err(|problem| Fault::unavailable(problem.detail()));
     }
-    let has = |name| call.parameter(name).is_some();
-    match (call.head.method.clone(), call.bucket.is_empty(), call.key.is_empty(), &upload) {
-        (Method::PUT, false, true, None) => buckets::create(call, body).await,
-        (Method::POST, false, true, None) if has("delete") => delete::many(call, body).await,
-        (Method::PUT, false, false, None) if !copy::is_onto_itself(&call)? => put::put(call, body).await,
-        (Method::PUT, false, false, Some(id)) => multipart::add_part(call, id, body).await,
-        (Method::POST, false, false, Some(id)) => multipart::complete(call, id, body).await,
-        (Method::POST, ..) if !has("uploads") => Err(Fault::not_offered("this request")),
-        _ => {
+    let Some(operation) = Operation::of(&call)? else {
+        if call.head.method != Method::POST || call.parameter("uploads").is_some() {
             payload::expect_none(&call, body).await?;
-            answer_without_body(call, upload).await
         }
+        return Err(Fault::not_offered("this request"));
+    };
+    let body =
+        if operation.takes_body() { body } else { payload::expect_none(&call, body).await.map(|()| Body::empty())? };
+    if matches!(operation, Operation::GetObject | Operation::HeadObject)
+        && let Some(marker) = folders::find(&call).await?
+    {
+        return Ok(marker);
     }
-}
-
-async fn answer_without_body(call: Call, upload: Option<String>) -> Result<Response, Fault> {
-    let has = |name| call.parameter(name).is_some();
-    match (call.head.method.clone(), call.bucket.is_empty(), call.key.is_empty(), upload) {
-        (Method::GET, true, true, None) => buckets::list(call).await,
-        (Method::HEAD, false, true, None) => buckets::head(call).await,
-        (Method::GET, false, true, None) if has("location") => buckets::location(call).await,
-        (Method::GET, false, true, None) if has("uploads") => unfinished::list(call).await,
-        (Method::GET, false, true, None) => list::list(call).await,
-        (Method::GET | Method::HEAD, ..) if let Some(marker) = folders::find(&call) => Ok(marker),
-        (Method::GET, false, false, None) => get::get(call).await,
-        (Method::HEAD, false, false, None) => get::head(call).await,
-        (Method::PUT, false, false, None) => copy::copy(call).await,
-        (Method::DELETE, false, false, None) => delete::one(call).await,
-        (Method::POST, false, false, None) if has("uploads") => multipart::begin(call).await,
-        (Method::GET, false, false, Some(id)) => multipart::list_parts(&call, &id),
-        (Method::DELETE, false, false, Some(id)) => multipart::abort(&call, &id),
-        _ => Err(Fault::not_offered("this request")),
+    let id = upload.unwrap_or_default();
+    match operation {
+        Operation::AbortMultipartUpload => multipart::abort(&call, &id).await,
+        Operation::CompleteMultipartUpload => multipart::complete(call, &id, body).await,
+        Operation::CopyObject => copy::copy(call).await,
+        Operation::CreateBucket => buckets::create(call, body).await,
+        Operation::CreateMultipartUpload => multipart::begin(call).await,
+        Operation::DeleteObject => delete::one(call).await,
+        Operation::DeleteObjects => delete::many(call, body).await,
+        Operation::GetBucketLocation => buckets::location(call).await,
+        Operation::GetObject => get::get(call).await,
+        Operation::HeadBucket => buckets::head(call).await,
+        Operation::HeadObject => get::head(call).await,
+        Operation::ListBuckets => buckets::list(call).await,
+        Operation::ListMultipartUploads => unfinished::list(call).await,
+        Operation::ListObjects => list::list(call).await,
+        Operation::ListParts => multipart::list_parts(&call, &id).await,
+        Operation::PutObject => put::put(call, body).await,
+        Operation::UploadPart => multipart::add_part(call, &id, body).await,
     }
 }

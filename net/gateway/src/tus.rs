@@ -198,10 +198,7 @@ async fn create(tus: Arc<Tus>, notes: &Notes, request: Request) -> Result<Respon
 async fn check_wish(caller: &Arc<Caller>, wish: &Wish, name: &str) -> Result<(), Problem> {
     let way = way(caller.clone(), wish, name).await?;
     way.check_length(wish.length)?;
-    if caller.has_key() {
-        way.check_sender().await?;
-    }
-    way.check_receivers().await?;
+    check_rights(caller, wish).await?;
     way.check_details().await?;
     for receiver in receivers_of(&wish.to)? {
         // A key that may only send is told no more than that the inbox is there.
@@ -212,6 +209,10 @@ async fn check_wish(caller: &Arc<Caller>, wish: &Wish, name: &str) -> Result<(),
         }
     }
     Ok(())
+}
+
+async fn check_rights(caller: &Caller, wish: &Wish) -> Result<(), Problem> {
+    caller.check_sending(&wish.from, &receivers_of(&wish.to)?).await
 }
 
 /// Without a key of its own, the upload has its name as one: so at least this gateway sends it once.
@@ -260,10 +261,7 @@ async fn go_on(
         None => return Err(Problem::new(StatusCode::NOT_FOUND, "there is no such upload")),
     }
     let upload = tus.uploads.find(&name).filter(|upload| upload.token == token).ok_or_else(|| ended(&method))?;
-    if caller.has_key() {
-        // The key may have been revoked since the upload began.
-        caller.status().await?;
-    }
+    check_rights(&caller, &upload.wish).await?;
     let visit = Visit { tus, caller, name, upload, notes };
     match method {
         Method::DELETE => end(&visit).await,
@@ -380,7 +378,10 @@ impl Visit {
         if body.size_hint().lower() > wish.length - turn.offset() {
             return Err(too_long(wish.length));
         }
-        let Some(image) = turn.append(body, sum).await? else { return Ok(()) };
+        let Some(image) = turn.append(body, sum).await? else {
+            // The client decides how long its body takes.
+            return check_rights(&self.caller, wish).await;
+        };
         if wish.checksum.is_some_and(|expected| expected != image.fingerprint.checksum) {
             self.tus.uploads.remove(&self.name);
             return Err(Problem::bad("the image does not match the checksum in its metadata: begin a new upload"));

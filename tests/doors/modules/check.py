@@ -7,7 +7,7 @@ USER is the command that runs user.py, user_asyncio.py or user.mjs. The key must
 proxy in front of the first address; the others use the addresses as they are. `openssl` makes the certificates of proxies. Those
 that begin with `python` are about both clients of that module, and `blocking`, `asyncio` and `typescript` about one client. Those
 of `asyncio` need the module's extra, fastapi, python-multipart and uvicorn. With keys, those of `history` need an administrator's
-token in ADMIN_TOKEN.
+token in ADMIN_TOKEN, and in NO_MANAGE_TOKEN that of a key with `--receive '*' --no-manage`.
 """
 
 import argparse
@@ -955,6 +955,13 @@ def test_history_is_found_traced_and_deleted(ground):
             exchange.path += "&limit=2"
 
     User(ground, "history", ground.proxy(shorten_pages), to=ground.register(), token=admin_token).result()
+
+
+def test_history_key_without_managing_deletes_waiting_images(ground):
+    ground.send(2)
+    for name in ground.name, ground.pool(b"first", b"second"):
+        User(ground, "delete_first", name=name, token=os.environ.get("NO_MANAGE_TOKEN")).result()
+        assert [image.place for image in helio.find(name)] == [2]
 
 
 def test_history_replay_loses_every_answer_once_and_reports_the_gap(ground):

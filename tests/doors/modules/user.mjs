@@ -423,6 +423,7 @@ async function replayWithGap() {
 const jobs = {
   history,
   replay_with_gap: replayWithGap,
+  delete_first: async () => helio.delete((await found())[0]),
   register: () => helio.register(job.name),
   receive_kinds: receiveKinds,
   receive_undone: receiveUndone,

@@ -488,6 +488,10 @@ def history():
     assert (len(helio.where(receipt)), helio.erase(receipt)) == (1, 1)
 
 
+def delete_first():
+    helio.delete(helio.waiting(job["name"])[0])
+
+
 def replay_with_gap():
     replay = functools.partial(helio.replay, job["name"], sender="camera", to=job["name"], key="again")
 

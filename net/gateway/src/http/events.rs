@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri};
@@ -25,7 +25,7 @@ use crate::http::watch::Pages;
 use crate::shared::callers;
 use crate::shared::description::filter_of;
 use crate::shared::door::{Door, Shared};
-use crate::shared::limits::EVENTS_GAP;
+use crate::shared::limits::{EVENTS_GAP, RIGHTS_KEPT};
 use crate::shared::openapi::{Filter, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::viewer::{Meant, Viewer};
@@ -52,7 +52,8 @@ struct Start {
 struct Watch {
     wanted: Details,
     images: VecDeque<WaitingImage>,
-    pages: Pages, // with the images after those
+    admitted_at: Instant, // when the cluster last let the key see them
+    pages: Pages,         // with the images after those
 }
 
 impl Watch {
@@ -63,10 +64,18 @@ impl Watch {
                 if !image.details.has_labels_of(&self.wanted) {
                     continue;
                 }
+                // The client decides how long a page takes.
+                if self.admitted_at.elapsed() > RIGHTS_KEPT {
+                    if self.pages.viewer.check_reading().await.is_err_and(|problem| problem.status.is_client_error()) {
+                        return None;
+                    }
+                    self.admitted_at = Instant::now();
+                }
                 let event = Event::default().event("image").id(image.seq.to_string());
                 return Some(event.data(json!(self.pages.viewer.describe(&image)).to_string()));
             }
             self.images = self.pages.next().await?.images.clone().into();
+            self.admitted_at = Instant::now();
         }
     }
 }
@@ -106,7 +115,7 @@ async fn events(
     let after = page.images.last().map_or(after, |last| last.seq);
     let permit = door.waiting.permit(viewer.caller.owner(&viewer.name), 1)?;
     let pages = Pages::new(viewer, after, EVENTS_GAP, permit);
-    let watch = Watch { wanted, images: page.images.into(), pages };
+    let watch = Watch { wanted, images: page.images.into(), admitted_at: Instant::now(), pages };
     let images = stream::unfold(watch, |mut watch| async move { Some((watch.next().await?, watch)) });
     // Some proxies pass the head of an answer on only with its first bytes.
     let events = stream::once(Event::default().retry(RECONNECT_AFTER)).chain(images).map(Ok::<Event, Infallible>);

@@ -94,12 +94,16 @@ async fn send_several(
     let mut unread = None;
     let mut is_sealed = false;
     let feed = async {
-        for item in &items {
+        for (index, item) in items.iter().enumerate() {
             // An earlier attempt may have brought the bytes whole, so this is no final answer.
             let read = bundle.next(item.bytes, &item.checksum).await;
             let Ok(image) = read.map_err(|problem| unread = Some(problem)) else { break };
             is_sealed |= image.begins_with(seal::MAGIC).await.unwrap_or(true);
             let start = start(&caller, (&known.sender, &from), item, image).await;
+            // The key has lost its rights while the body arrived, and no image is under way.
+            if let (0, Err(problem @ Problem { status: StatusCode::FORBIDDEN, .. })) = (index, &start) {
+                unread = Some(problem.clone());
+            }
             if start.as_ref().is_err_and(|problem| !is_final(problem))
                 || starts.send(start).await.is_err()
                 || bundle.has_spilled

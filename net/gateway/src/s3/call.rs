@@ -136,6 +136,11 @@ impl Call {
         }
     }
 
+    /// Fails unless it may now send to the bucket. Unlike `slip`, this costs no log record.
+    pub async fn check_sending(&self) -> Result<(), Fault> {
+        Ok(self.caller.check_sending(self.sender(), std::slice::from_ref(&self.bucket)).await?)
+    }
+
     /// The URL of its object, in the style of the request.
     pub fn location(&self) -> String {
         let is_tls = self.head.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");

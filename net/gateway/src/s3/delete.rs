@@ -106,6 +106,8 @@ pub async fn many(call: Call, body: Body) -> Result<Response, Fault> {
     if object.len() > KEYS_MAX {
         return Err(Fault::bad("MalformedXML", format!("one request deletes at most {KEYS_MAX} keys")));
     }
+    // The shelf tells which keys wait, and the key may have lost its rights while the body arrived.
+    deletion.viewer.check_reading().await?;
     let faults = deletion.run(&object).await?;
     let mut xml = Xml::new("DeleteResult");
     for Named { key, .. } in &object {

@@ -26,22 +26,30 @@ pub async fn put(call: &Call, length: u64) -> Result<(), Fault> {
     Ok(())
 }
 
-/// The answer to GET or HEAD, if this client has put that marker here.
-pub fn find(call: &Call) -> Option<Response> {
-    let id = call.is_about_folder().then(|| id_of(call, &call.key))?;
-    let (_, put_ms) = *markers(call).iter().find(|(other, _)| *other == id)?;
+/// The answer to GET or HEAD, if this client has put that marker here, and still may.
+pub async fn find(call: &Call) -> Result<Option<Response>, Fault> {
+    let Some(put_ms) = put_ms_of(call) else { return Ok(None) };
+    match call.check_sending().await {
+        Err(fault) if fault.is_denied() => return Ok(None),
+        checked => checked?,
+    }
     let time = httpdate::fmt_http_date(time_of(put_ms));
     let headers = [
         (header::CONTENT_TYPE, "application/x-directory"),
         (header::CONTENT_LENGTH, "0"),
         (header::LAST_MODIFIED, &time),
     ];
-    Some((etag_header(MD5_OF_NOTHING), headers).into_response())
+    Ok(Some((etag_header(MD5_OF_NOTHING), headers).into_response()))
 }
 
 pub fn forget(call: &Call, key: &str) {
     let id = id_of(call, key);
     markers(call).retain(|(other, _)| *other != id);
+}
+
+fn put_ms_of(call: &Call) -> Option<u64> {
+    let id = call.is_about_folder().then(|| id_of(call, &call.key))?;
+    markers(call).iter().find(|(other, _)| *other == id).map(|(_, put_ms)| *put_ms)
 }
 
 fn id_of(call: &Call, key: &str) -> u128 {

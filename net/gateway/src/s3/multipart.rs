@@ -1,4 +1,7 @@
 //! Uploads in parts. They wait at the gateway where they began, and become one image when they are complete.
+//!
+//! The cluster does not see these requests, so each checks its key's rights. One with a body checks them again after
+//! that, since the client decides how long it takes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -48,7 +51,7 @@ pub async fn begin(call: Call) -> Result<Response, Fault> {
     let headers = checksum.as_ref().map(|checksum| {
         [(ALGORITHM_HEADER, checksum.algorithm.to_uppercase()), (TYPE_HEADER, checksum.kind().to_owned())]
     });
-    let id = call.s3.uploads.begin(subject_of(&call), details, checksum)?;
+    let id = call.s3.uploads.begin(admitted_subject(&call).await?, details, checksum)?;
     let mut xml = Xml::new("InitiateMultipartUploadResult");
     Ok((headers, xml.add("Bucket", &call.bucket).add("Key", &call.key).add("UploadId", id).finish()).into_response())
 }
@@ -74,7 +77,9 @@ pub async fn add_part(call: Call, id: &str, body: Body) -> Result<Response, Faul
         .and_then(|number| u16::try_from(number).ok())
         .filter(|number| (1..=NUMBER_MAX).contains(number));
     let number = number.ok_or_else(|| Fault::invalid(format!("partNumber must be 1 to {NUMBER_MAX}")))?;
-    let (uploads, subject, bytes_max) = (&call.s3.uploads, subject_of(&call), call.caller.image_bytes_max().await?);
+    let uploads = &call.s3.uploads;
+    let subject = admitted_subject(&call).await?;
+    let bytes_max = call.caller.image_bytes_max().await?;
     let check = |upload: &Upload, bytes: u64| match upload {
         Upload { finished: Some(_), .. } => Err(no_such_upload()),
         _ if upload.bytes_without(number) + bytes > bytes_max => Err(spool::too_large(bytes_max).into()),
@@ -87,6 +92,7 @@ pub async fn add_part(call: Call, id: &str, body: Body) -> Result<Response, Faul
     let room = uploads.room_for_part()?;
     let wanted = uploads.with(id, &subject, |upload| Ok(upload.checksum.clone().map(|checksum| checksum.algorithm)))?;
     let (bytes, sums) = payload::spool(&call, body, bytes_max, wanted.as_deref()).await?;
+    call.check_sending().await?;
     let mut headers = put::confirm(&call, &sums);
     wanted.iter().for_each(|algorithm| sums::add_header(&mut headers, algorithm, &sums[algorithm]));
     let part = Arc::new(Part { bytes, sums, arrived_ms: now_ms(), _room: room });
@@ -96,11 +102,11 @@ pub async fn add_part(call: Call, id: &str, body: Body) -> Result<Response, Faul
     Ok(headers.into_response())
 }
 
-pub fn list_parts(call: &Call, id: &str) -> Result<Response, Fault> {
+pub async fn list_parts(call: &Call, id: &str) -> Result<Response, Fault> {
     call.takes_only(&["uploadId", "max-parts", "part-number-marker"])?;
     let (after, count) =
         (call.number("part-number-marker")?.unwrap_or(0), call.number("max-parts")?.unwrap_or(usize::MAX).min(1000));
-    call.s3.uploads.with(id, &subject_of(call), |upload| {
+    call.s3.uploads.with(id, &admitted_subject(call).await?, |upload| {
         let (mut xml, mut parts) =
             (Xml::new("ListPartsResult"), upload.parts.iter().filter(|(number, _)| usize::from(**number) > after));
         let mut last = after;
@@ -128,9 +134,11 @@ pub fn list_parts(call: &Call, id: &str) -> Result<Response, Fault> {
 pub async fn complete(call: Call, id: &str, body: Body) -> Result<Response, Fault> {
     call.takes_only(&["uploadId"])?;
     put::check_wishes(&call)?;
-    let (uploads, subject) = (&call.s3.uploads, subject_of(&call));
+    let uploads = &call.s3.uploads;
+    let subject = admitted_subject(&call).await?;
     let _held = uploads.with(id, &subject, |upload| Ok(upload.hold()))?;
     let listed: Completion = payload::document(&call, body, Checksums::OfObject).await?;
+    call.check_sending().await?;
     let upload = uploads.with(id, &subject, |upload| Ok(upload.clone()))?;
     let Finished { etag, checksum, sum, .. } = match upload.finished {
         Some(finished) if finished.listed == listed.hash() => finished,
@@ -166,17 +174,22 @@ async fn send(call: &Call, upload: Upload, listed: &Completion) -> Result<Finish
     Ok(Finished { listed: listed.hash(), etag, checksum, sum })
 }
 
-pub fn abort(call: &Call, id: &str) -> Result<Response, Fault> {
+pub async fn abort(call: &Call, id: &str) -> Result<Response, Fault> {
     call.takes_only(&["uploadId"])?;
-    call.s3
-        .uploads
-        .with(id, &subject_of(call), |upload| if upload.finished.is_some() { Err(no_such_upload()) } else { Ok(()) })?;
+    let subject = admitted_subject(call).await?;
+    call.s3.uploads.with(
+        id,
+        &subject,
+        |upload| if upload.finished.is_some() { Err(no_such_upload()) } else { Ok(()) },
+    )?;
     call.s3.uploads.table.remove(id);
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-fn subject_of(call: &Call) -> Subject {
-    (call.owner.clone(), call.bucket.clone(), call.key.clone())
+/// What an upload is found by, if the key may still send it.
+async fn admitted_subject(call: &Call) -> Result<Subject, Fault> {
+    call.check_sending().await?;
+    Ok((call.owner.clone(), call.bucket.clone(), call.key.clone()))
 }
 
 fn choose(listed: &Completion, parts: &BTreeMap<u16, Arc<Part>>) -> Result<Vec<Arc<Part>>, Fault> {

@@ -11,10 +11,11 @@ use std::time::Instant;
 use crate::shared::cluster_name::ClusterName;
 use axum::http::{HeaderMap, StatusCode, header};
 use client::credentials::TOKEN_BYTES;
-use client::{AsyncClient, AsyncSender, KeyError, KeySource, Options, read_key_file};
+use client::{AsyncClient, AsyncSender, ClientError, KeyError, KeySource, Options, read_key_file};
 use headers::authorization::Bearer;
 use headers::{Authorization, HeaderMapExt};
 use proto::client::NodeStatus;
+use proto::error::Refusal;
 use proto::ids::InboxSeq;
 use proto::limits::IMAGE_BYTES_MAX;
 use tokio::sync::Semaphore;
@@ -225,6 +226,22 @@ impl Caller {
     /// The state of one of the nodes. This also checks the key.
     pub async fn status(&self) -> Result<NodeStatus, Problem> {
         Ok(self.client()?.status().await?)
+    }
+
+    /// Fails unless the key is valid, and may now send under this name to these receivers. Ask it before a request gets
+    /// anything that the gateway keeps for a sender: the key may have lost its rights since.
+    pub async fn check_sending(&self, sender: &str, receivers: &[String]) -> Result<(), Problem> {
+        if !self.has_key() {
+            return Ok(());
+        }
+        let Some(grant) = self.status().await?.grant else { return Ok(()) };
+        let what = match receivers.iter().find(|name| !grant.may_send_to(name)) {
+            _ if !grant.may_send_as(sender) => format!("as {sender:?}"),
+            Some(name) => format!("to {name:?}"),
+            None => return Ok(()),
+        };
+        let text = format!("the key {:?} may not send {what}", grant.name);
+        Err(ClientError::Refused { refusal: Refusal::NotPermitted, text }.into())
     }
 
     /// For requests that wait at a node.

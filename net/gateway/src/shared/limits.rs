@@ -123,6 +123,8 @@ pub const TURN_PATIENCE: Duration = Duration::from_secs(5);
 pub const PATIENCE: Duration = Duration::from_secs(30);
 /// How long the cluster's limit for images is remembered, and that it admits a key.
 pub const LIMIT_KEPT: Duration = Duration::from_secs(1);
+/// For so long, a stream of events tells of images that it has fetched without checking the key again.
+pub const RIGHTS_KEPT: Duration = Duration::from_millis(500);
 /// Images in one answer, unless the request says otherwise. Also the most.
 pub const LIST_MAX: usize = 256;
 /// Bytes of names and details after which a list ends. JSON may need six times as many, and the modules read 4 MiB.

@@ -137,6 +137,14 @@ impl Viewer {
         Ok(self.page(InboxSeq(u64::MAX), true).await?.inbox)
     }
 
+    /// Fails unless the key may still read the inbox. Ask it before a request gets what was read a while ago.
+    pub async fn check_reading(&self) -> Result<(), Problem> {
+        if self.caller.has_key() {
+            self.caller.client()?.waiting(&self.name, InboxSeq(u64::MAX), false).await?;
+        }
+        Ok(())
+    }
+
     /// The images after a place. With `is_fresh`, the node asks the leader first.
     pub async fn page(&mut self, after: InboxSeq, is_fresh: bool) -> Result<WaitingPage, Problem> {
         let mut client = self.caller.client()?;

@@ -92,19 +92,6 @@ impl Way {
         Way { input: Some(input), key: None, ..self }
     }
 
-    /// Whether the caller's key may send under this name. It takes a session to find out.
-    pub async fn check_sender(&self) -> Result<(), Problem> {
-        self.caller.sender(&self.from).await.map(drop)
-    }
-
-    /// Whether the caller's key knows these receivers. The cluster decides again when the image is sent.
-    pub async fn check_receivers(&self) -> Result<(), Problem> {
-        if self.caller.has_key() {
-            self.caller.client()?.seals(&self.receivers).await?;
-        }
-        Ok(())
-    }
-
     /// Refuses now a path or labels that would be refused once the bytes are here.
     pub async fn check_details(&self) -> Result<(), Problem> {
         if !self.described.is_demanded {

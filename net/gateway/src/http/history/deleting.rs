@@ -8,7 +8,10 @@ use crate::shared::proof::Seen;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
+use client::{ClientError, Fate, FoundImage};
+use proto::error::Refusal;
 use proto::ids::{ImageId, InboxSeq, LogIndex};
+use proto::inboxes::InboxStatus;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -125,7 +128,8 @@ async fn delete_retained(
 
 /// Remove one image from this inbox, whether it waits or is retained
 ///
-/// Its other receivers keep it. In an ordered inbox, no image may wait before it.
+/// Its other receivers keep it. In an ordered inbox, no image may wait before it. A key with `--no-manage` deletes only
+/// an image that waits, and that no worker has.
 #[utoipa::path(
     delete, path = "/v1/inboxes/{name}/history/{place}", tag = "history",
     params(
@@ -149,10 +153,36 @@ async fn erase_in_inbox(
     seen.check_covers(place)?;
     viewer.check_seen(&inbox, place, &seen).await?;
     let was_there = match viewer.query_at(place, LogIndex(0)).await?.images.first() {
-        Some(image) => viewer.caller.client()?.erase_in(&inbox, image).await?,
+        Some(image) => delete_one(&mut viewer, &inbox, image).await?,
         None => false,
     };
     Ok(Json(Deleted::of(was_there.into(), &notes)))
+}
+
+/// Returns whether it was there. A key that may not erase still deletes a waiting image, as with `helio drop`.
+async fn delete_one(viewer: &mut Viewer, inbox: &InboxStatus, image: &FoundImage) -> Result<bool, Problem> {
+    let mut client = viewer.caller.client()?;
+    let place = image.place();
+    let is_retained = image.receivers.iter().any(|at| at.fate == Fate::Received);
+    match client.erase_in(inbox, image).await {
+        Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) if !is_retained => {}
+        erased => return Ok(erased?),
+    }
+    // Nothing can come to wait before the first image, so deleting up to it takes no other.
+    let is_first = place.0 == inbox.acked.0 + 1;
+    let images = match inbox.pool {
+        Some(_) => client.discard(inbox, &[place]).await?,
+        // Up to place 0, this deletes nothing, and only checks the key.
+        None => client.delete_waiting(inbox, if is_first { place } else { InboxSeq(0) }).await?,
+    };
+    if images > 0 || viewer.query_at(place.0, LogIndex(0)).await?.images.is_empty() {
+        return Ok(images > 0);
+    }
+    if inbox.pool.is_none() && !is_first {
+        return Err(Problem::bad("it waits behind other images in an ordered inbox: receive or drop those first"));
+    }
+    let text = "a worker has this image, or it was just received: only a key without --no-manage can delete it now";
+    Err(Problem::new(StatusCode::CONFLICT, text))
 }
 
 /// Erase an image from every inbox, with all that share its bytes, as an administrator
