@@ -55,6 +55,8 @@ with exit code 3 if some of them wait.
 
 Of a pool, only the image at PLACE is deleted, unless a worker has it. `helio find` shows the places.
 
+A key with --no-manage deletes only images that wait. The command fails if it finds only retained ones.
+
 Examples:
   helio drop gallery 1216 --yes
   helio drop gallery 1216 --only waiting --yes
@@ -92,14 +94,27 @@ pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
     let name = &arguments.name;
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
     let inbox = routes::need_inbox(&mut client, name)?;
+    need_receiving(&mut client, name)?;
     let history = history::of_inbox(&mut client, name)?;
-    let ending = history.as_ref().filter(|_| arguments.only != Some(Only::Waiting));
+    let mut ending = history.as_ref().filter(|_| arguments.only != Some(Only::Waiting));
     if inbox.pool.is_some() {
         return drop_of_pool(&mut client, arguments, &inbox, ending);
     }
     // Images that arrive while this runs have later places, and stay.
     let waiting = if arguments.only == Some(Only::Retained) { 0 } else { inbox.images };
     let upto = InboxSeq(arguments.place.min(inbox.acked.0 + waiting));
+    if let Some(history) = ending
+        && let Some(refusal) = refusal_of_managing(&mut client, &inbox)?
+    {
+        let retained = retained_upto(&mut client, &inbox, history, upto)?;
+        if arguments.only == Some(Only::Retained) || retained > 0 && upto <= inbox.acked {
+            return Err(refusal.into());
+        }
+        if retained > 0 {
+            note!("{name}: its history stays, since this key was made with --no-manage.");
+        }
+        ending = None;
+    }
     if !arguments.yes {
         preview(&mut client, arguments, &inbox, ending, upto)?;
     }
@@ -110,13 +125,7 @@ pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
         client.drop_images(&inbox, upto, |done| bar.set_position(done.images)).map(|done| (done.images, done.bytes))?
     };
     bar.finish_and_clear();
-    let retained = match ending.filter(|_| arguments.yes).map(|_| client.delete_retained(&inbox, upto)) {
-        Some(Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. })) if arguments.only.is_none() => {
-            note!("{name}: its history stays, since this key was made with --no-manage.");
-            0
-        }
-        deleted => deleted.unwrap_or(Ok(0))?,
-    };
+    let retained = if ending.is_some() && arguments.yes { client.delete_retained(&inbox, upto)? } else { 0 };
     if arguments.json {
         say!("{}", json!({ "name": name, "images": images, "bytes": bytes, "upto": upto.0, "retained": retained }));
     } else {
@@ -124,6 +133,40 @@ pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
         note_retained(name, retained);
     }
     Ok(())
+}
+
+/// Fails unless the key may take images out of the inbox. The cluster would say so only when there is one to delete.
+fn need_receiving(client: &mut Client, name: &str) -> Result<(), ClientError> {
+    let Some(grant) = client.status()?.grant.filter(|grant| !grant.may_receive(name)) else { return Ok(()) };
+    let right = if grant.may_read(name) { "may only read" } else { "may not receive for" };
+    let text = format!("the key {:?} {right} {name:?}", grant.name);
+    Err(ClientError::Refused { refusal: Refusal::NotPermitted, text })
+}
+
+/// Why the key may not delete the inbox's history, if it may not. No image has place 0, so this deletes nothing.
+fn refusal_of_managing(client: &mut Client, inbox: &InboxStatus) -> Result<Option<ClientError>, ClientError> {
+    if client.status()?.grant.is_none() {
+        return Ok(None);
+    }
+    match client.delete_retained(inbox, InboxSeq(0)) {
+        Err(refusal @ ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => Ok(Some(refusal)),
+        asked => asked.map(|_| None),
+    }
+}
+
+/// How many images an ordered inbox retains up to a place.
+fn retained_upto(
+    client: &mut Client,
+    inbox: &InboxStatus,
+    history: &InboxHistory,
+    upto: InboxSeq,
+) -> Result<u64, Failure> {
+    if upto >= inbox.acked {
+        return Ok(history.images);
+    }
+    let mut query = history::retained_by(history);
+    query.last = Some(upto.0);
+    Ok(Search::new(query).total(client)?.0)
 }
 
 /// Says what --yes would delete. History alone is no failure unless it was named: scripts ask this way whether images wait.
@@ -135,14 +178,7 @@ fn preview(
     upto: InboxSeq,
 ) -> Result<(), Failure> {
     let name = &inbox.name;
-    let retained = match history {
-        Some(history) if upto < inbox.acked => {
-            let mut query = history::retained_by(history);
-            query.last = Some(upto.0);
-            Search::new(query).total(client)?.0
-        }
-        _ => history.map_or(0, |history| history.images),
-    };
+    let retained = history.map_or(Ok(0), |history| retained_upto(client, inbox, history, upto))?;
     if retained > 0 {
         let text = format!("--yes would delete {} of '{name}'", counted(retained, "retained image"));
         if arguments.only == Some(Only::Retained) {
@@ -197,6 +233,7 @@ fn drop_of_pool(
     let refused = |text: String| Err(Failure::new(Cause::Refused, text));
     let retained = match found.unwrap_or_default().first() {
         Some(image) if arguments.yes => u64::from(client.erase_in(pool, image)?),
+        Some(_) if let Some(refusal) = refusal_of_managing(client, pool)? => return Err(refusal.into()),
         Some(_) => {
             return refused(format!(
                 "the retained image at place {place} of '{name}' would be deleted: add --yes to delete it"
