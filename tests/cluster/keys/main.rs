@@ -11,13 +11,17 @@ mod admission;
 mod attacks;
 mod capture;
 mod confined;
+mod deleting;
 mod files;
 mod former_keys;
 mod ground;
 mod history;
 mod lagging;
+mod linked_senders;
+mod lost_rights;
 mod outages;
 mod reading;
+mod refusals;
 mod restricted;
 mod revocation;
 mod rights;
@@ -34,11 +38,14 @@ use cluster::runner::{Completion, Runner, trial};
 
 fn main() -> ExitCode {
     type Part = fn(bool) -> Result<String, Problem>;
-    let parts: [(&str, Part, bool); 17] = [
+    let parts: [(&str, Part, bool); 21] = [
         ("admission", admission::run, false),
         ("rights", rights::run, false),
         ("restricted", restricted::run, false),
         ("reading", reading::run, false),
+        ("refusals", refusals::run, false),
+        ("linked_senders", linked_senders::run, false),
+        ("deleting", deleting::run, false),
         ("history", history::run, false),
         ("routes", routes::run, false),
         ("signing_in", signing_in::run, false),
@@ -46,6 +53,7 @@ fn main() -> ExitCode {
         ("outages", outages::run, false),
         ("confined", confined::run, false),
         ("revocation", revocation::run, false),
+        ("lost_rights", lost_rights::run, false),
         ("former_keys", former_keys::run, false),
         ("lagging", lagging::run, false),
         ("files", files::run, false),
