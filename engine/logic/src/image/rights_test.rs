@@ -117,7 +117,7 @@ fn no_pattern_allows_the_name_of_another_clusters_client() {
 /// Each kind of request is either harmless, or judged by name above, or only for administrators.
 #[test]
 fn changes_of_the_cluster_are_only_for_administrators() {
-    let everything_else = grant(&["*"], &["*"], &["*"]);
+    let everything_else = grant(&["*", "@*"], &["*"], &["*"]);
     for request in samples::client_requests() {
         let is_refused = fault(&everything_else, request.class().right).is_some();
         let is_for_administrators = match &request {
