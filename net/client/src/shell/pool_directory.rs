@@ -29,13 +29,14 @@ const PART_BYTES: u64 = 8 << 20;
 const _: () = assert!(BATCH_MAX as usize <= BATCH_IMAGES_MAX);
 
 /// As a `DirectoryInbox`, for a pool. An image is done once its file is durable. If the process dies between these two steps, another
-/// worker may get the image, too.
+/// worker may get the image, too. This directory does not, under the same conditions as that of a `DirectoryInbox`.
 #[derive(Debug)]
 pub struct PoolDirectory {
     worker: Worker,
     store: Store,
     unopened: u64,
     damaged: u64,
+    is_in_doubt: bool, // an image that was stored here may not be done, and come again
 }
 
 impl PoolDirectory {
@@ -57,7 +58,8 @@ impl PoolDirectory {
             _ => store.bind(Owner { cluster, inbox, receiver: name.to_owned() })?,
         }
         store.naming = naming;
-        Ok(PoolDirectory { worker, store, unopened: 0, damaged: 0 })
+        let is_in_doubt = store.inherited_upto().is_some();
+        Ok(PoolDirectory { worker, store, unopened: 0, damaged: 0, is_in_doubt })
     }
 
     /// `receive` outlasts an outage or a refused key, until `stop` is set.
@@ -94,7 +96,12 @@ impl PoolDirectory {
 
     /// See `Worker::is_drained`.
     pub fn is_drained(&mut self) -> Result<bool, ClientError> {
-        self.worker.is_drained()
+        let is_drained = self.worker.is_drained()?;
+        if is_drained {
+            self.is_in_doubt = false;
+            self.store.on_all_confirmed();
+        }
+        Ok(is_drained)
     }
 
     /// How many attempts have failed because a sealed image did not open with the keys on this machine.
@@ -144,7 +151,10 @@ impl PoolDirectory {
         });
         done.extend(stored.iter().map(|file| file.head.seq));
         let outcome = unwritten.map_or(Ok(()), |(job, error)| self.on_unstored(job, error)).and(kept);
-        block_on(self.worker.0.end_batch(&jobs, done))?;
+        block_on(self.worker.0.end_batch(&jobs, done)).inspect_err(|_| self.is_in_doubt = true)?;
+        if !self.is_in_doubt {
+            self.store.on_all_confirmed();
+        }
         // The image that failed is the first of the next call, which reports the error if it lasts.
         if stored.is_empty() { outcome.map(|()| stored) } else { Ok(stored) }
     }

@@ -1,10 +1,13 @@
 //! Gives whole images their names, so that many share the syncs.
 //!
 //! ```text
-//! sync and close the files -> enter their names in the record, sync it -> rename each -> sync their folders -> check the path
+//! sync and close the drafts -> enter them and their names in the record, sync it -> rename each -> sync their folders -> check the path
 //! ```
 //! So a name always has all its bytes, and the record has every name. After a crash at any point the images come again. One
-//! counts as received only if the record names it and that file has the right bytes.
+//! counts as received only if the record names it, and that file has the right bytes or `drafts` proves the rename.
+//!
+//! A large batch in one folder costs four syncs: two for the drafts, one for the record, one for the names. A small one
+//! syncs each draft and the directory side by side, in place of the first two.
 
 use std::collections::HashSet;
 use std::fs::{File, FileTimes};
@@ -21,9 +24,10 @@ use time::OffsetDateTime;
 use crate::error::ClientError;
 use crate::limits::FILE_NAMES_TRIED_MAX;
 use crate::shell::receiving::directory::{Directory, may_be_of_name};
+use crate::shell::receiving::drafts;
 use crate::shell::receiving::layout::Layout;
 use crate::shell::receiving::naming::{self, Naming};
-use crate::shell::receiving::record::{Entry, FILE_BYTES_MAX, RECORD, Record};
+use crate::shell::receiving::record::{Draft, Entry, FILE_BYTES_MAX, RECORD, Record};
 use crate::shell::receiving::sidecar_file::{self, SidecarFile};
 use crate::shell::receiving::syncing::sync_all;
 
@@ -50,6 +54,7 @@ pub(super) struct Whole {
     pub head: ImageHead,
     pub accepted: Option<OffsetDateTime>, // if it is wanted
     pub partial: String,
+    pub draft: Option<Draft>, // none without a witness file
     pub content: Fingerprint, // of the file
     pub ending: &'static str, // follows its name
     pub sidecar: Option<SidecarFile>,
@@ -79,8 +84,14 @@ impl Batch {
     /// Adds the images to `stored` in their order, each once it is durable under its name. After an error the others are thrown away.
     pub fn keep(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
         let files = std::mem::take(&mut self.files);
-        let kept = self.keep_all(&self.images, files, stored);
-        kept.inspect_err(|_| self.partials().for_each(|(partial, _)| drop(self.directory.remove(partial))))
+        self.sync_drafts(files).inspect_err(|_| self.remove_drafts())?;
+        let before = stored.len();
+        self.name_all(stored).inspect_err(|_| {
+            // Otherwise they stay for the next start, and show that their images were not delivered.
+            if self.strike(&self.images[stored.len() - before..]).is_ok() {
+                self.remove_drafts();
+            }
+        })
     }
 
     /// As `keep`, on another thread, since that mostly waits for the disk.
@@ -104,13 +115,18 @@ impl Batch {
         self.images.iter().flat_map(|image| &image.sidecar)
     }
 
-    fn keep_all(
-        &self,
-        images: &[Whole],
-        mut files: Vec<File>,
-        stored: &mut Vec<StoredFile>,
-    ) -> Result<(), ClientError> {
-        for (Whole { head, partial, .. }, file) in images.iter().zip(&files) {
+    fn remove_drafts(&self) {
+        self.partials().for_each(|(partial, _)| drop(self.directory.remove(partial)));
+    }
+
+    /// On return these images' drafts, and files that they have become, may be deleted.
+    fn strike(&self, images: &[Whole]) -> io::Result<()> {
+        let places: Vec<_> = images.iter().filter(|image| image.draft.is_some()).map(|image| image.head.seq).collect();
+        if places.is_empty() { Ok(()) } else { drafts::strike(&self.directory, &self.record, &places) }
+    }
+
+    fn sync_drafts(&self, mut files: Vec<File>) -> Result<(), ClientError> {
+        for (Whole { head, partial, .. }, file) in self.images.iter().zip(&files) {
             self.directory.finish(file).map_err(|error| self.directory.at(partial, error))?;
             let time = head.details.modified().filter(|_| self.naming == Naming::Paths && !head.is_damaged);
             if let Some(Err(error)) = time.map(|time| set_modified(file, time)) {
@@ -121,12 +137,20 @@ impl Batch {
         for sidecar in self.sidecars() {
             files.push(sidecar.write(&self.directory).map_err(|error| self.directory.at(&sidecar.partial, error))?);
         }
+        // A recorded draft that lost its name in a power cut would count as delivered.
+        if self.images.iter().any(|image| image.draft.is_some()) {
+            files.push(self.directory.handle().try_clone().map_err(|error| self.directory.at("", error))?);
+        }
         sync_all(&files).map_err(|error| self.directory.at("", error))?;
         self.directory.check_path()?;
         for ((partial, length), file) in self.partials().zip(files) {
             self.close(partial, length, file).map_err(|error| self.directory.at(partial, error))?;
         }
-        let mut rest = images;
+        Ok(())
+    }
+
+    fn name_all(&self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
+        let mut rest = &self.images[..];
         while !rest.is_empty() {
             rest = &rest[self.keep_first(rest, stored)?..];
         }
@@ -153,10 +177,7 @@ impl Batch {
             names.push(self.rename(image, name, &reserved)?);
             Ok(())
         });
-        self.directory.sync_all(&names).map_err(|error| {
-            let all: Vec<_> = images.iter().zip(&names).flat_map(|(image, name)| image.names_with(name)).collect();
-            self.directory.disown(&all, error)
-        })?;
+        self.directory.sync_all(&names).map_err(|error| self.disown(&images[..names.len()], &names, error))?;
         // The syncs may have taken long. The files stay, and count if their folder comes back.
         self.directory.check_path()?;
         stored.extend(images.iter().zip(&names).map(|(Whole { head, accepted, content, ending, .. }, name)| {
@@ -171,6 +192,20 @@ impl Batch {
             }
         }));
         renamed.map(|()| names.len())
+    }
+
+    /// Takes back files whose names could not be synced, and returns the error. Another sync might succeed without having
+    /// written anything, so they must not count when their images come again.
+    fn disown(&self, images: &[Whole], names: &[String], error: io::Error) -> ClientError {
+        let may_remove = self.strike(images).is_ok();
+        for (image, name) in images.iter().zip(names) {
+            if may_remove {
+                image.names_with(name).for_each(|name| drop(self.directory.remove(&name)));
+            } else {
+                let _ = self.record.erase(image.head.seq);
+            }
+        }
+        self.directory.at(names.first().map_or("", String::as_str), error)
     }
 
     /// Enters the first free name of each image in the record, up to one that needs a new folder or wants the name of an
@@ -253,10 +288,12 @@ impl Batch {
         self.layout.as_ref().map_or_else(|| naming::own_path(head), |layout| layout.path_of(head, *accepted))
     }
 
-    fn enter(&self, Whole { head, content, .. }: &Whole, name: &str) -> Result<(), ClientError> {
+    fn enter(&self, Whole { head, content, draft, .. }: &Whole, name: &str) -> Result<(), ClientError> {
         let (seq, image, checksum) = (head.seq, head.image, head.fingerprint.checksum);
-        let written = self.record.write(&Entry { seq, image, checksum, content: *content, file: name.to_owned() });
-        written.map_err(|error| self.directory.at(RECORD, error))
+        let entry = Entry { seq, image, checksum, content: *content, file: name.to_owned() };
+        let failed = |error| self.directory.at(RECORD, error);
+        self.record.write(&entry).map_err(failed)?;
+        draft.iter().try_for_each(|draft| self.record.write_draft(&entry, draft)).map_err(failed)
     }
 
     /// All names that the file may get, the best one first.

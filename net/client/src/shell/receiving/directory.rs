@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use proto::client::ImageHead;
 use rustix::fs::{
-    AtFlags, Dir, Mode, OFlags, RenameFlags, linkat, mkdirat, openat, renameat, renameat_with, statat, unlinkat,
+    AtFlags, Dir, Mode, OFlags, RenameFlags, linkat, mkdirat, openat, renameat, renameat_with, statat, syncfs, unlinkat,
 };
 use rustix::io::Errno;
 
@@ -36,6 +36,25 @@ impl Deref for Folder<'_> {
             Folder::Top(file) => file,
             Folder::Inner(file) => file,
         }
+    }
+}
+
+/// A folder that files of the top are renamed into. It stays the same if another program moves it. Of the names that files get
+/// there, only the last part counts.
+pub(super) struct Destination<'a> {
+    top: &'a File,
+    folder: Folder<'a>,
+}
+
+impl Destination<'_> {
+    /// Renames a file of the top, unless the new name is taken: then returns false.
+    pub fn rename_in(&self, from: &str, to: &str) -> io::Result<bool> {
+        is_renamed(rename_new((self.top, from), (&self.folder, last_part(to))))
+    }
+
+    /// The reverse of `rename_in`.
+    pub fn rename_out(&self, from: &str, to: &str) -> io::Result<bool> {
+        is_renamed(rename_new((&self.folder, last_part(from)), (self.top, to)))
     }
 }
 
@@ -91,6 +110,11 @@ impl Directory {
     /// The path that it was opened with.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// The open directory.
+    pub fn handle(&self) -> &File {
+        self.top.handle()
     }
 
     /// The path of a file here.
@@ -177,15 +201,14 @@ impl Directory {
         }
     }
 
-    /// Renames a file, unless the new name is taken: then returns false.
+    /// Renames a file of the top, unless the new name is taken: then returns false.
     pub fn rename_new(&self, from: &str, to: &str) -> io::Result<bool> {
-        let (folder, to) = self.folder_of(to)?;
-        let (source, from) = self.folder_of(from)?;
-        match rename_new((&source, from), (&folder, to)) {
-            Ok(()) => Ok(true),
-            Err(Errno::EXIST) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
+        self.destination_of(to)?.rename_in(from, to)
+    }
+
+    /// The folder in which a file of this name would lie.
+    pub fn destination_of(&self, name: &str) -> io::Result<Destination<'_>> {
+        Ok(Destination { top: self.top.handle(), folder: self.folder_of(name)?.0 })
     }
 
     /// Removes the file, if there is one.
@@ -197,14 +220,13 @@ impl Directory {
         }
     }
 
-    /// Removes the files at the top that have such names, as far as this user may.
-    pub fn remove_matching(&self, is_match: fn(&str) -> bool) -> io::Result<()> {
+    /// The names at the top that match.
+    pub fn names_matching(&self, is_match: fn(&str) -> bool) -> io::Result<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
         for entry in Dir::read_from(self.top.handle())? {
-            if let Some(name) = entry?.file_name().to_str().ok().filter(|name| is_match(name)) {
-                let _ = self.remove(name);
-            }
+            names.extend(entry?.file_name().to_str().ok().filter(|name| is_match(name)).map(str::to_owned));
         }
-        Ok(())
+        Ok(names)
     }
 
     /// On return the directory itself is durable, and so are its parents, which may be new, too.
@@ -228,19 +250,27 @@ impl Directory {
         sync_folder(&folder)
     }
 
-    /// As `sync` for each name, but no folder is synced twice.
+    /// As `sync` for each name, but no folder is synced twice, and another program may have moved one away.
     pub fn sync_all(&self, names: &[String]) -> io::Result<()> {
         let ends = |name: &'_ String| name.match_indices('/').map(|(at, _)| at + 1).chain([0]).collect::<Vec<_>>();
         let folders: BTreeSet<&str> =
             names.iter().flat_map(|name| ends(name).into_iter().map(|end| &name[..end])).collect();
-        folders.into_iter().try_for_each(|folder| sync_folder(&self.folder_of(folder)?.0))
-    }
-
-    /// Removes new files that could not be synced, and returns the error. Another sync might succeed without having written anything,
-    /// so they must not count when their images come again.
-    pub fn disown(&self, names: &[impl AsRef<str>], error: io::Error) -> ClientError {
-        names.iter().for_each(|name| drop(self.remove(name.as_ref())));
-        self.at(names.first().map_or("", AsRef::as_ref), error)
+        let mut is_any_gone = false;
+        for folder in folders {
+            match self.folder_of(folder) {
+                Ok((folder, _)) => sync_folder(&folder)?,
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+                    is_any_gone = true;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if is_any_gone {
+            syncfs(self.top.handle())?;
+            // Without a journal, ext4 writes the last metadata after its flush.
+            sync_folder(self.top.handle())?;
+        }
+        Ok(())
     }
 
     /// The error of a file here; of the directory itself if `name` is empty.
@@ -290,6 +320,18 @@ fn make_folder(above: &File, name: &str) -> io::Result<File> {
     }
 }
 
+fn last_part(name: &str) -> &str {
+    name.rsplit_once('/').map_or(name, |(_, last)| last)
+}
+
+fn is_renamed(outcome: Result<(), Errno>) -> io::Result<bool> {
+    match outcome {
+        Ok(()) => Ok(true),
+        Err(Errno::EXIST) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
 /// A name in a folder.
 type Name<'a> = (&'a File, &'a str);
 
@@ -305,7 +347,7 @@ fn rename_new(source: Name<'_>, target: Name<'_>) -> Result<(), Errno> {
 fn rename_by_link(source: Name<'_>, target: Name<'_>) -> Result<(), Errno> {
     match linkat(source.0, source.1, target.0, target.1, AtFlags::empty()) {
         Ok(()) => {
-            // The file has its name. If the old one stays, `Directory::create` removes it.
+            // The file has its name. If the old one stays, the next start removes it.
             let _ = unlinkat(source.0, source.1, AtFlags::empty());
             Ok(())
         }

@@ -28,8 +28,11 @@ use crate::troubles::Troubles;
 /// neither counted nor replaced.
 ///
 /// One process at a time uses a directory. If its path leads elsewhere meanwhile, nothing more is acknowledged, and the next call
-/// fails. Files may be moved away at any time; if that happens before the acknowledgement is committed, the image may come again
-/// after a restart.
+/// fails.
+///
+/// On a local filesystem the directory gets each image once, also if files are moved away at any time and the process is
+/// killed. A crash can repeat files that were just moved away on a share or FAT, after a power cut, or after the files
+/// `.heliograph-partial*` were removed. Remove all of those or none: deleting a single one can delete its image.
 ///
 /// Its location is remembered in [`KnownFolders::of_user`](crate::folder::KnownFolders::of_user). If a mount or link has changed
 /// since, `open` fails with a `ClientError::File` that holds a [`Replaced`](crate::folder::Replaced).
@@ -37,6 +40,7 @@ use crate::troubles::Troubles;
 pub struct DirectoryInbox {
     inbox: Inbox,
     store: Store,
+    delivered_upto: InboxSeq, // until this is acknowledged, files that are moved away need their proof
 }
 
 impl DirectoryInbox {
@@ -64,7 +68,10 @@ impl DirectoryInbox {
         if expected.is_some() {
             inbox.0.report_gap(last, acked_upto);
         }
-        Ok(DirectoryInbox { inbox, store })
+        let delivered_upto = store.inherited_upto().unwrap_or(InboxSeq(0));
+        let mut opened = DirectoryInbox { inbox, store, delivered_upto };
+        opened.tidy();
+        Ok(opened)
     }
 
     /// Names the files in another way. Whatever the path of an image is, its file is inside the directory, is reached through no
@@ -137,6 +144,8 @@ impl DirectoryInbox {
             let told = told.and_then(|()| lost.iter().try_for_each(|&seq| self.inbox.0.lose(seq)));
             outcome = told.and(kept).and(outcome);
         }
+        self.delivered_upto = stored.iter().map(|file| file.head.seq).fold(self.delivered_upto, InboxSeq::max);
+        self.tidy();
         // The image that failed is the first of the next call, which reports the error if it lasts.
         outcome.or_else(|error| if stored.is_empty() { Err(self.store.explain(error)) } else { Ok(()) })?;
         Ok(stored)
@@ -158,14 +167,29 @@ impl DirectoryInbox {
         Ok(())
     }
 
+    /// Leaves no witness file in the directory once the cluster has confirmed every image there.
+    fn tidy(&mut self) {
+        if self.inbox.acked_upto() >= self.delivered_upto {
+            self.store.on_all_confirmed();
+        }
+    }
+
     /// Waits until all acknowledgements given so far are committed; false if that took longer than `timeout`.
     pub fn flush(&mut self, timeout: Duration) -> Result<bool, ClientError> {
-        self.inbox.flush(timeout).map_err(|error| self.store.explain(error))
+        let is_flushed = self.inbox.flush(timeout).map_err(|error| self.store.explain(error))?;
+        self.tidy();
+        Ok(is_flushed)
     }
 
     /// Whether there is nothing more: see `Inbox::is_caught_up`.
     pub fn is_caught_up(&mut self, timeout: Duration) -> Result<bool, ClientError> {
-        self.inbox.is_caught_up(timeout).map_err(|error| self.store.explain(error))
+        let is_caught_up = self.inbox.is_caught_up(timeout).map_err(|error| self.store.explain(error))?;
+        if is_caught_up {
+            // A restored cluster may not have the later places any more.
+            self.delivered_upto = self.delivered_upto.min(self.inbox.0.stored_upto());
+        }
+        self.tidy();
+        Ok(is_caught_up)
     }
 
     /// The image that is being received, and how many of its bytes have arrived.

@@ -14,10 +14,11 @@ use time::OffsetDateTime;
 use crate::error::ClientError;
 use crate::shell::receiving::acceptance;
 use crate::shell::receiving::directory::{Directory, may_be_of_name};
+use crate::shell::receiving::drafts::PARTIAL;
 use crate::shell::receiving::layout::Layout;
 use crate::shell::receiving::naming::{self, Naming};
 use crate::shell::receiving::sidecar_file::{SidecarFile, name_for};
-use crate::shell::receiving::store::{PARTIAL, fingerprint_of};
+use crate::shell::receiving::store::fingerprint_of;
 
 /// A directory for found images. It replaces no file, and follows no link.
 #[derive(Debug)]

@@ -257,6 +257,11 @@ impl AsyncInbox {
         self.writing.as_ref().map(|writing| (&*writing.head, writing.bytes))
     }
 
+    /// Everything up to here is stored.
+    pub(super) fn stored_upto(&self) -> InboxSeq {
+        self.session.stored_upto()
+    }
+
     /// Images that are stored, but whose acknowledgement is not committed.
     pub(super) fn unconfirmed(&self) -> u64 {
         self.session.unconfirmed()

@@ -7,6 +7,7 @@
 //! | `naming`, `layout`, `sidecar_file` | an image's path, and the file with its labels |
 //! | `acceptance` | when an image was accepted, for its path and sidecar |
 //! | `batch`, `syncing`, `directory` | many files share their syncs, in a directory that stays the same |
+//! | `drafts`, `filesystem` | the proof that a file was delivered which is gone, and where it holds |
 //! | `export` | files of images that were found, and stay in the cluster |
 //! | `record` | what a directory has received |
 
@@ -15,7 +16,12 @@ pub(crate) mod batch;
 pub mod claim;
 pub(crate) mod directory;
 pub mod directory_inbox;
+mod drafts;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod drafts_test;
 pub(crate) mod export;
+mod filesystem;
 pub mod inbox;
 pub(crate) mod layout;
 pub mod naming;

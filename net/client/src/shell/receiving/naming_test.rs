@@ -10,10 +10,11 @@ use proto::client::ImageHead;
 
 use crate::Details;
 use crate::limits::FILE_NAMES_TRIED_MAX;
+use crate::shell::receiving::drafts::PARTIAL;
 use crate::shell::receiving::inbox::ImageSink;
 use crate::shell::receiving::naming::Naming;
 use crate::shell::receiving::record::RECORD;
-use crate::shell::receiving::store::{PARTIAL, Store, StoredFile};
+use crate::shell::receiving::store::{Store, StoredFile};
 use crate::shell::receiving::store_test;
 
 const MODIFIED_NS: u64 = 1_700_000_000_123_456_789;

@@ -7,11 +7,13 @@
 //! line 0             heliograph inbox 3 CLUSTER INBOX RECEIVER       written once, before the first image
 //! line 1 + N % 1024  N IMAGE CRC-64 BYTES CRC-64 FILE                the image at place N of the inbox, as it came, and as it is in the file
 //!                    N skipped                                       or: the user was told of a gap up to N
-//! long line N % 1024 N IMAGE FILE/                                   if FILE above is "/"; these have 2,048 bytes and come last
+//! long line N % 1024 N IMAGE FILE/                                   if FILE above is "/"; these have 2,048 bytes and come next
+//! draft line N % 1024 N CRC-64 RUN NUMBER STAMP                      the image's `Draft`; these have 128 bytes and come last
 //! ```
 //! FILE is a path in the directory. It stands in a long line if it is longer than a file name, or ends like the padding.
+//! The CRC-64 in a draft line ties it to its image's line. Versions up to 0.5.0 neither read nor write draft lines.
 //!
-//! A line is overwritten in place, so the record never grows beyond 2.6 MB and lines that were never used take no room
+//! A line is overwritten in place, so the record never grows beyond 2.8 MB and lines that were never used take no room
 //! on the disk. A line torn by a power cut has a wrong checksum and counts as absent.
 
 pub(in crate::shell) mod receiver;
@@ -20,7 +22,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::FileExt;
 
-use proto::checksum::crc32;
+use proto::checksum::{crc32, crc64};
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxId, InboxSeq};
 use proto::limits::{FILE_NAME_BYTES_MAX, NAME_BYTES_MAX};
 use rustix::fs::OFlags;
@@ -33,6 +35,7 @@ pub(super) const RECORD: &str = ".heliograph-inbox";
 const VERSION: &str = "heliograph inbox 3 ";
 const LINE_BYTES: usize = 512;
 const LONG_LINE_BYTES: usize = 2048;
+const DRAFT_LINE_BYTES: usize = 128;
 /// Stands for a file whose path is in a long line.
 const IN_LONG_LINE: &str = "/";
 const PADDING: [char; 2] = [' ', '\n'];
@@ -60,6 +63,28 @@ pub(super) struct Entry {
     pub checksum: u64,        // of the image as it came: a sealed one is another file once it is opened
     pub content: Fingerprint, // of the file
     pub file: String,
+}
+
+impl Entry {
+    /// Covers all but the file's name, which may change while the draft stays the same.
+    fn digest(&self) -> u64 {
+        let Entry { image, checksum, content, .. } = self;
+        crc64(format!("{image} {checksum} {} {}", content.length, content.checksum).as_bytes())
+    }
+}
+
+/// The synced file that is about to get an entry's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Draft {
+    pub run: u64,
+    pub number: u64,
+    pub stamp: u64, // of the run's witness file
+}
+
+struct DraftLine {
+    seq: InboxSeq,
+    digest: u64, // of the entry
+    draft: Draft,
 }
 
 #[derive(Debug)]
@@ -122,6 +147,33 @@ impl Record {
         self.file.write_all_at(&line(&text, LINE_BYTES), line_offset(*seq))
     }
 
+    /// Notes the entry's draft, which must be durable. The line is durable after `sync`.
+    pub fn write_draft(&self, entry: &Entry, draft: &Draft) -> io::Result<()> {
+        let Draft { run, number, stamp } = draft;
+        let text = format!("{} {:016x} {run:016x} {number} {stamp:016x}", entry.seq.0, entry.digest());
+        self.file.write_all_at(&line(&text, DRAFT_LINE_BYTES), draft_line_offset(entry.seq))
+    }
+
+    /// The entry's draft, unless it had no witness file or was struck.
+    pub fn draft_of(&self, entry: &Entry) -> io::Result<Option<Draft>> {
+        let line = self.draft_line_of(entry.seq)?;
+        Ok(line.filter(|line| line.seq == entry.seq && line.digest == entry.digest()).map(|line| line.draft))
+    }
+
+    /// All drafts, with their places.
+    pub fn drafts(&self) -> io::Result<Vec<(InboxSeq, Draft)>> {
+        let mut drafts = Vec::new();
+        for line in 0..INBOX_RECORD_PLACES {
+            drafts.extend(self.draft_line_of(InboxSeq(line))?.map(|line| (line.seq, line.draft)));
+        }
+        Ok(drafts)
+    }
+
+    /// Removes the draft of this place, and leaves its entry. That is durable after `sync`.
+    pub fn strike(&self, seq: InboxSeq) -> io::Result<()> {
+        self.file.write_all_at(&line("", DRAFT_LINE_BYTES), draft_line_offset(seq))
+    }
+
     /// The last place up to `upto` that was received or skipped; 0 if the record is empty. `upto` itself if later
     /// places hide the answer, as they do after the cluster has gone back.
     pub fn last_place(&self, upto: InboxSeq) -> io::Result<InboxSeq> {
@@ -151,6 +203,11 @@ impl Record {
         self.file.sync_data()
     }
 
+    fn draft_line_of(&self, seq: InboxSeq) -> io::Result<Option<DraftLine>> {
+        let text = read_line::<DRAFT_LINE_BYTES>(&self.file, draft_line_offset(seq))?;
+        Ok(text.and_then(|text| parse_draft(&text)))
+    }
+
     fn place_in_line_of(&self, seq: InboxSeq) -> io::Result<Option<InboxSeq>> {
         let text = read_line::<LINE_BYTES>(&self.file, line_offset(seq))?;
         Ok(text.and_then(|text| text.split(' ').next()?.parse().ok()).map(InboxSeq))
@@ -163,6 +220,11 @@ fn line_offset(seq: InboxSeq) -> u64 {
 
 fn long_line_offset(seq: InboxSeq) -> u64 {
     (1 + INBOX_RECORD_PLACES) * LINE_BYTES as u64 + seq.0 % INBOX_RECORD_PLACES * LONG_LINE_BYTES as u64
+}
+
+fn draft_line_offset(seq: InboxSeq) -> u64 {
+    let first = long_line_offset(InboxSeq(0)) + INBOX_RECORD_PLACES * LONG_LINE_BYTES as u64;
+    first + seq.0 % INBOX_RECORD_PLACES * DRAFT_LINE_BYTES as u64
 }
 
 fn line(text: &str, bytes: usize) -> Vec<u8> {
@@ -192,6 +254,14 @@ fn parse_owner(text: &str) -> Option<Owner> {
     let mut words = text.strip_prefix(VERSION)?.split(' ');
     let cluster = ClusterId(u128::from_str_radix(words.next()?, 16).ok()?);
     Some(Owner { cluster, inbox: InboxId(words.next()?.parse().ok()?), receiver: words.next()?.to_owned() })
+}
+
+fn parse_draft(text: &str) -> Option<DraftLine> {
+    let mut words = text.split(' ');
+    let mut next = |radix| u64::from_str_radix(words.next()?, radix).ok();
+    let seq = InboxSeq(next(10)?);
+    let digest = next(16)?;
+    Some(DraftLine { seq, digest, draft: Draft { run: next(16)?, number: next(10)?, stamp: next(16)? } })
 }
 
 fn parse_entry(text: &str) -> Option<Entry> {

@@ -41,16 +41,18 @@ impl SidecarFile {
     /// As `Directory::rename_new`, for a picture and this sidecar. If the picture does not get the name, another may be tried.
     pub fn rename_with(&self, directory: &Directory, partial: &str, picture: &str) -> io::Result<bool> {
         let own = name_for(picture);
-        let is_new = directory.rename_new(&self.partial, &own)?;
+        // The two stay together, even if their folder is moved away meanwhile.
+        let folder = directory.destination_of(picture)?;
+        let is_new = folder.rename_in(&self.partial, &own)?;
         if !is_new && !self.is_beside(directory, picture) {
             return Ok(false);
         }
-        let renamed = directory.rename_new(partial, picture);
+        let renamed = folder.rename_in(partial, picture);
         if matches!(renamed, Ok(true)) {
             // If it stays, the next start removes it.
             let _ = directory.remove(&self.partial);
         } else if is_new && directory.has(partial)? {
-            directory.rename_new(&own, &self.partial)?;
+            folder.rename_out(&own, &self.partial)?;
         }
         renamed
     }

@@ -3,14 +3,14 @@
 //! ```text
 //! DIR/000000000042-photo.jpg     image 42 of the inbox: durable, whole, its checksum verified
 //! DIR/000000000043-b.jpg.damaged image 43, of which no node has the bytes any more: a text that says so
-//! DIR/.heliograph-partial-RUN-N  an image that is being received; RUN is random, N counts
+//! DIR/.heliograph-partial-*      images that are being received, and their witness files: `drafts`
 //! DIR/.heliograph-inbox          whose images these are, and what was received: `record`
 //! DIR/DCIM/photo.jpg             an image under its own path, if the user wants that: `naming`
 //! DIR/DCIM/photo.jpg.json        its details, if the user wants that: `sidecar_file`
 //! ```
 //! An image is written under a partial name. A `Batch` makes those that are whole durable under their own names; only then
-//! may they be acknowledged. One that comes again counts as received only if the record names it and its file has the right
-//! bytes, and all of that is synced before the acknowledgement.
+//! may they be acknowledged. One that comes again counts as received only if the record names it, and its file has the right
+//! bytes or its draft is proven to have been renamed. All of that is synced before the acknowledgement.
 //!
 //! A sealed image is received whole, and then replaced by the picture in it. If it cannot be opened, it is not acknowledged.
 
@@ -35,18 +35,14 @@ use crate::shell::receiving::acceptance::{self, Acceptances};
 pub use crate::shell::receiving::batch::StoredFile;
 use crate::shell::receiving::batch::{Batch, Whole};
 use crate::shell::receiving::directory::Directory;
+use crate::shell::receiving::drafts::Witnesses;
+use crate::shell::receiving::filesystem::AtomicRenames;
 use crate::shell::receiving::inbox::{ImageSink, opened_head};
 use crate::shell::receiving::layout::Layout;
 use crate::shell::receiving::naming::Naming;
-use crate::shell::receiving::record::{Entry, Owner, RECORD, Record};
+use crate::shell::receiving::record::{Draft, Entry, Owner, RECORD, Record};
 use crate::shell::receiving::sidecar_file::{self, SidecarFile};
-use crate::shell::transport::options::{SealOptions, random_u64};
-
-/// How the names of files begin that are being received.
-pub(super) const PARTIAL: &str = ".heliograph-partial";
-
-/// Enough for a batch that is being kept, the next one, and an image that has begun.
-const PARTIALS: usize = 2 * BATCH_IMAGES_MAX + 1;
+use crate::shell::transport::options::SealOptions;
 
 /// The directory of one receiver.
 #[derive(Debug)]
@@ -58,9 +54,10 @@ pub(in crate::shell) struct Store {
     pub acceptances: Acceptances,
     record: Option<Arc<Record>>, // none before `bind`
     current: Option<(ImageHead, File)>,
-    partial: String,           // the name of the current file, if there is one
-    run: u64,                  // in partial names, so that no receiver on another machine takes our file for its own
-    number: usize,             // of the next partial name; they are used in turn
+    partial: String,      // the name of the current file, if there is one
+    draft: Option<Draft>, // of the current file, if it has a witness file
+    witnesses: Witnesses,
+    inherited_upto: Option<InboxSeq>,
     whole: Vec<(Whole, File)>, // at most BATCH_IMAGES_MAX, in the order of the inbox
     seals: SealOptions,
     keys: Option<Keys>, // to open sealed images
@@ -75,10 +72,11 @@ impl Store {
         if let Some(found) = record.as_ref().map(|record| &record.owner.receiver).filter(|found| *found != receiver) {
             return Err(ClientError::DirectoryOfOtherReceiver { path: path.to_owned(), found: found.clone() });
         }
-        let run = random_u64();
-        // That also removes what a receiver left when it was killed. No image was acknowledged under such a name.
-        let probe = directory.probe(&partial_name(run, 0)).and_then(|()| directory.remove_matching(is_partial));
-        probe.map_err(|error| match error.kind() {
+        let mut witnesses = Witnesses::new(AtomicRenames::of(directory.handle()));
+        let scratch = witnesses.scratch_name();
+        let probed = directory.probe(&scratch).and_then(|()| directory.remove(&scratch));
+        let inherited = probed.and_then(|()| witnesses.inherit(&directory, record.as_ref()));
+        let inherited_upto = inherited.map_err(|error| match error.kind() {
             ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => directory
                 .at("", io::Error::new(error.kind(), "cannot be written to by this user: name another directory")),
             _ => directory.at("", error),
@@ -90,10 +88,11 @@ impl Store {
             has_sidecars: false,
             acceptances: Acceptances::default(),
             record: record.map(Arc::new),
-            run,
-            number: 0,
             current: None,
             partial: String::new(),
+            draft: None,
+            witnesses,
+            inherited_upto,
             whole: Vec::new(),
             seals: seals.clone(),
             keys,
@@ -110,7 +109,7 @@ impl Store {
         match &self.record {
             Some(record) => assert_eq!(record.owner, owner, "the inbox is opened only if it is the one of the record"),
             None => {
-                let made = Record::create(&self.directory, &partial_name(self.run, 0), owner);
+                let made = Record::create(&self.directory, &self.witnesses.scratch_name(), owner);
                 self.record = Some(Arc::new(made.map_err(|error| self.directory.at(RECORD, error))?));
             }
         }
@@ -129,6 +128,18 @@ impl Store {
             let _ = record.skip(acked_upto);
         }
         Ok(last)
+    }
+
+    /// The last place that an earlier receiver has delivered here without seeing its acknowledgement committed.
+    pub fn inherited_upto(&self) -> Option<InboxSeq> {
+        self.inherited_upto
+    }
+
+    /// No image that was stored here will come again. Removes the witness files, unless drafts need them.
+    pub fn on_all_confirmed(&mut self) {
+        if self.current.is_none() && self.whole.is_empty() {
+            self.witnesses.release(&self.directory);
+        }
     }
 
     /// Turns the session's "wrong cluster" into an error that names this directory, if it belongs to a cluster.
@@ -173,9 +184,6 @@ impl Store {
 
     /// Keeps the whole images at once: see `Batch::keep`.
     pub fn keep(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
-        if self.current.is_none() {
-            self.number = 0;
-        }
         self.take_batch().keep(stored)
     }
 
@@ -192,8 +200,7 @@ impl Store {
         let accepted = if is_wanted { self.acceptances.look_up(&head)? } else { None };
         let partial = std::mem::take(&mut self.partial);
         let sidecar = has_sidecar.then(|| SidecarFile::new(&head, accepted, content, &partial));
-        self.whole.push((Whole { head, accepted, partial, content, ending, sidecar }, file));
-        self.number = (self.number + 1) % PARTIALS;
+        self.whole.push((Whole { head, accepted, partial, draft: self.draft, content, ending, sidecar }, file));
         Ok(())
     }
 
@@ -258,21 +265,34 @@ impl Store {
 
     /// Whether the file of `entry` exists with the right content. If so, it is durable on return.
     fn holds(&self, record: &Record, entry: &Entry) -> Result<bool, ClientError> {
-        let directory = &self.directory;
         // A file that cannot be read counts as missing: the image comes again, under another name.
-        let Ok(Some(mut file)) = directory.open_file(&entry.file, OFlags::RDONLY) else { return Ok(false) };
+        let Ok(Some(mut file)) = self.directory.open_file(&entry.file, OFlags::RDONLY) else { return Ok(false) };
         if !fingerprint_of(&mut file).is_ok_and(|found| found == entry.content) {
             return Ok(false);
         }
-        let synced = file.sync_all().and_then(|()| record.sync()).and_then(|()| directory.sync(&entry.file));
-        if let Err(error) = synced {
+        self.sync_entry(record, entry, Some(&file)).map(|()| true)
+    }
+
+    /// Whether the draft of `entry` was renamed, whatever became of the file. If so, the rename is durable on return.
+    fn has_delivered(&self, record: &Record, entry: &Entry) -> Result<bool, ClientError> {
+        let draft = record.draft_of(entry).map_err(|error| self.directory.at(RECORD, error))?;
+        if !draft.is_some_and(|draft| self.witnesses.is_delivered(&self.directory, &draft)) {
+            return Ok(false);
+        }
+        self.sync_entry(record, entry, None).map(|()| true)
+    }
+
+    /// Syncs what an earlier receiver may have left unsynced.
+    fn sync_entry(&self, record: &Record, entry: &Entry, file: Option<&File>) -> Result<(), ClientError> {
+        let directory = &self.directory;
+        let synced = file.map_or(Ok(()), File::sync_all).and_then(|()| record.sync());
+        if let Err(error) = synced.and_then(|()| directory.sync_all(std::slice::from_ref(&entry.file))) {
             // Another sync might succeed without having written anything, so the file must not count again. But it stays: an
             // earlier run may have acknowledged it, or the cluster may have lost the image.
             let _ = record.erase(entry.seq);
             return Err(directory.at(&entry.file, error));
         }
-        directory.check_path()?;
-        Ok(true)
+        directory.check_path()
     }
 }
 
@@ -289,14 +309,20 @@ impl ImageSink for Store {
         }
         let Some(entry) = entry else { return Ok(false) };
         // The stored image also counts if the cluster has lost it since; a notice of that does not count for the image.
-        let is_notice = fingerprint_of_text(&notice(head)) == entry.content;
+        if !head.is_damaged && fingerprint_of_text(&notice(head)) == entry.content {
+            return Ok(false);
+        }
         let is_described = !self.has_sidecars || sidecar_file::exists(&self.directory, &entry.file, entry.content);
-        Ok((head.is_damaged || !is_notice && is_described) && self.holds(record, &entry)?)
+        Ok((head.is_damaged || is_described) && self.holds(record, &entry)? || self.has_delivered(record, &entry)?)
     }
 
     fn begin(&mut self, head: &ImageHead) -> Result<(), ClientError> {
         self.abort();
-        self.partial = partial_name(self.run, self.number);
+        // One look for each batch is enough: a draft whose witness file is gone only lacks its proof.
+        if self.whole.is_empty() {
+            self.witnesses.renew(&self.directory).map_err(|error| self.directory.at("", error))?;
+        }
+        (self.partial, self.draft) = self.witnesses.next_draft();
         let file = self.directory.create(&self.partial).map_err(|error| self.directory.at(&self.partial, error))?;
         self.current = Some((head.clone(), file));
         Ok(())
@@ -321,7 +347,7 @@ impl ImageSink for Store {
 
     fn abort(&mut self) {
         self.current = None;
-        // If it stays, another image or the next start removes it.
+        // If it stays, the next start removes it.
         if !self.partial.is_empty() {
             let _ = self.directory.remove(&std::mem::take(&mut self.partial));
         }
@@ -349,16 +375,6 @@ impl Write for Summing {
     fn flush(&mut self) -> io::Result<()> {
         self.file.flush()
     }
-}
-
-fn partial_name(run: u64, number: usize) -> String {
-    format!("{PARTIAL}-{run:016x}-{number}")
-}
-
-/// Whether a receiver has made this name. Those of earlier versions have no run, and their first has no number.
-fn is_partial(name: &str) -> bool {
-    let Some(rest) = name.strip_prefix(PARTIAL) else { return false };
-    rest.is_empty() || rest.starts_with('-') && rest.chars().all(|letter| letter == '-' || letter.is_ascii_hexdigit())
 }
 
 /// The private keys in a file, if there is one.

@@ -1,7 +1,7 @@
 //! The directory of a receiver, stopped between any two of its steps, copied, filled by others.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use proto::checksum::crc64;
@@ -11,9 +11,10 @@ use tempfile::TempDir;
 
 use crate::error::ClientError;
 use crate::limits::{FILE_NAMES_TRIED_MAX, INBOX_RECORD_PLACES};
+use crate::shell::receiving::drafts::PARTIAL;
 use crate::shell::receiving::inbox::ImageSink;
 use crate::shell::receiving::record::{Owner, RECORD};
-use crate::shell::receiving::store::{PARTIAL, Store, StoredFile};
+use crate::shell::receiving::store::{Store, StoredFile};
 use crate::shell::transport::options::SealOptions;
 
 const NAME: &str = "gallery";
@@ -59,19 +60,22 @@ pub(super) fn finish(store: &mut Store) -> Result<StoredFile, ClientError> {
     keep(store).map(|mut stored| stored.remove(0))
 }
 
+/// Keeps the whole images, and has the cluster confirm them.
 pub(super) fn keep(store: &mut Store) -> Result<Vec<StoredFile>, ClientError> {
     let mut stored = Vec::new();
-    store.keep(&mut stored).map(|()| stored)
+    let kept = store.keep(&mut stored);
+    store.on_all_confirmed();
+    kept.map(|()| stored)
 }
 
-fn names(directory: &Path) -> Vec<String> {
+pub(super) fn names(directory: &Path) -> Vec<String> {
     let mut names: Vec<String> =
         fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     names.sort();
     names
 }
 
-fn copy(from: &Path, to: &Path, names: &[String]) {
+pub(super) fn copy(from: &Path, to: &Path, names: &[String]) {
     fs::create_dir_all(to).unwrap();
     for name in names {
         fs::copy(from.join(name), to.join(name)).unwrap();
@@ -86,12 +90,13 @@ fn image_has_its_name_only_when_it_is_whole() {
     store.begin(&head(3, "../a.jpg", b"abc")).unwrap();
     store.write(b"ab").unwrap();
     store.write(b"c").unwrap();
-    assert!(matches!(&names(&path)[..], [record, partial] if record == RECORD && partial.starts_with(PARTIAL)));
+    assert!(matches!(&names(&path)[..], [record, witness, draft] if record == RECORD && draft.starts_with(witness)));
     let file = finish(&mut store).unwrap();
     assert_eq!(names(&path), [RECORD, "000000000003-a.jpg"]);
     assert_eq!(fs::read(file.path).unwrap(), b"abc");
     store.begin(&head(4, "b.jpg", b"x")).unwrap();
     store.abort();
+    store.on_all_confirmed();
     assert_eq!(names(&path), [RECORD, "000000000003-a.jpg"]);
     let lost = ImageHead { is_damaged: true, ..head(4, "b.jpg", b"x") };
     store.damaged(&lost).unwrap();
@@ -176,7 +181,7 @@ fn images_of_a_batch_have_no_names_until_it_is_kept_and_leave_nothing_after_a_ki
             seq += 1;
             store.begin(&image(seq)).unwrap();
         }
-        assert_eq!(names(&path).len() as u64, 1 + seq, "the record, and a file for each image");
+        assert_eq!(names(&path).len() as u64, 2 + seq, "the record, the witness file, and a file for each image");
         assert!(!names(&path).contains(&format!("{:012}-a", seq - 1)));
         copy(&path, &killed, &names(&path));
         assert!(!open(&killed).has(&image(seq - 1)).unwrap());
@@ -263,8 +268,8 @@ fn record_has_the_last_places_and_does_not_grow() {
     let had = [1, 2, INBOX_RECORD_PLACES, INBOX_RECORD_PLACES + 1, u64::MAX]
         .map(|seq| store.has(&head(seq, &long, b"abc")).unwrap());
     assert_eq!(had, [false, true, true, true, true], "the last place of a line counts");
-    let bytes = fs::metadata(path.join(RECORD)).unwrap().len();
-    assert!(bytes <= (INBOX_RECORD_PLACES + 1) * 512, "{bytes}");
+    let record = fs::metadata(path.join(RECORD)).unwrap();
+    assert!(record.len() <= 2_800_000 && record.blocks() <= INBOX_RECORD_PLACES + 1, "{record:?}");
 }
 
 #[test]
@@ -325,6 +330,7 @@ fn sealed_image_becomes_a_file_only_with_its_key() {
         store.write(bytes).unwrap();
         let error = finish(store).unwrap_err().to_string();
         store.abort();
+        store.on_all_confirmed();
         assert_eq!(names(&path), [RECORD], "no part of a picture has a name");
         error
     };
@@ -367,7 +373,7 @@ fn partial_file_that_another_program_has_cut_or_taken_is_not_kept() {
         let mut store = open(path);
         store.begin(&head(1, "a", b"abc")).unwrap();
         store.write(b"abc").unwrap();
-        disturb(path.join(&names(path)[1])).unwrap();
+        disturb(path.join(names(path).pop().unwrap())).unwrap();
         let error = finish(&mut store).unwrap_err().to_string();
         assert!(error.contains("stays in the inbox"), "{error}");
         assert_eq!(names(path), [RECORD]);
@@ -394,7 +400,8 @@ fn receivers_that_share_no_lock_do_not_take_each_others_partial_files() {
 fn start_removes_only_partial_files_of_receivers() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
-    for ending in ["", "-256", "-00000000075bcd15-3", "-1.jpg", "Ab12Cd"] {
+    for ending in ["", "-256", "-00000000075bcd15-3", "-00000000075bcd15", "-00000000075bcd15-n3-0", "-1.jpg", "Ab12Cd"]
+    {
         fs::write(path.join(format!("{PARTIAL}{ending}")), "x").unwrap();
     }
     open(path);

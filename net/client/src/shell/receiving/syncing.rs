@@ -6,12 +6,11 @@
 use std::fs::{self, File};
 use std::{io, thread};
 
-use rustix::fs::{fstatfs, syncfs};
+use rustix::fs::syncfs;
 
 use crate::limits::{SYNC_THREADS_MAX, SYNC_TOGETHER_DIRTY_BYTES_MAX, SYNC_TOGETHER_FILES_MIN};
+use crate::shell::receiving::filesystem::obeys_syncfs;
 
-/// The magic numbers of ext4, XFS and Btrfs.
-const LOCAL_FILESYSTEMS: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 /// The first kernel whose `syncfs` reports failed writes.
 const KERNEL_MIN: (u32, u32) = (5, 17);
 
@@ -28,7 +27,7 @@ pub fn sync_all(files: &[File]) -> io::Result<()> {
 
 fn suits_syncfs(file: &File) -> bool {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
-    fstatfs(file).is_ok_and(|found| LOCAL_FILESYSTEMS.contains(&(found.f_type as u32)))
+    obeys_syncfs(file)
         && kernel_of(&read("/proc/sys/kernel/osrelease")).is_some_and(|kernel| kernel >= KERNEL_MIN)
         && unwritten_bytes(&read("/proc/meminfo")).is_some_and(|bytes| bytes <= SYNC_TOGETHER_DIRTY_BYTES_MAX)
 }
