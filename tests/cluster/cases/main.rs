@@ -39,6 +39,7 @@ mod logs;
 mod majority;
 mod members;
 mod mistakes;
+mod moved_files;
 mod old_node;
 mod one_address;
 mod outputs;

@@ -1,4 +1,5 @@
 //! `helio inbox` is killed and loses its power: every image that it acknowledged is on disk, complete and only once.
+//! Half of the time, a program moves its files to another folder of that disk.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,6 +9,7 @@ use cluster::drive::Volume;
 use cluster::ledger::bytes_of;
 use cluster::network::run;
 use cluster::{Cluster, Ledger, Problem, Process, problem};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::case::Case;
 use crate::clients::{command, read_folder};
@@ -36,6 +38,23 @@ impl Machine {
 
     fn directory(&self) -> PathBuf {
         self.mounted.join("received")
+    }
+
+    fn taken(&self) -> PathBuf {
+        self.mounted.join("taken")
+    }
+
+    /// Moves the pictures to `taken`. One that is there already has come twice.
+    fn move_away(&self) -> Result<(), Problem> {
+        fs::create_dir_all(self.taken()).map_err(problem("the folder for moved files"))?;
+        for entry in fs::read_dir(self.directory()).map_err(problem("the received files"))? {
+            let name = entry.map_err(problem("the received files"))?.file_name();
+            if !name.as_encoded_bytes().starts_with(b".") {
+                renameat_with(CWD, self.directory().join(&name), CWD, self.taken().join(&name), RenameFlags::NOREPLACE)
+                    .map_err(problem(format!("moving {} away", name.display())))?;
+            }
+        }
+        Ok(())
     }
 
     fn switch_on(&mut self) -> Result<(), Problem> {
@@ -72,6 +91,10 @@ pub fn receivers(case: &mut Case) -> Result<(), Problem> {
         let receiving = receiving.arg(machine.directory());
         let receiving = Process::start(receiving, &case.path("receiver.log")).map_err(problem("helio inbox"))?;
         case.pass(20, 250)?;
+        let is_moving = case.random.percent(50);
+        if is_moving {
+            machine.move_away()?;
+        }
         if case.random.percent(40) {
             receiving.kill().map_err(problem("helio inbox"))?;
             case.count("kill -9 of a receiver");
@@ -79,10 +102,14 @@ pub fn receivers(case: &mut Case) -> Result<(), Problem> {
             let percent = case.random.one(&[0, 50, 90]);
             machine.cut(case, percent, Some(receiving))?;
         }
+        if is_moving {
+            machine.move_away()?;
+        }
     }
     receive(&cluster, &machine.directory())?;
     machine.cut(case, 0, None)?;
-    tally.findings = ledger.judge(RECEIVER, &read_folder(&machine.directory())?);
+    machine.move_away()?;
+    tally.findings = ledger.judge(RECEIVER, &read_folder(&machine.taken())?);
     case.outcome.add(tally);
     cluster.check_alive()
 }

@@ -1,0 +1,212 @@
+//! `helio inbox` is stopped before each system call that changes its folder, beside a program that moves files away.
+//!
+//! `HELIO_RELEASED` may name the program of a release from 0.3.0 on, which then runs in between. Otherwise the test
+//! removes the files that such a release does.
+
+mod power;
+mod site;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use self::power::{Disk, Survivor, is_witness};
+use self::site::{Answer, RECORD, Site, Step, Times};
+use crate::setup::HELIO;
+
+/// The receiver may have removed it first.
+fn remove(file: &Path) {
+    let _ = fs::remove_file(file);
+    assert!(!file.exists());
+}
+
+/// Kills a receiver at that step, and moves each file away as soon as it appears.
+fn kill(site: &Site, at: usize) -> usize {
+    site.receive_in_steps(HELIO, |step| {
+        site.move_away();
+        step.kill_at(at)
+    })
+}
+
+/// Kills a receiver when it has recorded its drafts and renamed one.
+fn kill_after_a_rename(site: &Site) -> usize {
+    let mut has_renamed = false;
+    let steps = site.receive_in_steps(HELIO, |step| {
+        let answer = if has_renamed { Answer::Kill } else { Answer::Go };
+        has_renamed |= step.call == "renameat2";
+        answer
+    });
+    assert!(has_renamed);
+    steps
+}
+
+/// Runs a receiver until `ask` kills it, and cuts the power then.
+fn cut_power(site: &Site, disk: Disk, survivor: Survivor, ask: impl FnMut(&Step) -> Answer) -> usize {
+    let (disk, steps) = follow(site, disk, ask);
+    disk.cut(survivor);
+    steps
+}
+
+fn follow(site: &Site, mut disk: Disk, mut ask: impl FnMut(&Step) -> Answer) -> (Disk, usize) {
+    let steps = site.receive_in_steps(HELIO, |step| {
+        let answer = ask(step);
+        if answer == Answer::Go {
+            disk.on_step(step);
+        }
+        answer
+    });
+    (disk, steps)
+}
+
+#[test]
+fn receiver_that_is_killed_at_each_step_delivers_each_image_once() {
+    let site = Site::new("", "");
+    site.at_each_step(Times::Once, |at| kill(&site, at));
+}
+
+#[test]
+fn sealed_images_with_sidecars_come_once_although_their_folders_are_moved_away() {
+    let site = Site::new("--seal", "--layout {sender}/{path} --sidecar json");
+    site.at_each_step(Times::Once, |at| kill(&site, at));
+}
+
+#[test]
+fn second_kill_at_each_step_of_the_recovery_repeats_nothing() {
+    let site = Site::new("", "");
+    site.at_each_step(Times::Once, |at| {
+        kill_after_a_rename(&site);
+        kill(&site, at)
+    });
+}
+
+#[test]
+fn folder_of_a_pool_does_not_get_a_moved_image_again() {
+    let site = Site::new("--pool --lease 1s --retry-after 10ms", "");
+    site.round(0, Times::Once, || kill_after_a_rename(&site));
+}
+
+#[test]
+fn power_cut_at_each_step_loses_and_repeats_nothing() {
+    let site = Site::new("", "");
+    for survivor in [Survivor::Record, Survivor::Names] {
+        site.at_each_step(Times::Once, |at| cut_power(&site, Disk::new(&site.out), survivor, |step| step.kill_at(at)));
+    }
+}
+
+#[test]
+fn power_cut_while_a_start_removes_drafts_loses_nothing() {
+    let site = Site::new("", "");
+    site.at_each_step(Times::Once, |at| {
+        let first_rename = |step: &Step| if step.call == "renameat2" { Answer::Kill } else { Answer::Go };
+        let (disk, _) = follow(&site, Disk::new(&site.out), first_rename);
+        cut_power(&site, disk, Survivor::Names, |step| step.kill_at(at))
+    });
+}
+
+#[test]
+fn failed_step_and_a_power_cut_after_its_cleanup_lose_nothing() {
+    let site = Site::new("", "");
+    // A full Btrfs refuses even to overwrite the record.
+    for stays_full in [false, true] {
+        site.at_each_step(Times::AtLeastOnce, |at| {
+            let mut is_cleaning = false;
+            cut_power(&site, Disk::new(&site.out), Survivor::Names, |step| {
+                if step.number == at || step.number > at && stays_full && step.file.ends_with(RECORD) {
+                    return Answer::Fail;
+                }
+                let has_cleaned = is_cleaning && step.call != "unlinkat";
+                is_cleaning |= step.number > at && step.call == "unlinkat";
+                if has_cleaned { Answer::Kill } else { Answer::Go }
+            })
+        });
+    }
+}
+
+#[test]
+fn failed_rename_loses_and_repeats_nothing() {
+    let site = Site::new("", "");
+    for failing in 0..3 {
+        site.round(failing, Times::Once, || {
+            let mut renames = 0;
+            let steps = site.receive_in_steps(HELIO, |step| {
+                site.move_away();
+                renames += usize::from(step.call == "renameat2");
+                if step.call == "renameat2" && renames > failing { Answer::Fail } else { Answer::Go }
+            });
+            assert!(renames > failing);
+            steps
+        });
+    }
+}
+
+#[test]
+fn rm_of_the_partial_files_loses_nothing() {
+    let site = Site::new("", "");
+    // The shell's order: one file before each step, until the receiver and `rm` are killed.
+    site.at_each_step(Times::AtLeastOnce, |at| {
+        let mut listed = Vec::new();
+        site.receive_in_steps(HELIO, |step| {
+            site.move_away();
+            if step.number == at {
+                listed = site.partials();
+            }
+            listed.get(step.number.wrapping_sub(at)).inspect(|file| remove(file));
+            if step.number < at + 2 { Answer::GoOrGiveUp } else { Answer::Kill }
+        })
+    });
+}
+
+#[test]
+fn sweep_that_takes_the_witness_file_last_loses_nothing() {
+    let site = Site::new("", "");
+    // Either the receiver is killed and the sweep ends, or the sweep is still under way when the next receiver has ended.
+    for is_killed in [true, false] {
+        site.at_each_step(Times::AtLeastOnce, |at| {
+            let mut witnesses: Vec<PathBuf> = Vec::new();
+            let steps = site.receive_in_steps(HELIO, |step| {
+                if step.number != at {
+                    return if is_killed { step.kill_at(at) } else { Answer::Go };
+                }
+                let drafts: Vec<_>;
+                (witnesses, drafts) = site.partials().into_iter().partition(|file| is_witness(file));
+                drafts.iter().for_each(|file| remove(file));
+                Answer::GoOrGiveUp
+            });
+            witnesses.iter().filter(|_| is_killed).for_each(|file| remove(file));
+            steps
+        });
+    }
+}
+
+#[test]
+fn older_release_in_between_loses_nothing() {
+    let site = Site::new("", "");
+    let Ok(released) = std::env::var("HELIO_RELEASED") else {
+        let is_removed = |file: &&PathBuf| {
+            let rest = &file.file_name().unwrap().to_str().unwrap()[".heliograph-partial".len()..];
+            rest.chars().all(|letter| letter == '-' || letter.is_ascii_hexdigit())
+        };
+        return site.at_each_step(Times::AtLeastOnce, |at| {
+            let steps = kill(&site, at);
+            site.partials().iter().filter(is_removed).for_each(|file| remove(file));
+            steps
+        });
+    };
+    // It continues whatever this version left, and repeats nothing if the files stay.
+    site.at_each_step(Times::Once, |at| {
+        let steps = site.receive_in_steps(HELIO, |step| step.kill_at(at));
+        site.receive_in_steps(&released, |_| Answer::Go);
+        steps
+    });
+    // It is killed itself.
+    site.at_each_step(Times::AtLeastOnce, |at| {
+        kill_after_a_rename(&site);
+        site.move_away();
+        site.receive_in_steps(&released, |step| step.kill_at(at))
+    });
+    // This version continues whatever it left.
+    site.at_each_step(Times::Once, |at| {
+        let steps = site.receive_in_steps(&released, |step| step.kill_at(at));
+        site.receive_in_steps(HELIO, |_| Answer::Go);
+        steps
+    });
+}
