@@ -7,3 +7,4 @@ pub(crate) mod growth;
 pub(crate) mod join;
 pub(crate) mod obstacles;
 pub(crate) mod rejoin;
+pub(crate) mod volumes;

@@ -11,6 +11,7 @@ use proto::ids::CoreId;
 
 use crate::config::{ConfigError, NodeConfig};
 use crate::error::NodeError;
+use crate::setup::volumes::unmounted_volume;
 
 /// Whether the directory belongs to no cluster yet. Read errors are reported later, when it is opened.
 pub fn is_new(data: &Path) -> bool {
@@ -92,76 +93,5 @@ pub(crate) fn tell_owner(data: &Path) {
         tracing::warn!(
             "{data} now belongs to root. Before a service with another user starts, run `chown -R {user} {data}`"
         );
-    }
-}
-
-/// The volume that should be mounted above a directory, and is not.
-pub fn unmounted_volume(path: &Path) -> Option<String> {
-    // Neither file need exist, as in a container.
-    let [table, mounts] =
-        ["/etc/fstab", "/proc/self/mountinfo"].map(|file| fs::read_to_string(file).unwrap_or_default());
-    unmounted(path, &table, &mounts)
-}
-
-/// A mount point above the directory that is in `table` (fstab) but not in `mounts`.
-fn unmounted(data: &Path, table: &str, mounts: &str) -> Option<String> {
-    let column = |line: &str, at| Some(line.split_whitespace().nth(at)?.replace("\\040", " "));
-    let mounted: Vec<PathBuf> = mounts.lines().filter_map(|line| column(line, 4)).map(PathBuf::from).collect();
-    let entries = table.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let mut points =
-        entries.filter_map(|line| column(line, 1)).filter(|point| point.len() > 1 && point.starts_with('/'));
-    let data = resolved(data);
-    // Only those that are not mounted are looked at: a share may hang.
-    points.find(|point| {
-        let point = Path::new(point);
-        !mounted.iter().any(|other| other == point)
-            && data.starts_with(resolved(point))
-            && !mounted.contains(&resolved(point))
-    })
-}
-
-/// The absolute path without symbolic links, as far as it exists.
-fn resolved(path: &Path) -> PathBuf {
-    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let from = |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));
-    path.ancestors().find_map(from).unwrap_or(path)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use super::unmounted;
-
-    #[test]
-    fn volume_of_fstab_that_is_not_mounted_is_found() {
-        let table = "# /dev/sda /srv\nUUID=1 / ext4 defaults 0 1\n\n/dev/sdb\t/mnt/disk1 xfs nofail 0 2\n/dev/sdc none swap sw 0 0\n";
-        let root = "22 1 254:0 / / rw,relatime - ext4 /dev/root rw\n";
-        let both = format!("{root}30 22 8:16 / /mnt/disk1 rw - xfs /dev/sdb rw\n");
-        let check = |data: &str, mounts: &str, expected| {
-            assert_eq!(unmounted(Path::new(data), table, mounts).as_deref(), expected)
-        };
-        check("/mnt/disk1/heliograph", root, Some("/mnt/disk1"));
-        check("/mnt/disk1", root, Some("/mnt/disk1"));
-        check("/mnt/disk1/heliograph", &both, None);
-        check("/mnt/disk10/heliograph", root, None);
-        check("/srv/heliograph", root, None);
-        assert_eq!(unmounted(Path::new("/srv/heliograph"), "", ""), None);
-    }
-
-    #[test]
-    fn mount_point_is_found_however_it_is_spelt() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let root = folder.path().canonicalize().expect("it exists");
-        std::fs::create_dir(root.join("my disk")).expect("a mount point");
-        std::os::unix::fs::symlink("my disk", root.join("link")).expect("a link");
-        let mounts = format!("30 22 8:16 / {}/my\\040disk rw - xfs /dev/sdb rw", root.display());
-        for point in ["my\\040disk", "my\\040disk/", "link"] {
-            let table = format!("/dev/sdb {}/{point} xfs nofail 0 2", root.display());
-            for data in ["my disk/node", "link/node"].map(|data| root.join(data)) {
-                assert!(unmounted(&data, &table, "").is_some(), "{point}, {data:?}");
-                assert_eq!(unmounted(&data, &table, &mounts), None);
-            }
-        }
     }
 }

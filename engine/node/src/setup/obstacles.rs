@@ -11,7 +11,7 @@ use crate::config::{NodeConfig, resolve};
 use crate::cpus;
 use crate::error::NodeError;
 use crate::keys::KeyFile;
-use crate::setup::{beginning, growth, join};
+use crate::setup::{beginning, growth, join, volumes};
 
 /// Checks whose the data directory and the drives are, the key file and the addresses. Changes nothing, and asks no other node. Blocking.
 pub fn obstacles(config: &NodeConfig) -> Vec<Finding> {
@@ -69,7 +69,7 @@ fn of_drives(config: &NodeConfig) -> Vec<Finding> {
             continue;
         }
         let is_made = drives::is_drive(&path);
-        if let Some(volume) = beginning::unmounted_volume(&path).filter(|_| !is_made) {
+        if let Some(volume) = volumes::unmounted_volume(&path).filter(|_| !is_made) {
             findings
                 .push(refusal(format!("{volume}: is in /etc/fstab but not mounted: mount it, or correct `drives`")));
             continue;
