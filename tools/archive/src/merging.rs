@@ -161,8 +161,9 @@ impl<'a> Merger<'a> {
         // A repeated erasure finds an object by its row.
         delete_objects(self.store, &dropped)?;
         if let Some(output) = writer.finish(generation) {
-            // The name is new. Without the right to delete, each attempt would add another copy of the rows.
-            self.store.delete(std::slice::from_ref(&output.name))?;
+            // Without the right to delete, each attempt would add another copy of the rows. No file ever has this
+            // name, since a proxy may pass a request on long after it has answered it.
+            self.store.delete(&[format!("{}.unwritten", output.name)])?;
             self.store.put(&[output])?;
         }
         self.store.delete(&Vec::from_iter(inputs.iter().map(|entry| entry.name.clone())))
