@@ -19,6 +19,15 @@ pub struct MockBucket {
     /// The end of the keys that are in cold storage.
     pub cold: Option<String>,
     pub bytes_max: Option<usize>,
+    pub failing: Option<Failing>,
+}
+
+/// Requests that get only a status, and change nothing.
+pub struct Failing {
+    /// Empty for all.
+    pub method: &'static str,
+    pub key_part: &'static str,
+    pub status: u16,
 }
 
 struct Answer {
@@ -56,6 +65,12 @@ impl MockBucket {
         let key = after(head, " /mock/").next().unwrap_or_default();
         if !head.contains(ACCESS_KEY) {
             return error(403, "InvalidAccessKeyId");
+        }
+        if let Some(failing) = &self.failing
+            && head.starts_with(failing.method)
+            && key.contains(failing.key_part)
+        {
+            return text(failing.status, String::new());
         }
         if let Some(prefix) = after(head, "prefix=").next() {
             return text(200, self.list(&prefix.replace("%2F", "/")));

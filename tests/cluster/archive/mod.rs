@@ -5,6 +5,7 @@
 //! Full drives, mounts and power cuts are in `../fulldisk/archiving.rs`.
 
 mod archiving;
+mod bad_objects;
 mod erasing;
 mod finding;
 mod mock_bucket;

@@ -5,7 +5,6 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use proto::checksum::{crc64, crc64_combine};
 use proto::finding::Query;
 use serde_json::{Value, json};
 
@@ -14,6 +13,7 @@ use crate::error::{Damage, Error};
 use crate::merging::{self, Merger};
 use crate::names::{Day, ERASED, INDEX, MARKER, ObjectName};
 use crate::parallel::in_parallel;
+use crate::reading::Reader;
 use crate::row::Row;
 use crate::search::Search;
 use crate::store::{Intent, Location, Object, Store};
@@ -22,8 +22,6 @@ use crate::writing::{Fate, Fates, Writer};
 const FORMAT: &str = "heliograph-archive";
 const VERSION: u64 = 1;
 const MARKER_BYTES_MAX: u64 = 4096;
-/// An image is read in pieces of this size.
-const PIECE_BYTES: u64 = 8 << 20;
 /// For so long, an erasure is applied again: a writer that was frozen and then killed may have left some of it.
 const RECENT: Duration = Duration::from_secs(31 * 86_400);
 
@@ -33,6 +31,7 @@ pub struct Archive {
     store: Box<dyn Store>,
     name: String,
     is_new: bool,
+    reader: Reader,
     writer: Writer,
     merged_bytes_max: AtomicU64,
 }
@@ -49,6 +48,7 @@ impl Archive {
             store,
             name: name.to_owned(),
             is_new: false,
+            reader: Reader::default(),
             writer: Writer::default(),
             merged_bytes_max: merging::BYTES_MAX.into(),
         };
@@ -123,27 +123,20 @@ impl Archive {
             .try_for_each(|day| self.writer.write_day(self.store(), day, fates))
     }
 
+    /// Whether an upload of this image has failed lately. Only other images can show whether that was its own fault, so
+    /// write it along with some.
+    pub fn is_suspect(&self, name: &ObjectName) -> bool {
+        self.writer.is_suspect(name)
+    }
+
     /// The images that fit. Receivers, states and places do not count.
     pub fn search(&self, query: &Query) -> Result<Search<'_>, Error> {
         Ok(Search::new(self.store(), query, self.store.days(INDEX)?))
     }
 
     /// Gives the bytes of an image to `take`, piece by piece. The last piece is only given if all were right.
-    pub fn read<E: From<Error>>(&self, row: &Row, mut take: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
-        let name = row.object.to_string();
-        let mut checksum = 0;
-        for start in (0..row.bytes).step_by(PIECE_BYTES as usize) {
-            let length = PIECE_BYTES.min(row.bytes - start);
-            let is_last = start + length == row.bytes;
-            // One more byte shows an object that is too long.
-            let piece = self.store.read(&name, start..start + length + u64::from(is_last))?;
-            checksum = crc64_combine(checksum, crc64(&piece), length);
-            if piece.len() as u64 != length || is_last && checksum != row.object.checksum() {
-                return Err(Error::damaged(&name, "its length or checksum is wrong").into());
-            }
-            take(&piece)?;
-        }
-        Ok(())
+    pub fn read<E: From<Error>>(&self, row: &Row, take: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
+        self.reader.read(self.store(), row, take)
     }
 
     /// Merges a day's small index files, if it has at least `files_min`.

@@ -29,6 +29,9 @@ pub enum Error {
     /// The object is in a storage class such as Glacier.
     #[error("{0} is in cold storage (InvalidObjectState): restore it with the store's own tools, and try again")]
     Cold(String),
+    /// The store gives other images, and keeps failing for this one.
+    #[error("{0}. Other images can be read, so this one is damaged or blocked")]
+    Unreadable(String),
     /// The object has other bytes than were written.
     #[error("{name} is damaged ({reason}): restore it from a backup or an older version")]
     Damaged {
@@ -42,7 +45,7 @@ pub enum Error {
 impl Error {
     /// Whether other objects may still be readable.
     pub fn concerns_one_object(&self) -> bool {
-        matches!(self, Error::Missing(_) | Error::Cold(_) | Error::Damaged { .. })
+        matches!(self, Error::Missing(_) | Error::Cold(_) | Error::Unreadable(_) | Error::Damaged { .. })
     }
 
     pub(crate) fn damaged(name: &str, reason: impl ToString) -> Error {

@@ -3,8 +3,8 @@
 //!
 //! | file | has |
 //! |---|---|
-//! | `archive` | opening, reading an image |
-//! | `writing` | writing a batch |
+//! | `archive` | opening |
+//! | `writing`, `reading` | writing a batch, and reading an image |
 //! | `store` | buckets and folders |
 //! | `names`, `row`, `index`, `erasure_list` | the stored format |
 //! | `cursor`, `search` | rows in order, each once |
@@ -22,6 +22,7 @@ mod latest;
 mod merging;
 mod names;
 mod parallel;
+mod reading;
 mod row;
 mod search;
 mod stages;

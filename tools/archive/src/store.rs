@@ -2,9 +2,10 @@
 
 mod answers;
 mod bucket;
+mod connector;
+mod evidence;
 mod folder;
 mod line;
-mod listings;
 mod location;
 mod requests;
 mod settings;

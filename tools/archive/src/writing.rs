@@ -1,7 +1,13 @@
 //! Writes batches of images: rows first, so that an erasure finds every object.
+//!
+//! No status tells a bad object from an outage: a firewall answers 403 for one image, and a store for all. So after a
+//! failure, an image that was stored a moment ago is written again, as a control. An image is refused only if it fails,
+//! the control passes, it fails again, and the control passes again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
@@ -14,7 +20,11 @@ use crate::row::Row;
 use crate::store::{Object, Store};
 
 /// More than all jobs of an archiver hold at once.
-const CONFIRMED_MAX: usize = 4096;
+const REMEMBERED_MAX: usize = 4096;
+/// An older control might have expired, and must not come back.
+const CONTROL_AGE_MAX: Duration = Duration::from_secs(3600);
+/// If more images in a row fail, that is an outage, even though the store still overwrites the control.
+const REFUSALS_MAX: usize = 128;
 
 /// What has become of an image for good. One without a fate is to be written again.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +45,16 @@ pub type Fates = BTreeMap<ObjectName, Fate>;
 pub struct Writer {
     erased: Mutex<Option<(Day, Erased)>>,   // of the day that was last written to
     confirmed: Mutex<BTreeSet<ObjectName>>, // the newest; a batch may fail after its uploads
+    suspects: Mutex<BTreeSet<ObjectName>>,  // the newest whose upload has failed
+    control: Mutex<Option<Control>>,
+}
+
+/// The image that was last stored.
+#[derive(Clone)]
+struct Control {
+    image: (Row, Bytes),
+    stored_at: Instant,
+    refusals: usize, // since then
 }
 
 impl Writer {
@@ -49,44 +69,98 @@ impl Writer {
         if outcome.is_err() && answered.is_empty() {
             return outcome;
         }
-        let is_refused = |row: &Row| matches!(answered.get(&row.object), Some(Fate::Refused(_)));
-        if wanted.iter().any(|(row, _)| is_refused(row)) {
-            let rest = index_of(wanted.iter().map(|(row, _)| row).filter(|row| !is_refused(row)), digest, 1);
+        // A refusal may have come after the store had taken the object, which then needs its row.
+        let refused = wanted.iter().filter(|(row, _)| is_refused(&answered, row));
+        note_present(store, &Vec::from_iter(refused.copied()), &mut answered)?;
+        if wanted.iter().any(|(row, _)| is_refused(&answered, row)) {
+            let rest = index_of(wanted.iter().map(|(row, _)| row).filter(|row| !is_refused(&answered, row)), digest, 1);
             let first = index.map(|file| file.name);
             outcome = outcome.and(store.put(rest.as_slice()).and_then(|()| store.delete(first.as_slice())));
         }
-        // An erasure may have come and gone meanwhile, or during an earlier attempt.
-        let (_, erased) = self.erased_among(store, images)?;
-        if let Some(first) = erased.first() {
-            Merger::new(store, first.day()).apply_lists()?;
-        }
+        let erased = self.remove_erased(store, images)?;
         fates.extend(answered.into_iter().chain(erased.into_iter().map(|name| (name, Fate::Erased))));
         outcome
     }
 
+    /// See `Archive::is_suspect`.
+    pub fn is_suspect(&self, name: &ObjectName) -> bool {
+        lock(&self.suspects).contains(name)
+    }
+
     fn upload(&self, store: &dyn Store, images: &[&(Row, Bytes)], fates: &mut Fates) -> Result<(), Error> {
-        let mut names = Vec::new();
-        let mut objects = Vec::new();
-        for (row, bytes) in images {
-            let name = row.object.to_string();
-            let is_confirmed = lock(&self.confirmed).contains(&row.object);
-            if is_confirmed && store.size(&name)? == Some(row.bytes) {
-                fates.insert(row.object, Fate::Stored);
-            } else {
-                names.push(row.object);
-                objects.push(Object { name, bytes: bytes.clone() });
+        let confirmed = images.iter().filter(|(row, _)| lock(&self.confirmed).contains(&row.object));
+        note_present(store, &Vec::from_iter(confirmed.copied()), fates)?;
+        let mut due = images.to_vec();
+        let mut failed_before = BTreeSet::new();
+        loop {
+            due.retain(|(row, _)| !fates.contains_key(&row.object));
+            // Otherwise the same failures would keep the others from being tried, each time.
+            due.sort_by_cached_key(|(row, _)| self.is_suspect(&row.object));
+            let mut failures = self.upload_once(store, &due, fates)?;
+            if failures.is_empty() {
+                return Ok(());
+            }
+            if !self.control_passes(store) {
+                return Err(failures.swap_remove(0).1);
+            }
+            for (name, error) in failures {
+                if !failed_before.insert(name) {
+                    fates.insert(name, Fate::Refused(format!("{error}. The store takes other images")));
+                    lock(&self.control).iter_mut().for_each(|control| control.refusals += 1);
+                }
             }
         }
-        store.put_each(&objects, &mut |at, refusal| {
-            if refusal.is_none() {
-                let mut confirmed = lock(&self.confirmed);
-                if confirmed.len() == CONFIRMED_MAX {
-                    confirmed.pop_first();
+    }
+
+    /// Returns the failures that may be an outage. If there are none, each image has a fate.
+    fn upload_once(
+        &self,
+        store: &dyn Store,
+        images: &[&(Row, Bytes)],
+        fates: &mut Fates,
+    ) -> Result<Vec<(ObjectName, Error)>, Error> {
+        let mut failures = Vec::new();
+        store.put_each(&Vec::from_iter(images.iter().copied().map(object_of)), &mut |at, outcome| {
+            let name = images[at].0.object;
+            match outcome {
+                Ok(()) => {
+                    fates.insert(name, Fate::Stored);
+                    remember(&self.confirmed, name);
+                    let control = Control { image: images[at].clone(), stored_at: Instant::now(), refusals: 0 };
+                    *lock(&self.control) = Some(control);
                 }
-                confirmed.insert(names[at]);
+                Err(Error::Rejected(reason)) => _ = fates.insert(name, Fate::Refused(reason)),
+                Err(error) => {
+                    remember(&self.suspects, name);
+                    failures.push((name, error));
+                }
             }
-            fates.insert(names[at], refusal.map_or(Fate::Stored, Fate::Refused));
-        })
+        })?;
+        Ok(failures)
+    }
+
+    /// Whether the store takes an image now. The control goes through all steps of a batch, so that it undoes no erasure.
+    fn control_passes(&self, store: &dyn Store) -> bool {
+        let Some(Control { image, stored_at, refusals }) = lock(&self.control).clone() else { return false };
+        let write = || {
+            let (digest, erased) = self.erased_among(store, slice::from_ref(&image))?;
+            if !erased.is_empty() {
+                return Ok(false);
+            }
+            store.put(index_of([&image.0].into_iter(), digest, 0).as_slice())?;
+            store.put(&[object_of(&image)])?;
+            self.remove_erased(store, slice::from_ref(&image)).map(|_| true)
+        };
+        stored_at.elapsed() < CONTROL_AGE_MAX && refusals < REFUSALS_MAX && write().unwrap_or(false)
+    }
+
+    /// An erasure may have come and gone while they were written, or during an earlier attempt. Returns their names.
+    fn remove_erased(&self, store: &dyn Store, images: &[(Row, Bytes)]) -> Result<Vec<ObjectName>, Error> {
+        let (_, erased) = self.erased_among(store, images)?;
+        if let Some(first) = erased.first() {
+            Merger::new(store, first.day()).apply_lists()?;
+        }
+        Ok(erased)
     }
 
     /// By the lists as they are now, whose digest it also returns.
@@ -99,6 +173,31 @@ impl Writer {
         erased.add(store, &lists)?;
         Ok((erased.digest(), images.iter().map(|(row, _)| row.object).filter(|name| erased.contains(name)).collect()))
     }
+}
+
+/// Those whose objects the store shows are stored.
+fn note_present(store: &dyn Store, images: &[&(Row, Bytes)], fates: &mut Fates) -> Result<(), Error> {
+    let names = Vec::from_iter(images.iter().map(|(row, _)| row.object.to_string()));
+    let sizes = store.proven_sizes(&Vec::from_iter(names.iter().map(String::as_str)))?;
+    let present = images.iter().zip(sizes).filter(|((row, _), size)| *size == Some(row.bytes));
+    fates.extend(present.map(|((row, _), _)| (row.object, Fate::Stored)));
+    Ok(())
+}
+
+fn is_refused(fates: &Fates, row: &Row) -> bool {
+    matches!(fates.get(&row.object), Some(Fate::Refused(_)))
+}
+
+fn object_of((row, bytes): &(Row, Bytes)) -> Object {
+    Object { name: row.object.to_string(), bytes: bytes.clone() }
+}
+
+fn remember(names: &Mutex<BTreeSet<ObjectName>>, name: ObjectName) {
+    let mut names = lock(names);
+    if names.len() == REMEMBERED_MAX {
+        names.pop_first();
+    }
+    names.insert(name);
 }
 
 fn index_of<'a>(rows: impl Iterator<Item = &'a Row>, erased: u64, generation: u64) -> Option<Object> {

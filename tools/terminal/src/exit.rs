@@ -198,7 +198,7 @@ impl From<archive::Error> for Failure {
             Error::Refused(_) | Error::Rejected(_) => Cause::Refused,
             Error::Unavailable(_) => Cause::Unreachable,
             Error::Folder(_) => Cause::File,
-            Error::Missing(_) | Error::Cold(_) | Error::Damaged { .. } => Cause::Damaged,
+            Error::Missing(_) | Error::Cold(_) | Error::Unreadable(_) | Error::Damaged { .. } => Cause::Damaged,
         };
         Failure::new(cause, error)
     }

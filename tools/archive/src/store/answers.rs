@@ -55,7 +55,7 @@ const TABLE: &[(&str, &[Verb], Class, &str)] = &[
     ("ExpiredToken InvalidToken TokenRefreshRequired 401 403", ALL, SetUp, KEYS),
     ("407", ALL, SetUp, "put the proxy's user and password into HTTPS_PROXY"),
     ("InvalidRequest MissingContentMD5", &[Write], SetUp,
-        "if the bucket has Object Lock, set AWS_CHECKSUM_ALGORITHM=sha256; otherwise see the store's log"),
+        "see the store's log; if the bucket has Object Lock, any proxy must pass the x-amz-checksum headers on"),
     ("BadDigest InvalidDigest XAmzContentSHA256Mismatch IncompleteBody RequestTimeout 408 499", ALL, Outage,
         "the request did not arrive whole: check the network, and any proxy"),
     ("SlowDown OperationAborted 409 429", ALL, Outage, "the store is busy: try again, or use fewer --jobs"),
@@ -99,6 +99,11 @@ impl Answer {
         self.code == "InvalidRange"
     }
 
+    /// Whether the store may have refused an upload only for its checksum, as some do that have none.
+    pub fn may_concern_checksum(&self) -> bool {
+        ["400", "501"].contains(&self.status.as_str()) && self.class(Write) == SetUp
+    }
+
     pub fn class(&self, verb: Verb) -> Class {
         self.meaning(verb).0
     }
@@ -123,7 +128,7 @@ impl Answer {
             Some(&(_, _, class, remedy)) => (class, remedy),
             None if self.has_status() => (Outage, STORE),
             None if self.cause.contains("certificate") => (Outage, "SSL_CERT_FILE names the authorities to trust"),
-            None => (Outage, "check the store, its address and the network"),
+            None => (Outage, "check the store, its address, the network and any proxy"),
         }
     }
 }

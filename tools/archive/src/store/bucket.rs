@@ -1,30 +1,38 @@
 //! An archive in S3.
+//!
+//! An upload counts once the store has returned its checksum, or lists its name and size. A deletion counts once the
+//! store has named the object in its answer, or no longer lists it. So with checksums, proof costs no request.
+//! Without them, it costs about one listing for each call.
 
-use std::cell::RefCell;
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::future::ready;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use std::{iter, thread};
 
 use bytes::Bytes;
 use client::shell::worker::content_type_of;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3, AmazonS3ConfigKey, Checksum};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{
     Attribute, ClientConfigKey, GetOptions, GetResult, ListResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutOptions,
-    RetryConfig,
+    PutResult, RetryConfig,
 };
 use tokio::runtime::Runtime;
 
 use super::answers::{self, Answer, Class, Verb, root_cause};
+use super::connector::Connector;
+use super::evidence::ChecksumReturned;
 use super::line::Line;
-use super::listings::CheckingConnector;
 use super::requests::{Entry, Object, Store};
 use super::settings;
 use crate::error::Error;
-use crate::names::MARKER;
+use crate::names::{IMAGES, MARKER};
 
 /// Of one call.
 const UPLOADS_MAX: usize = 8;
@@ -35,10 +43,18 @@ const DELETION_BYTES: u64 = 512;
 /// The pause before a retry doubles, from the first to the last.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_millis(3200);
+/// A refused request for an image is repeated at once, since only a failure that lasts may be blamed on the image.
+const IMAGE_REPEATS: usize = 3;
+/// A listing asks for so many lines for each object that it looks for: other jobs write theirs in between.
+const LINES_PER_NAME: usize = 4;
+const LINES_MAX: usize = 1000;
 
 pub struct Bucket {
     reader: AmazonS3, // ends a request whose answer stands still
     writer: AmazonS3, // leaves that to `line`
+    checksum_writer: AmazonS3,
+    takes_checksums: OnceLock<bool>, // known from the first upload that succeeds
+    deletes_in_bulk: bool,
     line: Line,
     runtime: Runtime,
     name: String,
@@ -56,23 +72,36 @@ impl Bucket {
         let (builder, server) = settings::builder(
             variables.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))),
         )?;
-        let limited = |builder: AmazonS3Builder, key| {
-            builder.with_config(AmazonS3ConfigKey::Client(key), format!("{}s", timeout.as_secs()))
-        };
-        // The library would not retry a request that has taken long.
-        let builder = builder.with_bucket_name(name).with_retry(RetryConfig { max_retries: 0, ..Default::default() });
-        let builder = limited(builder, ClientConfigKey::ConnectTimeout);
-        let unusable = |error: object_store::Error| {
-            let cause = root_cause(&error);
+        let unusable = |error: &dyn std::error::Error| {
+            let cause = root_cause(error);
             Error::Setting(format!("cannot use {server}: {cause}; check the variables AWS_* and SSL_CERT_FILE"))
         };
-        let reader = limited(builder.clone().with_http_connector(CheckingConnector), ClientConfigKey::ReadTimeout)
-            .build()
-            .map_err(unusable)?;
+        // The library would not retry a request that has taken long.
+        let mut builder =
+            builder.with_bucket_name(name).with_retry(RetryConfig { max_retries: 0, ..Default::default() });
+        // The library's own HTTP client fetches the credentials, and nothing else.
+        for key in [ClientConfigKey::ConnectTimeout, ClientConfigKey::ReadTimeout] {
+            builder = builder.with_config(AmazonS3ConfigKey::Client(key), format!("{}s", timeout.as_secs()));
+        }
+        let credentials = builder.clone().build().map_err(|error| unusable(&error))?.credentials().clone();
+        let builder = builder.with_credentials(credentials);
+        let connected = |silence_max| {
+            let connector = Connector::new(&builder, timeout, silence_max).map_err(|error| unusable(&error))?;
+            Ok::<_, Error>(builder.clone().with_http_connector(connector))
+        };
+        let writer = connected(None)?;
+        // The signature needs SHA-256 anyway.
+        let checksum_writer = match writer.get_config_value(&AmazonS3ConfigKey::Checksum) {
+            Some(_) => writer.clone(),
+            None => writer.clone().with_checksum_algorithm(Checksum::SHA256),
+        };
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
         Ok(Bucket {
-            writer: builder.with_credentials(reader.credentials().clone()).build().map_err(unusable)?,
-            reader,
+            reader: connected(Some(timeout))?.build().map_err(|error| unusable(&error))?,
+            writer: writer.build().map_err(|error| unusable(&error))?,
+            checksum_writer: checksum_writer.build().map_err(|error| unusable(&error))?,
+            takes_checksums: OnceLock::new(),
+            deletes_in_bulk: !settings::is_on(&builder, AmazonS3ConfigKey::DisableBulkDelete),
             line: Line::new(timeout),
             runtime: runtime.map_err(|error| Error::Unavailable(format!("cannot start threads: {error}")))?,
             name: name.to_owned(),
@@ -97,6 +126,12 @@ impl Bucket {
         format!("cannot {verb} s3://{}/{}{name} at {}", self.name, self.prefix, self.server)
     }
 
+    /// The pauses before the retries of a short outage.
+    fn pauses(&self) -> impl Iterator<Item = Duration> {
+        let pause_max = PAUSE_MAX.min(self.line.timeout / 4);
+        iter::successors(Some(PAUSE_MIN), |pause| Some(*pause * 2)).take_while(move |pause| *pause <= pause_max)
+    }
+
     /// Repeats an attempt during a short outage. A read or a listing has no `body_bytes`.
     async fn request<T>(
         &self,
@@ -106,7 +141,8 @@ impl Bucket {
         mut attempt: impl AsyncFnMut() -> Result<T, Answer>,
     ) -> Result<T, Error> {
         let began = Instant::now();
-        let mut pause = PAUSE_MIN;
+        let mut pauses = self.pauses();
+        let mut repeats = iter::repeat_n(Duration::ZERO, if name.starts_with(IMAGES) { IMAGE_REPEATS } else { 0 });
         let answer = loop {
             let outcome = match verb {
                 Verb::Read | Verb::List => Some(attempt().await),
@@ -119,11 +155,13 @@ impl Bucket {
                 Some(Err(answer)) if !self.line.is_dead(began) => answer,
                 _ => break Answer::silence(began.elapsed().as_secs()),
             };
-            if answer.class(verb) != Class::Outage || pause > PAUSE_MAX.min(self.line.timeout / 4) {
-                break answer;
-            }
+            let pause = match answer.class(verb) {
+                Class::Outage => pauses.next(),
+                Class::SetUp => repeats.next(),
+                Class::Refusal | Class::Missing => None,
+            };
+            let Some(pause) = pause else { break answer };
             tokio::time::sleep(pause).await;
-            pause *= 2;
         };
         Err(answer.into_error(verb, &self.failure(verb, name), name))
     }
@@ -166,61 +204,164 @@ impl Bucket {
         }
     }
 
-    async fn upload(&self, object: &Object) -> Result<(), Error> {
-        let mut options = PutOptions::default();
-        // By its bytes alone: a sender must not be able to make a browser run an object as a page.
-        if let Some(content_type) = content_type_of(&object.bytes, None) {
-            options.attributes.insert(Attribute::ContentType, content_type.into());
-        }
+    /// Returns whether the store has returned the object's checksum.
+    async fn upload(&self, object: &Object) -> Result<bool, Error> {
         let path = self.path(&object.name)?;
-        let put = async || Ok(self.writer.put_opts(&path, object.bytes.clone().into(), options.clone()).await?);
-        self.request(Verb::Write, &object.name, object.bytes.len() as u64, put).await.map(drop)
+        let attempt = async || self.put_once(&path, &object.bytes).await;
+        let answer = self.request(Verb::Write, &object.name, object.bytes.len() as u64, attempt).await?;
+        Ok(answer.extensions.get::<ChecksumReturned>().is_some())
     }
 
-    fn for_each_page(&self, folder: &str, mut take: impl FnMut(ListResult)) -> Result<(), Error> {
-        let prefix = if folder.is_empty() { self.prefix.clone() } else { format!("{}{folder}/", self.prefix) };
-        let mut page_token = None;
+    async fn put_once(&self, path: &Path, bytes: &Bytes) -> Result<PutResult, Answer> {
+        let mut options = PutOptions::default();
+        // By its bytes alone: a sender must not be able to make a browser run an object as a page.
+        if let Some(content_type) = content_type_of(bytes, None) {
+            options.attributes.insert(Attribute::ContentType, content_type.into());
+        }
+        let put = async |with_checksum| {
+            let writer = if with_checksum { &self.checksum_writer } else { &self.writer };
+            let answer = writer.put_opts(path, bytes.clone().into(), options.clone()).await?;
+            self.takes_checksums.get_or_init(|| with_checksum);
+            Ok::<_, Answer>(answer)
+        };
+        let known = self.takes_checksums.get().copied();
+        match put(known.unwrap_or(true)).await {
+            Err(answer) if known.is_none() && answer.may_concern_checksum() => put(false).await,
+            answer => answer,
+        }
+    }
+
+    /// Uploads the objects at these positions. Returns those for which the store has neither failed nor given proof.
+    fn put_some(
+        &self,
+        objects: &[Object],
+        positions: &[usize],
+        on_answer: &mut dyn FnMut(usize, Result<(), Error>),
+    ) -> Result<Vec<usize>, Error> {
+        let is_down = Cell::new(false);
+        let mut unproven = Vec::new();
+        // Those that are under way at an outage go on, so that their bytes are not wasted.
+        let due = positions.iter().take_while(|_| !is_down.get());
+        let uploads = stream::iter(due).map(async |&at| (at, self.upload(&objects[at]).await));
+        self.runtime.block_on(uploads.buffer_unordered(UPLOADS_MAX).for_each(|(at, outcome)| {
+            is_down.set(is_down.get() || matches!(outcome, Err(Error::Unavailable(_))));
+            match outcome {
+                Ok(false) => unproven.push(at),
+                outcome => on_answer(at, outcome.map(drop)),
+            }
+            ready(())
+        }));
+        let sizes = self.proven_sizes(&Vec::from_iter(unproven.iter().map(|&at| objects[at].name.as_str())))?;
+        let mut unlisted = Vec::new();
+        for (at, size) in unproven.into_iter().zip(sizes) {
+            if size == Some(objects[at].bytes.len() as u64) { on_answer(at, Ok(())) } else { unlisted.push(at) }
+        }
+        Ok(unlisted)
+    }
+
+    /// Lists from the first of these names on, until it is passed. They ascend, and are of one folder. Returns how many
+    /// of them the listing has covered.
+    fn list_from(&self, names: &[&str], sizes: &mut BTreeMap<String, u64>) -> Result<usize, Error> {
+        let first = names[0];
+        let before = &first[..first.floor_char_boundary(first.len() - 1)];
+        let shared = before.bytes().zip(names[names.len() - 1].bytes()).take_while(|(one, other)| one == other).count();
+        let start = &before[..before.floor_char_boundary(shared)];
+        let options = PaginatedListOptions {
+            offset: (before != start).then(|| format!("{}{before}", self.prefix)),
+            max_keys: Some(LINES_MAX.min(names.len() * LINES_PER_NAME)),
+            ..Default::default()
+        };
+        let mut covered = names.len();
+        self.for_each_page(start, options, |page, is_last| {
+            let entries = self.entries_of(page);
+            let passed = entries.last().map_or(0, |last| names.partition_point(|name| *name <= last.name.as_str()));
+            let wanted = entries.into_iter().filter(|entry| names.binary_search(&entry.name.as_str()).is_ok());
+            sizes.extend(wanted.map(|entry| (entry.name, entry.bytes)));
+            if is_last || passed == 0 {
+                return ControlFlow::Continue(());
+            }
+            covered = passed;
+            ControlFlow::Break(())
+        })?;
+        Ok(covered)
+    }
+
+    fn entries_of(&self, page: ListResult) -> Vec<Entry> {
+        let entry_of = |found: ObjectMeta| {
+            let name = found.location.as_ref().strip_prefix(&self.prefix)?.to_owned();
+            Some(Entry { name, bytes: found.size, modified: found.last_modified.into() })
+        };
+        page.objects.into_iter().filter_map(entry_of).collect()
+    }
+
+    fn list_folder(&self, folder: &str, mut take: impl FnMut(ListResult)) -> Result<(), Error> {
+        let start = if folder.is_empty() { String::new() } else { format!("{folder}/") };
+        self.for_each_page(&start, PaginatedListOptions::default(), |page, _| {
+            take(page);
+            ControlFlow::Continue(())
+        })
+    }
+
+    /// Lists the names that begin with `start`, up to their next slash. `take` also hears whether a page is the last.
+    fn for_each_page(
+        &self,
+        start: &str,
+        mut options: PaginatedListOptions,
+        mut take: impl FnMut(ListResult, bool) -> ControlFlow<()>,
+    ) -> Result<(), Error> {
+        let prefix = format!("{}{start}", self.prefix);
+        options.delimiter = Some("/".into());
         loop {
-            let options = PaginatedListOptions {
-                delimiter: Some("/".into()),
-                page_token: page_token.clone(),
-                ..Default::default()
-            };
             let request = async || Ok(self.reader.list_paginated(Some(&prefix), options.clone()).await?);
-            let page = self.runtime.block_on(self.request(Verb::List, folder, 0, request))?;
-            take(page.result);
-            if page.page_token.as_ref().is_none_or(String::is_empty) {
+            let page = self.runtime.block_on(self.request(Verb::List, start, 0, request))?;
+            let is_last = page.page_token.as_ref().is_none_or(String::is_empty);
+            if take(page.result, is_last).is_break() || is_last {
                 return Ok(());
             }
-            if page.page_token == page_token {
-                let action = self.failure(Verb::List, folder);
+            if page.page_token == options.page_token {
+                let action = self.failure(Verb::List, start);
                 return Err(Error::Unavailable(format!("{action}: it repeats the same page; check any proxy's cache")));
             }
-            page_token = page.page_token;
+            options.page_token = page.page_token;
         }
+    }
+
+    /// The answer to a single deletion is only a status.
+    fn check_deleted(&self, names: &[String]) -> Result<(), Error> {
+        let sizes = self.proven_sizes(&Vec::from_iter(names.iter().map(String::as_str)))?;
+        match sizes.iter().position(Option::is_some) {
+            Some(at) => Err(self.disproved(Verb::Delete, &names[at])),
+            None => Ok(()),
+        }
+    }
+
+    fn disproved(&self, verb: Verb, name: &str) -> Error {
+        let action = self.failure(verb, name);
+        Error::Unavailable(format!("{action}: the answer was a success, but the listing disagrees; check any proxy"))
     }
 }
 
 impl Store for Bucket {
     fn put(&self, objects: &[Object]) -> Result<(), Error> {
-        let uploads = stream::iter(objects).map(|object| self.upload(object));
-        self.runtime.block_on(uploads.buffer_unordered(UPLOADS_MAX).try_collect())
+        let mut failure = None;
+        let outcome = self.put_each(objects, &mut |_, outcome| failure = failure.take().or(outcome.err()));
+        failure.map_or(outcome, Err)
     }
 
-    fn put_each(&self, objects: &[Object], on_answer: &mut dyn FnMut(usize, Option<String>)) -> Result<(), Error> {
-        let failure = RefCell::new(None);
-        // Those that are under way at a failure go on, so that their bytes are not wasted.
-        let due = objects.iter().enumerate().take_while(|_| failure.borrow().is_none());
-        let uploads = stream::iter(due).map(async |(at, object)| (at, self.upload(object).await));
-        self.runtime.block_on(uploads.buffer_unordered(UPLOADS_MAX).for_each(|(at, outcome)| {
-            match outcome {
-                Ok(()) => on_answer(at, None),
-                Err(Error::Rejected(reason)) => on_answer(at, Some(reason)),
-                Err(error) => _ = failure.borrow_mut().get_or_insert(error),
+    fn put_each(&self, objects: &[Object], on_answer: &mut dyn FnMut(usize, Result<(), Error>)) -> Result<(), Error> {
+        let mut unlisted = self.put_some(objects, &Vec::from_iter(0..objects.len()), on_answer)?;
+        // A proxy has swallowed them, or a merge or an erasure has deleted them already.
+        for pause in self.pauses() {
+            if unlisted.is_empty() {
+                break;
             }
-            ready(())
-        }));
-        failure.into_inner().map_or(Ok(()), Err)
+            thread::sleep(pause);
+            unlisted = self.put_some(objects, &unlisted, on_answer)?;
+        }
+        for at in unlisted {
+            on_answer(at, Err(self.disproved(Verb::Write, &objects[at].name)));
+        }
+        Ok(())
     }
 
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes, Error> {
@@ -243,25 +384,36 @@ impl Store for Bucket {
         };
         match self.runtime.block_on(self.request(Verb::Read, name, 0, attempt)) {
             Err(Error::Missing(_)) => Ok(None),
+            // One bad image must not end a search. Reading it tells what is wrong.
+            Err(error) if name.starts_with(IMAGES) => self.proven_sizes(&[name]).map(|sizes| sizes[0]).or(Err(error)),
             size => size.map(Some),
         }
     }
 
+    fn proven_sizes(&self, names: &[&str]) -> Result<Vec<Option<u64>>, Error> {
+        let folder_of = |name: &str| name.rsplit_once('/').map(|(folder, _)| folder.to_owned());
+        let mut ascending = names.to_vec();
+        ascending.sort_unstable();
+        let mut sizes = BTreeMap::new();
+        for mut rest in ascending.chunk_by(|one, other| folder_of(one) == folder_of(other)) {
+            while !rest.is_empty() {
+                rest = &rest[self.list_from(rest, &mut sizes)?..];
+            }
+        }
+        Ok(names.iter().map(|name| sizes.get(*name).copied()).collect())
+    }
+
     fn list(&self, folder: &str) -> Result<Vec<Entry>, Error> {
         let mut entries = Vec::new();
-        self.for_each_page(folder, |page| {
-            entries.extend(page.objects.into_iter().filter_map(|found| {
-                let name = found.location.as_ref().strip_prefix(&self.prefix)?.to_owned();
-                // Consoles create an empty object to show a folder.
-                (name != folder).then(|| Entry { name, bytes: found.size, modified: found.last_modified.into() })
-            }));
-        })?;
+        self.list_folder(folder, |page| entries.extend(self.entries_of(page)))?;
+        // Consoles create an empty object to show a folder.
+        entries.retain(|entry| entry.name != folder);
         Ok(entries)
     }
 
     fn folders(&self, folder: &str) -> Result<Vec<String>, Error> {
         let mut names = Vec::new();
-        self.for_each_page(folder, |page| {
+        self.list_folder(folder, |page| {
             names.extend(page.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned));
         })?;
         Ok(names)
@@ -276,6 +428,9 @@ impl Store for Bucket {
                 failures.next().await.map_or(Ok(()), |error| Err(error.into()))
             };
             self.runtime.block_on(self.request(Verb::Delete, &some[0], some.len() as u64 * DELETION_BYTES, attempt))?;
+            if !self.deletes_in_bulk {
+                self.check_deleted(some)?;
+            }
         }
         Ok(())
     }

@@ -37,16 +37,16 @@ pub struct Entry {
     pub modified: SystemTime,
 }
 
-/// A change is durable when its call returns. After an error any part of it may have happened, but no object is
+/// A change is durable when its call returns: the store itself has confirmed it. After an error any part of it may have happened, but no object is
 /// partial.
 pub trait Store: Send + Sync {
     /// Creates or replaces objects, in any order.
     fn put(&self, objects: &[Object]) -> Result<(), Error>;
 
-    /// As `put`, but a refused object stops no other. `on_answer` gets the position of each that is durable, or with
-    /// the reason of each that is refused. Those hold even after an error.
-    fn put_each(&self, objects: &[Object], on_answer: &mut dyn FnMut(usize, Option<String>)) -> Result<(), Error> {
-        self.put(objects).map(|()| (0..objects.len()).for_each(|at| on_answer(at, None)))
+    /// As `put`, but `on_answer` gets the position and outcome of each object that was tried. Those hold even after an
+    /// error. Once one is `Unavailable`, others may be left untried.
+    fn put_each(&self, objects: &[Object], on_answer: &mut dyn FnMut(usize, Result<(), Error>)) -> Result<(), Error> {
+        self.put(objects).map(|()| (0..objects.len()).for_each(|at| on_answer(at, Ok(()))))
     }
 
     /// These bytes of an object, or fewer if it ends earlier.
@@ -54,6 +54,11 @@ pub trait Store: Send + Sync {
 
     /// The length of an object, if it exists.
     fn size(&self, name: &str) -> Result<Option<u64>, Error>;
+
+    /// The same for several, in their order, and as proof: no proxy's page can pass for the answer.
+    fn proven_sizes(&self, names: &[&str]) -> Result<Vec<Option<u64>>, Error> {
+        names.iter().map(|name| self.size(name)).collect()
+    }
 
     /// The objects directly in a folder, by name.
     fn list(&self, folder: &str) -> Result<Vec<Entry>, Error>;

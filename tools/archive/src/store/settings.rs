@@ -47,6 +47,12 @@ pub fn builder(variables: impl Iterator<Item = (String, String)>) -> Result<(Ama
     with_endpoint(builder.with_unsigned_payload(false).with_skip_signature(false))
 }
 
+/// Whether the library reads this setting as true.
+pub fn is_on(builder: &AmazonS3Builder, key: Key) -> bool {
+    let value = builder.get_config_value(&key).unwrap_or_default().to_ascii_lowercase();
+    ["1", "true", "on", "yes", "y"].contains(&value.as_str())
+}
+
 fn with_endpoint(builder: AmazonS3Builder) -> Result<(AmazonS3Builder, String), Error> {
     let given = builder.get_config_value(&Key::S3Endpoint).or_else(|| builder.get_config_value(&Key::Endpoint));
     let Some(given) = given else {

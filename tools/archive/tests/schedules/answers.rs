@@ -12,6 +12,8 @@ const IN_CHILD: &str = "HELIO_TEST_MOCK";
 /// Part of each credential.
 const SECRET: &str = "confidential";
 const SLOW: &str = "0123456789abcdef";
+/// A web server sends them with any file.
+const FILE_HEADERS: &str = "connection: close\r\netag: 1\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT";
 
 /// Each error quotes the request's head, as Amazon's does for a wrong signature.
 fn answer(bucket: &str, head: &str) -> (u16, String) {
@@ -27,6 +29,42 @@ fn answer(bucket: &str, head: &str) -> (u16, String) {
     }
 }
 
+/// A store that behaves as the bucket's name says, or a proxy before it. Returns the status, headers and body.
+fn lie(kind: &str, head: &str) -> (u16, String, String) {
+    let checksum = head.lines().find(|line| line.starts_with("x-amz-checksum-sha256"));
+    let listing = |content: &str| format!("<ListBucketResult>{content}</ListBucketResult>");
+    let entry = |key, size| {
+        let time = "<LastModified>2026-01-01T00:00:00Z</LastModified>";
+        listing(&format!("<Contents><Key>{key}</Key><Size>{size}</Size>{time}</Contents>"))
+    };
+    let (status, header, body) = match (kind, head.starts_with("PUT")) {
+        ("page", _) => (200, "content-type: text/html", "<html><p>ListBucketResult</p></html>".to_owned()),
+        ("range", _) => (206, "content-type: text/html\r\ncontent-range: bytes 0-0/9", "<".to_owned()),
+        ("redirect", _) => (303, "location: /lie-listed/a", String::new()),
+        ("checksum", true) => (200, checksum.unwrap(), String::new()),
+        ("other-checksum", true) => (200, "x-amz-checksum-sha256: AAAA", String::new()),
+        ("no-checksums", true) if checksum.is_some() => (400, "server: plain", String::new()),
+        (_, true) => (200, "server: plain", String::new()),
+        (_, false) => {
+            let body = match kind {
+                "listed" | "no-checksums" => entry("a", 1),
+                "other-size" => entry("a", 2),
+                "other-name" => entry("ab", 1),
+                "other-folder" => listing("<Prefix>erased/</Prefix>"),
+                "truncated" => listing("<IsTruncated>true</IsTruncated>"),
+                "cut" => "<ListBucketResult><Prefix>index/</Prefix>".to_owned(),
+                "half" => "<DeleteResult><Deleted><Key>b</Key></Deleted></DeleteResult>".to_owned(),
+                "stranger" => {
+                    "<DeleteResult><Error><Key>c</Key><Code>X</Code><Message/></Error></DeleteResult>".to_owned()
+                }
+                _ => listing(""),
+            };
+            (200, "server: plain", body)
+        }
+    };
+    (status, format!("{FILE_HEADERS}\r\n{header}"), body)
+}
+
 fn serve(mut stream: &TcpStream) -> io::Result<()> {
     let mut reader = BufReader::new(stream);
     let mut head = String::new();
@@ -40,6 +78,10 @@ fn serve(mut stream: &TcpStream) -> io::Result<()> {
     if bucket == "slow" {
         return serve_slowly(stream, &head);
     }
+    if let Some(kind) = bucket.strip_prefix("lie-") {
+        let (status, headers, body) = lie(kind, &head);
+        return write!(stream, "HTTP/1.1 {status} X\r\n{headers}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    }
     assert!(head.contains(SECRET));
     let (status, body) = answer(bucket, &head);
     write!(stream, "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len())
@@ -47,7 +89,8 @@ fn serve(mut stream: &TcpStream) -> io::Result<()> {
 
 /// An upload takes twice the timeout. So does a read, which is cut after each ten bytes.
 fn serve_slowly(mut stream: &TcpStream, head: &str) -> io::Result<()> {
-    let fixed = "connection: close\r\netag: 1\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\ncontent-length";
+    let checksum = head.lines().find(|line| line.starts_with("x-amz-checksum")).unwrap_or("server: plain");
+    let fixed = format!("{FILE_HEADERS}\r\n{checksum}\r\ncontent-length");
     let Some((_, range)) = head.split_once("range: bytes=") else {
         thread::sleep(Duration::from_secs(if head.starts_with("PUT") { 4 } else { 0 }));
         return write!(stream, "HTTP/1.1 200 X\r\n{fixed}: 0\r\n\r\n");
@@ -112,6 +155,22 @@ fn check_all() {
         ("404-NoSuchKey", "put list delete", "Unavailable", "404"),
         ("200-Welcome", "list", "Unavailable", "no listing"),
         ("endless-pages", "list", "Unavailable", "same page"),
+        // Only the store's own proof counts.
+        ("lie-checksum", "put", "Ok", ""),
+        ("lie-listed", "put", "Ok", ""),
+        ("lie-no-checksums", "put", "Ok", ""),
+        ("lie-unlisted", "put", "Unavailable", "the listing disagrees"),
+        ("lie-other-checksum", "put", "Unavailable", "the listing disagrees"),
+        ("lie-other-size", "put", "Unavailable", "the listing disagrees"),
+        ("lie-other-name", "put", "Unavailable", "the listing disagrees"),
+        ("lie-page", ALL, "Unavailable", "proxy"),
+        ("lie-range", "read", "Unavailable", "web page"),
+        ("lie-redirect", ALL, "Refused", "final address"),
+        ("lie-other-folder", "list", "Unavailable", "another folder"),
+        ("lie-truncated", "list", "Unavailable", "incomplete"),
+        ("lie-cut", "list", "Unavailable", "no listing"),
+        ("lie-half", "delete", "Unavailable", "does not name"),
+        ("lie-stranger", "delete", "Unavailable", "does not name"),
     ];
     // Side by side, since an outage is retried for a while.
     thread::scope(|scope| {

@@ -1,7 +1,7 @@
 //! Archivers, mergers, erasers and readers that are killed or frozen at each of their requests.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, mpsc};
 
 use archive::{Archive, Damage, Error, Intent, ObjectName};
 use proto::checksum::crc64;
@@ -331,4 +331,34 @@ fn confirmed_object_is_not_sent_again() {
     Archiver.run(&archive).unwrap_err();
     Archiver.run(&archive).unwrap();
     assert_eq!(verify(&archive, &first_hour()), (2, vec![]));
+}
+
+#[test]
+fn deletion_that_a_proxy_passes_on_late_takes_no_output_of_a_merge() {
+    let place = Place::with(BATCHES);
+    let (sender, deleted) = mpsc::channel();
+    let hook = move |request: &Request<'_>| {
+        if request.verb == Verb::Delete {
+            sender.send(request.name.to_owned()).unwrap();
+        }
+        Verdict::Pass
+    };
+    assert!(Merger.attempt(&place, Listing::Whole, hook));
+    deleted.try_iter().for_each(|name| place.delete(&name));
+    check_end(&place, &[Merger], "each deletion came again");
+}
+
+#[test]
+fn sizes_are_proven_among_the_objects_of_other_writers() {
+    let place = Place::empty();
+    let name = |number: usize| format!("images/{}/é{number}", number % 2);
+    let is_there = |number: &usize| !number.is_multiple_of(7);
+    (0..60).filter(is_there).for_each(|number| place.put(&name(number), &vec![0; number]));
+    for step in [1, 5, 19, 60] {
+        let numbers = Vec::from_iter((0..64).rev().step_by(step));
+        let names = Vec::from_iter(numbers.iter().copied().map(name));
+        let sizes = place.store.proven_sizes(&Vec::from_iter(names.iter().map(String::as_str))).unwrap();
+        let expected = numbers.iter().map(|number| (*number < 60 && is_there(number)).then_some(*number as u64));
+        assert_eq!(sizes, Vec::from_iter(expected), "{step}");
+    }
 }

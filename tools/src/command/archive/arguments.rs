@@ -10,7 +10,7 @@ use clap::Args;
     override_usage = "helio archive [OPTIONS] <POOL> --to <ARCHIVE>\n       helio archive [OPTIONS] <--create | --verify> <ARCHIVE>",
     after_help = "\
 Each image becomes a plain object, and a row of an index in Parquet. It leaves the pool once both are durable. Any number of \
-archivers may share a pool and an archive. While the store is down, images wait in the pool. One that the store refuses stays there as failed. `find`, `replay` and `erase` take \
+archivers may share a pool and an archive. While the store is down, images wait in the pool. One that the store refuses while it takes others stays there as failed. `find`, `replay` and `erase` take \
 --archive.
 
 ARCHIVE is s3://BUCKET/PREFIX or a folder, and must be empty at first. A bucket needs AWS_ACCESS_KEY_ID and \

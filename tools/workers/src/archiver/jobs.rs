@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use archive::{Archive, Error, Fate, Fates, Row};
+use archive::{Archive, Error, Fate, Fates, ObjectName, Row};
 use client::{Client, ClientError, Job, Options, Query, RawBatch, Worker};
 use proto::batches::BATCH_BYTES_MAX;
 use proto::error::Refusal;
@@ -160,19 +160,22 @@ impl<'a> Archiver<'a> {
         if written.is_ok() || !fates.is_empty() {
             self.on_store_works();
         }
-        Ok(written.or_else(|error| self.wait_for_store(error))?)
+        let Err(error) = written else { return Ok(()) };
+        let has_suspects = names.iter().any(|name| !fates.contains_key(name) && self.archive.is_suspect(name));
+        Ok(self.wait_for_store(error, has_suspects)?)
     }
 
     fn write(&self, rows: Vec<Row>, batch: &mut RawBatch<'_>, fates: &mut Fates) -> Result<(), Error> {
         let _alone = (bytes_of(batch) > BATCH_BYTES_MAX).then(|| self.large_image.lock());
         let images = Vec::from_iter(rows.into_iter().zip(batch.read().into_iter().map(Into::into)));
-        let days = Vec::from_iter(images.iter().map(|(row, _)| row.object.day()));
+        let names = Vec::from_iter(images.iter().map(|(row, _)| row.object));
         let began = Instant::now();
         let written = self.archive.write_each(images, fates);
-        self.upkeep.on_written(&days);
+        self.upkeep.on_written(&Vec::from_iter(names.iter().map(ObjectName::day)));
         let fitting = match written {
-            Ok(()) => (days.len() as f64 * BATCH_TIME.div_duration_f64(began.elapsed())) as usize,
-            Err(_) => days.len() / 2,
+            Ok(()) => (names.len() as f64 * BATCH_TIME.div_duration_f64(began.elapsed())) as usize,
+            // The images that have failed come first again, and must leave room for others.
+            Err(_) => (names.len() / 2).max(2 * names.iter().filter(|name| self.archive.is_suspect(name)).count()),
         };
         self.batch_images.store(fitting.max(IMAGES_MIN), Ordering::Relaxed);
         written
@@ -184,12 +187,13 @@ impl<'a> Archiver<'a> {
         }
     }
 
-    /// No image is leased until the store answers, so a kill during an outage costs no attempt.
-    fn wait_for_store(&self, mut error: Error) -> Result<(), Error> {
+    /// No image is leased until the store answers, so a kill during an outage costs no attempt. With `has_suspects`, the error
+    /// may concern only some images, so it is not final yet.
+    fn wait_for_store(&self, mut error: Error, mut has_suspects: bool) -> Result<(), Error> {
         let follows = self.settings.follow;
         loop {
             let is_refused = matches!(error, Error::Refused(_) | Error::Setting(_));
-            if is_refused && !follows {
+            if is_refused && !follows && !has_suspects {
                 return Err(error);
             }
             let outage = self.progress.on_store_failed(&error);
@@ -201,6 +205,7 @@ impl<'a> Archiver<'a> {
             }
             let Err(next) = self.archive.check() else { return Ok(()) };
             error = next;
+            has_suspects = false;
         }
     }
 
