@@ -28,7 +28,7 @@ pub enum Class {
 
 const ALL: &[Verb] = &[Read, Write, List, Delete];
 const ENDPOINT: &str = "check that AWS_ENDPOINT_URL has the scheme and port of the S3 API, and check any proxy";
-const KEYS: &str = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN";
+const KEYS: &str = "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, and any proxy or firewall";
 const STORE: &str = "check the store, and any proxy before it";
 const TOO_LARGE: &str = "raise the size limit of the store or its proxy, such as nginx's client_max_body_size";
 
