@@ -77,7 +77,8 @@ class Plant:
         until("the store", lambda: self.s3("GET", "", check=False))
 
     def s3(self, method, target, body="", flags=(), check=True):
-        command = ["curl", "--silent", "--fail", "--max-time", "60", "--request", method, "--data-raw", body]
+        command = ["curl", "--silent", "--fail", "--max-time", "60", "--request", method]
+        command += [] if "--data-binary" in flags else ["--data-raw", body]
         command += ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{self.user}:{self.password}"]
         command += ["--header", "Content-Type: application/xml", "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
         url = f"{self.environment['AWS_ENDPOINT_URL']}/{target}"
@@ -101,7 +102,7 @@ class Plant:
     def execute(self, *command, code=0, **environment):
         options = {"cwd": self.folder, "env": {**self.environment, **environment}, "stdin": subprocess.DEVNULL}
         ended = subprocess.run(command, **options, capture_output=True, text=True, timeout=COMMAND_SECONDS_MAX)
-        assert ended.returncode == code, f"{command} ended with {ended.returncode}: {ended.stdout[-1000:]}{ended.stderr[-3000:]}"
+        assert ended.returncode in (code if isinstance(code, tuple) else [code]), f"{command} ended with {ended.returncode}: {ended.stdout[-1000:]}{ended.stderr[-3000:]}"
         self.check_text(ended.stdout + ended.stderr)
         return ended
 
