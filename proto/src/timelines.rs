@@ -48,6 +48,13 @@ impl Timelines {
         Some(Past { timeline: last.id, index })
     }
 
+    /// The entry that has this index now. `None` if it has no timeline, that is forgotten, or the entry is newer.
+    pub fn past_of(&self, index: LogIndex) -> Option<Past> {
+        let timeline = self.list.iter().rfind(|timeline| timeline.start <= index)?;
+        let past = Past { timeline: timeline.id, index };
+        (!self.has_lost(past)).then_some(past)
+    }
+
     /// Whether the cluster has gone back to before this entry. It must have been known before the cluster was asked.
     pub fn has_lost(&self, past: Past) -> bool {
         let is_forgotten = self.list.len() >= TIMELINES_MAX && past.index < self.list[0].start;
@@ -100,6 +107,13 @@ mod tests {
         assert_eq!([30, 31].map(|index| has_lost(&timelines, 8, index)), [false, true]);
         assert!(has_lost(&timelines, 9, 22));
         assert!(has_lost(&Timelines::default(), 9, 22));
+    }
+
+    #[test]
+    fn index_belongs_only_to_a_timeline_that_covers_it() {
+        let timelines = Timelines::new(vec![timeline(7, 5, 20), timeline(8, 21, 0)], LogIndex(30));
+        let timeline_of = |index| timelines.past_of(LogIndex(index)).map_or(0, |past| past.timeline);
+        assert_eq!([4, 5, 19, 20, 21, 30, 31].map(timeline_of), [0, 7, 7, 0, 8, 8, 0]);
     }
 
     #[test]

@@ -17,6 +17,11 @@ impl Details {
         wanted.labels().all(|(key, value)| self.label(key).is_some_and(|own| is_same_value(own, value)))
     }
 
+    /// Its first label for which `wanted` has another value. A label that it lacks contradicts nothing.
+    pub fn label_against(&self, wanted: &Details) -> Option<(&str, &str)> {
+        self.labels().find(|(key, own)| wanted.label(key).is_some_and(|value| !is_equivalent(own, value)))
+    }
+
     /// Whether a label has a truth value.
     pub fn has_booleans(&self) -> bool {
         self.labels().any(|(_, value)| other_spelling(value).is_some())
