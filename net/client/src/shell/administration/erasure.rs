@@ -48,6 +48,7 @@ pub struct Erasure {
     kept: BTreeMap<(InboxId, InboxSeq), Whereabouts>,
     blocked_from: BTreeMap<InboxId, InboxSeq>, // the lowest place that an inbox has refused
     held: BTreeSet<LogIndex>,                  // images through which a repetition finds a kept result
+    next_places: BTreeMap<InboxId, InboxSeq>,  // of ordered inboxes: the first place that waits
     held_before: LogIndex, // all earlier matches count as held, since a kept result's input is unknown
 }
 
@@ -86,7 +87,7 @@ impl Erasure {
     }
 
     /// The places in ordered inboxes that only an administrator can erase, since other images wait before them. They
-    /// show while it goes on. Those for which `is_held` or `is_read_only` is true are listed, too.
+    /// show while it goes on, or after `rehearse`. Those for which `is_held` or `is_read_only` is true are listed, too.
     pub fn kept(&self) -> impl ExactSizeIterator<Item = &Whereabouts> {
         self.kept.values()
     }
@@ -119,6 +120,22 @@ impl Erasure {
         (self.originals.len() + self.steps.len()) as u64
     }
 
+    /// For a dry run: ends the plan without erasing anything. `kept` then has the places that would stay, if no inbox
+    /// changed meanwhile.
+    pub fn rehearse(&mut self) {
+        self.originals.clear();
+        while let Some(step) = self.steps.pop() {
+            let next = self.next_places.get(&step.at.inbox).copied();
+            if self.must_keep(&step) {
+                self.keep(&step);
+            } else if step.at.fate == Fate::Waiting && next.is_some_and(|next| next < step.at.place) {
+                self.block(&step);
+            } else if next == Some(step.at.place) {
+                self.next_places.insert(step.at.inbox, InboxSeq(step.at.place.0 + 1));
+            }
+        }
+    }
+
     fn takes(&self, image: &FoundImage) -> bool {
         !image.is_erased
             && (self.reach == Reach::Derived || self.named.contains(&image.original_record))
@@ -133,6 +150,18 @@ impl Erasure {
 
     fn is_blocked(&self, at: &Whereabouts) -> bool {
         self.blocked_from.get(&at.inbox).is_some_and(|first| *first <= at.place)
+    }
+
+    /// Whether an earlier step has shown that this place stays.
+    fn must_keep(&self, step: &Step) -> bool {
+        let original = self.members[&step.record].original_record;
+        self.held.contains(&original) || step.is_match && original < self.held_before || self.is_blocked(&step.at)
+    }
+
+    /// The place waits behind other images.
+    fn block(&mut self, step: &Step) {
+        self.blocked_from.insert(step.at.inbox, step.at.place);
+        self.keep(step);
     }
 
     fn keep(&mut self, step: &Step) {
@@ -260,8 +289,7 @@ async fn erase_place(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<
     let Some(step) = erasure.steps.last().cloned() else { return Ok(()) };
     let Step { record, ref at, .. } = step;
     let FoundImage { original, original_record, .. } = erasure.members[&record];
-    let is_held = erasure.held.contains(&original_record) || step.is_match && original_record < erasure.held_before;
-    if is_held || erasure.is_blocked(at) {
+    if erasure.must_keep(&step) {
         erasure.keep(&step);
     } else {
         let body = match client.enabled >= Version::FAMILIES {
@@ -269,10 +297,7 @@ async fn erase_place(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<
             false => HistoryAction::Erase { record, original },
         };
         match client.change_history(HistoryChange { name: at.name.clone(), inbox: at.inbox, body }).await {
-            Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }) => {
-                erasure.blocked_from.insert(at.inbox, at.place);
-                erasure.keep(&step);
-            }
+            Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }) => erasure.block(&step),
             erased => _ = erased?,
         }
     }
@@ -320,16 +345,24 @@ async fn add_steps(client: &mut AsyncClient, erasure: &mut Erasure, mut members:
     }
     let waiting = steps.iter().filter(|step| step.at.fate == Fate::Waiting);
     let names: BTreeSet<String> = waiting.map(|step| step.at.name.clone()).collect();
-    let mut ordered = BTreeSet::new();
+    let mut next_places = BTreeMap::new();
     for name in names {
         let inbox = client.inbox(&name).await?;
         if inbox.pool.is_none() {
-            ordered.insert(inbox.inbox);
+            next_places.insert(inbox.inbox, InboxSeq(inbox.acked.0 + 1));
         }
     }
     erasure.members.append(&mut members);
-    erasure.steps = erasure_steps::sorted(steps, &erasure.members, &ordered);
+    erasure.steps = erasure_steps::sorted(steps, &erasure.members, &next_places.keys().copied().collect());
+    erasure.next_places = next_places;
     Ok(())
+}
+
+/// A key cannot look up whether it was made with `--no-manage`. So this asks for a deletion that needs the same right as
+/// erasing, and deletes nothing: places begin at 1.
+async fn check_right(client: &mut AsyncClient, at: &Whereabouts) -> Result<(), ClientError> {
+    let body = HistoryAction::DeleteRetained { upto: InboxSeq(0) };
+    client.change_history(HistoryChange { name: at.name.clone(), inbox: at.inbox, body }).await.map(drop)
 }
 
 fn places_of(images: &[FoundImage]) -> Places {
@@ -368,6 +401,7 @@ async fn plan(
         kept: BTreeMap::new(),
         blocked_from: BTreeMap::new(),
         held: BTreeSet::new(),
+        next_places: BTreeMap::new(),
         held_before: LogIndex(0),
     };
     if erasure.is_everywhere() {
@@ -381,6 +415,9 @@ async fn plan(
             }
         }
         add_steps(client, &mut erasure, members).await?;
+        if let Some(step) = erasure.steps.last() {
+            check_right(client, &step.at).await?;
+        }
     }
     Ok(erasure)
 }

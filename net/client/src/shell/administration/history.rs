@@ -190,7 +190,8 @@ impl AsyncClient {
         family::sealed_inboxes(self, name).await
     }
 
-    /// Finds what erasing the images of this search would remove. It changes nothing: see `continue_erasure`.
+    /// Finds what erasing the images of this search would remove. It changes nothing: see `continue_erasure`. A
+    /// key that may not erase them is refused.
     ///
     /// ```no_run
     /// # fn erase(client: &mut client::Client) -> Result<(), Box<dyn std::error::Error>> {
