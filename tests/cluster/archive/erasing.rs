@@ -1,6 +1,7 @@
 //! `helio erase --archive`.
 
 use cluster::Setup;
+use serde_json::json;
 
 use crate::archive::proxy::Fault;
 use crate::archive::site::{Site, single};
@@ -93,4 +94,63 @@ fn erasure_in_a_versioned_bucket_only_hides_and_fails_each_time() {
     }
     assert_eq!(site.finds("--everywhere --label customer=acme"), "");
     assert_eq!(site.finds("--archive $A"), "other");
+}
+
+#[test]
+fn later_verdict_is_warned_of_at_every_entrance() {
+    let site = Site::new(Kind::Any);
+    site.ok(r#"helio register detect review --pool; send 'good cracked dented' --to detect,records
+        helio work detect --pass-on --result-to review,records -- sed 's/dented/verdict=fail/;t;s/.*/verdict=pass/'
+        helio work review --pass-on --result-to records -- sed 's/cracked/verdict=fail/;t;s/.*/verdict=pass/'
+        archive"#);
+    let stage = site.column("records --path cracked --label verdict=fail", "image");
+    for reach in ["records", "--everywhere", "--everywhere --archive $A", "--archive-only --archive $A"] {
+        let erase = format!("helio erase {reach} --label verdict=pass");
+        site.says(&format!("{erase} --dry-run"), 0, &format!("cracked: image {stage} has verdict=fail"));
+        let expected = json!([{ "image": stage, "path": "cracked", "label": "verdict=fail" }]);
+        assert_eq!(site.json(&format!("{erase} --dry-run"))[0]["overturned"], expected, "{reach}");
+        let question = "including 1 picture whose later stage contradicts the filter? [y/N]";
+        site.says(&format!("echo n | script -qec \"{erase}\" /dev/null"), 3, question);
+        assert!(!site.ok(&format!("{erase} --path good --dry-run")).contains("later stage"), "{reach}");
+    }
+    site.verify(9);
+}
+
+#[test]
+fn cluster_gives_up_results_whose_input_only_the_archive_has() {
+    let site = Site::new(Kind::Any);
+    site.ok("helio register detect records --pool --retain-for 0 --yes; helio register crops --pool
+        for name in acme birch; do echo $name | helio send - --to detect,records --label customer=$name; done; archive
+        helio work detect --result-to records,crops --remove-label customer -- sed s/^/crop-/");
+    let [crop, other] = ["acme", "birch"].map(|name| {
+        let input = site.column(&format!("--archive $A --label customer={name}"), "image");
+        site.column(&format!("crops --label input={input}"), "image")
+    });
+    site.says(&format!("{ERASE} --dry-run"), 0, &format!("its result {crop}"));
+    assert_eq!(site.json(&format!("{ERASE} --dry-run"))[0]["results"], json!([crop]));
+    site.ok(&format!("{ERASE} --derived --yes --at-most 2; archive"));
+    assert_eq!(site.column("crops", "image"), other);
+    site.verify(2);
+}
+
+#[test]
+fn dry_run_ends_as_the_erasure_would_for_that_key() {
+    let site = Site::with(Kind::Folder, Setup { makes_keys: true, ..single() });
+    site.ok("helio keys client owner --receive gallery; helio keys client worker --receive gallery --no-manage");
+    site.ok("send 'a b' --to gallery --label n=1; send other --to gallery; send c --to gallery --label n=1");
+    let events = site.json("helio audit");
+    for flag in ["--dry-run", "--yes"] {
+        for words in ["gallery 1", "gallery --label n=1", "--everywhere --label n=1"] {
+            site.says(&format!("helio erase {words} {flag} --key worker.pem"), 3, "--no-manage");
+        }
+        site.says(&format!("helio erase gallery 2 {flag} --key owner.pem"), 3, "behind other images");
+    }
+    site.says("helio erase gallery --path a --dry-run --key owner.pem", 0, "1 image would be erased from 1 place");
+    let erase = "helio erase gallery --label n=1 --key owner.pem --json";
+    let planned = site.shell(&format!("{erase} --dry-run")).fails(3, "stays in 1 place");
+    assert_eq!(site.finds("gallery"), "a b other c");
+    assert_eq!(site.json("helio audit"), events);
+    let done = site.shell(&format!("{erase} --yes")).fails(3, "stays in 1 place");
+    assert_eq!(planned.stdout.replace(r#""dry_run":true"#, r#""dry_run":false"#), done.stdout);
+    assert_eq!(site.finds("gallery"), "other c");
 }

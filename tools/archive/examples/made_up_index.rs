@@ -5,10 +5,12 @@ use std::ops::Range;
 use std::thread;
 use std::time::Duration;
 
-use archive::{Archive, Bytes, Entry, Error, Intent, Location, Object, ObjectName, Row, Store};
+use archive::{Archive, Bytes, Entry, Error, Intent, Location, Object, Row, Store};
 use proto::checksum::crc64;
 use proto::description::{Description, Details};
-use proto::ids::{ClusterId, ImageId};
+use proto::finding::FoundImage;
+use proto::ids::{ClusterId, Fingerprint, ImageId, LogIndex};
+use proto::timelines::{Timeline, Timelines};
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -90,13 +92,19 @@ fn row(number: u64) -> Outcome<Row> {
             .with_label("verdict", if random % 100 < 3 { "fail" } else { "pass" })?
             .with_label("score", &format!("0.{:04}", random % 9973))?;
     }
-    Ok(Row {
-        object: ObjectName::new(ClusterId(u128::MAX / 47), id(number)?, accepted_ms(number), random, &name),
-        bytes: 200_000 + random % 100_003,
-        pool: "records".to_owned(),
-        place: number + 1,
-        sender: if number > first { "detect".to_owned() } else { camera },
-        description: Description::new(&name, details)?,
-        original: Some(id(first)?),
-    })
+    // Leases and acknowledgements take records, too.
+    let record = |number: u64| LogIndex(4 * number + crc64(&number.to_le_bytes()) % 4 + 1);
+    let mut found = FoundImage::default();
+    found.record = record(number);
+    found.image = id(number)?;
+    found.original = id(first)?;
+    found.original_record = record(first);
+    found.input = (number > first).then_some(record(first));
+    found.fingerprint = Fingerprint { length: 200_000 + random % 100_003, checksum: random };
+    found.sender = if number > first { "detect".to_owned() } else { camera };
+    found.description = Description::new(&name, details)?;
+    found.accepted_ms = accepted_ms(number);
+    let timeline = Timeline { id: u64::MAX / 53, start: LogIndex(1), end: LogIndex(0) };
+    let row = Row::of_found(ClusterId(u128::MAX / 47), &found).within(&Timelines::new(vec![timeline], found.record));
+    Ok(Row { pool: "records".to_owned(), place: number + 1, ..row })
 }

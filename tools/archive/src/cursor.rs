@@ -95,6 +95,7 @@ impl<'a> Cursor<'a> {
             let rank = self.rank(row.object);
             if let Some(twin) = self.held.get_mut(&rank) {
                 twin.original = twin.original.or(row.original);
+                twin.records = twin.records.max(row.records);
                 continue;
             }
             if rank < unread.from || Some(rank) <= self.given || !row.fits(&self.query) {

@@ -3,17 +3,21 @@
 //! Each round looks up the rows that name an image of the round before, or that it names. It takes those whose
 //! relation is proven.
 
+mod members;
+
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use proto::description::Details;
 use proto::finding::Query;
-use proto::ids::ImageId;
+use proto::ids::{ImageId, LogIndex};
 
+use self::members::{Contradiction, Member, Pictures};
 use crate::archive::Archive;
 use crate::error::{Damage, Error};
 use crate::index::{KEYS_MAX, Key};
 use crate::names::ObjectName;
 use crate::row::Row;
-use crate::stages::{Stage, digest, pictures};
+use crate::stages::{Stage, digest};
 
 /// As in the cluster.
 const TAKEN_MAX: usize = 1_000_000;
@@ -25,9 +29,11 @@ const LOOKALIKES_MAX: usize = 10_000;
 pub struct Family<'a> {
     archives: &'a [Archive],
     takes_results: bool,
+    labels: Details,
     members: Vec<Member>,
     positions: HashMap<u64, usize>, // by `Stage::name`
     rows: Vec<HashSet<u64>>,        // the members that each archive has
+    offered: HashSet<u64>,          // the same for the cluster, as far as it was asked
     lookalikes: Vec<BTreeSet<ObjectName>>,
     damage: Vec<Damage>,
     traits: Traits,
@@ -35,25 +41,26 @@ pub struct Family<'a> {
     taken: usize,
 }
 
-struct Member {
-    object: ObjectName,
-    original: Option<ImageId>,
-    source: Key, // the rows with its file time, or else with its input
-    stage: Stage,
-    first_sender: u64,
-    has_origin: bool,
-    is_result: bool, // of a taken picture
-    taken_in: Option<u32>,
-}
-
 /// Of the taken members.
 #[derive(Default)]
 struct Traits {
     contents: HashSet<u64>,
-    ids: HashSet<u64>, // also of their originals
+    checksums: HashSet<u64>, // a copy may be in another cluster
+    records: HashSet<u64>,   // with their cluster
+    ids: HashSet<u64>,       // also of their originals
     inputs: HashSet<u64>,
     sources: HashSet<u64>,   // origin and file time, which results inherit
     forwarded: HashSet<u64>, // the inputs of forwards: mostly stages, which need not be archived
+}
+
+/// An image that goes.
+pub struct Taken {
+    /// Its name in any archive.
+    pub object: ObjectName,
+    /// The image whose bytes it has, as far as that is known.
+    pub original: Option<ImageId>,
+    /// The records of the stages that it knows of. An older row has none.
+    pub records: Vec<LogIndex>,
 }
 
 /// What an erasure means for one archive. All lists ascend.
@@ -75,15 +82,23 @@ impl<'a> Family<'a> {
         Family {
             archives,
             takes_results,
+            labels: Details::default(),
             members: Vec::new(),
             positions: HashMap::new(),
             rows: vec![HashSet::new(); archives.len()],
+            offered: HashSet::new(),
             lookalikes: vec![BTreeSet::new(); archives.len()],
             damage: vec![Damage::new(); archives.len()],
             traits: Traits::default(),
             round: 0,
             taken: 0,
         }
+    }
+
+    /// The labels that the erasure asks for: see `overturned`. Call it before any image is taken.
+    #[must_use]
+    pub fn with_labels(self, labels: &Details) -> Family<'a> {
+        Family { labels: labels.clone(), ..self }
     }
 
     /// This image goes. `archive` is the position of the one that has the row; a cluster's image has none.
@@ -103,9 +118,32 @@ impl<'a> Family<'a> {
         Ok(())
     }
 
-    /// The taken images, each with its original as far as that is known.
-    pub fn taken(&self) -> impl Iterator<Item = (ObjectName, Option<ImageId>)> {
-        self.members.iter().filter(|member| member.taken_in.is_some()).map(|member| (member.object, member.original))
+    /// An image of a cluster that may be a relative, once the family is complete. Returns whether `judge_offered` will
+    /// look at it.
+    pub fn offer(&mut self, row: &Row) -> Result<bool, Error> {
+        let is_linked = self.traits.link(&Member::new(row, &self.labels));
+        if is_linked {
+            self.add(row, None)?;
+            self.offered.insert(digest(row.object));
+        }
+        Ok(is_linked)
+    }
+
+    /// Takes the offered images that are proven relatives, and completes the family. Returns what that means for all
+    /// that were ever offered.
+    pub fn judge_offered(&mut self) -> Result<Reached, Error> {
+        self.judge()?;
+        self.complete()?;
+        Ok(self.reached_among(&self.offered, Reached::default()))
+    }
+
+    /// The images that go.
+    pub fn taken(&self) -> impl Iterator<Item = Taken> {
+        self.members.iter().filter(|member| member.taken_in.is_some()).map(|member| Taken {
+            object: member.object,
+            original: member.original,
+            records: member.stage_records().map(|entry| entry.index).collect(),
+        })
     }
 
     /// Whether a taken image may have earlier stages, which need not have its labels.
@@ -114,26 +152,25 @@ impl<'a> Family<'a> {
         self.members.iter().any(|member| member.taken_in.is_some() && is_later(&member.stage))
     }
 
-    /// Whether each of these images of a cluster is a stage of a taken picture.
-    pub fn has_pictures_of(&self, rows: &[Row]) -> Vec<bool> {
-        let mut stages = Vec::from_iter(rows.iter().map(Stage::of).chain(self.members.iter().map(|it| it.stage)));
-        stages.sort_by_key(Stage::order);
-        stages.dedup_by_key(|stage| stage.name);
-        let picture_of: HashMap<u64, usize> = stages.iter().map(|stage| stage.name).zip(pictures(&stages)).collect();
-        let taken: HashSet<usize> = self.taken().map(|(object, _)| picture_of[&digest(object)]).collect();
-        rows.iter().map(|row| taken.contains(&picture_of[&digest(row.object)])).collect()
+    /// For each taken picture that has one, the newest stage that contradicts the labels of an earlier match.
+    pub fn overturned(&self) -> Vec<Contradiction> {
+        Pictures::of(&self.members).overturned()
     }
 
     /// For the archive at this position.
     pub fn reached(&self, archive: usize) -> Reached {
-        let mut reached = Reached { damage: self.damage[archive].clone(), ..Reached::default() };
+        let suspects = self.lookalikes[archive].iter().copied().collect();
+        let damage = self.damage[archive].clone();
+        self.reached_among(&self.rows[archive], Reached { suspects, damage, ..Reached::default() })
+    }
+
+    fn reached_among(&self, rows: &HashSet<u64>, mut reached: Reached) -> Reached {
         reached.rounds.resize(self.round as usize + 1, Vec::new());
-        reached.suspects.extend(&self.lookalikes[archive]);
-        for member in self.members.iter().filter(|member| self.rows[archive].contains(&member.stage.name)) {
+        for member in self.members.iter().filter(|member| rows.contains(&member.stage.name)) {
             match member.taken_in {
                 Some(round) => reached.rounds[round as usize].push(member.object),
                 None if member.is_result => reached.results.push(member.object),
-                None if self.traits.suspect(&member.stage, member.first_sender) => reached.suspects.push(member.object),
+                None if self.traits.suspect(member) => reached.suspects.push(member.object),
                 None => {}
             }
         }
@@ -143,28 +180,20 @@ impl<'a> Family<'a> {
     }
 
     fn add(&mut self, row: &Row, archive: Option<usize>) -> Result<usize, Error> {
-        let stage = Stage::of(row);
+        let name = digest(row.object);
         if let Some(archive) = archive {
-            self.rows[archive].insert(stage.name);
-            self.lookalikes[archive].remove(&row.object);
+            self.rows[archive].insert(name);
         }
-        let at = *self.positions.entry(stage.name).or_insert(self.members.len());
-        match self.members.get_mut(at) {
-            Some(member) if member.original.is_none() => {
-                member.original = row.original;
-                member.stage = stage;
+        // A member is judged, so it must not be named as well.
+        for (lookalikes, rows) in self.lookalikes.iter_mut().zip(&mut self.rows) {
+            if lookalikes.remove(&row.object) {
+                rows.insert(name);
             }
-            Some(_) => {}
-            None => self.members.push(Member {
-                object: row.object,
-                original: row.original,
-                source: Key::modified(row).unwrap_or_else(|| Key::input(row.input().unwrap_or(row.object.image()))),
-                stage,
-                first_sender: digest(row.first_sender()),
-                has_origin: row.description.details().origin().is_some(),
-                is_result: false,
-                taken_in: None,
-            }),
+        }
+        let at = *self.positions.entry(name).or_insert(self.members.len());
+        match self.members.get_mut(at) {
+            Some(member) => member.learn(row),
+            None => self.members.push(Member::new(row, &self.labels)),
         }
         if at < MEMBERS_MAX { Ok(at) } else { Err(too_many()) }
     }
@@ -177,29 +206,24 @@ impl<'a> Family<'a> {
 
     /// Returns what to look up for the members that this round has taken.
     fn end_round(&mut self) -> Vec<Key> {
-        let mut keys = Vec::new();
-        for Member { object, original, source, stage, first_sender, .. } in
-            self.members.iter().filter(|it| it.taken_in == Some(self.round))
-        {
-            if self.traits.add(stage, *first_sender) && keys.len() <= KEYS_MAX {
-                let ids = original.iter().copied().chain([object.image()]);
-                keys.extend(ids.flat_map(|id| [Key::id(id), Key::input(id)]));
-                keys.extend([Key::checksum(object.checksum()), *source]);
+        let mut keys = BTreeSet::new();
+        for member in self.members.iter().filter(|it| it.taken_in == Some(self.round)) {
+            if self.traits.add(member) && keys.len() <= KEYS_MAX {
+                keys.extend(member.keys());
             }
         }
         self.round += 1;
-        keys
+        keys.into_iter().collect()
     }
 
     fn gather(&mut self, archive: usize, keys: Vec<Key>) -> Result<(), Error> {
         let mut search = self.archives[archive].search(&Query::everywhere())?.with_erased().near(keys);
+        let no_labels = Details::default();
         while let Some(row) = search.next_row()? {
-            let stage = Stage::of(&row);
-            if self.traits.link(&stage) {
+            let candidate = Member::new(&row, &no_labels);
+            if self.traits.link(&candidate) || self.positions.contains_key(&candidate.stage.name) {
                 self.add(&row, Some(archive))?;
-            } else if self.traits.suspect(&stage, digest(row.first_sender()))
-                && self.lookalikes[archive].len() < LOOKALIKES_MAX
-            {
+            } else if self.traits.suspect(&candidate) && self.lookalikes[archive].len() < LOOKALIKES_MAX {
                 self.lookalikes[archive].insert(row.object);
             }
         }
@@ -208,31 +232,12 @@ impl<'a> Family<'a> {
     }
 
     fn judge(&mut self) -> Result<(), Error> {
-        let mut order = Vec::from_iter(0..self.members.len());
-        order.sort_unstable_by_key(|at| self.members[*at].stage.order());
-        let mut picture_of = vec![0; order.len()];
-        let mut is_taken = vec![false; order.len()];
-        for (at, picture) in order.iter().zip(pictures(&Vec::from_iter(order.iter().map(|at| self.members[*at].stage))))
-        {
-            picture_of[*at] = picture;
-            is_taken[picture] |= self.members[*at].taken_in.is_some();
-        }
-        let ids = self.members.iter().enumerate().flat_map(|(at, it)| [(it.stage.id, at), (it.stage.original, at)]);
-        let mut bearers = Vec::from_iter(ids.filter(|(id, _)| self.traits.ids.contains(id)));
-        bearers.sort_unstable();
-        for at in 0..self.members.len() {
-            let member = &self.members[at];
-            let input = member.stage.input;
-            let named = bearers[bearers.partition_point(|(id, _)| *id < input)..].iter();
-            let named = named.take_while(|(id, _)| *id == input).map(|(_, other)| *other);
-            // Forwards stand in only for an input that has no row.
-            let is_input = |other: &usize| self.members[*other].stage.id == input;
-            let inputs = Vec::from_iter(named.clone().filter(is_input).map(|other| picture_of[other]));
-            let named = named.filter(|other| is_input(other) || !inputs.contains(&picture_of[*other]));
-            let mut sources = named.filter(|other| member.may_come_from(&self.members[*other])).peekable();
-            let is_result = sources.peek().is_some() && sources.all(|other| is_taken[picture_of[other]]);
+        let pictures = Pictures::of(&self.members);
+        let results = pictures.results(&self.traits.ids);
+        let stages = Vec::from_iter((0..self.members.len()).map(|at| pictures.is_taken(at)));
+        for (at, (is_stage, is_result)) in stages.into_iter().zip(results).enumerate() {
             self.members[at].is_result = is_result;
-            if is_taken[picture_of[at]] || is_result && self.takes_results {
+            if is_stage || is_result && self.takes_results {
                 self.take_member(at)?;
             }
         }
@@ -240,40 +245,43 @@ impl<'a> Family<'a> {
     }
 }
 
-impl Member {
-    /// `other` is its input by id, or a forward of that. A result is later, and inherits origin and file time.
-    fn may_come_from(&self, other: &Member) -> bool {
-        let times = [self.stage.modified, other.stage.modified];
-        (other.stage.id != self.stage.input || other.stage.accepted_s <= self.stage.accepted_s)
-            && (times.contains(&0) || times[0] == times[1])
-            && (!self.has_origin || self.first_sender == other.first_sender)
-    }
-}
-
 impl Traits {
     /// Returns whether anything is new.
-    fn add(&mut self, stage: &Stage, first_sender: u64) -> bool {
+    fn add(&mut self, member: &Member) -> bool {
+        let stage = &member.stage;
         if stage.modified != 0 {
-            self.sources.insert(digest((first_sender, stage.modified)));
+            self.sources.insert(digest((member.first_sender, stage.modified)));
         }
-        self.contents.insert(stage.content)
+        self.checksums.insert(member.object.checksum());
+        let records_before = self.records.len();
+        self.records.extend(member.stage_records().map(|entry| digest((member.object.cluster().0, entry.index))));
+        (self.records.len() > records_before)
+            | self.contents.insert(stage.content)
             | self.ids.insert(stage.id)
             | (stage.original != 0 && self.ids.insert(stage.original))
             | (stage.input != 0 && self.inputs.insert(stage.input))
             | (stage.input != 0 && stage.is_forward() && self.forwarded.insert(stage.input))
     }
 
-    fn link(&self, stage: &Stage) -> bool {
-        [stage.id, stage.original, stage.input].iter().any(|id| self.ids.contains(id))
-            || self.forwarded.contains(&stage.input)
+    fn link(&self, member: &Member) -> bool {
+        let stage = &member.stage;
+        [stage.id, stage.original].iter().any(|id| self.ids.contains(id))
+            || self.has_input_of(member)
             || self.inputs.contains(&stage.id) && self.contents.contains(&stage.content)
     }
 
-    fn suspect(&self, stage: &Stage, first_sender: u64) -> bool {
-        stage.input != 0 && self.sources.contains(&digest((first_sender, stage.modified)))
-            || self.contents.contains(&stage.content)
-            || self.ids.contains(&stage.input)
-            || self.forwarded.contains(&stage.input)
+    fn suspect(&self, member: &Member) -> bool {
+        member.stage.input != 0 && self.sources.contains(&digest((member.first_sender, member.stage.modified)))
+            || self.checksums.contains(&member.object.checksum())
+            || self.has_input_of(member)
+    }
+
+    /// By label or record, which both may mean another image.
+    fn has_input_of(&self, member: &Member) -> bool {
+        let record = member.records.and_then(|records| records.input);
+        self.ids.contains(&member.stage.input)
+            || self.forwarded.contains(&member.stage.input)
+            || record.is_some_and(|entry| self.records.contains(&digest((member.object.cluster().0, entry.index))))
     }
 }
 

@@ -1,5 +1,7 @@
 //! What the index knows of an image, and whether that fits a query.
 
+pub(crate) mod records;
+
 use std::ops::RangeInclusive;
 
 use client::Job;
@@ -9,7 +11,9 @@ use proto::finding::{Fate, FoundImage, Query, Whereabouts};
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxSeq};
 use proto::routes::has_type;
 use proto::spelling::{fits_path, folded};
+use proto::timelines::Timelines;
 
+use self::records::Records;
 use crate::names::ObjectName;
 
 /// An archived image.
@@ -29,20 +33,26 @@ pub struct Row {
     pub description: Description,
     /// The image whose bytes it has: itself, unless it was passed on or replayed. `None` if that is unknown.
     pub original: Option<ImageId>,
+    /// What the cluster knew of its descent. `None` if an archiver before 0.6.0 has written or merged the row.
+    pub records: Option<Records>,
 }
 
 impl Row {
     /// For an image that was leased, and not opened. `found` is what a search of the pool says of it.
     pub fn of(cluster: ClusterId, pool: &str, job: &Job, found: Option<&FoundImage>) -> Row {
         let head = &job.head;
+        let object = ObjectName::new(cluster, head.image, job.accepted_ms(), head.fingerprint.checksum, &head.name);
+        // A restore since the lease may have given the id to another image.
+        let found = found.filter(|found| ObjectName::of(cluster, found) == object);
         Row {
-            object: ObjectName::new(cluster, head.image, job.accepted_ms(), head.fingerprint.checksum, &head.name),
+            object,
             bytes: head.fingerprint.length,
             pool: pool.to_owned(),
             place: head.seq.0,
             sender: head.sender.clone(),
             description: Description::new(&head.name, head.details.clone()).expect("the codec has checked the name"),
             original: found.map(|found| found.original),
+            records: found.map(Records::of),
         }
     }
 
@@ -56,7 +66,15 @@ impl Row {
             sender: found.sender.clone(),
             description: found.description.clone(),
             original: Some(found.original),
+            records: Some(Records::of(found)),
         }
+    }
+
+    /// Ties its records to one past of the cluster, so that no restore repeats them. The cluster was asked for its
+    /// timelines before the search that found the image.
+    #[must_use]
+    pub fn within(self, timelines: &Timelines) -> Row {
+        Row { records: self.records.map(|records| records.within(timelines)), ..self }
     }
 
     /// The image as a search of its pool would have found it.
@@ -86,7 +104,7 @@ impl Row {
         self.description.name() == seal::OUTER_NAME
     }
 
-    /// The image of which a worker has made it, by its label.
+    /// The image of which a worker has made it, by its label. A replay may have carried that in.
     pub(crate) fn input(&self) -> Option<ImageId> {
         self.description.details().label(INPUT_LABEL)?.parse().ok()
     }

@@ -73,7 +73,10 @@ pub fn pictures(stages: &[Stage]) -> Vec<usize> {
             }
         }
         let inputs = earlier(stages, stage, stage.input);
-        if inputs.len() == 1 && (stage.original == 0 || stage.is_forward() && stages[inputs.start].original == 0) {
+        if inputs.len() == 1
+            && stages[inputs.start].modified == stage.modified
+            && (stage.original == 0 || stage.is_forward() && stages[inputs.start].original == 0)
+        {
             join(&mut leaders, at, inputs.start);
         }
     }

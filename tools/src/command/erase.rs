@@ -4,6 +4,7 @@
 mod archived;
 mod arguments;
 mod named;
+mod question;
 mod report;
 
 use admin::access::connect;
@@ -23,7 +24,7 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     let mut cluster = match arguments.query()? {
         Some(query) => {
             let cluster = InCluster::search(&arguments.request(), query)?;
-            arguments.need_consent(&cluster.erasure)?;
+            arguments.need_consent(&cluster.erasure, &cluster.overturned)?;
             cluster
         }
         None => {
@@ -32,8 +33,11 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
             InCluster::of(watch, client, erasure)?
         }
     };
-    if !arguments.dry_run {
+    if arguments.dry_run {
+        cluster.erasure.rehearse();
+    } else {
         cluster.carry_out()?;
     }
-    report::print(&cluster.finish()?, &[], arguments.dry_run, arguments.json)
+    let overturned = std::mem::take(&mut cluster.overturned);
+    report::print(&cluster.finish()?, &[], &overturned, arguments.dry_run, arguments.json)
 }

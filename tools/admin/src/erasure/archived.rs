@@ -13,6 +13,7 @@ use terminal::table::counted;
 
 use super::cluster::InCluster;
 use super::counterparts;
+use super::overturned::Overturned;
 use super::report::ArchiveReport;
 use super::request::Request;
 use crate::access::archives;
@@ -24,6 +25,7 @@ const CLOCK_SLACK_MS: u64 = 3_600_000;
 pub struct Erased {
     pub cluster: Option<InCluster>,
     pub reports: Vec<ArchiveReport>,
+    pub overturned: Vec<Overturned>,
     pub damage: Damage,
 }
 
@@ -31,7 +33,7 @@ pub struct Erased {
 pub fn with_archives(
     request: &Request<'_>,
     query: Query,
-    ask: impl FnOnce(u64) -> Result<(), Failure>,
+    ask: impl FnOnce(u64, &[Overturned]) -> Result<(), Failure>,
 ) -> Result<Erased, Failure> {
     let began_ms = now_ms();
     let opened = request.archive.iter().map(|address| archives::open(address, Intent::Open, request.nodes));
@@ -43,20 +45,25 @@ pub fn with_archives(
     if cluster.is_none() {
         filters::echo_times("archive", &query);
     }
-    let (mut plans, known) = plan(request, &query, &opened, cluster.as_mut())?;
+    let mut family = Family::new(&opened, request.derived).with_labels(&query.details);
+    let (mut plans, known) = plan(request, &query, &opened, &mut family, cluster.as_mut())?;
+    let stages = family.overturned().into_iter();
+    let overturned =
+        Vec::from_iter(stages.map(|it| Overturned { image: it.image.to_string(), path: it.path, label: it.label }));
+    drop(family); // It is large.
     let all = BTreeSet::from_iter(plans.iter().flat_map(|plan| plan.rounds.iter().flatten()));
     if !request.all {
         check_id(&all, &query)?;
     }
     let in_cluster = cluster.as_ref().map_or(0, |cluster| cluster.erasure.pictures());
-    ask(in_cluster + (all.len() - known) as u64)?;
+    ask(in_cluster + (all.len() - known) as u64, &overturned)?;
     if !request.dry_run {
         carry_out(request, &query, &mut plans, cluster.as_mut())?;
         plans.iter_mut().try_for_each(|plan| plan.count_arrivals(query.clone(), began_ms)).map_err(unfinished)?;
     }
     let damage = Damage::from_iter(plans.iter().flat_map(|plan| plan.damage.clone()));
     let reports = Vec::from_iter(plans.into_iter().map(Plan::into_report));
-    Ok(Erased { cluster, reports, damage })
+    Ok(Erased { cluster, reports, overturned, damage })
 }
 
 /// Also returns how many images the cluster erases.
@@ -64,19 +71,22 @@ fn plan<'a>(
     request: &Request<'_>,
     query: &Query,
     archives: &'a [Archive],
+    family: &mut Family<'_>,
     mut cluster: Option<&mut InCluster>,
 ) -> Result<(Vec<Plan<'a>>, usize), Failure> {
-    let mut family = Family::new(archives, request.derived);
-    let mut known = cluster.as_mut().map_or(Ok(BTreeSet::new()), |it| counterparts::take_planned(it, &mut family))?;
-    let plans = archives.iter().enumerate().map(|(at, archive)| Plan::search(archive, at, query, &mut family));
+    let mut known = cluster.as_mut().map_or(Ok(BTreeSet::new()), |it| counterparts::take_planned(it, family))?;
+    let plans = archives.iter().enumerate().map(|(at, archive)| Plan::search(archive, at, query, family));
     let mut plans = plans.collect::<Result<Vec<_>, _>>()?;
     family.complete()?;
-    if let Some(cluster) = cluster
-        && let more = counterparts::unplanned(cluster, &family)?
+    // Either side can lead to more relatives on the other.
+    let mut settled = known.clone();
+    while let Some(cluster) = cluster.as_deref_mut()
+        && let more = counterparts::unplanned(cluster, family, &mut settled)?
         && !more.is_empty()
     {
         cluster.add(more, request, &client::order_of(query)?)?;
-        known = counterparts::take_planned(cluster, &mut family)?;
+        known = counterparts::take_planned(cluster, family)?;
+        settled.extend(&known);
         family.complete()?;
     }
     for (at, plan) in plans.iter_mut().enumerate() {

@@ -1,12 +1,14 @@
 //! The part of an erasure that happens in the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Client, Erasure, Query};
+use proto::ids::ImageId;
 use terminal::exit::Failure;
 use terminal::steps::Steps;
 use terminal::table::counted;
 
+use super::overturned::{Finder, Overturned};
 use super::request::Request;
 use crate::access::connect::{self, Watch};
 use crate::inboxes::filters;
@@ -16,14 +18,25 @@ use crate::inboxes::relatives::{Separated, Traits};
 pub struct InCluster {
     pub(super) client: Client,
     pub erasure: Erasure,
+    pub overturned: Vec<Overturned>,
+    pub(super) orphans: Orphans,
     watch: Watch,
     query: Option<Query>,
     sealed: Vec<String>, // the inboxes whose images the filters cannot see
     traits: Traits,
 }
 
+/// Images that stay, and whose relative only an archive has.
+#[derive(Default)]
+pub(super) struct Orphans {
+    pub results: Vec<ImageId>,
+    pub suspects: Vec<ImageId>,
+}
+
 pub struct Outcome {
     pub erasure: Erasure,
+    /// The results and outputs that stay.
+    pub results: Vec<ImageId>,
     /// The inboxes whose images the filters could not see.
     pub sealed: Vec<String>,
     /// The images that stay since they spell a truth value differently.
@@ -43,14 +56,26 @@ impl InCluster {
         for (name, places) in places_by_inbox(&erasure) {
             note!("{name}: {}", counted(places, "image"));
         }
-        let traits = Traits::of(&mut client, &erasure)?;
-        Ok(InCluster { client, erasure, watch, query: Some(query), sealed, traits })
+        let mut finder = Finder::new(&query.details);
+        let traits = Traits::of(&mut client, &erasure, |image| finder.add(image))?;
+        let overturned = finder.finish();
+        let orphans = Orphans::default();
+        Ok(InCluster { client, erasure, overturned, orphans, watch, query: Some(query), sealed, traits })
     }
 
     /// For an erasure that the caller has planned.
     pub fn of(watch: Watch, mut client: Client, erasure: Erasure) -> Result<InCluster, Failure> {
-        let traits = Traits::of(&mut client, &erasure)?;
-        Ok(InCluster { client, erasure, watch, query: None, sealed: Vec::new(), traits })
+        let traits = Traits::of(&mut client, &erasure, |_| ())?;
+        Ok(InCluster {
+            client,
+            erasure,
+            overturned: Vec::new(),
+            orphans: Orphans::default(),
+            watch,
+            query: None,
+            sealed: Vec::new(),
+            traits,
+        })
     }
 
     /// Also erases these images.
@@ -63,7 +88,7 @@ impl InCluster {
     ) -> Result<(), Failure> {
         images.extend(self.erasure.images().cloned());
         self.erasure = self.client.plan_erasure_of(&images, order, request.reach())?;
-        self.traits = Traits::of(&mut self.client, &self.erasure)?;
+        self.traits = Traits::of(&mut self.client, &self.erasure, |_| ())?;
         Ok(())
     }
 
@@ -86,10 +111,15 @@ impl InCluster {
 
     /// Looks for what the erasure leaves behind.
     pub fn finish(self) -> Result<Outcome, Failure> {
-        let InCluster { mut client, erasure, query, sealed, traits, .. } = self;
+        let InCluster { mut client, erasure, orphans, query, sealed, traits, .. } = self;
         let other_spelling = query.map_or(Ok(0), |query| client.count_other_spelling(&query))?;
-        let separated = traits.find_separated(&mut client);
-        Ok(Outcome { erasure, sealed, other_spelling, separated })
+        let mut results = Vec::from_iter(erasure.remaining().map(|image| image.image));
+        let mut separated = traits.find_separated(&mut client);
+        let mut named = BTreeSet::from_iter(results.iter().copied());
+        results.extend(orphans.results.into_iter().filter(|image| named.insert(*image)));
+        separated.images.extend(orphans.suspects);
+        separated.images.retain(|image| named.insert(*image));
+        Ok(Outcome { erasure, results, sealed, other_spelling, separated })
     }
 }
 

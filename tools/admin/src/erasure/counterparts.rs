@@ -3,14 +3,18 @@
 use std::collections::BTreeSet;
 
 use archive::{Family, ObjectName, Row};
-use client::{FoundImage, Query};
+use client::shell::worker::INPUT_LABEL;
+use client::{ClientError, FoundImage, Query};
+use proto::error::Refusal;
+use proto::ids::{ImageId, LogIndex};
+use proto::limits::WAITING_PAGE;
 use terminal::exit::{Cause, Failure};
 
-use super::cluster::InCluster;
+use super::cluster::{InCluster, Orphans};
 use crate::inboxes::relatives;
 
-/// With more pictures, one pass over the cluster's images is cheaper than a search for each.
-const SEARCHES_MAX: usize = 32;
+/// With more ids, one pass over the cluster's images is cheaper than two searches for each.
+const SEARCHED_IDS_MAX: usize = 16;
 
 /// Adds the images that the cluster erases. Returns the names that they have in any archive, or would get there.
 pub fn take_planned(cluster: &mut InCluster, family: &mut Family<'_>) -> Result<BTreeSet<ObjectName>, Failure> {
@@ -19,41 +23,92 @@ pub fn take_planned(cluster: &mut InCluster, family: &mut Family<'_>) -> Result<
             "nothing was erased: only an administrator's key sees all images that are on their way to the archive";
         return Err(Failure::new(Cause::Refused, text));
     }
+    let timelines = cluster.client.timelines()?.unwrap_or_default();
     let id = cluster.client.cluster();
     let mut names = BTreeSet::new();
     let mut failure = None;
     relatives::describe(&mut cluster.client, &cluster.erasure, |image| {
         names.insert(ObjectName::of(id, image));
-        failure = failure.take().or_else(|| family.take(&Row::of_found(id, image), None).err());
+        failure = failure.take().or_else(|| family.take(&Row::of_found(id, image).within(&timelines), None).err());
     })?;
     failure.map_or(Ok(names), |error| Err(error.into()))
 }
 
-/// The pictures that the cluster still has, although only their stages in an archive fit the filters.
-pub fn unplanned(cluster: &mut InCluster, family: &Family<'_>) -> Result<Vec<FoundImage>, Failure> {
+/// The cluster's images that must go, too, although only their relatives in an archive fit the filters. `settled` are
+/// the images whose relatives in the cluster are known; it grows.
+pub fn unplanned(
+    cluster: &mut InCluster,
+    family: &mut Family<'_>,
+    settled: &mut BTreeSet<ObjectName>,
+) -> Result<Vec<FoundImage>, Failure> {
     let id = cluster.client.cluster();
-    let own = || family.taken().filter(|(name, _)| name.cluster() == id);
-    let mut wanted =
-        BTreeSet::from_iter(own().map(|(name, original)| (original.unwrap_or(name.image()), name.checksum())));
-    for image in cluster.erasure.images() {
-        wanted.remove(&(image.original, image.fingerprint.checksum));
+    let mut records = BTreeSet::new();
+    let mut ids = BTreeSet::new();
+    for taken in family.taken().filter(|taken| taken.object.cluster() == id && settled.insert(taken.object)) {
+        if taken.records.is_empty() {
+            ids.extend(taken.original.into_iter().chain([taken.object.image()]));
+        }
+        records.extend(taken.records);
     }
-    let ids = if wanted.len() > SEARCHES_MAX { vec![None] } else { wanted.iter().map(|(id, _)| Some(*id)).collect() };
-    let mut query = Query::everywhere();
-    query.until_ms = own().map(|(name, _)| (name.accepted_s() + 1) * 1000).max();
-    let mut found = Vec::new();
-    for image in ids {
-        query.image = image;
-        let mut rest = Some(query.clone());
-        while let Some(query) = rest {
-            let page = cluster.client.find_to_erase(&query)?;
-            rest = query.after(&page);
-            found.extend(page.images.into_iter().filter(|it| wanted.contains(&(it.image, it.fingerprint.checksum))));
+    let mut offered = offer(cluster, family, queries(records, ids))?;
+    let reached = family.judge_offered()?;
+    let ids = |names: &[ObjectName]| names.iter().map(ObjectName::image).collect();
+    cluster.orphans = Orphans { results: ids(&reached.results), suspects: ids(&reached.suspects) };
+    let taken = BTreeSet::from_iter(reached.rounds.into_iter().flatten());
+    offered.retain(|image| taken.contains(&ObjectName::of(id, image)));
+    Ok(offered)
+}
+
+/// They find the images with these records or ids, and what was made of them.
+fn queries(records: BTreeSet<LogIndex>, ids: BTreeSet<ImageId>) -> Vec<Query> {
+    if ids.len() > SEARCHED_IDS_MAX {
+        return vec![Query::everywhere()];
+    }
+    let mut queries = Vec::new();
+    for page in Vec::from_iter(records).chunks(WAITING_PAGE) {
+        let mut by_record = Query::everywhere();
+        by_record.made_of = page.to_vec();
+        queries.push(by_record);
+    }
+    for id in ids {
+        let mut by_id = Query::everywhere();
+        by_id.image = Some(id);
+        let mut by_label = Query::everywhere();
+        by_label.details = by_label.details.with_label(INPUT_LABEL, &id.to_string()).expect("an id is a short text");
+        queries.extend([by_id, by_label]);
+    }
+    queries
+}
+
+/// Returns the images that the family will judge, and that are not planned yet.
+fn offer(
+    cluster: &mut InCluster,
+    family: &mut Family<'_>,
+    mut queries: Vec<Query>,
+) -> Result<Vec<FoundImage>, Failure> {
+    let mut offered = Vec::new();
+    if queries.is_empty() {
+        return Ok(offered);
+    }
+    let timelines = cluster.client.timelines()?.unwrap_or_default();
+    let id = cluster.client.cluster();
+    let mut seen = BTreeSet::from_iter(cluster.erasure.images().map(|image| image.record));
+    while let Some(query) = queries.pop() {
+        let page = match cluster.client.find_to_erase(&query) {
+            // An older cluster cannot look records up.
+            Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }) if !query.made_of.is_empty() => {
+                queries = vec![Query::everywhere()];
+                continue;
+            }
+            page => page?,
+        };
+        queries.extend(query.after(&page));
+        for image in page.images {
+            if !seen.contains(&image.record) && family.offer(&Row::of_found(id, &image).within(&timelines))? {
+                seen.insert(image.record);
+                offered.push(image);
+            }
         }
     }
-    if found.is_empty() {
-        return Ok(found);
-    }
-    let proven = family.has_pictures_of(&Vec::from_iter(found.iter().map(|image| Row::of_found(id, image))));
-    Ok(found.into_iter().zip(proven).filter_map(|(image, is_proven)| is_proven.then_some(image)).collect())
+    Ok(offered)
 }

@@ -20,7 +20,7 @@ pub struct Separated {
     pub is_incomplete: bool,
 }
 
-/// Calls `take` for each image that the plan erases, with its description.
+/// Calls `take` for each image that the plan erases, with its description. The stages of a picture come in order.
 pub fn describe(client: &mut Client, erasure: &Erasure, mut take: impl FnMut(&FoundImage)) -> Result<(), ClientError> {
     let mut left = BTreeSet::from_iter(erasure.images().map(|image| image.record));
     let mut images = erasure.images();
@@ -44,10 +44,17 @@ pub struct Traits {
 }
 
 impl Traits {
-    /// Before the erasure begins, since that removes the descriptions.
-    pub fn of(client: &mut Client, erasure: &Erasure) -> Result<Traits, ClientError> {
+    /// Before the erasure begins, since that removes the descriptions. `also` sees each, as with `describe`.
+    pub fn of(
+        client: &mut Client,
+        erasure: &Erasure,
+        mut also: impl FnMut(&FoundImage),
+    ) -> Result<Traits, ClientError> {
         let mut traits = Traits::default();
-        describe(client, erasure, |image| traits.add(image))?;
+        describe(client, erasure, |image| {
+            traits.add(image);
+            also(image);
+        })?;
         traits.known.extend(erasure.remaining().map(|image| image.original_record));
         Ok(traits)
     }

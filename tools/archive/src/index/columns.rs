@@ -16,6 +16,7 @@ use proto::description::{Description, Details, DetailsError};
 
 use crate::names::ObjectName;
 use crate::row::Row;
+use crate::row::records::{self, Records};
 
 /// `id` and `accepted` repeat parts of `object`, for other programs. So does `checksum`.
 const SCHEMA: &str = "message image {
@@ -39,6 +40,9 @@ const SCHEMA: &str = "message image {
         }
     }
     optional binary original (STRING);
+    optional binary record (STRING);
+    optional binary original_record (STRING);
+    optional binary input_record (STRING);
 }";
 
 type GroupWriter<'a> = SerializedRowGroupWriter<'a, Vec<u8>>;
@@ -73,6 +77,9 @@ pub fn write_group(file: &mut SerializedFileWriter<Vec<u8>>, rows: &[Row]) -> Re
     write_texts(&mut group, details().map(|details| details.labels().map(|(key, _)| key)))?;
     write_texts(&mut group, details().map(|details| details.labels().map(|(_, value)| value)))?;
     write_texts(&mut group, rows.iter().map(|row| row.original.map(|id| id.to_string())))?;
+    write_texts(&mut group, rows.iter().map(|row| Some(records::text_of(row.records?.own))))?;
+    write_texts(&mut group, rows.iter().map(|row| Some(records::text_of(row.records?.original))))?;
+    write_texts(&mut group, rows.iter().map(|row| Some(records::text_of(row.records?.input?))))?;
     group.close().map(drop)
 }
 
@@ -117,8 +124,15 @@ pub fn read_group(group: &RowGroupMetaData, offset: u64, bytes: Bytes) -> Result
     let modified = numbers("modified")?;
     let keys = texts("key")?;
     let values = texts("value")?;
-    let has_originals = group.columns().iter().any(|chunk| chunk.column_descr().name() == "original");
-    let original = has_originals.then(|| texts("original")).transpose()?;
+    // Older releases do not write these, and drop them in a merge.
+    let added = |name| {
+        let is_there = group.columns().iter().any(|chunk| chunk.column_descr().name() == name);
+        if is_there { texts(name) } else { Ok(Column::empty(group.num_rows() as usize)) }
+    };
+    let original = added("original")?;
+    let record = added("record")?;
+    let original_record = added("original_record")?;
+    let input_record = added("input_record")?;
     let with_origin: fn(Details, &str) -> Result<Details, DetailsError> = Details::with_origin;
     let optional = [
         (texts("origin")?, with_origin),
@@ -135,6 +149,14 @@ pub fn read_group(group: &RowGroupMetaData, offset: u64, bytes: Bytes) -> Result
         for (key, value) in keys.all(at).iter().zip(values.all(at)) {
             details = details.with_worked_label(key.as_utf8().ok()?, value.as_utf8().ok()?).ok()?;
         }
+        let mut records = None;
+        if let Some(own) = record.text(at) {
+            records = Some(Records {
+                own: records::parse(own)?,
+                original: records::parse(original_record.text(at)?)?,
+                input: input_record.text(at).map_or(Some(None), |text| records::parse(text).map(Some))?,
+            });
+        }
         Some(Row {
             object: ObjectName::parse(object.text(at)?)?,
             bytes: u64::try_from(*bytes.all(at).first()?).ok()?,
@@ -142,7 +164,8 @@ pub fn read_group(group: &RowGroupMetaData, offset: u64, bytes: Bytes) -> Result
             place: *place.all(at).first()? as u64,
             sender: sender.text(at)?.to_owned(),
             description: Description::new(name.text(at)?, details).ok()?,
-            original: original.as_ref().and_then(|column| column.text(at)).map(str::parse).transpose().ok()?,
+            original: original.text(at).map(str::parse).transpose().ok()?,
+            records,
         })
     };
     let invalid = |at| ParquetError::General(format!("row {at} of a group is invalid"));
@@ -156,6 +179,10 @@ struct Column<V> {
 }
 
 impl<V> Column<V> {
+    fn empty(rows: usize) -> Column<V> {
+        Column { values: Vec::new(), starts: vec![0; rows + 1] }
+    }
+
     fn all(&self, row: usize) -> &[V] {
         &self.values[self.starts[row]..self.starts[row + 1]]
     }

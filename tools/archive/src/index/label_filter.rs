@@ -6,7 +6,7 @@
 //! Parquet's own filters need a request for each group and spelling, and have no checksum: a flipped bit would hide an
 //! image from an erasure. The blocks are Parquet's.
 //!
-//! A row's id, checksum and file time are entered like labels, so that its relatives can be looked up.
+//! A row's id, checksum, file time and input's record are entered like labels, so that its relatives can be looked up.
 
 use std::ops::Range;
 
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use client::shell::worker::INPUT_LABEL;
 use parquet::bloom_filter::Sbbf;
 use proto::checksum::crc64;
-use proto::ids::ImageId;
+use proto::ids::{ImageId, LogIndex};
 use proto::spelling::composed;
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +49,11 @@ impl Key {
 
     pub fn input(id: ImageId) -> Key {
         Key(hash_of(INPUT_LABEL, &id.to_string()))
+    }
+
+    /// It also finds results whose labels are sealed.
+    pub fn input_record(record: LogIndex) -> Key {
+        Key(hash_of("#input_record", &record.0.to_string()))
     }
 }
 
@@ -145,6 +150,7 @@ pub fn hashes_of(rows: &[Row]) -> Vec<u64> {
     let mut hashes = Vec::from_iter(labels.map(|(key, value)| hash_of(key, value)));
     hashes.extend(rows.iter().flat_map(|row| [Key::id(row.object.image()).0, Key::checksum(row.object.checksum()).0]));
     hashes.extend(rows.iter().filter(|row| row.input().is_some()).filter_map(Key::modified).map(|key| key.0));
+    hashes.extend(rows.iter().filter_map(|row| row.records?.input).map(|input| Key::input_record(input.index).0));
     hashes.sort_unstable();
     hashes.dedup();
     hashes.shrink_to_fit();

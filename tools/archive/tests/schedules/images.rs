@@ -26,6 +26,7 @@ pub fn image_of(number: u64, description: Description, bytes: Bytes) -> Image {
             sender: "camera".into(),
             description,
             original: None,
+            records: None,
         },
         bytes,
     )

@@ -3,10 +3,11 @@
 use std::slice;
 use std::sync::{Arc, Mutex};
 
-use archive::{Archive, Bytes, Family, Intent, Latest, ObjectName};
+use archive::{Archive, Bytes, Family, Intent, Latest, ObjectName, Row};
 use proto::checksum::crc64;
+use proto::description::Description;
 use proto::finding::Query;
-use proto::ids::{ClusterId, ImageId};
+use proto::ids::{ClusterId, ImageId, LogIndex};
 
 use crate::hooked::{Listing, Request, Verdict};
 use crate::images::*;
@@ -97,37 +98,106 @@ fn known_original_survives_a_merge_with_its_duplicate() {
     }
 }
 
+/// For each row: X fits the filters, x goes too, r is named as a result, and ? as a suspect.
+#[track_caller]
+fn check_erasure(what: &str, images: &[Image], takes_results: bool, expected: &str) {
+    let place = Place::with(&[]);
+    let archive = place.archive();
+    // With a file for each row, so that each is found by its own filter.
+    images.iter().for_each(|image| _ = archive.write(vec![image.clone()]).unwrap());
+    let mut family = Family::new(slice::from_ref(&archive), takes_results);
+    family.take(&images[expected.find('X').unwrap()].0, Some(0)).unwrap();
+    family.complete().unwrap();
+    let reached = family.reached(0);
+    let lists = [(reached.rounds.concat(), 'x'), (reached.results, 'r'), (reached.suspects, '?')];
+    let fate = |name| lists.iter().find(|(names, _)| names.contains(name)).map_or('.', |(_, letter)| *letter);
+    let found = String::from_iter(images.iter().map(|(row, _)| fate(&row.object)));
+    assert_eq!(found, expected.to_lowercase(), "{what}, with results: {takes_results}");
+}
+
+fn with_file_times(mut images: Vec<Image>, time_of: impl Fn(u64) -> i64) -> Vec<Image> {
+    for (row, _) in &mut images {
+        let details = row.description.details().clone().with_modified_ns(time_of(row.place));
+        row.description = Description::new("a.jpg", details).unwrap();
+    }
+    images
+}
+
 #[test]
-fn erasure_takes_what_is_proven_and_names_the_rest() {
+fn erasure_of_older_rows_takes_what_is_proven_and_names_the_rest() {
     const CROPS: &str = "1 1 a 1 -; 2 2 a 1 1; 3 3 b 3 1; 4 4 b 3 3; 90000 5 c 5 4; 5 6 d 6 1";
-    // For each row: X fits the filters, x goes too, r is named as a result, and ? as a suspect. Then with --derived.
-    for (what, rows, plain, derived) in [
-        ("a stage", CROPS, "xXr..r", "xXxxxx"),
-        ("a crop's stage", CROPS, "..xXr.", "..xXx."),
-        ("a replayed crop", "1 1 a 1 -; 2 2 b 2 1; 3 3 b 2 1; 4 4 c 4 1", ".xX?", ".xX?"),
-        ("a crop of an original that is not archived", "1 3 b 3 1; 2 2 a 1 1", "rX", "xX"),
-        ("a crop of a stage that is not archived", "1 4 b 4 2; 2 3 a 1 2", "?X", "?X"),
-        ("a still scene", "1 1 a 1 -; 2 2 a 2 -; 3 3 a 1 1", "x?X", "x?X"),
-        ("a restore", "1 1 a 1 -; 2 2 c 2 1; 3 1 b 1 -; 4 2 d 2 1", "Xr.?", "Xx.?"),
-        ("a restore, with a later input", "1 2 c 2 1; 3 1 b 1 -", "?X", "?X"),
-        ("the same with its stage", "1 2 c 2 1; 3 1 b 1 -; 4 3 b 1 1", "?xX", "?xX"),
-        ("two clusters", "1 1 a 1 -; 2 2 a 1 1 other", "X.", "X."),
-        ("0.4.0", "1 1 a - -; 2 2 a - 1; 3 3 a - 2; 4 4 b - 1; 5 5 a - -", "xxXr?", "xxXx?"),
-        ("0.4.0 and two inputs", "1 1 a - -; 2 1 a - -; 3 2 a - 1", "??X", "??X"),
+    // With one file time for all; the same with --derived; and without file times.
+    for (what, rows, plain, derived, timeless) in [
+        ("a stage", CROPS, "xXr??r", "xXxxxx", "xX?..?"),
+        ("a crop's stage", CROPS, ".?xXr?", ".?xXx?", "..xX?."),
+        ("a replayed crop", "1 1 a 1 -; 2 2 b 2 1; 3 3 b 2 1; 4 4 c 4 1", ".xX?", ".xX?", ".xX?"),
+        ("a crop of an original that is not archived", "1 3 b 3 1; 2 2 a 1 1", "rX", "xX", "?X"),
+        ("a crop of a stage that is not archived", "1 4 b 4 2; 2 3 a 1 2", "?X", "?X", "?X"),
+        ("a still scene", "1 1 a 1 -; 2 2 a 2 -; 3 3 a 1 1", "x?X", "x?X", "x?X"),
+        ("a restore", "1 1 a 1 -; 2 2 c 2 1; 3 1 b 1 -; 4 2 d 2 1", "Xr.?", "Xx.?", "X?.?"),
+        ("a restore, with a later input", "1 2 c 2 1; 3 1 b 1 -", "?X", "?X", "?X"),
+        ("the same with its stage", "1 2 c 2 1; 3 1 b 1 -; 4 3 b 1 1", "?xX", "?xX", "?xX"),
+        ("two clusters", "1 1 a 1 -; 2 2 a 1 1 other", "X?", "X?", "X?"),
+        ("0.4.0", "1 1 a - -; 2 2 a - 1; 3 3 a - 2; 4 4 b - 1; 5 5 a - -", "xxXr?", "xxXx?", "xxX??"),
+        ("0.4.0 and two inputs", "1 1 a - -; 2 1 a - -; 3 2 a - 1", "??X", "??X", "??X"),
     ] {
-        let place = place_of(rows);
-        let archive = place.archive();
-        let images = parse(rows);
-        for (takes_results, expected) in [(false, plain), (true, derived)] {
-            let mut family = Family::new(slice::from_ref(&archive), takes_results);
-            family.take(&images[expected.find('X').unwrap()].0, Some(0)).unwrap();
-            family.complete().unwrap();
-            let reached = family.reached(0);
-            let lists = [(reached.rounds.concat(), 'x'), (reached.results, 'r'), (reached.suspects, '?')];
-            let fate = |name| lists.iter().find(|(names, _)| names.contains(name)).map_or('.', |(_, letter)| *letter);
-            let found = String::from_iter(images.iter().map(|(row, _)| fate(&row.object)));
-            assert_eq!(found, expected.to_lowercase(), "{what}, with results: {takes_results}");
+        let timed = with_file_times(parse(rows), |_| 1);
+        check_erasure(what, &timed, false, plain);
+        check_erasure(what, &timed, true, derived);
+        for takes_results in [false, true] {
+            check_erasure(&format!("{what}, without file times"), &parse(rows), takes_results, timeless);
         }
+    }
+    let still = with_file_times(parse("1 1 a - -; 2 2 a - 1"), |place| place as i64);
+    check_erasure("0.4.0, a still scene and a label that was carried in", &still, true, "X?");
+}
+
+#[test]
+fn only_a_later_stage_with_another_value_overturns_a_match() {
+    // The rows are stages of one picture, and the filter asks for `pass`.
+    for (what, rows, verdicts, expected) in [
+        ("a correction", "1 1 a 1 -; 2 2 a 1 1; 3 3 a 1 2", "- pass fail", Some("s1.3 verdict=fail")),
+        ("an earlier verdict", "1 1 a 1 -; 2 2 a 1 1", "fail pass", None),
+        ("a stage without the label", "1 1 a 1 -; 2 2 a 1 1", "pass -", None),
+        (
+            "an inherited verdict after it",
+            "1 1 a 1 -; 2 2 a 1 1; 3 3 a 1 1",
+            "pass fail pass",
+            Some("s1.2 verdict=fail"),
+        ),
+        ("in one second, against places", "1 2 a 1 1; 1 1 a 1 -", "fail pass", Some("s1.2 verdict=fail")),
+        ("the reverse", "1 2 a 1 1; 1 1 a 1 -", "pass fail", None),
+        ("a crop", "1 1 a 1 -; 2 2 b 2 1", "pass fail", None),
+    ] {
+        let mut images = with_file_times(parse(rows), |_| 1);
+        for ((row, _), verdict) in images.iter_mut().zip(verdicts.split(' ')).filter(|(_, verdict)| *verdict != "-") {
+            let details = row.description.details().clone().with_label("verdict", verdict).unwrap();
+            row.description = Description::new("a.jpg", details).unwrap();
+        }
+        let place = Place::with(&[]);
+        let archive = place.archive();
+        archive.write(images).unwrap();
+        let passed = query(&["verdict=pass"]);
+        let mut family = Family::new(slice::from_ref(&archive), true).with_labels(&passed.details);
+        find(&archive, &passed).iter().for_each(|row| family.take(row, Some(0)).unwrap());
+        family.complete().unwrap();
+        let found = Vec::from_iter(family.overturned().iter().map(|stage| format!("{} {}", stage.image, stage.label)));
+        assert_eq!(found, expected.as_slice(), "{what}");
+    }
+}
+
+#[test]
+fn records_survive_a_merge_with_an_older_duplicate() {
+    let (old, bytes) = image(1);
+    let mut found = old.to_found();
+    found.input = Some(LogIndex(u64::MAX));
+    let new = Row { records: Row::of_found(ClusterId(1), &found).records, ..old.clone() };
+    for rows in [[&old, &new], [&new, &old]] {
+        let place = Place::with(&[]);
+        let archive = place.archive();
+        rows.into_iter().for_each(|row| _ = archive.write(vec![(row.clone(), bytes.clone())]).unwrap());
+        archive.merge(first_day(), 2).unwrap();
+        assert_eq!(find(&archive, &query(&[])), slice::from_ref(&new));
     }
 }
 

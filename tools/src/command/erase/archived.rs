@@ -1,21 +1,20 @@
 //! `helio erase --archive`.
 
 use admin::access::archives;
-use admin::erasure::{self, Erased};
+use admin::erasure::{self, Erased, Overturned};
 use terminal::consent::need_consent;
 use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
 
 use super::arguments::EraseArguments;
-use super::report;
+use super::{question, report};
 
 pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     let query = arguments.query_of_archive()?;
-    let Erased { cluster, reports, damage } =
-        erasure::with_archives(&arguments.request(), query, |images| ask(arguments, images))?;
+    let Erased { cluster, reports, overturned, damage } =
+        erasure::with_archives(&arguments.request(), query, |images, overturned| ask(arguments, images, overturned))?;
     match cluster {
-        Some(cluster) => report::print(&cluster.finish()?, &reports, arguments.dry_run, arguments.json)?,
-        None => report::print_without_cluster(&reports, arguments.dry_run, arguments.json),
+        Some(cluster) => report::print(&cluster.finish()?, &reports, &overturned, arguments.dry_run, arguments.json)?,
+        None => report::print_without_cluster(&reports, &overturned, arguments.dry_run, arguments.json),
     }
     archives::check_damage(&damage)?;
     if reports.iter().any(|report| report.versioned) && !arguments.dry_run {
@@ -26,7 +25,8 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     Ok(())
 }
 
-fn ask(arguments: &EraseArguments, images: u64) -> Result<(), Failure> {
+fn ask(arguments: &EraseArguments, images: u64, overturned: &[Overturned]) -> Result<(), Failure> {
+    question::warn(overturned);
     if let Some(expected) = arguments.at_most
         && images > expected
     {
@@ -36,6 +36,6 @@ fn ask(arguments: &EraseArguments, images: u64) -> Result<(), Failure> {
         );
         return Err(Failure::new(Cause::Refused, text));
     }
-    let question = format!("Erase {} for good?", counted(images, "image"));
+    let question = question::text(images, overturned);
     need_consent(arguments.yes || arguments.dry_run || images == 0, &question, "nothing was erased")
 }

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use admin::access::connect::Nodes;
-use admin::erasure::Request;
+use admin::erasure::{Overturned, Request};
 use admin::inboxes::filters::Filters;
 use clap::Args;
 use client::{Erasure, Query};
 use terminal::consent::need_consent;
 use terminal::exit::{Cause, Failure};
-use terminal::table::counted;
 
+use super::question;
 use crate::arguments::reference::ReferenceArguments;
 
 #[derive(Args, Debug)]
@@ -26,7 +26,8 @@ With an administrator's key, or in a cluster without keys, an image leaves every
 so do its original and all copies replayed from an inbox. Any other key erases them only in the inboxes that it may manage.
 
 Results and outputs of an image are named, and go only with --derived. What receivers and linked clusters have got stays, and so \
-does an archive that --archive does not name. In an archive, all stages of a picture go together. \
+does an archive that --archive does not name. All stages of a picture go together, even if a later one has changed \
+the label that you ask for; the command warns of those first. What may be a copy or result without proof is named, and stays. \
 Freed disk blocks are not overwritten at once.
 
 Examples:
@@ -108,9 +109,10 @@ impl EraseArguments {
         Ok(self.at_most.map_or(Ok(()), |expected| erasure.check_at_most(expected))?)
     }
 
-    pub(super) fn need_consent(&self, erasure: &Erasure) -> Result<(), Failure> {
+    pub(super) fn need_consent(&self, erasure: &Erasure, overturned: &[Overturned]) -> Result<(), Failure> {
+        question::warn(overturned);
         self.check_count(erasure)?;
-        let question = format!("Erase {} for good?", counted(erasure.pictures(), "image"));
+        let question = question::text(erasure.pictures(), overturned);
         need_consent(self.yes || self.dry_run || erasure.left() == 0, &question, "nothing was erased")
     }
 }

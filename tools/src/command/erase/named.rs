@@ -54,7 +54,7 @@ pub fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Era
         let text = format!("{originals} different images have this path: name one by its id, or add --all");
         return Err(Failure::new(Cause::Refused, text));
     }
-    arguments.need_consent(&erasure)?;
+    arguments.need_consent(&erasure, &[])?;
     // Workers and replays went on while the user was thinking.
     let erasure = client.plan_erasure_of(&named, &order, arguments.request().reach())?;
     arguments.check_count(&erasure)?;

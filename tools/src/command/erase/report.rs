@@ -1,6 +1,6 @@
 //! What an erasure has removed, or would remove, and what remains.
 
-use admin::erasure::{ArchiveReport, Outcome};
+use admin::erasure::{ArchiveReport, Outcome, Overturned};
 use admin::inboxes::history;
 use admin::inboxes::relatives::Separated;
 use client::Whereabouts;
@@ -12,8 +12,14 @@ use terminal::table::counted;
 const NAMED_MAX: usize = 10;
 
 /// Fails if a place stays.
-pub fn print(cluster: &Outcome, archives: &[ArchiveReport], is_dry: bool, is_json: bool) -> Result<(), Failure> {
-    Report { cluster, archives, is_dry }.print(is_json);
+pub fn print(
+    cluster: &Outcome,
+    archives: &[ArchiveReport],
+    overturned: &[Overturned],
+    is_dry: bool,
+    is_json: bool,
+) -> Result<(), Failure> {
+    Report { cluster, archives, overturned, is_dry }.print(is_json);
     match cluster.erasure.kept().len() as u64 {
         0 => Ok(()),
         kept => Err(Failure::new(Cause::Refused, format!("the image stays in {}", counted(kept, "place")))),
@@ -23,6 +29,7 @@ pub fn print(cluster: &Outcome, archives: &[ArchiveReport], is_dry: bool, is_jso
 struct Report<'a> {
     cluster: &'a Outcome,
     archives: &'a [ArchiveReport],
+    overturned: &'a [Overturned],
     is_dry: bool,
 }
 
@@ -47,12 +54,13 @@ impl Report<'_> {
                 "images": erasure.pictures(),
                 "erased": Vec::from_iter(erased.into_iter().map(history::json_of_fate)),
                 "kept": Vec::from_iter(erasure.kept().map(history::json_of_fate)),
-                "results": Vec::from_iter(erasure.remaining().map(|image| image.image.to_string())),
+                "results": Vec::from_iter(self.cluster.results.iter().map(ToString::to_string)),
                 "linked": erasure.linked(),
                 "sealed": self.cluster.sealed,
                 "other_spelling": self.cluster.other_spelling,
                 "separated": Vec::from_iter(self.cluster.separated.images.iter().map(ToString::to_string)),
                 "separated_incomplete": self.cluster.separated.is_incomplete,
+                "overturned": self.overturned,
                 "archives": self.archives,
             });
             return say!("{line}");
@@ -74,8 +82,7 @@ impl Report<'_> {
         if !erasure.is_everywhere() {
             say!("  the image and its results in inboxes of other keys, if any: an administrator can erase those");
         }
-        for image in erasure.remaining() {
-            let result = image.image;
+        for result in &self.cluster.results {
             say!(
                 "  its result {result}: `helio erase {result}`{}",
                 if self.is_dry { ", or add --derived" } else { "" }
@@ -104,7 +111,7 @@ impl Report<'_> {
             let count = counted(images.len() as u64, "image");
             say!(
                 "  warning: {count} that may be copies or results ({named}). A salvage, a replay from an \
-                 archive or another upload has separated them: {remedy}"
+                 archive, another upload or an older archiver has separated them: {remedy}"
             );
         }
         if *is_incomplete {
@@ -152,9 +159,9 @@ fn print_remains_of(report: &ArchiveReport) {
     }
 }
 
-pub fn print_without_cluster(archives: &[ArchiveReport], is_dry: bool, is_json: bool) {
+pub fn print_without_cluster(archives: &[ArchiveReport], overturned: &[Overturned], is_dry: bool, is_json: bool) {
     if is_json {
-        return say!("{}", json!({ "dry_run": is_dry, "archives": archives }));
+        return say!("{}", json!({ "dry_run": is_dry, "overturned": overturned, "archives": archives }));
     }
     archives.iter().for_each(|archive| say!("{}", headline(archive, is_dry)));
     say!("{}", if is_dry { "What would remain:" } else { "What remains:" });
