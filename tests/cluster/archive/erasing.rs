@@ -1,5 +1,7 @@
 //! `helio erase --archive`.
 
+mod families;
+
 use cluster::Setup;
 use serde_json::json;
 

@@ -1,5 +1,8 @@
 //! Which rows are one picture: for `--latest`, and for an erasure.
 
+mod families;
+mod model;
+
 use std::slice;
 use std::sync::{Arc, Mutex};
 
