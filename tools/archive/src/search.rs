@@ -25,6 +25,7 @@ pub struct Search<'a> {
     cursor: Cursor<'a>,
     erased: Option<Erased>, // read at the day's first hit
     shows_erased: bool,
+    needs_details: bool,
     has_sealed: bool,
     damage: Damage,
 }
@@ -45,6 +46,7 @@ impl<'a> Search<'a> {
             cursor: Cursor::new(store, query.clone()),
             erased: None,
             shows_erased: false,
+            needs_details: query.needs_details(),
             has_sealed: false,
             damage: Damage::new(),
         }
@@ -66,6 +68,12 @@ impl<'a> Search<'a> {
         Search { keys, ..self }
     }
 
+    /// Leaves the query's filters on these labels to the caller.
+    pub(crate) fn without_labels(mut self, keys: &[String]) -> Search<'a> {
+        self.query.details = keys.iter().fold(self.query.details, |details, key| details.without_label(key));
+        Search { cursor: Cursor::new(self.store, self.query.clone()), ..self }
+    }
+
     /// `damage` is what could not be read to decide which rows are wanted.
     pub(crate) fn only(self, is_wanted: impl Fn(&Row) -> bool + Sync + 'a, damage: Damage) -> Search<'a> {
         Search { is_wanted: Box::new(is_wanted), damage, ..self }
@@ -78,7 +86,7 @@ impl<'a> Search<'a> {
 
     /// Whether it has met sealed images, whose details the query needs and cannot see.
     pub fn has_hidden(&self) -> bool {
-        self.has_sealed && self.query.needs_details()
+        self.has_sealed && self.needs_details
     }
 
     /// The next row that fits. Its object may be missing.

@@ -83,24 +83,34 @@ pub fn pictures(stages: &[Stage]) -> Vec<usize> {
     (0..stages.len()).map(|at| leader(&mut leaders, at)).collect()
 }
 
-/// The last stage of each picture. The stages ascend by `Stage::order`.
-pub fn last_stages(stages: &[Stage]) -> impl Iterator<Item = &Stage> {
-    let pictures = pictures(stages);
+/// For each of the `pictures`, the position of its newest stage among those that may count.
+pub fn newest(stages: &[Stage], pictures: &[usize], may_count: impl Fn(usize) -> bool) -> Vec<usize> {
+    let candidates = Vec::from_iter((0..stages.len()).filter(|at| may_count(*at)));
     // Times are whole seconds, and places compare only within a pool. So what a stage was made of comes before it.
     let mut is_source = vec![false; stages.len()];
-    for (at, stage) in stages.iter().enumerate() {
+    let mut open = candidates.clone();
+    while let Some(at) = open.pop() {
+        let stage = &stages[at];
         for source in earlier(stages, stage, stage.input).chain(earlier(stages, stage, stage.original)) {
-            is_source[source] |= source != at && pictures[source] == pictures[at];
+            if source != at && pictures[source] == pictures[at] && !is_source[source] {
+                is_source[source] = true;
+                open.push(source);
+            }
         }
     }
     let rank = |at: usize| (stages[at].accepted_s, !is_source[at], stages[at].place);
-    let mut last = vec![None; stages.len()];
-    for (at, picture) in pictures.into_iter().enumerate() {
-        if last[picture].is_none_or(|other| rank(other) < rank(at)) {
-            last[picture] = Some(at);
+    let mut newest = vec![None; stages.len()];
+    for at in candidates {
+        if newest[pictures[at]].is_none_or(|other| rank(other) < rank(at)) {
+            newest[pictures[at]] = Some(at);
         }
     }
-    last.into_iter().flatten().map(|at| &stages[at])
+    newest.into_iter().flatten().collect()
+}
+
+/// The other stages of its picture that the label `input` of the stage `at` names.
+pub fn inputs(stages: &[Stage], pictures: &[usize], at: usize) -> impl Iterator<Item = usize> {
+    earlier(stages, &stages[at], stages[at].input).filter(move |input| *input != at && pictures[*input] == pictures[at])
 }
 
 /// The stages with this id that have the bytes of `stage`, and were not accepted after it.

@@ -8,7 +8,7 @@ mod source;
 use std::path::{Path, PathBuf};
 
 use admin::access::connect::{self, Nodes};
-use admin::inboxes::filters::{self, Filters};
+use admin::inboxes::filters::{self, Filters, parse_label_key};
 use admin::inboxes::history::{self, Search};
 use clap::Args;
 use client::file_name::printable_path;
@@ -42,6 +42,7 @@ Examples:
   helio find gallery --state received --newest --limit 10
   helio find --everywhere --label serial=4711
   helio find --archive s3://plant/images --label serial=4711 --out found
+  helio find --archive s3://plant/images --latest=review,verdict --label verdict=fail
   helio find approved --label verdict=scratch --out set --layout '{origin}/{path}' --sidecar json")]
 pub struct FindArguments {
     /// The receiver.
@@ -53,9 +54,12 @@ pub struct FindArguments {
     /// Search this archive instead: s3://BUCKET/PREFIX or a folder. It needs no cluster.
     #[arg(long, value_name = "ARCHIVE", conflicts_with_all = ["name", "everywhere"])]
     pub archive: Option<PathBuf>,
-    /// Of an archived picture, only the last stage counts, such as the reviewer's verdict. Filters apply to that one.
+    /// Of an archived picture, only the last stage counts, and filters apply to that one. With --latest=review,verdict,
+    /// the newest stage that set `review` counts, or else the newest that set `verdict`. A filter on either label then
+    /// tests that one value.
     #[arg(long, requires = "archive", conflicts_with_all = ["name", "everywhere"])]
-    pub latest: bool,
+    #[arg(value_name = "LABEL,...", num_args = 0..=1, require_equals = true, value_delimiter = ',', value_parser = parse_label_key)]
+    pub latest: Option<Vec<String>>,
     /// Begin with the newest image.
     #[arg(long)]
     pub newest: bool,
@@ -101,7 +105,7 @@ pub fn run(arguments: &FindArguments) -> Result<(), Failure> {
     };
     if let Some(address) = &arguments.archive {
         #[cfg(feature = "engine")]
-        return archived::search(address, &arguments.nodes, &query, arguments.latest, show);
+        return archived::search(address, &arguments.nodes, &query, arguments.latest.as_deref(), show);
         #[cfg(not(feature = "engine"))]
         return Err(terminal::exit::needs_full_program());
     }

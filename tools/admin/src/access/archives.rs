@@ -19,11 +19,33 @@ pub fn open(address: &Path, intent: Intent, nodes: &Nodes) -> Result<Archive, Er
 
 /// The rows that fit, and are among `latest` if that is given.
 pub fn search<'a>(archive: &'a Archive, query: &Query, latest: Option<&'a Latest>) -> Result<Search<'a>, Error> {
-    let search = archive.search(query)?;
-    Ok(match latest {
-        Some(latest) => latest.limit(search),
-        None => search,
-    })
+    match latest {
+        Some(latest) => latest.search(archive, query),
+        None => archive.search(query),
+    }
+}
+
+/// Carries out `--latest`, if it is given; see `Latest::find`. Warns of matches that the user may not mean to hide.
+pub fn latest(
+    archive: &Archive,
+    query: &Query,
+    labels: Option<&[String]>,
+    until_ms: Option<i64>,
+) -> Result<Option<Latest>, Error> {
+    let Some(labels) = labels else { return Ok(None) };
+    let latest = Latest::find(archive, query, labels, until_ms)?;
+    if latest.hidden() > 0 {
+        let filtered = query.details.labels().map(|(key, _)| key);
+        let keys = Vec::from_iter(filtered.filter(|key| !labels.iter().any(|label| label == key)));
+        note!(
+            "helio: warning: --latest leaves out {} with a stage that fits, since the stage that counts has no label \
+             {}. With --latest={}, the stage that set this label counts.",
+            counted(latest.hidden(), "picture"),
+            keys.join(" or "),
+            keys[0]
+        );
+    }
+    Ok(Some(latest))
 }
 
 /// Names the unreadable files, and fails if there are any.

@@ -255,6 +255,14 @@ pub fn parse_content_type(text: &str) -> Result<String, &'static str> {
     Ok(text.to_ascii_lowercase())
 }
 
+/// The key of a label, without a value.
+pub fn parse_label_key(text: &str) -> Result<String, &'static str> {
+    match Details::default().with_worked_label(text, "") {
+        Ok(_) => Ok(text.to_owned()),
+        Err(_) => Err("expected the keys of labels, as in review,verdict; filter their value with --label"),
+    }
+}
+
 /// A sender's name, as receivers see it.
 pub fn parse_sender(text: &str) -> Result<String, String> {
     check_inner_name(text).map(|()| text.to_owned()).map_err(|error| error.to_string())

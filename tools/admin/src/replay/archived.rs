@@ -6,7 +6,8 @@
 
 use std::path::Path;
 
-use archive::{Archive, Intent, Latest, Row};
+use archive::{Archive, Intent, Row};
+use client::shell::worker::INPUT_LABEL;
 use client::{Client, Query};
 use proto::checksum::session_key;
 use proto::ids::InboxSeq;
@@ -18,6 +19,7 @@ use terminal::table::counted;
 use terminal::when;
 
 use super::journal::{Journal, Plan};
+use super::repeats::Repeats;
 use super::replayer::random_key;
 use super::report::Report;
 use super::request::Request;
@@ -29,6 +31,7 @@ use crate::inboxes::filters;
 const STEP_IMAGES: usize = 256;
 /// With more seconds that have a skipped image, the journal stops advancing.
 const SKIPPED_SECONDS_MAX: usize = 1_000_000;
+const ONE_STAGE: &str = "--latest sends only the last one";
 
 /// `tell` gets the report and the archive's name, also of a replay that has failed midway.
 pub fn from_archive(
@@ -45,17 +48,26 @@ pub fn from_archive(
     let mut report = Report { is_dry: request.dry_run, to: receivers.to_vec(), ..Report::default() };
     if request.dry_run {
         filters::echo_times(archive.name(), &query);
-        let latest = request.latest.then(|| Latest::find(&archive, &query, None)).transpose()?;
+        let latest = archives::latest(&archive, &query, request.latest, None)?;
         let mut search = archives::search(&archive, &query, latest.as_ref())?;
+        let mut repeats = Repeats::default();
         while let Some(row) = search.next_row()? {
             report.images += 1;
             report.bytes += row.bytes;
+            if latest.is_none() {
+                note_stage(&mut repeats, &row);
+            }
         }
+        repeats.tell(archive.name(), ONE_STAGE);
         tell(&report, archive.name());
         return archives::check_search(&search);
     }
     let command = json!([archive.name(), uploader.destination(), request.filters, request.idempotency_key]);
-    let command = if request.latest { json!([command, "latest"]) } else { command };
+    let command = match request.latest {
+        None => command,
+        Some([]) => json!([command, "latest"]),
+        Some(labels) => json!([command, "latest", labels]),
+    };
     let mut journal = Journal::of_user(&format!("archive-{:032x}", session_key("", &command.to_string())))?;
     let plan = match if request.restart { None } else { journal.load()? } {
         Some(plan) => resume(plan, &mut journal, &mut client)?,
@@ -112,6 +124,12 @@ fn resume(plan: Plan, journal: &mut Journal, client: &mut Client) -> Result<Plan
     Ok(plan)
 }
 
+/// In a row without an original, the input stands in for it.
+fn note_stage(repeats: &mut Repeats, row: &Row) {
+    let input = || row.description.details().label(INPUT_LABEL)?.parse().ok();
+    repeats.on_image(row.original.or_else(input).unwrap_or(row.object.image()), row.object.checksum());
+}
+
 fn place_of(row: &Row) -> InboxSeq {
     InboxSeq(row.object.accepted_s() as u64 + 1)
 }
@@ -126,21 +144,26 @@ struct Replay<'a> {
 }
 
 impl Replay<'_> {
-    fn send(&mut self, mut query: Query, plan: &Plan, is_latest: bool) -> Result<(), Failure> {
+    fn send(&mut self, mut query: Query, plan: &Plan, labels: Option<&[String]>) -> Result<(), Failure> {
         [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms] = plan.times;
         // A stage from after the plan is not sent, so it must not hide the one before it.
         let until_ms = query.until_ms.max(Some(plan.began_ms as i64 - plan.began_ms as i64 % 1000));
-        let latest = is_latest.then(|| Latest::find(self.archive, &query, until_ms)).transpose()?;
+        let latest = archives::latest(self.archive, &query, labels, until_ms)?;
         let mut search = archives::search(self.archive, &query, latest.as_ref())?;
         let mut first_left = None;
+        let mut repeats = Repeats::default();
         while let Some(row) = search.next_row()? {
             self.report.images += 1;
+            if latest.is_none() {
+                note_stage(&mut repeats, &row);
+            }
             if self.is_left(&row) {
                 first_left.get_or_insert(row.object.accepted_s() * 1000);
             } else {
                 self.count(Outcome::Earlier);
             }
         }
+        repeats.tell(self.archive.name(), ONE_STAGE);
         query.since_ms = first_left.or(query.until_ms);
         let is_whole = search.damage().is_empty();
         let counted = archives::check_search(&search);

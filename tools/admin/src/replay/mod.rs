@@ -4,6 +4,7 @@
 mod archived;
 mod backfill;
 mod journal;
+mod repeats;
 mod replayer;
 mod report;
 mod request;

@@ -21,6 +21,7 @@ use terminal::table::{counted, grouped};
 use terminal::when;
 
 use super::journal::{Journal, Plan};
+use super::repeats::Repeats;
 use super::report::Report;
 use super::request::Request;
 use crate::access::connect::{self, Watch};
@@ -174,6 +175,7 @@ impl<'a> Replayer<'a> {
         let mut plan = ReplayPlan::of_search(self.query.clone(), end);
         let mut unreceived = 0;
         let mut forwards = 0;
+        let mut repeats = Repeats::default();
         while let Some(query) = &plan.search {
             let mut page = self.client.find(query)?;
             page.images.retain(|image| !image.is_erased && image.place().0 > self.sent_upto);
@@ -181,6 +183,7 @@ impl<'a> Replayer<'a> {
             for image in page.images {
                 unreceived += u64::from(image.receivers.iter().any(|at| at.fate != Fate::Received));
                 forwards += u64::from(image.original != image.image);
+                repeats.on_image(image.original, image.fingerprint.checksum);
             }
         }
         let name = &self.source.name;
@@ -193,6 +196,7 @@ impl<'a> Replayer<'a> {
                 counted(unreceived, "image")
             );
         }
+        repeats.tell(name, "--sender picks one");
         if forwards > 0 {
             note!(
                 "{name}: this includes {} from earlier replays or forwards; --sender or --until leaves those out.",

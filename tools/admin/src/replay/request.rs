@@ -14,7 +14,7 @@ pub struct Request<'a> {
     pub nodes: &'a Nodes,
     pub name: &'a str,
     pub filters: &'a Filters,
-    pub latest: bool,
+    pub latest: Option<&'a [String]>,
     pub seal_key: Option<&'a Path>,
     pub from: Option<&'a str>,
     pub before_route: Option<&'a str>,

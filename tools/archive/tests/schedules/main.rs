@@ -10,6 +10,7 @@ mod folder;
 mod frozen;
 mod hooked;
 mod images;
+mod latest;
 mod place;
 mod races;
 mod rows;

@@ -45,8 +45,8 @@ fn place_of(text: &str) -> Place {
 }
 
 fn latest(archive: &Archive, query: &Query) -> Vec<u64> {
-    let latest = Latest::find(archive, query, None).unwrap();
-    numbers(&rows_of(latest.limit(archive.search(query).unwrap())).unwrap())
+    let latest = Latest::find(archive, query, &[], None).unwrap();
+    numbers(&rows_of(latest.search(archive, query).unwrap()).unwrap())
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::path::Path;
 use admin::access::archives;
 use admin::access::connect::Nodes;
 use admin::inboxes::filters;
-use archive::{Archive, Intent, Latest, Row, Search, in_parallel};
+use archive::{Archive, Intent, Row, Search, in_parallel};
 use client::{FoundImage, Query};
 use terminal::exit::Failure;
 
@@ -20,12 +20,12 @@ pub fn search(
     address: &Path,
     nodes: &Nodes,
     query: &Query,
-    is_latest: bool,
+    latest: Option<&[String]>,
     show: impl FnOnce(&mut dyn Source) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let archive = archives::open(address, Intent::Open, nodes)?;
     filters::echo_times(archive.name(), query);
-    let latest = is_latest.then(|| Latest::find(&archive, query, None)).transpose()?;
+    let latest = archives::latest(&archive, query, latest, None)?;
     let search = archives::search(&archive, query, latest.as_ref())?;
     let mut source = InArchive { archive: &archive, search, hits: VecDeque::new(), count: 1 };
     show(&mut source).and(archives::check_search(&source.search))

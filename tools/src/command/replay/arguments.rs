@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use admin::access::connect::Nodes;
-use admin::inboxes::filters::Filters;
+use admin::inboxes::filters::{Filters, parse_label_key};
 use admin::replay::Request;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -23,7 +23,7 @@ the history before their turn are listed, and the exit code is 16.
 Examples:
   helio replay detect --since yesterday --until today --to detect --dry-run
   helio replay detect --since 2026-12-26T08:00 --until 2026-12-26T12:00 --to detect
-  helio replay --archive s3://plant/images --since 2026-03-01 --until 2026-03-02 --to detect
+  helio replay --archive s3://plant/images --latest --since 2026-03-01 --until 2026-03-02 --to detect
   helio replay gallery --place 17 --to review
   helio replay archive --before-route line --to review")]
 pub struct ReplayArguments {
@@ -33,9 +33,12 @@ pub struct ReplayArguments {
     /// Upload them from this archive instead: s3://BUCKET/PREFIX or a folder. Such images follow routes.
     #[arg(long, value_name = "ARCHIVE", conflicts_with_all = ["name", "before_route"])]
     pub archive: Option<PathBuf>,
-    /// Of an archived picture, only the last stage counts, such as the reviewer's verdict. Filters apply to that one.
+    /// Of an archived picture, only the last stage counts, and filters apply to that one. With --latest=review,verdict,
+    /// the newest stage that set `review` counts, or else the newest that set `verdict`. A filter on either label then
+    /// tests that one value.
     #[arg(long, requires = "archive", conflicts_with_all = ["name"])]
-    pub latest: bool,
+    #[arg(value_name = "LABEL,...", num_args = 0..=1, require_equals = true, value_delimiter = ',', value_parser = parse_label_key)]
+    pub latest: Option<Vec<String>>,
     /// File with the private keys for the archive's sealed images [default: ~/.config/heliograph/POOL.seal-key]
     #[arg(long, value_name = "FILE", conflicts_with = "name")]
     pub seal_key: Option<PathBuf>,
@@ -74,7 +77,7 @@ impl ReplayArguments {
             nodes: &self.nodes,
             name: &self.name,
             filters: &self.filters,
-            latest: self.latest,
+            latest: self.latest.as_deref(),
             seal_key: self.seal_key.as_deref(),
             from: self.from.as_deref(),
             before_route: self.before_route.as_deref(),

@@ -1,0 +1,31 @@
+//! Notices that a replay sends several stages of one picture.
+
+use std::collections::HashSet;
+
+use proto::ids::ImageId;
+
+/// Stages mostly lie close together, so the search begins anew after so many pictures.
+const PICTURES_MAX: usize = 500_000;
+
+#[derive(Default)]
+pub struct Repeats {
+    pictures: HashSet<(ImageId, u64)>,
+    is_found: bool,
+}
+
+impl Repeats {
+    /// `original` is the image whose bytes it has.
+    pub fn on_image(&mut self, original: ImageId, checksum: u64) {
+        if self.pictures.len() == PICTURES_MAX {
+            self.pictures.clear();
+        }
+        self.is_found = self.is_found || !self.pictures.insert((original, checksum));
+    }
+
+    /// `remedy` says how to send only one.
+    pub fn tell(&self, source: &str, remedy: &str) {
+        if self.is_found {
+            note!("{source}: this includes several stages of one picture, and sends each as an image; {remedy}.");
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Sorts candidates into parts by their content. Full blocks go to a temporary file.
+
+use std::fs::File;
+use std::io::{self, Seek, Write};
+use std::os::unix::fs::FileExt;
+
+use super::rule::Candidate;
+use crate::stages::Stage;
+
+pub const PARTS: usize = 256;
+/// In the file.
+pub const CANDIDATE_BYTES: usize = size_of::<Packed>();
+/// Of one part, in memory.
+const BLOCK_CANDIDATES: usize = 1024;
+
+pub struct Parts {
+    held: Vec<Vec<Candidate>>,
+    offsets: Vec<Vec<u64>>, // of each part's blocks in the file
+    file: Option<File>,
+}
+
+impl Parts {
+    pub fn new() -> Parts {
+        Parts { held: vec![Vec::new(); PARTS], offsets: vec![Vec::new(); PARTS], file: None }
+    }
+
+    pub fn add(&mut self, candidate: Candidate) -> io::Result<()> {
+        let part = candidate.stage.content as usize % PARTS;
+        self.held[part].push(candidate);
+        if self.held[part].len() < BLOCK_CANDIDATES {
+            return Ok(());
+        }
+        let file = match &mut self.file {
+            Some(file) => file,
+            none => none.insert(temporary_file()?),
+        };
+        self.offsets[part].push(file.stream_position()?);
+        file.write_all(Vec::from_iter(self.held[part].drain(..).flat_map(pack)).as_flattened())
+    }
+
+    pub fn take(&mut self, part: usize) -> io::Result<Vec<Candidate>> {
+        let mut candidates = std::mem::take(&mut self.held[part]);
+        let Some(file) = &self.file else { return Ok(candidates) };
+        candidates.reserve_exact(self.offsets[part].len() * BLOCK_CANDIDATES);
+        let mut block = vec![Packed::default(); BLOCK_CANDIDATES];
+        for offset in &self.offsets[part] {
+            file.read_exact_at(block.as_flattened_mut().as_flattened_mut(), *offset)?;
+            candidates.extend(block.iter().map(unpack));
+        }
+        Ok(candidates)
+    }
+}
+
+/// `/tmp` is often in memory.
+fn temporary_file() -> io::Result<File> {
+    match std::env::var_os("TMPDIR") {
+        Some(folder) => tempfile::tempfile_in(folder),
+        None => tempfile::tempfile_in("/var/tmp").or_else(|_| tempfile::tempfile()),
+    }
+}
+
+type Packed = [[u8; 8]; 10];
+
+fn pack(candidate: Candidate) -> Packed {
+    let Candidate { stage, rank, value, fits, lacks_label } = candidate;
+    let Stage { content, name, id, original, input, modified, accepted_s, place } = stage;
+    let rest = u64::from(rank) << 2 | u64::from(fits) << 1 | u64::from(lacks_label);
+    [content, name, id, original, input, modified, accepted_s, place, value, rest].map(u64::to_ne_bytes)
+}
+
+fn unpack(packed: &Packed) -> Candidate {
+    let [content, name, id, original, input, modified, accepted_s, place, value, rest] = packed.map(u64::from_ne_bytes);
+    let stage = Stage { content, name, id, original, input, modified, accepted_s, place };
+    Candidate { stage, rank: (rest >> 2) as u32, value, fits: rest & 2 != 0, lacks_label: rest & 1 != 0 }
+}
