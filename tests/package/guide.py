@@ -345,6 +345,9 @@ def archiver(own: Machine, node: Machine) -> None:
         follow(node, "helio erase --archive", "/srv/records --archive-only --label serial=1 --yes")
     assert "1 image intact" in node.run("helio archive --verify /srv/records")
     assert json.loads(follow(node, "helio find --latest --json", "--archive /srv/records"))["labels"] == {"serial": "2"}
+    refill = filled("helio archive records --to /srv/records --refill", f"--nodes {node.address}:7400 --key /etc/heliograph/records.pem")
+    assert "already there: 1; erased: 1" in node.run(f"runuser -u heliograph-archive -- {refill}")
+    follow(own, "helio audit --action erase")
     follow(own, "helio retry records --all")
     node.run("systemctl disable --now heliograph-archive@records")
     assert "helio" not in node.run("systemctl --failed")

@@ -11,6 +11,7 @@ mod finding;
 mod mock_bucket;
 mod proxy;
 mod rebuilding;
+mod record;
 mod replaying;
 mod site;
 mod stages;

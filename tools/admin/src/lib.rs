@@ -13,6 +13,8 @@ pub mod inboxes;
 pub mod keys;
 #[cfg(feature = "engine")]
 pub mod migration;
+#[cfg(feature = "engine")]
+pub mod refill;
 pub mod replay;
 pub mod routing;
 pub mod secret_file;

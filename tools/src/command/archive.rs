@@ -1,6 +1,7 @@
 //! `helio archive`: a worker that moves the images of a pool into a bucket or folder.
 
 mod arguments;
+mod refilling;
 mod verifying;
 
 use std::path::Path;
@@ -25,13 +26,17 @@ use crate::process::signals::{self, Second};
 const LOOK: Duration = Duration::from_millis(20);
 const OPEN_PAUSE: Duration = Duration::from_secs(2);
 
-/// Archives until the pool is drained, or until interrupted; or creates or verifies.
+/// Archives until the pool is drained, or until interrupted; or creates, refills or verifies.
 pub fn run(arguments: &ArchiveArguments) -> Result<(), Failure> {
     if let Some(address) = &arguments.create {
         return create(arguments, address);
     }
     match (&arguments.verify, &arguments.name, &arguments.to) {
         (Some(address), ..) => verifying::run(address, arguments),
+        (None, Some(pool), Some(address)) if arguments.refill => {
+            check_mounted(&Location::parse(address.as_os_str())?)?;
+            refilling::run(arguments, pool, address)
+        }
         (None, Some(pool), Some(address)) => archive_pool(arguments, pool, address),
         _ => unreachable!("clap requires them"),
     }

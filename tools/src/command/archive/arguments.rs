@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use admin::access::connect::Nodes;
-use clap::Args;
+use clap::{ArgGroup, Args};
 
 #[derive(Args, Debug)]
 #[command(
+    group(ArgGroup::new("timed").args(["verify", "refill"])),
     override_usage = "helio archive [OPTIONS] <POOL> --to <ARCHIVE>\n       helio archive [OPTIONS] <--create | --verify> <ARCHIVE>",
     after_help = "\
 Each image becomes a plain object, and a row of an index in Parquet. It leaves the pool once both are durable. Any number of \
@@ -22,6 +23,7 @@ Examples:
   helio archive --create s3://plant/images
   helio archive records --to s3://plant/images --no-create --follow
   helio archive records --to /srv/archive
+  helio archive records --to /srv/archive --refill
   helio archive --verify s3://plant/images --since yesterday"
 )]
 pub struct ArchiveArguments {
@@ -38,6 +40,10 @@ pub struct ArchiveArguments {
     #[arg(long, value_name = "ARCHIVE")]
     #[arg(conflicts_with_all = ["name", "to", "no_create", "follow", "jobs", "metrics_file", "verify", "since", "until"])]
     pub create: Option<PathBuf>,
+    /// After restoring the archive from a backup: put back the images that the pool still retains, as they were
+    /// archived. It skips what is there or erased, and leaves waiting images to the archiver.
+    #[arg(long, requires = "to", conflicts_with_all = ["follow", "jobs", "metrics_file", "create"])]
+    pub refill: bool,
     /// Keep archiving until interrupted, through any outage.
     #[arg(long)]
     pub follow: bool,
@@ -50,11 +56,11 @@ pub struct ArchiveArguments {
     /// Read every image and index file of this archive, and compare the checksums. It needs no cluster.
     #[arg(long, value_name = "ARCHIVE", conflicts_with_all = ["name", "to", "follow", "jobs", "metrics_file"])]
     pub verify: Option<PathBuf>,
-    /// Verify only what was accepted at this time or later.
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "to")]
+    /// Verify or refill only what was accepted at this time or later.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, requires = "timed")]
     pub since: Option<String>,
-    /// Verify only what was accepted before this time.
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "to")]
+    /// Verify or refill only what was accepted before this time.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, requires = "timed")]
     pub until: Option<String>,
     #[command(flatten)]
     pub nodes: Nodes,

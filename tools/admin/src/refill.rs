@@ -1,0 +1,187 @@
+//! Puts the images of a pool's history back into an archive that has lost them.
+//!
+//! Each gets the row and the name that an archiver gave it. So a refill makes no new stage, may run beside archivers
+//! and erasures, and may be killed and repeated.
+
+use std::collections::{BTreeSet, HashSet};
+
+use archive::{Archive, Bytes, Damage, Fate, Fates, Row, in_parallel};
+use client::{Client, ClientError, FoundImage, Query};
+use proto::error::Refusal;
+use serde::Serialize;
+use terminal::exit::{Cause, Failure};
+use terminal::steps::Steps;
+
+use crate::inboxes::history::Search;
+
+/// So many images are compared with the index at a time.
+const STEP_IMAGES: usize = 8192;
+/// What is in memory at a time, unless one image is larger.
+const BATCH_IMAGES: usize = 256;
+const BATCH_BYTES: u64 = 16 << 20;
+/// A day is merged at so many small files, since each step opens them all.
+const FILES_MIN: usize = 100;
+
+/// What has become of the images of the history.
+#[derive(Default, Serialize)]
+pub struct Report {
+    pub refilled: u64,
+    pub bytes: u64,
+    /// The archive had their rows and objects.
+    pub present: u64,
+    /// By the cluster, or by the archive's lists.
+    pub erased: u64,
+    /// The cluster has lost their bytes, or the store refuses them. Each is named on stderr.
+    pub failed: u64,
+    /// Index files that could not be read. Their images count as absent.
+    #[serde(skip)]
+    pub damage: Damage,
+}
+
+/// Refills the retained images that fit `query`, which names one pool. After an error, `report` has what was done.
+pub fn refill(client: &mut Client, query: &Query, archive: &Archive, report: &mut Report) -> Result<(), Failure> {
+    let mut query = query.clone();
+    query.fates = client::Fate::Received.bit();
+    let (images, _) = Search::new(query.clone()).total(client)?;
+    let mut refill = Refill { client, archive, report, steps: Steps::new(images, "image", "checked") };
+    let mut search = Search::new(query);
+    loop {
+        let found = std::iter::from_fn(|| search.next(refill.client).transpose());
+        let step: Vec<FoundImage> = found.take(STEP_IMAGES).collect::<Result<_, _>>()?;
+        if step.is_empty() {
+            return Ok(());
+        }
+        refill.step(step)?;
+    }
+}
+
+struct Refill<'a> {
+    client: &'a mut Client,
+    archive: &'a Archive,
+    report: &'a mut Report,
+    steps: Steps,
+}
+
+struct Retained {
+    found: FoundImage,
+    row: Row,
+}
+
+impl Refill<'_> {
+    fn step(&mut self, found: Vec<FoundImage>) -> Result<(), Failure> {
+        let mut images = Vec::new();
+        for found in found {
+            if found.is_erased {
+                self.report.erased += 1;
+                continue;
+            }
+            let pool = found.receivers.first().map(|at| at.name.clone()).unwrap_or_default();
+            let row = Row { pool, place: found.place().0, ..Row::of_found(self.client.cluster(), &found) };
+            images.push(Retained { found, row });
+        }
+        let absent = self.absent_of(images)?;
+        let mut rest = absent.as_slice();
+        while !rest.is_empty() {
+            let mut bytes = 0;
+            let fits = |image: &&Retained| {
+                bytes += image.row.bytes;
+                bytes <= BATCH_BYTES
+            };
+            let count = rest.iter().take(BATCH_IMAGES).take_while(fits).count().max(1);
+            self.write(rest.split_off(..count).expect("it has counted them"))?;
+            self.show_progress();
+        }
+        for day in BTreeSet::from_iter(absent.iter().map(|image| image.row.object.day())) {
+            self.report.damage.extend(self.archive.merge(day, FILES_MIN)?);
+        }
+        self.show_progress();
+        Ok(())
+    }
+
+    /// Those that lack a row or an object. A copy of an archive can have either without the other.
+    fn absent_of(&mut self, images: Vec<Retained>) -> Result<Vec<Retained>, Failure> {
+        let seconds = || images.iter().map(|image| image.row.object.accepted_s());
+        let Some((first, last)) = seconds().min().zip(seconds().max()) else { return Ok(images) };
+        let mut times = Query::everywhere();
+        times.since_ms = Some(first * 1000);
+        times.until_ms = Some((last + 1) * 1000);
+        let mut unindexed: HashSet<_> = images.iter().map(|image| image.row.object).collect();
+        let mut search = self.archive.search(&times)?;
+        while let Some(row) = search.next_row()? {
+            unindexed.remove(&row.object);
+        }
+        self.report.damage.extend(search.damage().clone());
+        let store = self.archive.store();
+        let are_present = in_parallel(&images, |Retained { row, .. }| {
+            if unindexed.contains(&row.object) {
+                return Ok(false);
+            }
+            store.size(&row.object.to_string()).map(|size| size == Some(row.bytes))
+        })?;
+        let mut absent = Vec::new();
+        for (image, is_present) in images.into_iter().zip(are_present) {
+            if is_present { self.report.present += 1 } else { absent.push(image) }
+        }
+        Ok(absent)
+    }
+
+    fn write(&mut self, images: &[Retained]) -> Result<(), Failure> {
+        let mut batch = Vec::new();
+        for Retained { found, row } in images {
+            match self.read(found)? {
+                Some(bytes) => batch.push((row.clone(), bytes)),
+                None => self.on_failed(row, "the cluster no longer has its bytes"),
+            }
+        }
+        let mut fates = Fates::new();
+        let written = self.archive.write_each(batch, &mut fates);
+        for Retained { row, .. } in images {
+            match fates.get(&row.object) {
+                Some(Fate::Stored) => {
+                    self.report.refilled += 1;
+                    self.report.bytes += row.bytes;
+                }
+                Some(Fate::Erased) => self.report.erased += 1,
+                Some(Fate::Refused(reason)) => self.on_failed(row, reason),
+                None => {}
+            }
+        }
+        written
+            .map_err(Failure::from)
+            .map_err(|failure| Failure::new(failure.cause, format!("{failure}; the same command continues")))
+    }
+
+    fn read(&mut self, found: &FoundImage) -> Result<Option<Bytes>, ClientError> {
+        let mut bytes = Vec::new();
+        let read = self.client.read_found(found, |piece| {
+            bytes.extend(piece);
+            Ok(())
+        });
+        match read {
+            Err(ClientError::Refused { refusal: Refusal::NotWaiting | Refusal::Damaged, .. }) => Ok(None),
+            read => read.map(|()| Some(bytes.into())),
+        }
+    }
+
+    fn on_failed(&mut self, row: &Row, reason: &str) {
+        self.report.failed += 1;
+        self.steps.note(&format!("{}, place {}: not refilled: {reason}", row.pool, row.place));
+    }
+
+    fn show_progress(&mut self) {
+        let Report { refilled, present, erased, failed, .. } = *self.report;
+        self.steps.show(refilled + present + erased + failed);
+    }
+}
+
+impl Report {
+    /// Fails if an image could not be refilled.
+    pub fn outcome(&self) -> Result<(), Failure> {
+        crate::access::archives::check_damage(&self.damage)?;
+        if self.failed == 0 {
+            return Ok(());
+        }
+        let images = terminal::table::counted(self.failed, "image");
+        Err(Failure::new(Cause::Damaged, format!("{images} not refilled, for the reasons above")))
+    }
+}
