@@ -74,8 +74,8 @@ def count_with_duckdb(plant, query, kept):
     def rows(text):
         return json.loads(plant.execute(sys.executable, "-c", DUCKDB, text, TZ="Pacific/Kiritimati").stdout)
 
-    defects = Counter((image["from"], image["modified"][:10]) for image in kept if image["labels"]["verdict"] == "fail")
-    equal(rows(query), sorted([*group, count] for group, count in defects.items()))
+    defects = Counter(image["from"] for image in kept if image["labels"]["verdict"] == "fail")
+    equal(rows(query), sorted([camera, count] for camera, count in defects.items()))
     comparison = re.search(r"`(TRY_CAST.*?)`", PAGE.read_text())[1]
     counted = rows(re.sub("WHERE .*", f"WHERE {comparison}", query))
     equal(sum(row[-1] for row in counted), len(high_serials(kept)))

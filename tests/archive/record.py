@@ -23,7 +23,7 @@ def review(plant, verdicts):
     equal(sorted(image["name"] for image in waiting), sorted(verdicts))
     for image in waiting:
         lease = json.loads(plant.cluster.request("PUT", f"pools/review/leases/{secrets.token_hex(8)}", place=image["place"]))
-        query = {"from": "anna", "to": "records", "label": f"verdict={verdicts[image['name']]}", "inbox": lease["inbox"]}
+        query = {"from": "anna", "to": "records", "label": f"review={verdicts[image['name']]}", "inbox": lease["inbox"]}
         plant.cluster.request("POST", f"pools/review/images/{image['place']}/forward", **query)
 
 
@@ -34,12 +34,13 @@ def end_history(plant):
 
 def record(plant):
     blocks = re.findall(r"^```\w+\n(.*?)^```", PAGE.read_text(), re.M | re.S)
-    set_up, inspect, archive, query, correct, correct_late, erase_old, erase_customer = blocks
+    set_up, inspect, archive, query, rerun, correct, correct_late, erase_old, erase_customer = blocks
 
     def check(first_day, second_day):
         rows = json.loads(plant.execute(sys.executable, "-c", DUCKDB, query, TZ="Pacific/Kiritimati").stdout)
         equal(rows, [[f"2026-03-0{day}", *pair] for day, counts in enumerate((first_day, second_day), 1) for pair in counts.items()])
-        latest = sorted([image["modified"][:10], image["labels"]["verdict"]] for image in plant.find("--archive", ARCHIVE, "--latest"))
+        found = plant.find("--archive", ARCHIVE, "--latest=review,verdict")
+        latest = sorted([image["modified"][:10], image["labels"].get("review", image["labels"]["verdict"])] for image in found)
         equal(latest, [[day, verdict] for day, verdict, count in rows for _ in range(count)])
 
     (plant.folder / "frames").mkdir()
@@ -56,6 +57,13 @@ def record(plant):
     equal(len(plant.find("--archive", ARCHIVE)), 15)
     check({"fail": 2, "pass": 1}, {"pass": 3})
 
+    # It passes all, which overrules no review.
+    (plant.folder / "new-model").write_text((plant.folder / "model").read_text().replace("=$verdict", "=pass"))
+    (plant.folder / "new-model").chmod(0o755)
+    run_script(plant, rerun + archive)
+    equal(len(plant.find("--archive", ARCHIVE)), 21)
+    check({"fail": 2, "pass": 1}, {"pass": 3})
+
     run_script(plant, correct)
     review(plant, {"0002.jpg": "pass"})
     run_script(plant, archive)
@@ -68,7 +76,7 @@ def record(plant):
     check({"pass": 3}, {"pass": 3})
 
     assert "customer=acme" in run_script(plant, erase_customer).splitlines()[-1]
-    equal(json.loads(plant.run("audit", "--action=erase", "--json").stdout.splitlines()[-1])["images"], 5)
+    equal(json.loads(plant.run("audit", "--action=erase", "--json").stdout.splitlines()[-1])["images"], 7)
     check({"pass": 2}, {"pass": 2})
     equal({image["name"] for image in plant.find("--archive", ARCHIVE)}, {"0002.jpg", "0003.jpg", "0005.jpg", "0006.jpg"})
-    equal(plant.s3("GET", "plant").count("<Key>images/images/"), 9)
+    equal(plant.s3("GET", "plant").count("<Key>images/images/"), 12)
