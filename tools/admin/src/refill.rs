@@ -5,13 +5,16 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use archive::{Archive, Bytes, Damage, Fate, Fates, Row, in_parallel};
+use archive::{Archive, Bytes, Damage, Fate, Fates, Row};
 use client::{Client, ClientError, FoundImage, Query};
 use proto::error::Refusal;
+use proto::timelines::Timelines;
 use serde::Serialize;
 use terminal::exit::{Cause, Failure};
 use terminal::steps::Steps;
+use terminal::table::counted;
 
+use crate::access::archives;
 use crate::inboxes::history::Search;
 
 /// So many images are compared with the index at a time.
@@ -43,7 +46,8 @@ pub fn refill(client: &mut Client, query: &Query, archive: &Archive, report: &mu
     let mut query = query.clone();
     query.fates = client::Fate::Received.bit();
     let (images, _) = Search::new(query.clone()).total(client)?;
-    let mut refill = Refill { client, archive, report, steps: Steps::new(images, "image", "checked") };
+    let timelines = client.timelines()?.unwrap_or_default();
+    let mut refill = Refill { client, archive, report, timelines, steps: Steps::new(images, "image", "checked") };
     let mut search = Search::new(query);
     loop {
         let found = std::iter::from_fn(|| search.next(refill.client).transpose());
@@ -59,6 +63,7 @@ struct Refill<'a> {
     client: &'a mut Client,
     archive: &'a Archive,
     report: &'a mut Report,
+    timelines: Timelines,
     steps: Steps,
 }
 
@@ -77,7 +82,7 @@ impl Refill<'_> {
             }
             let pool = found.receivers.first().map(|at| at.name.clone()).unwrap_or_default();
             let row = Row { pool, place: found.place().0, ..Row::of_found(self.client.cluster(), &found) };
-            images.push(Retained { found, row });
+            images.push(Retained { found, row: row.within(&self.timelines) });
         }
         let absent = self.absent_of(images)?;
         let mut rest = absent.as_slice();
@@ -111,15 +116,11 @@ impl Refill<'_> {
             unindexed.remove(&row.object);
         }
         self.report.damage.extend(search.damage().clone());
-        let store = self.archive.store();
-        let are_present = in_parallel(&images, |Retained { row, .. }| {
-            if unindexed.contains(&row.object) {
-                return Ok(false);
-            }
-            store.size(&row.object.to_string()).map(|size| size == Some(row.bytes))
-        })?;
+        let names = Vec::from_iter(images.iter().map(|image| image.row.object.to_string()));
+        let sizes = self.archive.store().proven_sizes(&Vec::from_iter(names.iter().map(String::as_str)))?;
         let mut absent = Vec::new();
-        for (image, is_present) in images.into_iter().zip(are_present) {
+        for (image, size) in images.into_iter().zip(sizes) {
+            let is_present = size == Some(image.row.bytes) && !unindexed.contains(&image.row.object);
             if is_present { self.report.present += 1 } else { absent.push(image) }
         }
         Ok(absent)
@@ -177,11 +178,11 @@ impl Refill<'_> {
 impl Report {
     /// Fails if an image could not be refilled.
     pub fn outcome(&self) -> Result<(), Failure> {
-        crate::access::archives::check_damage(&self.damage)?;
+        archives::check_damage(&self.damage)?;
         if self.failed == 0 {
             return Ok(());
         }
-        let images = terminal::table::counted(self.failed, "image");
+        let images = counted(self.failed, "image");
         Err(Failure::new(Cause::Damaged, format!("{images} not refilled, for the reasons above")))
     }
 }

@@ -37,8 +37,8 @@ pub struct Entry {
     pub modified: SystemTime,
 }
 
-/// A change is durable when its call returns: the store itself has confirmed it. After an error any part of it may have happened, but no object is
-/// partial.
+/// A change is durable when its call returns: the store itself has confirmed it. After an error any part of it may
+/// have happened, but no object is partial.
 pub trait Store: Send + Sync {
     /// Creates or replaces objects, in any order.
     fn put(&self, objects: &[Object]) -> Result<(), Error>;

@@ -136,8 +136,9 @@ impl<'a> Archiver<'a> {
             Some(client) => client,
             none => none.insert(Client::new(self.settings.options.clone())?),
         };
+        let timelines = client.timelines()?.unwrap_or_default();
         let found = find_leased(client, pool, jobs)?;
-        Ok(jobs.iter().map(|job| Row::of(cluster, pool, job, found.get(&job.head.image))).collect())
+        Ok(jobs.iter().map(|job| Row::of(cluster, pool, job, found.get(&job.head.image)).within(&timelines)).collect())
     }
 
     /// What the store has confirmed is finished, also if other images fail.
