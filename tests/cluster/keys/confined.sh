@@ -52,7 +52,7 @@ has_mode 600 copies/.heliograph-partial*
 helio peek gallery 1 --out copies/cat.png
 has_mode 640 copies/cat.png
 cut_short helio inbox vault --seal-key vault.key --out opened
-has_mode 600 opened/.heliograph-partial*
+has_mode 600 opened/.heliograph-partial*-n*
 helio inbox vault --seal-key vault.key --out opened --keep-paths --wait 0
 has_mode 640 opened/cat.png
 has_mode 640 opened/.heliograph-inbox
