@@ -39,6 +39,9 @@ fn review_outlasts_a_new_model() {
     site.says("helio find --archive $A --latest --label review=fail", 0, "warning: --latest leaves out 1 picture");
     assert!(!site.ok("helio find --archive $A --latest --label verdict=fail").contains("warning"));
 
+    site.says("helio find --archive $A --latest=reveiw,verdict", 0, "has the label reveiw");
+    assert!(!site.ok(&format!("helio find {FAILED}")).contains("spelling"));
+
     assert!(!site.ok(&format!("helio replay {FAILED} --to again")).contains("several stages"));
     assert_eq!(site.finds("again --label review=fail"), "c");
     for flag in ["--latest=", "--latest=verdict=fail", "--latest=a,,b"] {

@@ -26,6 +26,7 @@ pub struct Latest {
     checksums: Option<HashSet<u64>>, // of all that were found, if they are few
     parts: Vec<Box<[u64]>>,          // of `Stage::name`, ascending
     hidden: u64,
+    unseen: Vec<String>,
     damage: Damage,
 }
 
@@ -39,6 +40,7 @@ impl Latest {
         let mut damage = Damage::new();
         // Yesterday's review outranks today's verdict.
         let mut needs_earlier = !labels.is_empty();
+        let mut unseen = None;
         let mut times = Query::everywhere();
         times.since_ms = query.since_ms;
         times.until_ms = until_ms;
@@ -49,6 +51,8 @@ impl Latest {
                     let candidate = rule.candidate(&row);
                     // Only an earlier row can prove that two such rows are one picture.
                     needs_earlier |= candidate.stage.original == 0 && candidate.stage.input != 0;
+                    let unseen: &mut Vec<_> = unseen.get_or_insert_with(|| labels.to_vec());
+                    unseen.retain(|key| row.description.details().label(key).is_none());
                     parts.add(candidate).map_err(no_room)?;
                 }
             }
@@ -56,7 +60,8 @@ impl Latest {
             let Some(since_ms) = times.since_ms.take().filter(|_| needs_earlier) else { break };
             times.until_ms = Some(since_ms - since_ms.rem_euclid(1000));
         }
-        let mut latest = Latest { labels: labels.to_vec(), checksums, parts: Vec::new(), hidden: 0, damage };
+        let unseen = unseen.unwrap_or_default();
+        let mut latest = Latest { labels: labels.to_vec(), checksums, parts: Vec::new(), hidden: 0, unseen, damage };
         for part in 0..PARTS {
             latest.add_part(parts.take(part).map_err(no_room)?);
         }
@@ -73,6 +78,11 @@ impl Latest {
     /// label of the filter at all.
     pub fn hidden(&self) -> u64 {
         self.hidden
+    }
+
+    /// The listed labels that no stage of the pictures in question has, if there are such pictures.
+    pub fn unseen(&self) -> &[String] {
+        &self.unseen
     }
 
     fn add_part(&mut self, candidates: Vec<Candidate>) {

@@ -34,6 +34,9 @@ pub fn latest(
 ) -> Result<Option<Latest>, Error> {
     let Some(labels) = labels else { return Ok(None) };
     let latest = Latest::find(archive, query, labels, until_ms)?;
+    for key in latest.unseen() {
+        note!("--latest: none of these pictures has the label {key}. If some should, check its spelling.");
+    }
     if latest.hidden() > 0 {
         let filtered = query.details.labels().map(|(key, _)| key);
         let keys = Vec::from_iter(filtered.filter(|key| !labels.iter().any(|label| label == key)));

@@ -196,7 +196,7 @@ impl<'a> Replayer<'a> {
                 counted(unreceived, "image")
             );
         }
-        repeats.tell(name, "--sender picks one");
+        repeats.tell(name, "--sender or --place picks one");
         if forwards > 0 {
             note!(
                 "{name}: this includes {} from earlier replays or forwards; --sender or --until leaves those out.",
