@@ -219,7 +219,9 @@ impl Loser {
     fn lose(&self, site: &Site) -> Result<(), Problem> {
         let mut administrator = site.ground.administrator()?;
         let grants = administrator.grants().map_err(problem("list"))?;
-        let own = grants.into_iter().find(|grant| grant.name == self.holder.name && grant.until_ms == 0);
+        // A revoked certificate is listed under the name "revoked", which one holder has, too.
+        let is_own = |grant: &Grant| grant.name == self.holder.name && grant.until_ms == 0 && !grant.is_revoked();
+        let own = grants.into_iter().find(is_own);
         let own = own.ok_or_else(|| Problem(format!("{} has no grant", self.holder.name)))?;
         let narrowed = |name: &str, inboxes: &str| Grant {
             administer: false,
