@@ -17,6 +17,7 @@ use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
 use serde::Deserialize;
 use serde_json::json;
+use tokio::time::sleep;
 use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -25,7 +26,7 @@ use crate::http::watch::Pages;
 use crate::shared::callers;
 use crate::shared::description::filter_of;
 use crate::shared::door::{Door, Shared};
-use crate::shared::limits::{EVENTS_GAP, RIGHTS_KEPT};
+use crate::shared::limits::{EVENTS_GAP, RIGHTS_KEPT, WATCH_AGAIN};
 use crate::shared::openapi::{Filter, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::viewer::{Meant, Viewer};
@@ -65,11 +66,12 @@ impl Watch {
                     continue;
                 }
                 // The client decides how long a page takes.
-                if self.admitted_at.elapsed() > RIGHTS_KEPT {
-                    if self.pages.viewer.check_reading().await.is_err_and(|problem| problem.status.is_client_error()) {
-                        return None;
+                while self.admitted_at.elapsed() > RIGHTS_KEPT {
+                    match self.pages.viewer.check_reading().await {
+                        Ok(()) => self.admitted_at = Instant::now(),
+                        Err(problem) if problem.status.is_client_error() => return None,
+                        Err(_) => sleep(WATCH_AGAIN).await, // An outage must not prolong the rights of a key.
                     }
-                    self.admitted_at = Instant::now();
                 }
                 let event = Event::default().event("image").id(image.seq.to_string());
                 return Some(event.data(json!(self.pages.viewer.describe(&image)).to_string()));
