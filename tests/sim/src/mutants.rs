@@ -200,6 +200,10 @@ fn failure_of(mutant: Mutant, seed: u64, planted: Mutant) -> Option<Failure> {
             let plan = Plan { segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) };
             try_planned(plan, scheduled, |run| run.node_ends_while_its_log_is_replaced(false)).err()
         }
+        Mutant::InstallDropsEntries => {
+            let plan = Plan { segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) };
+            try_planned(plan, scheduled, Run::entries_overtake_a_fetched_snapshot).err()
+        }
         Mutant::VotersOfFoundation => try_with(61 + 64 * seed, scheduled, |run| run.founder_starts_alone()).err(),
         Mutant::ReleaseUnjudged | Mutant::RemoveWhileNamed | Mutant::RemovedLifeAgain => {
             try_with(3 + 4 * seed, scheduled, |run| run.nodes_are_replaced_while_images_wait()).err()

@@ -588,6 +588,10 @@ impl World {
             }
             return self.after(HUNG_LOOK_US, Event::Done { at, start, done });
         }
+        if node.pace.holds_snapshots && matches!(done, Done::SnapshotFinish { file: SnapshotFile::Root(_), .. }) {
+            let start = node.start;
+            return self.after(HUNG_LOOK_US, Event::Done { at, start, done });
+        }
         if node.fails_next_sync && done.is_sync() {
             // Put back, so that it is still under way when the process ends.
             let start = node.start;

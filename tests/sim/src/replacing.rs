@@ -1,10 +1,14 @@
-//! A node ends while a snapshot of another node replaces its log. It has lost nothing, so it must not need healing.
+//! A snapshot of another node replaces a node's log. No acknowledged entry may go, and a kill must not make it need healing.
 
-use proto::ids::NodeId;
+use logic::group::consensus::Standing;
+use logic::seam::io::SnapshotFile;
+use proto::ids::{LogIndex, NodeId};
 
 use crate::disk::Tear;
 use crate::faults::Fault;
+use crate::node::Done;
 use crate::scenario::Run;
+use crate::world::Event;
 
 /// Simulated time within which a lagging node has fetched a snapshot.
 const FETCHED_US: u64 = 20_000_000;
@@ -41,6 +45,61 @@ impl Run {
         }
         self.receive_all();
         assert_eq!(self.world.healed, 0);
+    }
+
+    /// While a node writes a fetched snapshot, a new leader sends it the entries themselves, and a later one. That leader
+    /// commits by the node's acknowledgement, of which the node does not hear. Needs small segments.
+    pub fn entries_overtake_a_fetched_snapshot(&mut self) {
+        self.pile_up(10);
+        let first = self.world.leader().expect("images were accepted");
+        let others = Vec::from_iter(self.world.nodes().into_iter().filter(|node| *node != first));
+        let [second, away] = others[..] else { panic!("it takes three nodes") };
+        self.node(second).pace.holds_snapshots = true; // So it keeps its entries.
+        self.node(away).pace.holds_snapshots = true;
+        self.world.isolate(away, true);
+        self.pile_up(200);
+        while self.newest_snapshot(first) != Some(self.standing_of(first).last) {
+            self.submit_one(100);
+            self.pass(500_000);
+        }
+        let snapshot = self.standing_of(first).last;
+        self.world.isolate(away, false);
+        self.eventually("the snapshot is fetched", |run| run.is_finishing(away, snapshot));
+
+        self.world.crash(first, Fault::Kill);
+        self.restarts.insert(first, u64::MAX);
+        self.restart_now(second); // It forgets that its last entry is committed.
+        let deadline_us = self.world.now_us + FETCHED_US;
+        while self.standing_of(away).last <= snapshot {
+            assert!(self.world.now_us < deadline_us, "{away} gets no entries: {}", self.report());
+            self.step();
+        }
+        self.world.cut(second, away, true);
+        self.pass(20_000);
+        let before = self.standing_of(away);
+        assert!(before.committed < snapshot && snapshot < self.standing_of(second).committed, "{}", self.report());
+
+        others.iter().for_each(|node| self.node(*node).pace.holds_snapshots = false);
+        self.pass(200_000);
+        assert_eq!(self.standing_of(away).last, before.last, "{away} has dropped acknowledged entries");
+        self.receive_all();
+    }
+
+    fn standing_of(&self, node: NodeId) -> Standing {
+        self.world.standing(node).expect("the node runs")
+    }
+
+    fn newest_snapshot(&mut self, node: NodeId) -> Option<LogIndex> {
+        self.node(node).group.snapshots.roots().next_back().map(|(index, _)| index)
+    }
+
+    fn is_finishing(&self, node: NodeId, snapshot: LogIndex) -> bool {
+        self.world.events.values().any(|event| match event {
+            Event::Done { at, done: Done::SnapshotFinish { file, .. }, .. } => {
+                at.node == node && *file == SnapshotFile::Root(snapshot)
+            }
+            _ => false,
+        })
     }
 
     /// Ends a copy of the node's flush at each of its steps, in each way, and judges what is left.

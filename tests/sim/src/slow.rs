@@ -30,6 +30,8 @@ pub(crate) struct Pace {
     pub chunk_writes: u64,
     /// What its drives write together; 0 for any number. The log passes their queue.
     pub chunk_bytes_per_second: u64,
+    /// No snapshot becomes complete on its disk.
+    pub holds_snapshots: bool,
     queue_end_us: u64,
     pauses_until_us: u64,
     has_pause_due: bool,

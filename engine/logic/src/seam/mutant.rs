@@ -99,6 +99,8 @@ mutants! {
     TruncateUncertain = "truncate-uncertain",
     /// The segments that a replaced log has removed count as lost: after a kill, the node cannot vote (P15).
     ReplacedIsLost = "replaced-is-lost",
+    /// A fetched snapshot replaces a log that has its last entry, and so the acknowledged entries after that (P1).
+    InstallDropsEntries = "install-drops-entries",
     /// A node whose log lost entries votes as if it had them (P1, P4).
     VoteWhileHealing = "vote-while-healing",
     /// Healing ends as soon as a leader is known (P1, P4).

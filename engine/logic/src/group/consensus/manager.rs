@@ -745,7 +745,9 @@ impl RaftManager {
     /// Whether a fetched snapshot must replace the log. It must not if the log has its last entry: this node may have
     /// acknowledged later ones. Then the snapshot only proves that entry to be committed (Raft paper, figure 13).
     pub fn must_install(&mut self, snapshot: SnapshotMark) -> bool {
-        self.raw.raft.raft_log.maybe_commit(snapshot.index.0, snapshot.term.0);
+        if !Mutant::InstallDropsEntries.is_planted() {
+            self.raw.raft.raft_log.maybe_commit(snapshot.index.0, snapshot.term.0);
+        }
         self.lacks(snapshot)
     }
 
