@@ -69,6 +69,7 @@ pub mod sidecar;
 pub mod text_file;
 pub mod troubles;
 #[doc(hidden)]
+mod window;
 pub mod worker;
 
 pub use credentials::{Credentials, KeyError, KeySource, read_key_file, warn_if_public};

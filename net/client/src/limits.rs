@@ -63,6 +63,12 @@ pub const CONNECT_SLOW_US_MAX: u64 = 12_000_000;
 pub const CONNECT_SLOW_EVERY: u32 = 5;
 /// A sender repeats the `Begin` of an image that had no news for this long.
 pub const ASK_AFTER_US: u64 = 6_000_000;
+/// Images that a sender has under way at first.
+pub(crate) const WINDOW_FIRST_IMAGES: u64 = 4;
+/// An image has queued if its acceptance takes this much longer than the quickest one.
+pub(crate) const QUEUED_US: u64 = 1_000_000;
+/// The quickest one counts with at most this.
+pub(crate) const UNQUEUED_US_MAX: u64 = 3_000_000;
 /// How often a sender checks its waits while something is to be tried again.
 pub const SENDER_TICK_US: u64 = 10_000;
 /// How often it checks for silence and deadlines while something is unfinished.

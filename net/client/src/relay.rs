@@ -32,6 +32,7 @@ use crate::limits::{RELAY_STUCK_US, RELAY_UNACCEPTED_BYTES_MAX, RELAY_WAIT_US_MA
 use crate::line::{Line, LineEvent};
 use crate::replies::replies_of;
 use crate::session::{Action, LinkId, LinkInput, Routing, SessionOptions};
+use crate::window::Window;
 
 /// What a relay is told.
 #[derive(Clone, Debug, PartialEq)]
@@ -83,7 +84,8 @@ enum Phase {
 #[derive(Debug)]
 struct Passing {
     head: Box<ImageHead>,
-    sent: u64, // bytes sent to the other cluster, in this attempt
+    sent: u64,    // bytes sent to the other cluster, in this attempt
+    sent_at: u64, // the last of them, or else its head
     is_done: bool,
 }
 
@@ -115,7 +117,7 @@ pub struct RelaySession {
     told: u64,                  // body bytes permitted to it
     credit: u64,                // body bytes permitted by the other cluster
     spent: u64,                 // body bytes sent to it
-    window: u64,                // body bytes that may be under way without being accepted; grows with success
+    window: Window,             // body bytes that may be under way without being accepted
     failures: u32,              // refusals in a row without an acceptance
     home_failures: u32,         // connections in a row that the own node closed
     news_at: u64,               // when something last moved
@@ -153,7 +155,7 @@ impl RelaySession {
             told: 0,
             credit: 0,
             spent: 0,
-            window: WINDOW_FIRST_BYTES,
+            window: Window::new(WINDOW_FIRST_BYTES, RELAY_UNACCEPTED_BYTES_MAX),
             failures: 0,
             home_failures: 0,
             news_at: 0,
@@ -270,7 +272,7 @@ impl RelaySession {
         }
         self.incoming = (!head.is_damaged).then_some(Incoming { seq, length, end: 0, from: 0 });
         self.skips = head.is_damaged.then_some(seq);
-        self.images.push_back(Passing { is_done: head.is_damaged, head: Box::new(head), sent: 0 });
+        self.images.push_back(Passing { is_done: head.is_damaged, head: Box::new(head), sent: 0, sent_at: now_us });
         if self.skips.is_some() {
             self.acknowledge(actions);
         } else if let Phase::Open(session) = self.phase
@@ -317,6 +319,7 @@ impl RelaySession {
         let (Some(up), Phase::Open(session), true) = (self.line.up(), self.phase, is_needed) else { return };
         let Some(passing) = self.images.back_mut().filter(|passing| passing.head.seq == seq) else { return };
         passing.sent += length;
+        passing.sent_at = now_us;
         (self.spent, self.news_at) = (self.spent + length, now_us);
         let image = ImageId { session, sequence: Sequence(seq.0) };
         actions.push(Action::Event(RelayEvent::Forward(up.link, ChunkHead { image, offset, crc32 })));
@@ -346,7 +349,13 @@ impl RelaySession {
                 }
             }
             ClientReply::Credit { credit } => self.credit = self.credit.max(credit),
-            ClientReply::Progress { .. } => self.news_at = now_us,
+            // A node also repeats this for images that only wait behind others.
+            ClientReply::Progress { image, durable_end } => {
+                let is_first = self.images.front().is_some_and(|first| first.head.seq.0 == image.sequence.0);
+                if is_first || self.find(image).is_some_and(|passing| (1..passing.sent).contains(&durable_end)) {
+                    self.news_at = now_us;
+                }
+            }
             ClientReply::BeginAnswer { image, resume_from } => {
                 self.news_at = now_us;
                 let Some(passing) = self.find(image) else { return };
@@ -408,6 +417,7 @@ impl RelaySession {
     fn on_accepted(&mut self, now_us: u64, image: ImageId, actions: &mut Actions) {
         let Some(passing) = self.find(image) else { return };
         passing.is_done = true;
+        let took_us = now_us.saturating_sub(passing.sent_at);
         let (length, needs) = (passing.head.fingerprint.length, passing.head.details.needs());
         if needs > self.enabled {
             if self.status.without_details == 0 {
@@ -420,7 +430,8 @@ impl RelaySession {
         self.status.bytes += length;
         (self.failures, self.news_at, self.is_streaming) = (0, now_us, true);
         self.status.text.clear();
-        self.window = (self.window + length).min(RELAY_UNACCEPTED_BYTES_MAX);
+        // The own node sends only a few hundred images ahead, which fill no window if they are small.
+        self.window.on_accepted(length, self.window.size(), took_us);
         // What still comes of it is not needed.
         let incoming = self.incoming.iter_mut().filter(|incoming| incoming.seq.0 == image.sequence.0);
         incoming.for_each(|incoming| incoming.from = incoming.length);
@@ -492,7 +503,8 @@ impl RelaySession {
         let sent: u64 = self.images.iter().map(|passing| passing.sent).sum();
         // A single image may be larger than the window.
         let is_alone = self.images.len() == 1 && self.incoming.is_some();
-        let window = if is_alone { self.window.max(rest - waste) } else { self.window.saturating_sub(sent) };
+        let window =
+            if is_alone { self.window.size().max(rest - waste) } else { self.window.size().saturating_sub(sent) };
         let credit = self.received + waste + window.min(self.credit - self.spent);
         let is_short = self.told < self.received + waste + CHUNK_BYTES_MAX as u64;
         if credit >= self.told + CREDIT_STEP_BYTES || credit > self.told && is_short {
@@ -528,7 +540,8 @@ impl RelaySession {
         self.phase = Phase::Closed;
         self.images.clear();
         (self.incoming, self.skips, self.is_streaming) = (None, None, false);
-        (self.received, self.told, self.window) = (0, 0, WINDOW_FIRST_BYTES);
+        (self.received, self.told) = (0, 0);
+        self.window = Window::new(WINDOW_FIRST_BYTES, RELAY_UNACCEPTED_BYTES_MAX);
     }
 }
 

@@ -56,9 +56,10 @@ pub(super) struct Flight {
     pub(super) input: Option<Input>,
     pub(super) is_decided: bool, // before it was begun here, so it gets its answer without its bytes
     stage: Stage,
-    sent_end: u64,     // <= length; end of the bytes sent on this link
-    durable_end: u64,  // <= length; as last told
-    durable_best: u64, // >= durable_end
+    sent_end: u64,           // <= length; end of the bytes sent on this link
+    durable_end: u64,        // <= length; as last told
+    durable_best: u64,       // >= durable_end
+    pub(super) sent_at: u64, // its last chunk, or else its first `Begin`
     pub(super) news_at: u64,
     pub(super) progressed_at: u64,
     pub(super) refusals: u32, // in a row
@@ -88,6 +89,7 @@ impl Flight {
             sent_end: 0,
             durable_end: 0,
             durable_best: 0,
+            sent_at: now_us,
             news_at: now_us,
             progressed_at: now_us,
             refusals: 0,
@@ -124,6 +126,7 @@ impl Flight {
     pub(super) fn on_chunk_sent(&mut self, now_us: u64) {
         let (offset, length) = self.next_chunk().expect("the caller sent what next_chunk gave");
         self.sent_end = offset + length;
+        self.sent_at = now_us;
         self.news_at = now_us;
     }
 

@@ -471,8 +471,20 @@ fn low_water_is_the_lowest_unfinished_whatever_finishes_first() {
 }
 
 #[test]
+fn each_prompt_acceptance_lets_two_images_begin_and_a_late_one_none() {
+    let mut script = Script::open(Routing::Any);
+    (1..=20).for_each(|key| script.run(&format!("1 submit {key} 1 gallery")));
+    let mut begun_after = |line| {
+        script.run(line);
+        script.text.matches("begin").count()
+    };
+    assert_eq!(["2 tick", "3 accepted 1", "4 accepted 2", "1200 accepted 3"].map(&mut begun_after), [4, 6, 8, 8]);
+}
+
+#[test]
 fn window_bounds_what_is_in_flight() {
     let mut script = Script::open(Routing::Any);
+    script.session.ignore_queues();
     for key in 1..=SESSION_WINDOW + 10 {
         script.run(&format!("1 submit {key} 1 gallery"));
     }

@@ -5,7 +5,7 @@
 //! - An image with an idempotency key has a session of its own, on the same connection. To keep the order, it names the
 //!   unfinished one before it (`Begin::after`), and is announced again if that one fails.
 //! - A new image's `Begin` and bytes are sent together. A repeated `Begin` waits for the answer, which says where to
-//!   resume. Body bytes obey the credit of the link.
+//!   resume. Body bytes obey the credit of the link, and new images wait while earlier ones queue (`window`).
 //! - After a transient refusal or a lost link the image is tried again, after a wait and if need be at another node. A
 //!   permanent refusal, or the deadline, ends it. If the cluster no longer knows the session, that ends with an error: an
 //!   image never gets a second id.
@@ -28,7 +28,7 @@ use proto::versions::Version;
 
 use crate::limits::{
     ASK_AFTER_US, IMAGES_SUBMITTED_MAX, MOVE_AFTER_US, MOVE_FOR_BYTES, REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US,
-    SENDER_QUIET_TICK_US, SENDER_TICK_US,
+    SENDER_QUIET_TICK_US, SENDER_TICK_US, WINDOW_FIRST_IMAGES,
 };
 use crate::line::{Line, LineEvent};
 use crate::replies::replies_of;
@@ -37,6 +37,7 @@ use crate::sender::openings::{Opening, Openings};
 use crate::sender::{ImageJob, Input, Keyed, SenderEvent, SenderInput};
 use crate::session::{Action, Key, LinkId, Routing, SessionFailure, SessionOptions, Welcome};
 use crate::troubles::Troubles;
+use crate::window::Window;
 
 /// The pure session of a sender: one connection, one session of the cluster, many images in flight.
 #[derive(Debug)]
@@ -61,6 +62,7 @@ pub struct SenderSession {
     next_turn: Turn,
     keys: BTreeMap<Key, Option<Turn>>, // all unfinished; None while waiting
     next_sequence: Sequence,
+    window: Option<Window>,
     credit: u64,
     spent: u64,
     image_bytes_max: u64,
@@ -133,6 +135,7 @@ impl SenderSession {
             next_turn: Turn(0),
             keys: BTreeMap::new(),
             next_sequence: Sequence(1),
+            window: Some(Window::new(WINDOW_FIRST_IMAGES, SESSION_WINDOW)),
             credit: 0,
             spent: 0,
             image_bytes_max: u64::MAX,
@@ -290,6 +293,11 @@ impl SenderSession {
         }
     }
 
+    /// For tests and simulators: it begins all images that it may, like the senders of 0.5.0 and before.
+    pub fn ignore_queues(&mut self) {
+        self.window = None;
+    }
+
     /// Why nothing more can be submitted.
     fn fault_of_more(&self) -> Option<(Refusal, String)> {
         if self.phase == Phase::Failed {
@@ -398,7 +406,11 @@ impl SenderSession {
             }
             ClientReply::Accepted { image, records, holders, full: _, timeline } => {
                 let Some(&turn) = self.turns.get(&image) else { return };
+                let used = self.flights.len() as u64;
                 let flight = self.finish(turn);
+                if let Some(window) = &mut self.window {
+                    window.on_accepted(1, used, now_us.saturating_sub(flight.sent_at));
+                }
                 self.line.on_success();
                 self.accepted_here += 1;
                 (self.accepted_at, self.progressed_at) = (now_us, now_us);
@@ -704,7 +716,8 @@ impl SenderSession {
             // An older cluster would not keep the order.
             Some(_) => self.flights.len() < if self.enabled >= Version::ORDER { SESSION_WINDOW as usize } else { 1 },
         };
-        if !has_room || left < length.min(CHUNK_BYTES_MAX as u64) || self.turns.contains_key(&image) {
+        let is_queued = self.window.as_ref().is_some_and(|window| self.flights.len() as u64 >= window.size());
+        if !has_room || is_queued || left < length.min(CHUNK_BYTES_MAX as u64) || self.turns.contains_key(&image) {
             return false;
         }
         let Waiting { job, description, keyed, input, .. } =

@@ -1,0 +1,76 @@
+//! How much a sender has under way. More than the cluster takes within a second only queues up, and holds up everybody
+//! else.
+
+use crate::limits::{QUEUED_US, UNQUEUED_US_MAX};
+
+/// A window in images or bytes. Each image that is accepted in time widens it by its size, and each late one narrows
+/// it.
+#[derive(Debug)]
+pub(crate) struct Window {
+    size: u64,
+    size_max: u64,
+    unqueued_us: Option<u64>, // what an acceptance takes without a queue, as far as is known
+}
+
+impl Window {
+    pub(crate) fn new(size: u64, size_max: u64) -> Window {
+        Window { size, size_max, unqueued_us: None }
+    }
+
+    pub(crate) fn size(&self) -> u64 {
+        self.size
+    }
+
+    /// An image of `size` was accepted `took_us` after its last byte was sent. `used` includes it.
+    pub(crate) fn on_accepted(&mut self, size: u64, used: u64, took_us: u64) {
+        let unqueued_us = self.unqueued_us.unwrap_or(UNQUEUED_US_MAX).min(took_us);
+        self.unqueued_us = Some(unqueued_us);
+        // One image is stored while the next one is sent.
+        let size_min = self.size_max.min(2 * size);
+        if took_us <= unqueued_us + QUEUED_US {
+            let growth = if 2 * used >= self.size { size } else { 0 };
+            self.size = self.size_max.min(self.size + growth);
+        } else if self.size > size_min {
+            self.size = size_min.max(self.size - size);
+        } else {
+            // So little of its own makes no queue: the cluster has become slower, or is farther away.
+            self.unqueued_us = Some(took_us.min(UNQUEUED_US_MAX));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each pair is a number of images of a full window, and the milliseconds that each took.
+    fn size_after(acceptances: &[(u64, u64)]) -> u64 {
+        let mut window = Window::new(4, 1024);
+        for &(images, took_ms) in acceptances {
+            (0..images).for_each(|_| window.on_accepted(1, window.size(), took_ms * 1000));
+        }
+        window.size()
+    }
+
+    #[test]
+    fn window_widens_until_images_queue() {
+        assert_eq!(size_after(&[(10, 5)]), 14);
+        assert_eq!(size_after(&[(5000, 5)]), 1024);
+        assert_eq!(size_after(&[(10, 5), (5, 1100)]), 9);
+        assert_eq!(size_after(&[(10, 5), (500, 9000)]), 2);
+    }
+
+    #[test]
+    fn distance_is_no_queue_and_neither_is_a_cluster_that_stays_slower() {
+        assert_eq!(size_after(&[(1, 1500), (9, 2400)]), 14);
+        assert_eq!(size_after(&[(1, 5), (4, 2000), (10, 2000)]), 12);
+        assert_eq!(size_after(&[(1, 5), (9, 6000), (1, 5), (1, 1100)]), 2, "a stall is forgotten");
+    }
+
+    #[test]
+    fn window_that_is_not_used_stays() {
+        let mut window = Window::new(4, 1024);
+        (0..100).for_each(|_| window.on_accepted(1, 1, 5000));
+        assert_eq!(window.size(), 4);
+    }
+}
