@@ -72,6 +72,18 @@ pub struct Condition {
     /// How often this node has refused senders within about `LATELY_SECONDS`, by reason.
     #[wire(with = sparse)]
     pub refused_lately: Vec<(Refusal, u64)>,
+    /// The holders for which `stalled_uploads` wait.
+    #[wire(with = sparse)]
+    pub stalled_by: Vec<NodeId>,
+    /// The nodes that its large packets do not reach, so that it sends them small ones.
+    #[wire(with = sparse)]
+    pub small_packets: Vec<NodeId>,
+    /// Whether it has found its network port to be slow. That lasts while it is marked as slow.
+    pub has_slow_port: bool,
+    /// The same for a link that keeps failing.
+    pub is_flapping: bool,
+    /// Whether it has yet to pass a read barrier, after its start or a long time without a leader.
+    pub is_catching_up: bool,
 }
 
 /// What is left to repair, and how fast that goes.

@@ -47,8 +47,10 @@ use proto::ring::Member;
 use proto::versions::{Span, Version};
 
 use self::histories::{Source, TEXT_OF_CONTRADICTED};
+use self::membership::catching_up::CatchingUp;
 use self::membership::gate::text_of_outdated;
 use self::membership::heard::Heard;
+use self::membership::paths::Paths;
 use self::membership::rejoin::{Rejoining, TEXT_OF_REMOVED, text_of_replaced};
 use self::queries::status::Reports;
 use self::recovery::FOR_GOOD;
@@ -87,6 +89,7 @@ pub(crate) struct Group {
     view: Arc<View>,                    // as last told to the cores
     reports: Reports,
     heard: Heard,
+    pub paths: Paths,
     pub faults: MachineFaults,
     greeting_us: u64,    // when the next greeting, or request to return, is due
     expiry_us: u64,      // when the next look for ended sessions is due
@@ -139,6 +142,7 @@ impl Group {
             _ => Reports::new(config.address.node, config.cores, &[]),
         };
         Ok(Group {
+            paths: Paths::new(config.cores),
             config,
             identity,
             phase,
@@ -369,6 +373,13 @@ impl Group {
         }
     }
 
+    /// See `CatchingUp::on_answer`.
+    pub fn on_catch_up(&mut self, cx: &mut Context<'_>, answer: &Answer) {
+        if let Phase::Running(running) = &mut self.phase {
+            running.catching_up.on_answer(answer, cx.now);
+        }
+    }
+
     /// A completion that belongs to the group's files.
     pub fn on_completion(&mut self, cx: &mut Context<'_>, input: Input) {
         match (&mut self.phase, input) {
@@ -415,6 +426,7 @@ impl Group {
                 let status = || match &phase {
                     Phase::Running(running) => {
                         let mut condition = running.condition();
+                        condition.small_packets = self.paths.small();
                         condition.shortages.clone_from(&self.faults.shortages);
                         condition.missing_files.clone_from(&self.faults.missing_files);
                         (with_own_addresses(running.status(now), &self.config), condition)
@@ -439,12 +451,13 @@ impl Group {
                 let is_walking = self.running().is_some_and(|running| running.claims.is_walking());
                 self.reports.ask(cx, (from, conn, request), is_walking);
             }
+            (_, CoreNote::Stalled(node)) => self.paths.on_stalled(cx, node),
             (Phase::Running(running), note) => running.on_note(cx, from, note),
             (_, CoreNote::InboxSubscribe { conn, .. }) => {
                 cx.tell(from, CoreNote::InboxSubscribed { conn, result: Err(Refusal::NotReady) });
             }
             // No client is welcomed yet, and the cores ask about their images again.
-            (_, CoreNote::Lag(_) | CoreNote::Awaited(_)) => {} // No leader is there to hear of them.
+            (_, CoreNote::Lag(_) | CoreNote::Traffic(_) | CoreNote::Awaited(_)) => {} // There is no leader to tell.
             _ => cx.discard(Discard::NotMember),
         }
     }
@@ -471,6 +484,7 @@ impl Group {
             self.on_end(cx);
         }
         self.heard.on_tick(cx.now);
+        self.paths.on_tick(cx);
         let is_due = cx.now.mono_us >= self.greeting_us;
         if is_due {
             self.greeting_us = cx.now.mono_us + GREETING_US;
@@ -563,7 +577,12 @@ impl Group {
             pages: &crate::seam::start::NO_PAGES,
         };
         match Running::begin(&self.config, &self.identity, membership, &start, None, cx.out) {
-            Ok(running) => self.phase = Phase::Running(Box::new(running)),
+            Ok(mut running) => {
+                if self.config.beginning == Beginning::Forms {
+                    running.catching_up = CatchingUp::Done; // A new cluster has no past.
+                }
+                self.phase = Phase::Running(Box::new(running));
+            }
             Err(error) => return cx.out.push(Effect::Fatal { text: error.text }),
         }
         if self.config.beginning == Beginning::Forms {

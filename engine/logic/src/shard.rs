@@ -9,7 +9,7 @@ use proto::counts::Counts;
 use proto::discards::{Discard, Discards};
 use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, CoreId, Incarnation, LogIndex, NodeId, ObjectId, RequestId};
-use proto::peer::{LeaderAnswer, LeaderRequest, PeerMessage};
+use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::ring::Member;
 
 use crate::group::Group;
@@ -23,25 +23,25 @@ use crate::image::ingest::{Ingest, Told};
 use crate::image::relays::Relays;
 use crate::image::store::chunks::{Chunks, ReadPurpose};
 use crate::image::store::drives::Drives;
-use crate::seam::backlogs::Backlogs;
 use crate::seam::bookmark::Bookmark;
-use crate::seam::context::{Context, Suspects, Tickets};
+use crate::seam::context::{Context, Tickets};
 use crate::seam::io::{
     Body, ClaimChange, ConnId, CoreNote, CoreReport, DiskError, DriveId, Effect, Input, Now, Ticket, View,
 };
 use crate::seam::lag::Lag;
+use crate::seam::lanes::{Lanes, Suspicion};
 use crate::seam::limits::REPORT_US;
 use crate::seam::load::Load;
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::{Answer, Purpose, Requests};
 use crate::seam::start::{ChunkFileStart, DriveStart, GroupStart, InitialMember, ShardConfig, ShardStart, StartError};
+use crate::seam::traffic::Traffic;
 
 /// One core's logic.
 pub struct Shard {
     me: Address,
     view: Arc<View>,
-    suspects: Suspects,
-    backlogs: Backlogs,
+    lanes: Lanes,
     requests: Requests,
     tickets: Tickets,
     counts: Counts,
@@ -127,6 +127,7 @@ impl Shard {
             relays: Relays::default(),
             group,
             lag: Lag::default(),
+            traffic: Traffic::default(),
             report_us: 0,
             cores: config.cores,
             bookmark: Bookmark::default(),
@@ -136,8 +137,7 @@ impl Shard {
         Shard {
             me,
             view: Arc::default(),
-            suspects: Suspects::default(),
-            backlogs: Backlogs::default(),
+            lanes: Lanes::default(),
             requests: Requests::new(first),
             tickets,
             counts: Counts::default(),
@@ -208,7 +208,11 @@ impl Shard {
     /// Takes one input. Never waits, never fails; appends to `effects`.
     pub fn step(&mut self, now: Now, input: Input, effects: &mut Vec<Effect>) {
         let (node, before) = (self.me.node, effects.len());
-        self.stages.frames += u64::from(matches!(&input, Input::Peer { from, .. } if from.node != node));
+        if let Input::Peer { from, message, .. } = &input
+            && from.node != node
+        {
+            self.stages.count_frame(from.node, message);
+        }
         let mut older = None;
         if let Input::Core { note: CoreNote::View(view), .. } = &input {
             older = Some(std::mem::replace(&mut self.view, Arc::clone(view)));
@@ -217,8 +221,7 @@ impl Shard {
             now,
             me: self.me,
             view: &self.view,
-            suspects: &mut self.suspects,
-            backlogs: &mut self.backlogs,
+            lanes: &mut self.lanes,
             requests: &mut self.requests,
             tickets: &mut self.tickets,
             counts: &mut self.counts,
@@ -233,8 +236,13 @@ impl Shard {
         while let Some(conn) = cx.dismissed.pop() {
             self.stages.on_client_closed(&mut cx, conn);
         }
-        let is_frame = |effect: &&Effect| matches!(effect, Effect::Send { to, .. } if to.node != node);
-        self.stages.frames += effects[before..].iter().filter(is_frame).count() as u64;
+        for effect in &effects[before..] {
+            if let Effect::Send { to, message, .. } = effect
+                && to.node != node
+            {
+                self.stages.count_frame(to.node, message);
+            }
+        }
     }
 }
 
@@ -275,6 +283,7 @@ struct Stages {
     relays: Relays,
     group: Option<Group>, // core 0 only
     lag: Lag,
+    traffic: Traffic,
     report_us: u64, // when the next report to core 0 is due
     cores: u16,
     bookmark: Bookmark, // as last written
@@ -292,7 +301,16 @@ impl Stages {
             Input::ClientClosed { conn } => self.on_client_closed(cx, conn),
             Input::ClientPulse { conn } if self.clients.knows(conn) => self.ingest.on_pulse(conn, cx.now),
             Input::ClientPulse { .. } => {}
-            Input::PeerPulse { at, lane } => cx.backlogs.on_pulse(at, lane, cx.now),
+            Input::PeerPulse { at, lane } => {
+                cx.lanes.on_pulse(at, lane, cx.now);
+                self.traffic.queued.extend((lane == Lane::Store).then_some(at.node));
+            }
+            Input::StoreQueued { from } => _ = self.traffic.queued.insert(from.node),
+            Input::Carried(carried) => self.traffic.carried += carried,
+            Input::PeerStalled { node } => cx.tell(CoreId(0), CoreNote::Stalled(node)),
+            Input::PacketsTested { node, passing } => {
+                self.group.as_mut().expect("only core 0 tests them").paths.on_tested(cx, node, passing);
+            }
             Input::Peer { from, incarnation, link, message, body } => {
                 self.on_peer(cx, (from, incarnation), link, message, body);
             }
@@ -345,6 +363,14 @@ impl Stages {
                 // Writes begin only here.
                 self.lag.on_effects(&cx.out[before..], cx.now);
             }
+        }
+    }
+
+    /// A message comes from another node, or goes there.
+    fn count_frame(&mut self, node: NodeId, message: &PeerMessage) {
+        self.frames += 1;
+        if matches!(message, PeerMessage::Store { .. }) {
+            self.traffic.active.insert(node);
         }
     }
 
@@ -494,7 +520,7 @@ impl Stages {
         message: PeerMessage,
         body: Option<Body>,
     ) {
-        cx.suspects.remove(from.node);
+        cx.lanes.on_heard(from.node);
         let Stages { ingest, holder, delivery, relays, group, .. } = self;
         match message {
             PeerMessage::Bootstrap(_)
@@ -581,6 +607,7 @@ impl Stages {
             (Purpose::Abandoned(object), Answer::SessionUnknown) => holder.on_session_unknown(cx, object),
             (Purpose::Ack, answer) => delivery.on_ack_answer(cx, holder, asked, answer),
             (Purpose::Barrier, answer) => group.iter_mut().for_each(|group| group.on_barrier(cx, &answer)),
+            (Purpose::CatchUp, answer) => group.iter_mut().for_each(|group| group.on_catch_up(cx, &answer)),
             (Purpose::Lost, _) => holder.on_lost_answer(),
             (Purpose::Copied, answer) => holder.on_copied_answer(&asked, &answer),
             // Their records tell the result.
@@ -589,7 +616,7 @@ impl Stages {
     }
 
     fn on_unreachable(&mut self, cx: &mut Context<'_>, node: NodeId) {
-        cx.suspects.insert(node, cx.now);
+        cx.lanes.suspect(node, Suspicion::Absent, cx.now);
         self.ingest.on_unreachable(cx, node);
         self.delivery.on_unreachable(cx, node);
         if let Some(group) = &mut self.group {
@@ -619,6 +646,9 @@ impl Stages {
                 cx.out.push(Effect::HangUp { node });
                 self.delivery.on_unreachable(cx, node);
             }
+        }
+        if !Mutant::KeepSilentConnections.is_planted() {
+            cx.out.extend(cx.view.unreached.difference(&older.unreached).map(|&node| Effect::Renew { node }));
         }
         if cx.view.restored != older.restored {
             self.clients.dismiss_all(cx);
@@ -690,6 +720,8 @@ impl Stages {
                 self.report_sample(cx);
             }
             CoreNote::ReportAsk => self.report(cx),
+            CoreNote::Renew(node) => cx.out.push(Effect::Renew { node }),
+            CoreNote::SmallPackets { node, is_small } => cx.out.push(Effect::SmallPackets { node, is_small }),
             CoreNote::Unclaimed { .. }
             | CoreNote::Sampled { .. }
             | CoreNote::ClaimsTaken
@@ -700,6 +732,8 @@ impl Stages {
             | CoreNote::InboxEndAsk { .. }
             | CoreNote::Report(_)
             | CoreNote::Lag(_)
+            | CoreNote::Traffic(_)
+            | CoreNote::Stalled(_)
             | CoreNote::Awaited(_)
             | CoreNote::ClientAsk { .. }
             | CoreNote::GrantsAsk { .. }
@@ -759,6 +793,7 @@ impl Stages {
             self.relays.look(cx);
             self.clients.look(cx);
             self.clients.shares.on_tick(cx.now.mono_us, REPORT_US, &self.ingest.under_way());
+            cx.tell(CoreId(0), CoreNote::Traffic(Box::new(std::mem::take(&mut self.traffic))));
             cx.tell(CoreId(0), CoreNote::Lag(self.lag.take(cx.now)));
             self.ingest.look_for_stalls(cx);
             self.delivery.look_for_stalls(cx);
@@ -791,8 +826,8 @@ impl Stages {
 
     /// Tells core 0 for which nodes this core waits, so that it tests the connections to them.
     fn tell_awaited(&self, cx: &mut Context<'_>) {
-        let mut nodes = cx.suspects.all(cx.now);
-        nodes.extend(self.ingest.awaited(cx.now).chain(self.delivery.awaited()));
+        let mut nodes = Vec::from_iter(cx.lanes.avoided(cx.now));
+        nodes.extend(self.ingest.awaited().chain(self.delivery.awaited()));
         nodes.sort_unstable();
         nodes.dedup();
         if !nodes.is_empty() {
@@ -830,6 +865,7 @@ impl Stages {
             refused_lately,
             frames: self.frames,
             stalled_uploads: self.ingest.stalled(),
+            stalled_by: self.ingest.stalled_by(),
             stalled_deliveries: self.delivery.stalled(),
         };
         cx.tell(CoreId(0), CoreNote::Report(Box::new(report)));

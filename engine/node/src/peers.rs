@@ -95,7 +95,7 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
     let (inputs, at) = (core.inputs.clone(), hello.source);
     let link = match hello.lane {
         Lane::Control => link,
-        Lane::Store => link.with_pulse(|| {}), // Only the dialler waits for these bytes.
+        Lane::Store => link.with_pulse(move || inputs.push(Input::StoreQueued { from: at })),
         Lane::Fetch => link.with_pulse(move || inputs.push(Input::PeerPulse { at, lane: Lane::Fetch })),
     };
     let carried = async {

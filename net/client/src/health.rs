@@ -16,7 +16,7 @@ use proto::condition::Condition;
 pub use self::findings::Findings;
 pub use self::margin::{Obstacle, Survives};
 pub use self::refused::Refused;
-pub use self::trouble::{State, Trouble};
+pub use self::trouble::{Slowness, State, Trouble};
 pub use self::verdict::AUTHORITY_DAYS;
 
 /// The verdict on a cluster.
@@ -46,6 +46,13 @@ impl Health {
         let state = troubles.first().map_or(State::Healthy, Trouble::state);
         Health { state, troubles, survives: Survives::of(findings), refused: Refused::all_of(findings) }
     }
+}
+
+/// Whether a client that does well elsewhere may return to this node: it has caught up, and is neither down nor slow.
+pub fn is_fit(status: &NodeStatus, condition: Option<&Condition>) -> bool {
+    status.ring.member(status.node).is_none_or(|member| member.up)
+        && !status.slow.contains(&status.node)
+        && condition.is_none_or(|condition| !condition.is_catching_up)
 }
 
 #[cfg(test)]

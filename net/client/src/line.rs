@@ -14,7 +14,7 @@
 //! ends: its cluster was re-created, or the addresses are wrong.
 //!
 //! The addresses that the cluster names for its nodes may be out of this client's reach: see `reach`. A client that needs no
-//! certain node returns to its first address: see `failback`.
+//! certain node returns to its first address (`failback`), and stays if the status there says that the node is fit.
 //!
 //! Any byte shows that a node lives (`LinkInput::Progress`). A node that receives slowly says so by repeating its credit: a pulse.
 //! It keeps a chunk that is cut off, so the line goes back there: at once, or as soon as another node shows that the network works.
@@ -28,13 +28,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::client::{ClientReply, ClientRequest, Target};
 use proto::error::Refusal;
 use proto::guide::{Contact, Guide};
-use proto::ids::{ClusterId, CoreId, NodeId};
+use proto::ids::{ClusterId, CoreId, NodeId, RequestId};
 use proto::ring::serving_core;
 
 use self::failback::Failback;
 use self::pace::Pace;
 use self::reach::Reach;
 use crate::backoff::Backoff;
+use crate::health::is_fit;
 use crate::limits::{
     BACKOFF_FIRST_US, CONNECT_FIRST_US_MAX, CONNECT_US_MAX, GUIDE_UNCONFIRMED_US_MAX, HOME_AGAIN_US, HOME_FAILURES_MAX,
     PING_AFTER_US, PULSE_RECENT_US,
@@ -43,6 +44,9 @@ use crate::session::{
     Action, BodyFacts, ConnectFailure, LinkId, LinkInput, Routing, SessionFailure, SessionOptions, Trouble, Welcome,
 };
 use crate::troubles::Troubles;
+
+/// The request for the status of a node to which the line returns. No session has a request on that link yet.
+const CHECK: RequestId = RequestId(0);
 
 /// What an input about the connection means to its session.
 #[derive(Debug)]
@@ -62,8 +66,16 @@ pub(crate) enum LineEvent {
 #[derive(Debug)]
 enum State {
     Down { retry_at: u64 },
-    Dialing { link: LinkId, address: String, target: Target, until: u64 },
+    Dialing { link: LinkId, address: String, target: Target, until: u64, check: Check },
     Up(Up),
+}
+
+/// Whether a node must be fit before the line is up.
+#[derive(Debug)]
+enum Check {
+    None,
+    Due,
+    Asked(Box<Welcome>),
 }
 
 /// A line that is up.
@@ -110,10 +122,10 @@ pub(crate) struct Line {
     cursor: Option<String>,           // where the search for the next address begins
     backoff: Backoff,
     pace: Pace,
-    moved_at: u64,                    // the last pulse or progress
-    was_slow: bool,                   // there ever was a pulse
-    cut_at: Option<(String, CoreId)>, // where a slow upload was cut off
-    detour: Option<(String, Target)>, // where the next attempt goes
+    moved_at: u64,                           // the last pulse or progress
+    was_slow: bool,                          // there ever was a pulse
+    cut_at: Option<(String, CoreId)>,        // where a slow upload was cut off
+    detour: Option<(String, Target, Check)>, // where the next attempt goes
     troubles: Troubles,
 }
 
@@ -275,10 +287,16 @@ impl Line {
                             (up.pulse_at, self.moved_at, self.was_slow) = (Some(now_us), now_us, true);
                         }
                         up.credit = up.credit.max(credit);
+                    } else if let ClientReply::Failure { request: None, .. } = reply {
+                        // The node sends this client away, so a cut-off chunk is no reason to come back.
+                        up.pulse_at = None;
                     }
                     up.heard_at = now_us;
                     up.asked_at = None;
                     self.on_reply(now_us, reply, body, actions)
+                }
+                State::Dialing { link: dialled, .. } if *dialled == link => {
+                    self.on_checked(now_us, link, reply, actions)
                 }
                 _ => LineEvent::Nothing,
             },
@@ -305,7 +323,7 @@ impl Line {
     /// Closes the link to go back to the first address.
     pub(crate) fn fail_back<E>(&mut self, now_us: u64, actions: &mut Vec<Action<E>>) {
         self.close(actions);
-        self.detour = Some((self.failback.begin(), Target::Any));
+        self.detour = Some((self.failback.begin(), Target::Any, Check::Due));
         self.state = State::Down { retry_at: now_us };
     }
 
@@ -417,8 +435,16 @@ impl Line {
         welcome: Box<Welcome>,
         actions: &mut Vec<Action<E>>,
     ) -> LineEvent {
-        let State::Dialing { link: dialled, address, target, .. } = &self.state else { return LineEvent::Nothing };
+        let State::Dialing { link: dialled, address, target, check, .. } = &mut self.state else {
+            return LineEvent::Nothing;
+        };
         if *dialled != link {
+            return LineEvent::Nothing;
+        }
+        if matches!(check, Check::Due) {
+            *check = Check::Asked(welcome);
+            actions.push(Action::Send { link, request: ClientRequest::Status { request: CHECK } });
+            self.on_progress(now_us, link);
             return LineEvent::Nothing;
         }
         let (address, target) = (address.clone(), target.clone());
@@ -430,7 +456,7 @@ impl Line {
         self.pace.on_connected(now_us);
         if let Some((there, core)) = self.cut_at.take().filter(|(there, _)| *there != address) {
             self.close(actions);
-            self.detour = Some((there, Target::Core(core)));
+            self.detour = Some((there, Target::Core(core), Check::None));
             self.state = State::Down { retry_at: now_us };
             return LineEvent::Nothing;
         }
@@ -460,6 +486,33 @@ impl Line {
             missed,
         });
         LineEvent::Up(welcome)
+    }
+
+    /// A node to which the line returns says something, after it was asked for its status.
+    fn on_checked<E>(
+        &mut self,
+        now_us: u64,
+        link: LinkId,
+        reply: ClientReply,
+        actions: &mut Vec<Action<E>>,
+    ) -> LineEvent {
+        let State::Dialing { check, .. } = &mut self.state else { return LineEvent::Nothing };
+        match (std::mem::replace(check, Check::None), reply) {
+            (Check::Asked(welcome), ClientReply::Status { status, condition, .. })
+                if is_fit(&status, condition.as_deref()) =>
+            {
+                self.on_connected(now_us, link, welcome, actions)
+            }
+            (Check::Asked(mut welcome), ClientReply::Guide(guide)) => {
+                welcome.guide = guide;
+                *check = Check::Asked(welcome);
+                LineEvent::Nothing
+            }
+            _ => {
+                self.leave(now_us, actions);
+                LineEvent::Nothing
+            }
+        }
     }
 
     fn on_connect_failed(&mut self, now_us: u64, link: LinkId, failure: ConnectFailure) -> LineEvent {
@@ -539,7 +592,8 @@ impl Line {
 
     fn dial<E>(&mut self, now_us: u64, client: Option<&str>, actions: &mut Vec<Action<E>>) {
         let detour = self.detour.take().map(Ok);
-        let (address, target) = match detour.unwrap_or_else(|| self.choose(now_us, client)) {
+        let choose = || self.choose(now_us, client).map(|(address, target)| (address, target, Check::None));
+        let (address, target, check) = match detour.unwrap_or_else(choose) {
             Ok(chosen) => chosen,
             Err(retry_at) => {
                 self.state = State::Down { retry_at };
@@ -552,7 +606,7 @@ impl Line {
         actions.push(Action::Connect { link, address: address.clone(), target: target.clone(), cluster: self.cluster });
         let until = self.pace.on_dial(now_us, self.patience_us(&address));
         let until = until.min(now_us.saturating_add(self.reach.on_dial(now_us, &address, &self.failed)));
-        self.state = State::Dialing { link, address, target, until };
+        self.state = State::Dialing { link, address, target, until, check };
     }
 
     /// How long to wait for a node that does not answer: less while there is another one that may.
@@ -644,7 +698,7 @@ impl Line {
     fn fall(&mut self, now_us: u64) {
         if let Some(up) = self.up().filter(|_| self.is_slow()) {
             let (address, core) = (up.address.clone(), up.core);
-            self.detour = Some((address.clone(), Target::Core(core)));
+            self.detour = Some((address.clone(), Target::Core(core), Check::None));
             self.cut_at = Some((address, core));
         }
         if let Some(address) = self.address() {

@@ -72,7 +72,8 @@ impl Links {
         LinkId(self.last)
     }
 
-    /// `up NODE`, `fail`, `refuse REASON`, `drop`, `pong`, `found NAME`, `stay NODE NAME`, `ring EPOCH DOWN..`, `failure REASON`; else `None`.
+    /// `up NODE`, `fail`, `refuse REASON`, `drop`, `pong`, `fit`, `behind`, `found NAME`, `stay NODE NAME`, `ring EPOCH
+    /// DOWN..`, `failure REASON`; else `None`.
     pub(crate) fn input(&self, words: &[&str]) -> Option<LinkInput> {
         let link = self.link();
         let reply = |reply| Some(LinkInput::Reply { link, reply, body: None });
@@ -88,6 +89,12 @@ impl Links {
             }
             ["drop"] => Some(LinkInput::Disconnected { link, text: "reset".to_owned() }),
             ["pong"] => reply(ClientReply::Pong),
+            [word @ ("fit" | "behind")] => {
+                let mut condition = Box::<proto::condition::Condition>::default();
+                condition.is_catching_up = *word == "behind";
+                let request = proto::ids::RequestId(0);
+                reply(ClientReply::Status { request, status: Box::default(), condition: Some(condition) })
+            }
             ["found", client] => reply(ClientReply::Guide(ring(1, &[]).guide(client))),
             ["stay", node, client] => {
                 let mut guide = ring(1, &[]).guide(client);

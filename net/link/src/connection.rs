@@ -69,6 +69,15 @@ impl Connection {
         RawStream { stream: self.stream.clone(), slots: self.slot.as_ref().map(|slot| Arc::clone(&slot.slots)) }
     }
 
+    pub(crate) fn stream(&self) -> &Stream {
+        &self.stream
+    }
+
+    /// From now on, what new readers receive counts as coming from another node.
+    pub(crate) fn mark_as_of_node(&mut self) {
+        self.stream.is_from_node = true;
+    }
+
     /// Counts it as one of a listener's connections.
     pub(crate) fn counted(self, slot: Slot) -> Connection {
         Connection { slot: Some(slot), ..self }

@@ -14,7 +14,7 @@ use proto::peer::{PeerHello, PeerWelcome};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::connection::Connection;
-use crate::limits::{CONNECT_TIMEOUT, WELCOME_TIMEOUT};
+use crate::limits::{CONNECT_TIMEOUT, SMALL_SEGMENT_BYTES, WELCOME_TIMEOUT};
 use crate::local::within;
 use crate::reader::{FrameReader, FreshBuffers, ReadError};
 use crate::secure;
@@ -59,6 +59,30 @@ pub enum DialError {
     },
 }
 
+impl DialError {
+    /// Whether the other machine took the connection, and then nothing came. A handshake has large packets, too.
+    pub(crate) fn is_stalled(&self) -> bool {
+        match self {
+            DialError::Connect { error, .. } => error.get_ref().is_some_and(|inner| inner.is::<SilentHandshake>()),
+            DialError::Welcome { error, .. } => matches!(error, ReadError::TimedOut(_)),
+            DialError::Resolve { .. } | DialError::Refused { .. } => false,
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("timed out")]
+struct SilentHandshake;
+
+/// The packets of a connection, in both directions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Packets {
+    /// As large as the two machines allow.
+    Large,
+    /// With at most `SMALL_SEGMENT_BYTES`.
+    Small,
+}
+
 /// A link on which frames may flow.
 pub(crate) struct Opened {
     pub(crate) connection: Connection,
@@ -69,10 +93,19 @@ pub(crate) struct Opened {
 /// Connects to `address` ("host:port"). If somebody is expected there, the connection is encrypted. Each address that it resolves
 /// to gets `patience` for connecting, and as much again for encrypting.
 pub async fn connect(address: &str, patience: Duration, expected: Option<&Expected>) -> Result<Connection, DialError> {
+    connect_with(address, patience, expected, Packets::Large).await
+}
+
+pub(crate) async fn connect_with(
+    address: &str,
+    patience: Duration,
+    expected: Option<&Expected>,
+    packets: Packets,
+) -> Result<Connection, DialError> {
     let resolved = resolve(address).await.map_err(|error| DialError::Resolve { address: address.to_owned(), error })?;
     let mut failed = None;
     for address in resolved {
-        match connect_to(address, patience, expected).await {
+        match connect_to(address, patience, expected, packets).await {
             Ok(connection) => return Ok(connection),
             Err(error) => failed = Some(DialError::Connect { address, error }),
         }
@@ -85,12 +118,17 @@ pub async fn connect(address: &str, patience: Duration, expected: Option<&Expect
 
 /// Why a node refuses `hello`, or cannot be asked. `None` if it welcomes it; the connection is closed then.
 pub async fn refusal_of(address: &str, hello: &PeerHello, expected: Option<&Expected>) -> Option<DialError> {
-    open(address, hello, expected).await.err()
+    open(address, hello, expected, Packets::Large).await.err()
 }
 
 /// Connects, sends `hello` and reads the welcome.
-pub(crate) async fn open(address: &str, hello: &PeerHello, expected: Option<&Expected>) -> Result<Opened, DialError> {
-    let connection = connect(address, CONNECT_TIMEOUT, expected).await?;
+pub(crate) async fn open(
+    address: &str,
+    hello: &PeerHello,
+    expected: Option<&Expected>,
+    packets: Packets,
+) -> Result<Opened, DialError> {
+    let connection = connect_with(address, CONNECT_TIMEOUT, expected, packets).await?;
     let address = connection.peer();
     let mut reader = connection.reader(FrameLimits::HANDSHAKE);
     let mut bytes = Vec::new();
@@ -128,9 +166,17 @@ async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     executor::blocking(move || Ok(address.to_socket_addrs()?.collect())).await
 }
 
-async fn connect_to(address: SocketAddr, patience: Duration, expected: Option<&Expected>) -> io::Result<Connection> {
+async fn connect_to(
+    address: SocketAddr,
+    patience: Duration,
+    expected: Option<&Expected>,
+    packets: Packets,
+) -> io::Result<Connection> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_nonblocking(true)?;
+    if packets == Packets::Small {
+        socket.set_tcp_mss(SMALL_SEGMENT_BYTES)?;
+    }
     let begun = socket.connect(&address.into());
     let socket = PollableFd::new(TcpStream::from(socket))?;
     match begun {
@@ -145,7 +191,8 @@ async fn connect_to(address: SocketAddr, patience: Duration, expected: Option<&E
     }
     let mut socket = secure::Socket::new(socket);
     if let Some(expected) = expected {
-        within(patience, socket.expect(expected.clone())).await.ok_or(io::ErrorKind::TimedOut)??;
+        let silent = || io::Error::new(io::ErrorKind::TimedOut, SilentHandshake);
+        within(patience, socket.expect(expected.clone())).await.ok_or_else(silent)??;
     }
     let (socket, tunnel) = socket.into_parts();
     Connection::of(OwnedFd::from(socket), address, tunnel, None)

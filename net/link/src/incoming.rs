@@ -74,7 +74,8 @@ impl IncomingLink {
     ) -> Result<IncomingLink, LinkError> {
         let number = accepted.number;
         let hello = decode_peer_hello(&accepted.header, &accepted.meta)?;
-        let connection = accepted.into_connection()?;
+        let mut connection = accepted.into_connection()?;
+        connection.mark_as_of_node();
         let answer = check(&hello);
         let mut bytes = Vec::new();
         encode_peer_welcome(&mut Encoder::new(), &answer, &mut bytes);

@@ -39,6 +39,23 @@ pub const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 pub const PULSE_INTERVAL: Duration = Duration::from_millis(250);
 /// The other end must take at least one byte of a write within this time. The kernel checks that: only it sees each byte leave.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// A connection between nodes ends when its packets have had no acknowledgement for this long. The kernel's timeout
+/// would also end those whose reader is busy.
+pub const STALL_TIME: Duration = Duration::from_secs(3);
+/// Time between two looks for that.
+pub const STALL_LOOK: Duration = Duration::from_millis(500);
+/// A connection between nodes is alive if bytes were acknowledged within this time.
+pub const ALIVE_TIME: Duration = Duration::from_secs(1);
+/// Both are longer by so many round trips.
+pub const SLACK_ROUND_TRIPS: u32 = 4;
+/// The payload of a small packet. With its headers, it fits the least MTU of IPv6.
+pub const SMALL_SEGMENT_BYTES: u32 = 1200;
+/// A trial of small packets fails after this long.
+pub const TRIAL_SMALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// One of large packets fails after this long, plus four times as long as the small ones took.
+pub const TRIAL_LARGE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Time between two looks at a trial.
+pub const TRIAL_LOOK: Duration = Duration::from_millis(10);
 /// Time for the other end to read the last frame and to close.
 pub const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most bytes of the other end that are read and thrown away while it closes.

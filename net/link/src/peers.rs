@@ -5,12 +5,12 @@
 //!                                      ^                                                    |
 //!                                      +-- at once after a loss, else after a growing pause <+
 //! ```
-//! A message may be lost: when its queue is full, when its connection breaks, or when the dial fails. A sender that
-//! needs an answer asks again. A failed dial drops the queue, so that no buffer waits for a dead node, and a node that
-//! comes back does not receive outdated messages.
+//! A message may be lost: when its queue is full, when its connection breaks or stalls, or when the dial fails. A
+//! sender that needs an answer asks again. A failed dial drops the queue, so that no buffer waits for a dead node, and
+//! a node that comes back does not receive outdated messages.
 
 use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
@@ -22,13 +22,18 @@ use proto::limits::{NODES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{Lane, PeerHello, PeerMessage};
 
 use crate::connection::{Connection, ConnectionEnd};
-use crate::dial::{DialError, Opened, connect, open};
-use crate::limits::{OutboxLimits, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN};
+use crate::dial::{DialError, Opened, Packets, connect_with, open};
+use crate::limits::{
+    ALIVE_TIME, OutboxLimits, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN, SLACK_ROUND_TRIPS, STALL_LOOK, STALL_TIME,
+};
 use crate::local::{Event, Tasks};
 use crate::outbox::{OutBody, Outbox, SendError};
+use crate::packets;
 use crate::raw::RawStream;
 use crate::reader::{FrameReader, FreshBuffers, ReadError};
 use crate::secure::{Expected, Keys};
+use crate::stream::Stream;
+use crate::tcp_state::{Backlog, TcpState};
 use crate::timers::sleep;
 use crate::whereabouts::Whereabouts;
 
@@ -59,6 +64,18 @@ pub enum PeerEvent {
     Unreachable {
         /// The node that was dialled.
         node: NodeId,
+    },
+    /// A connection has ended with bytes that were never acknowledged, or in an unanswered handshake.
+    Stalled {
+        /// The other end.
+        node: NodeId,
+    },
+    /// The result of `Peers::test_packets`.
+    PacketsTested {
+        /// The other end.
+        node: NodeId,
+        /// `None` if small ones do not pass either.
+        large_ones_pass: Option<bool>,
     },
     /// The node answered and refused the link.
     Refused {
@@ -106,6 +123,7 @@ pub struct PeerStats {
 pub struct Peers {
     inner: Rc<Inner>,
     tasks: Tasks,
+    look_at: Cell<Instant>,
 }
 
 struct Inner {
@@ -114,6 +132,7 @@ struct Inner {
     advertised: RefCell<String>, // where others reach this node
     announced: Rc<Event>,        // a node has said where it is
     links: RefCell<HashMap<(Address, Lane), Rc<Link>>>,
+    small: RefCell<HashSet<NodeId>>, // they get small packets
     encoder: RefCell<Encoder>,
     stats: Cell<PeerStats>,
     keys: Option<Keys>,
@@ -124,6 +143,49 @@ struct Link {
     to: Address,
     lane: Lane,
     outbox: Outbox,
+    stream: RefCell<Option<Stream>>, // while it is connected
+    sending: Cell<Sending>,
+}
+
+/// What the last look has found of a link's bytes. An idle link costs no system call.
+#[derive(Clone, Copy)]
+enum Sending {
+    Idle,
+    Begun,
+    Unacknowledged { since: Instant },
+}
+
+impl Link {
+    fn state(&self) -> Option<TcpState> {
+        self.stream.borrow().as_ref()?.state()
+    }
+
+    /// Whether packets have been on their way for `STALL_TIME` without any acknowledgement.
+    fn look_for_stall(&self, now: Instant) -> bool {
+        let since = match self.sending.get() {
+            Sending::Idle => return false,
+            Sending::Begun => now,
+            Sending::Unacknowledged { since } => since,
+        };
+        let state = self.state();
+        let Some(state) = state.filter(|state| matches!(state.backlog, Backlog::Network { .. })) else {
+            let has_more =
+                self.outbox.queued_frames() > 0 || state.is_some_and(|state| state.backlog == Backlog::Reader);
+            self.sending.set(if has_more { Sending::Begun } else { Sending::Idle });
+            return false;
+        };
+        self.sending.set(Sending::Unacknowledged { since });
+        state.since_acknowledged.min(now - since) >= STALL_TIME + SLACK_ROUND_TRIPS * state.round_trip
+    }
+
+    /// Whether it is connected, and has shown no sign of life for a while. One that waits for a busy reader is spared.
+    fn is_doubtful(&self) -> bool {
+        self.state().is_some_and(|state| {
+            let lacks_credit = state.backlog == Backlog::None && self.outbox.queued_frames() > 0;
+            let waits_for_reader = lacks_credit || state.backlog == Backlog::Reader;
+            !waits_for_reader && state.since_acknowledged > ALIVE_TIME + SLACK_ROUND_TRIPS * state.round_trip
+        })
+    }
 }
 
 impl Peers {
@@ -135,12 +197,13 @@ impl Peers {
             advertised: RefCell::default(),
             announced: Rc::new(Event::new()),
             links: RefCell::default(),
+            small: RefCell::default(),
             encoder: RefCell::new(Encoder::new()),
             stats: Cell::default(),
             keys,
             on_event: Box::new(on_event),
         };
-        Peers { inner: Rc::new(inner), tasks: Tasks::new() }
+        Peers { inner: Rc::new(inner), tasks: Tasks::new(), look_at: Cell::new(Instant::now()) }
     }
 
     /// Sets the address of `node`, "host:port". It is used from the next dial on. While dials fail, the first address that was set and
@@ -169,7 +232,7 @@ impl Peers {
     pub async fn connect_for(&self, client: &RawStream, node: NodeId, patience: Duration) -> Option<Connection> {
         let (slot, address) = (client.take_slot()?, self.inner.address_of(node)?);
         let expected = self.inner.keys.as_ref().map(|keys| Expected::node(keys, node));
-        let connected = connect(&address, patience, expected.as_ref()).await;
+        let connected = connect_with(&address, patience, expected.as_ref(), self.inner.packets_for(node)).await;
         connected
             .inspect_err(|error| self.inner.on_failed_at(node, &address, error))
             .ok()
@@ -186,6 +249,9 @@ impl Peers {
             return Err(SendError::Closed);
         }
         let link = self.link(to, lane);
+        if matches!(link.sending.get(), Sending::Idle) {
+            link.sending.set(Sending::Begun);
+        }
         let source = inner.identity.get().source;
         let body_bytes = body.as_ref().map_or(0, |body| body.length() as usize);
         let sent = link.outbox.try_send(body, |out| {
@@ -220,9 +286,46 @@ impl Peers {
 
     /// Closes the links that carry bytes to `node`, and drops their queues. The next message dials again.
     pub fn hang_up(&self, node: NodeId) {
-        let is_meant = |&(to, lane): &(Address, Lane), _: &mut Rc<Link>| to.node == node && lane != Lane::Control;
-        let links: Vec<_> = self.inner.links.borrow_mut().extract_if(is_meant).collect();
-        links.iter().for_each(|(_, link)| self.inner.abort(link));
+        self.close(|link| link.to.node == node && link.lane != Lane::Control);
+    }
+
+    /// Closes the links whose packets get no acknowledgement. Call it often.
+    pub fn close_stalled(&self) {
+        let now = Instant::now();
+        if now >= self.look_at.get() {
+            self.look_at.set(now + STALL_LOOK);
+            self.close(|link| link.look_for_stall(now));
+        }
+    }
+
+    /// Closes the links to `node` that a firewall may have forgotten: those without a recent acknowledgement.
+    pub fn renew(&self, node: NodeId) {
+        self.close(|link| link.to.node == node && link.is_doubtful());
+    }
+
+    /// Closes all links to `node`. New ones use small packets, or the usual ones again.
+    pub fn set_small_packets(&self, node: NodeId, is_small: bool) {
+        if is_small {
+            self.inner.small.borrow_mut().insert(node);
+        } else {
+            self.inner.small.borrow_mut().remove(&node);
+        }
+        self.close(|link| link.to.node == node);
+    }
+
+    /// Tries which packets reach `node`, and reports `PeerEvent::PacketsTested`.
+    pub fn test_packets(&self, node: NodeId) {
+        let hello = self.inner.hello(Address { node, core: CoreId(0) }, Lane::Store);
+        let address = self.inner.address_of(node).unwrap_or_default();
+        let expected = self.inner.keys.as_ref().map(|keys| Expected::node(keys, node));
+        let inner = Rc::downgrade(&self.inner);
+        self.tasks.spawn("packets", async move {
+            let large_ones_pass = packets::large_ones_pass(&address, &hello, expected.as_ref()).await;
+            tracing::debug!(%node, ?large_ones_pass, "tested packets");
+            if let Some(inner) = inner.upgrade() {
+                (inner.on_event)(PeerEvent::PacketsTested { node, large_ones_pass });
+            }
+        });
     }
 
     /// Closes all links and ends their tasks. After that nothing is sent.
@@ -235,6 +338,22 @@ impl Peers {
         self.tasks.stop().await;
     }
 
+    fn close(&self, is_meant: impl Fn(&Link) -> bool) {
+        let links = Vec::from_iter(self.inner.links.borrow_mut().extract_if(|_, link| is_meant(link)));
+        for ((to, lane), link) in links {
+            let unfinished = link.state().filter(|state| state.backlog != Backlog::None);
+            if let Some(state) = unfinished {
+                tracing::debug!(%to, ?lane, ?state, "closed a link with bytes on their way");
+                link.stream.borrow().iter().for_each(Stream::reset_on_close);
+            }
+            self.inner.abort(&link);
+            (self.inner.on_event)(PeerEvent::Room { to, lane });
+            if unfinished.is_some_and(|state| state.backlog == Backlog::Network { has_timed_out: true }) {
+                (self.inner.on_event)(PeerEvent::Stalled { node: to.node });
+            }
+        }
+    }
+
     fn link(&self, to: Address, lane: Lane) -> Rc<Link> {
         if let Some(link) = self.inner.links.borrow().get(&(to, lane)) {
             return Rc::clone(link);
@@ -243,7 +362,13 @@ impl Peers {
             Lane::Control => OutboxLimits::CONTROL,
             Lane::Store | Lane::Fetch => OutboxLimits::CHUNKS,
         };
-        let link = Rc::new(Link { to, lane, outbox: Outbox::new(limits) });
+        let link = Rc::new(Link {
+            to,
+            lane,
+            outbox: Outbox::new(limits),
+            stream: RefCell::default(),
+            sending: Cell::new(Sending::Idle),
+        });
         let inner = Rc::downgrade(&self.inner);
         link.outbox.on_room(move |_| {
             if let Some(inner) = inner.upgrade() {
@@ -269,7 +394,7 @@ impl Inner {
         self.count(|stats| stats.dropped += dropped as u64);
     }
 
-    fn hello(&self, link: &Link) -> PeerHello {
+    fn hello(&self, target: Address, lane: Lane) -> PeerHello {
         let identity = self.identity.get();
         PeerHello {
             version_min: PROTOCOL_VERSION_MIN,
@@ -278,13 +403,17 @@ impl Inner {
             source: identity.source,
             incarnation: identity.incarnation,
             start: identity.start,
-            target: link.to,
-            lane: link.lane,
+            target,
+            lane,
             address: match self.advertised.borrow().as_str() {
                 "" => self.address_of(identity.source.node).unwrap_or_default(),
                 advertised => advertised.to_owned(),
             },
         }
+    }
+
+    fn packets_for(&self, node: NodeId) -> Packets {
+        if self.small.borrow().contains(&node) { Packets::Small } else { Packets::Large }
     }
 
     fn address_of(&self, node: NodeId) -> Option<String> {
@@ -313,6 +442,9 @@ impl Inner {
         });
         let node = link.to.node;
         tracing::debug!(to = %link.to, lane = ?link.lane, dropped, %error, "cannot open a link");
+        if error.is_stalled() {
+            (self.on_event)(PeerEvent::Stalled { node });
+        }
         (self.on_event)(match error {
             DialError::Refused { refusal, text, .. } => PeerEvent::Refused { node, refusal, text },
             DialError::Resolve { .. } | DialError::Connect { .. } | DialError::Welcome { .. } => {
@@ -345,22 +477,24 @@ async fn keep(inner: Weak<Inner>, link: Rc<Link>) {
             return;
         }
         let Some(inner_now) = inner.upgrade() else { return };
-        let hello = inner_now.hello(&link);
+        let hello = inner_now.hello(link.to, link.lane);
+        let packets = inner_now.packets_for(link.to.node);
         let address = inner_now.address_of(link.to.node);
         let expected = inner_now.keys.as_ref().map(|keys| Expected::node(keys, link.to.node));
         // Do not keep the links alive while waiting: their owner may drop them.
         drop(inner_now);
         let Some(address) = address else { return };
-        let opened = open(&address, &hello, expected.as_ref()).await;
+        let opened = open(&address, &hello, expected.as_ref(), packets).await;
         let Some(inner_now) = inner.upgrade() else { return };
         match opened {
+            // Its successor may be connected by now.
+            _ if link.outbox.is_closed() => return,
             Err(error) => {
                 was_connected = false;
                 pause = (pause * 2).clamp(REDIAL_PAUSE_MIN, REDIAL_PAUSE_MAX);
                 inner_now.on_failed_at(link.to.node, &address, &error);
                 inner_now.on_dial_failed(&link, error);
             }
-            Ok(_) if link.outbox.is_closed() => return,
             Ok(opened) => {
                 (was_connected, pause) = (true, Duration::ZERO);
                 if let Some(known) = inner_now.addresses.borrow_mut().get_mut(&link.to.node) {
@@ -377,7 +511,7 @@ async fn keep(inner: Weak<Inner>, link: Rc<Link>) {
                 let moved = announced.until(|| inner.upgrade().is_some_and(is_wrong).then_some(ReadError::Closed));
                 let pulse = PeerEvent::Pulse { to: link.to, lane: link.lane };
                 let on_pulse = || inner.upgrade().into_iter().for_each(|inner| (inner.on_event)(pulse.clone()));
-                let end = carry(opened, &link.outbox, moved, on_pulse).await;
+                let end = carry(opened, &link, moved, on_pulse).await;
                 if begun.elapsed() < REDIAL_PAUSE_MAX {
                     // Do not dial in a tight loop if the other end welcomes and closes at once.
                     pause = REDIAL_PAUSE_MIN;
@@ -393,13 +527,17 @@ async fn keep(inner: Weak<Inner>, link: Rc<Link>) {
 /// Ends with the connection, or when the node has `moved`.
 async fn carry(
     opened: Opened,
-    outbox: &Outbox,
+    link: &Link,
     moved: impl Future<Output = ReadError>,
     on_pulse: impl Fn(),
 ) -> ConnectionEnd {
     let Opened { connection, mut reader, credit } = opened;
+    let (stream, outbox) = (connection.stream(), &link.outbox);
+    link.stream.replace(Some(stream.clone()));
     outbox.restart(credit);
-    connection.carry(outbox, or(hear_credit(&mut reader, outbox, credit, on_pulse), moved)).await
+    let end = connection.carry(outbox, or(hear_credit(&mut reader, outbox, credit, on_pulse), moved)).await;
+    link.stream.take();
+    end
 }
 
 /// Applies the credit that the listener grants, until the link ends.

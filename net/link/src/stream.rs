@@ -20,6 +20,8 @@ use socket2::{Socket, TcpKeepalive};
 use crate::limits::{
     CALL_BYTES_MAX, ENCRYPTED_BYTES_MAX, FAST_AFTER_BYTES, KEEPALIVE_IDLE, KEEPALIVE_INTERVAL, WRITE_TIMEOUT,
 };
+use crate::tcp_state::{self, TcpState};
+use crate::traffic;
 
 /// The connection, shared by its reader and its writer.
 #[derive(Clone)]
@@ -27,6 +29,7 @@ pub(crate) struct Stream {
     tcp: Rc<RefCell<TcpStream>>,
     secure: Option<Rc<RefCell<Secure>>>,
     received: Cell<u64>, // bytes that this clone took from the socket
+    pub(crate) is_from_node: bool,
 }
 
 /// An encrypted connection.
@@ -44,7 +47,12 @@ impl Stream {
             set_options(&socket)?;
         }
         let secure = tunnel.map(|tunnel| Rc::new(RefCell::new(Secure { tunnel, taken: 0, unblocked: 0 })));
-        Ok(Stream { tcp: Rc::new(RefCell::new(TcpStream::from(socket))), secure, received: Cell::new(0) })
+        Ok(Stream {
+            tcp: Rc::new(RefCell::new(TcpStream::from(socket))),
+            secure,
+            received: Cell::new(0),
+            is_from_node: false,
+        })
     }
 
     /// Reads some bytes. 0 means that the other end has closed, or that `into` is empty.
@@ -66,6 +74,7 @@ impl Stream {
     fn poll_receive(&self, context: &mut Context<'_>, into: &mut [u8]) -> Poll<io::Result<usize>> {
         let received = ready!(Pin::new(&mut *self.tcp.borrow_mut()).poll_read(context, into))?;
         self.received.set(self.received.get() + received as u64);
+        traffic::count_received(received, self.is_from_node);
         Poll::Ready(Ok(received))
     }
 
@@ -82,7 +91,9 @@ impl Stream {
     /// Writes some bytes of `slices`. After `Pending` the next call must have the same bytes.
     pub(crate) fn poll_write(&self, context: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let Some(secure) = &self.secure else {
-            return Pin::new(&mut *self.tcp.borrow_mut()).poll_write_vectored(context, slices);
+            let sent = ready!(Pin::new(&mut *self.tcp.borrow_mut()).poll_write_vectored(context, slices))?;
+            traffic::count_sent(sent);
+            return Poll::Ready(Ok(sent));
         };
         let Secure { tunnel, taken, unblocked } = &mut *secure.borrow_mut();
         if *taken == 0 {
@@ -100,6 +111,7 @@ impl Stream {
             };
             *unblocked = unblocked.saturating_add(sent);
             tunnel.sent(sent);
+            traffic::count_sent(sent);
         }
         Poll::Ready(Ok(std::mem::take(taken)))
     }
@@ -107,6 +119,16 @@ impl Stream {
     /// See `poll_read`.
     pub(crate) async fn read(&self, into: &mut [u8]) -> io::Result<usize> {
         poll_fn(|context| self.poll_read(context, into)).await
+    }
+
+    /// `None` if it is no TCP connection.
+    pub(crate) fn state(&self) -> Option<TcpState> {
+        TcpState::of(&*self.tcp.borrow()).ok()
+    }
+
+    /// Has the kernel drop what is unsent at the end. Otherwise it would go on trying, on a line that may be full.
+    pub(crate) fn reset_on_close(&self) {
+        let _ = tcp_state::reset_on_close(&*self.tcp.borrow());
     }
 
     /// Closes one or both directions now. It is no error if the connection is already gone.

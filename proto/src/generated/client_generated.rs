@@ -10378,6 +10378,11 @@ impl<'a> Condition<'a> {
   pub const VT_HOLDER_SETS: ::flatbuffers::VOffsetT = 46;
   pub const VT_REPAIR: ::flatbuffers::VOffsetT = 48;
   pub const VT_REFUSED_LATELY: ::flatbuffers::VOffsetT = 50;
+  pub const VT_STALLED_BY: ::flatbuffers::VOffsetT = 52;
+  pub const VT_SMALL_PACKETS: ::flatbuffers::VOffsetT = 54;
+  pub const VT_HAS_SLOW_PORT: ::flatbuffers::VOffsetT = 56;
+  pub const VT_FLAPPING: ::flatbuffers::VOffsetT = 58;
+  pub const VT_CATCHING_UP: ::flatbuffers::VOffsetT = 60;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -10397,6 +10402,8 @@ impl<'a> Condition<'a> {
     builder.add_in_one_zone(args.in_one_zone);
     builder.add_stranded(args.stranded);
     builder.add_unreadable(args.unreadable);
+    if let Some(x) = args.small_packets { builder.add_small_packets(x); }
+    if let Some(x) = args.stalled_by { builder.add_stalled_by(x); }
     if let Some(x) = args.refused_lately { builder.add_refused_lately(x); }
     if let Some(x) = args.repair { builder.add_repair(x); }
     if let Some(x) = args.holder_sets { builder.add_holder_sets(x); }
@@ -10409,6 +10416,9 @@ impl<'a> Condition<'a> {
     if let Some(x) = args.contradicting { builder.add_contradicting(x); }
     if let Some(x) = args.unreached { builder.add_unreached(x); }
     if let Some(x) = args.failed_drives { builder.add_failed_drives(x); }
+    builder.add_catching_up(args.catching_up);
+    builder.add_flapping(args.flapping);
+    builder.add_has_slow_port(args.has_slow_port);
     if let Some(x) = args.reads_all { builder.add_reads_all(x); }
     builder.add_log_full(args.log_full);
     builder.add_copies_min(args.copies_min);
@@ -10585,6 +10595,41 @@ impl<'a> Condition<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, RefusedCount>>>(Condition::VT_REFUSED_LATELY, None)}
   }
+  #[inline]
+  pub fn stalled_by(&self) -> Option<::flatbuffers::Vector<'a, u64>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Condition::VT_STALLED_BY, None)}
+  }
+  #[inline]
+  pub fn small_packets(&self) -> Option<::flatbuffers::Vector<'a, u64>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Condition::VT_SMALL_PACKETS, None)}
+  }
+  #[inline]
+  pub fn has_slow_port(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Condition::VT_HAS_SLOW_PORT, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn flapping(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Condition::VT_FLAPPING, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn catching_up(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(Condition::VT_CATCHING_UP, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Condition<'_> {
@@ -10617,6 +10662,11 @@ impl ::flatbuffers::Verifiable for Condition<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<HolderSet>>>>("holder_sets", Self::VT_HOLDER_SETS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<Repair>>("repair", Self::VT_REPAIR, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, RefusedCount>>>("refused_lately", Self::VT_REFUSED_LATELY, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("stalled_by", Self::VT_STALLED_BY, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("small_packets", Self::VT_SMALL_PACKETS, false)?
+     .visit_field::<bool>("has_slow_port", Self::VT_HAS_SLOW_PORT, false)?
+     .visit_field::<bool>("flapping", Self::VT_FLAPPING, false)?
+     .visit_field::<bool>("catching_up", Self::VT_CATCHING_UP, false)?
      .finish();
     Ok(())
   }
@@ -10646,6 +10696,11 @@ pub struct ConditionArgs<'a> {
     pub holder_sets: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<HolderSet<'a>>>>>,
     pub repair: Option<::flatbuffers::WIPOffset<Repair<'a>>>,
     pub refused_lately: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, RefusedCount>>>,
+    pub stalled_by: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub small_packets: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub has_slow_port: bool,
+    pub flapping: bool,
+    pub catching_up: bool,
 }
 impl<'a> Default for ConditionArgs<'a> {
   #[inline]
@@ -10675,6 +10730,11 @@ impl<'a> Default for ConditionArgs<'a> {
       holder_sets: None,
       repair: None,
       refused_lately: None,
+      stalled_by: None,
+      small_packets: None,
+      has_slow_port: false,
+      flapping: false,
+      catching_up: false,
     }
   }
 }
@@ -10781,6 +10841,26 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConditionBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_REFUSED_LATELY, refused_lately);
   }
   #[inline]
+  pub fn add_stalled_by(&mut self, stalled_by: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_STALLED_BY, stalled_by);
+  }
+  #[inline]
+  pub fn add_small_packets(&mut self, small_packets: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Condition::VT_SMALL_PACKETS, small_packets);
+  }
+  #[inline]
+  pub fn add_has_slow_port(&mut self, has_slow_port: bool) {
+    self.fbb_.push_slot::<bool>(Condition::VT_HAS_SLOW_PORT, has_slow_port, false);
+  }
+  #[inline]
+  pub fn add_flapping(&mut self, flapping: bool) {
+    self.fbb_.push_slot::<bool>(Condition::VT_FLAPPING, flapping, false);
+  }
+  #[inline]
+  pub fn add_catching_up(&mut self, catching_up: bool) {
+    self.fbb_.push_slot::<bool>(Condition::VT_CATCHING_UP, catching_up, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ConditionBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     ConditionBuilder {
@@ -10826,6 +10906,11 @@ impl ::core::fmt::Debug for Condition<'_> {
       ds.field("holder_sets", &self.holder_sets());
       ds.field("repair", &self.repair());
       ds.field("refused_lately", &self.refused_lately());
+      ds.field("stalled_by", &self.stalled_by());
+      ds.field("small_packets", &self.small_packets());
+      ds.field("has_slow_port", &self.has_slow_port());
+      ds.field("flapping", &self.flapping());
+      ds.field("catching_up", &self.catching_up());
       ds.finish()
   }
 }

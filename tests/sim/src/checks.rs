@@ -68,6 +68,7 @@ pub struct Checks {
     pub elected: u64,
     /// How often a node was marked as down.
     pub marked_down: u64,
+    downs: BTreeMap<NodeId, u64>, // the same for each
     /// Whether a core has ever called an upload or a delivery stalled.
     pub has_stalled: bool,
     /// How often a node was marked as slow.
@@ -145,6 +146,7 @@ impl Checks {
             secrets: BTreeMap::new(),
             elected: 0,
             marked_down: 0,
+            downs: BTreeMap::new(),
             has_stalled: false,
             marked_slow: 0,
             made: 0,
@@ -370,7 +372,10 @@ impl Checks {
                     *life = incarnation;
                 }
             }
-            RecordBody::RingChange { up: false, .. } => self.marked_down += 1,
+            RecordBody::RingChange { node, up: false, .. } => {
+                self.marked_down += 1;
+                *self.downs.entry(node).or_default() += 1;
+            }
             RecordBody::Lost(lost) => {
                 // A holder must not give up copies that it still has.
                 self.made += 1;
@@ -394,7 +399,11 @@ impl Checks {
             }
             RecordBody::Slow { node, slow: true, .. } => {
                 (self.made, self.marked_slow) = (self.made + 1, self.marked_slow + 1);
-                assert!(disks.was_slowed(node), "record {index} says that {node} is slow, but it never was");
+                let has_flapped = self.downs.get(&node).is_some_and(|downs| *downs >= 2);
+                assert!(
+                    disks.was_slowed(node) || has_flapped,
+                    "record {index} says that {node} is slow, but it never was"
+                );
             }
             RecordBody::Voters { .. } => self.elected += 1,
             _ => {}

@@ -1,13 +1,17 @@
 //! A deterministic simulation of whole clusters: the real logic and client sessions; everything else is simulated.
 //!
 //! Each run has one thread and one seed. `world` keeps time and events and carries out effects; `node` has the processes,
-//! `disk` their disks, `drives` how those fail, `network` their connections, with `credit` and slow `lines`. `user` has senders and receivers, `crew` workers of pools, `clerk` an operator, `history` one who finds, replays and erases, `routes` one who routes. `faults` go
-//! wrong, `checks` must hold after every step, and `scenario` is a whole run. `shrink` reduces a failing run. `mutants`
-//! are wrong decisions that must be caught. `census` tells which kinds of records and requests occur.
+//! `disk` their disks, `drives` how those fail, `network` their connections, with `credit`, slow `lines`, `ports` and
+//! `black_holes`. `user` has senders and receivers, `crew` workers of pools, `clerk` an operator, `history` one who
+//! finds, replays and erases, `routes` one who routes. `faults` go wrong, `checks` must hold after every step, and
+//! `scenario` is a whole run. `shrink` reduces a failing run. `mutants` are wrong decisions that must be caught.
+//! `census` tells which kinds of records and requests occur.
 
 mod ageing;
 mod audit;
+mod backlog;
 mod backup;
+mod black_holes;
 mod book;
 mod caller;
 pub mod census;
@@ -21,6 +25,7 @@ mod disk;
 mod drive_runs;
 mod drives;
 pub mod faults;
+pub mod half_broken;
 mod history;
 mod key_checks;
 mod keyed;
@@ -36,6 +41,7 @@ mod node;
 mod page_runs;
 mod pool_checks;
 mod pool_runs;
+mod ports;
 mod power;
 mod query_checks;
 mod questions;

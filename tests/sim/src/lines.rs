@@ -8,7 +8,7 @@ use crate::scenario::Run;
 use crate::world::{Event, World};
 
 /// As `link::limits::PULSE_INTERVAL`.
-const PULSE_US: u64 = 250_000;
+pub(crate) const PULSE_US: u64 = 250_000;
 
 /// A line. The default is as fast as loopback.
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,6 +37,7 @@ pub struct Lines {
 pub(crate) enum Pulse {
     Client(ConnId),
     Lane { to: Address, start: u64, at: Address, lane: Lane },
+    Arriving { to: Address, start: u64, from: Address },
 }
 
 impl World {
@@ -54,6 +55,7 @@ impl World {
         match pulse {
             Pulse::Client(conn) => self.pulse_client(conn),
             Pulse::Lane { to, at, lane, .. } => self.input(to, Input::PeerPulse { at, lane }),
+            Pulse::Arriving { to, from, .. } => self.input(to, Input::StoreQueued { from }),
         }
     }
 }

@@ -9,6 +9,7 @@ use logic::seam::mutant::with_tiny_pages;
 pub use crate::crew::worker::with_worker_mutant;
 use crate::cuts::Cut;
 use crate::faults::{Fault, Mask};
+use crate::half_broken::Defect;
 use crate::scenario::{Limits, Run, plan};
 use crate::shrink::{Failure, try_planned, try_run, try_with};
 use crate::taking_back::Loss;
@@ -140,6 +141,21 @@ pub fn history_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
     })
 }
 
+/// The schedule that catches a mutant of overload or of half-broken nodes.
+fn network_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
+    Some(match mutant {
+        Mutant::AllRepeat => |run| run.backlog_only_queues(true),
+        Mutant::QuietStayQuiet => Run::lost_backlog_returns_at_once,
+        Mutant::QuietIsAbandoned => Run::queued_images_are_not_abandoned,
+        Mutant::KeepSilentConnections => |run| _ = run.node_is_half_broken(Defect::Forgotten, false),
+        Mutant::KeepLargePackets => |run| _ = run.node_is_half_broken(Defect::WrongMtu, false),
+        Mutant::PortUnjudged => |run| _ = run.node_is_half_broken(Defect::SlowPort, false),
+        Mutant::BusyPortIsSlow => Run::full_port_is_not_slow,
+        Mutant::FlapsUnjudged => |run| _ = run.node_is_half_broken(Defect::Flapping, false),
+        _ => return None,
+    })
+}
+
 /// Runs `Run::claim_comes_from_a_snapshot` in a world that makes many snapshots.
 pub fn try_late_claim(seed: u64, mutant: Mutant) -> Result<(), Failure> {
     let limits = Limits { mutant, versions: false, links: false, pools: false, visitors: false, ..Limits::FULL };
@@ -203,6 +219,13 @@ fn failure_of(mutant: Mutant, seed: u64, planted: Mutant) -> Option<Failure> {
         Mutant::InstallDropsEntries => {
             let plan = Plan { segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) };
             try_planned(plan, scheduled, Run::entries_overtake_a_fetched_snapshot).err()
+        }
+        Mutant::CurrentAtOnce => {
+            let plan = Plan { segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) };
+            try_planned(plan, scheduled, Run::node_that_catches_up_is_unfit).err()
+        }
+        _ if let Some(schedule) = network_schedule(mutant) => {
+            try_planned(Plan { cores: 3, ..Plan::quiet(seed, 3) }, scheduled, schedule).err()
         }
         Mutant::VotersOfFoundation => try_with(61 + 64 * seed, scheduled, |run| run.founder_starts_alone()).err(),
         Mutant::ReleaseUnjudged | Mutant::RemoveWhileNamed | Mutant::RemovedLifeAgain => {

@@ -13,11 +13,13 @@ use proto::limits::UPLOAD_CREDIT_BYTES;
 use proto::peer::{Lane, PeerMessage};
 use proto::terms::Secret;
 
+use crate::black_holes::Connection;
 use crate::census;
 use crate::credit::Payer;
 use crate::disk::Facts;
 use crate::faults::Fault;
 use crate::lines::Pulse;
+use crate::ports::{Parcel, Pipe};
 use crate::world::{Event, Heard, Wire, World};
 
 /// Links and connections, and what blocks them.
@@ -101,10 +103,14 @@ impl World {
         self.network.cut.clear();
         self.network.is_holder_lane_cut = false;
         self.network.clogged.clear();
+        self.black_holes.narrow.clear();
+        self.unlimit_ports();
     }
 
     /// Replaces all links of a node whose process is new.
     pub(crate) fn new_links(&mut self, node: NodeId) {
+        self.black_holes.on_start(node);
+        self.drop_flows(|pipe| pipe.ends().0 == Some(node) || pipe.ends().1 == node);
         for other in self.nodes() {
             self.network.new_link(node, other);
             self.network.new_link(other, node);
@@ -135,6 +141,10 @@ impl World {
     /// `Effect::HangUp`. What is not on the line yet is dropped.
     pub(crate) fn hang_up_on(&mut self, from: Address, node: NodeId) {
         self.drop_waiting(|source, to| source == from && to.node == node);
+        self.replace_connections(from, node, |_, lane| lane != Lane::Control);
+        self.drop_flows(
+            |pipe| matches!(pipe, Pipe::Lane(at, to, lane) if (at, to.node) == (from, node) && lane != Lane::Control),
+        );
         let is_meant = |to: &Address, wire: &Wire| wire.from == from && to.node == node && wire.lane != Lane::Control;
         self.events.retain(|_, event| !matches!(event, Event::Input { to, input, .. } if is_meant(to, input)));
         self.network.lanes.retain(|(source, to, lane), _| (*source, to.node) != (from, node) || *lane == Lane::Control);
@@ -170,6 +180,23 @@ impl World {
         sent.beats += u64::from(matches!(message, PeerMessage::Beat { .. } | PeerMessage::Compare(_)));
         let link = self.network.link(from.node, to.node);
         let wire = Wire { from, incarnation, link, lane, message, facts, dues };
+        let pipe = Pipe::Lane(from, to, lane);
+        let parcel =
+            self.pass_black_holes(to, wire).and_then(|wire| self.pass_port(pipe, Parcel::Wire(Box::new(wire))));
+        parcel.into_iter().for_each(|parcel| self.leave_port(pipe, parcel, 0));
+    }
+
+    /// A message has passed the ports within `port_us` from now.
+    pub(crate) fn leave_port(&mut self, pipe: Pipe, parcel: Parcel, port_us: u64) {
+        match (pipe, parcel) {
+            (Pipe::Lane(_, to, _), Parcel::Wire(wire)) => self.cross_network(to, *wire, port_us),
+            (Pipe::Client(conn, _), Parcel::Request(request, facts)) => self.cross_line(conn, request, facts, port_us),
+            other => unreachable!("{other:?} do not belong together"),
+        }
+    }
+
+    fn cross_network(&mut self, to: Address, wire: Wire, port_us: u64) {
+        let Wire { from, lane, facts, .. } = wire;
         if self.is_hit(self.rates.loss, Fault::Loss) {
             self.trace.add(self.now_us, || format!("lost: {to} {wire:?}"));
             return;
@@ -179,7 +206,7 @@ impl World {
             self.carry(to, wire.clone(), delay, false);
         }
         let clogged_us = self.network.clogged.get(&(from.node, to.node)).copied().unwrap_or(0);
-        let delay = self.random.within(50, 600) + clogged_us;
+        let delay = self.random.within(50, 600) + clogged_us + port_us;
         let overtakes = self.is_hit(self.rates.reorder, Fault::Reorder);
         let late_us = if overtakes { self.random.within(0, 20_000) } else { 0 };
         let bytes = facts.map_or(0, |facts| u64::from(facts.length));
@@ -242,7 +269,14 @@ impl World {
 
     /// A client sends a request.
     pub fn request(&mut self, conn: ConnId, request: ClientRequest, facts: Option<Facts>) {
-        let delay = self.random.within(20, 300);
+        let Some(to) = self.network.conns.get(&conn).map(|state| state.to) else { return };
+        let pipe = Pipe::Client(conn, to.node);
+        let parcel = self.pass_port(pipe, Parcel::Request(Box::new(request), facts));
+        parcel.into_iter().for_each(|parcel| self.leave_port(pipe, parcel, 0));
+    }
+
+    fn cross_line(&mut self, conn: ConnId, request: Box<ClientRequest>, facts: Option<Facts>, port_us: u64) {
+        let delay = self.random.within(20, 300) + port_us;
         let now_us = self.now_us;
         let Some(free_us) = self.network.open_conn(conn).map(|state| state.last_us) else { return };
         let bytes = facts.map_or(0, |facts| u64::from(facts.length));
@@ -251,7 +285,7 @@ impl World {
         let state = self.network.open_conn(conn).expect("it was open above");
         state.last_us = (now_us + self.lines.clients.delay_us + delay).max(crossed_us + 1);
         let wait = state.last_us - now_us;
-        self.after(wait, Event::Request { conn, request: Box::new(request), facts });
+        self.after(wait, Event::Request { conn, request, facts });
     }
 
     /// A client hangs up.
@@ -259,6 +293,7 @@ impl World {
         let Some(state) = self.network.open_conn(conn) else { return };
         state.open = false;
         let (to, start) = (state.to, state.start);
+        self.drop_flows(|pipe| pipe == Pipe::Client(conn, to.node));
         self.after(1, Event::HungUp { conn, to, start });
     }
 
@@ -356,6 +391,16 @@ impl World {
 }
 
 impl Network {
+    /// Those that have carried a message.
+    pub(crate) fn connections(&self) -> impl Iterator<Item = Connection> {
+        self.lanes.keys().copied()
+    }
+
+    /// Whether messages are lost in either direction.
+    pub(crate) fn is_cut(&self, one: NodeId, other: NodeId) -> bool {
+        self.cut.contains(&(one, other)) || self.cut.contains(&(other, one))
+    }
+
     fn new_link(&mut self, from: NodeId, to: NodeId) {
         self.next_link += 1;
         self.links.insert((from, to), self.next_link);

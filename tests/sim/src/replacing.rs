@@ -1,4 +1,5 @@
-//! A snapshot of another node replaces a node's log. No acknowledged entry may go, and a kill must not make it need healing.
+//! A snapshot of another node replaces a node's log. No acknowledged entry may go, and a kill must not make it need
+//! healing.
 
 use logic::group::consensus::Standing;
 use logic::seam::io::SnapshotFile;
@@ -47,8 +48,8 @@ impl Run {
         assert_eq!(self.world.healed, 0);
     }
 
-    /// While a node writes a fetched snapshot, a new leader sends it the entries themselves, and a later one. That leader
-    /// commits by the node's acknowledgement, of which the node does not hear. Needs small segments.
+    /// While a node writes a fetched snapshot, a new leader sends it the entries themselves, and a later one. That
+    /// leader commits by the node's acknowledgement, of which the node does not hear. Needs small segments.
     pub fn entries_overtake_a_fetched_snapshot(&mut self) {
         self.pile_up(10);
         let first = self.world.leader().expect("images were accepted");
@@ -63,6 +64,7 @@ impl Run {
             self.pass(500_000);
         }
         let snapshot = self.standing_of(first).last;
+        self.world.cut(first, second, true); // A further entry would tell it what is committed.
         self.world.isolate(away, false);
         self.eventually("the snapshot is fetched", |run| run.is_finishing(away, snapshot));
 

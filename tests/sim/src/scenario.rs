@@ -16,6 +16,7 @@ use crate::book::{Book, Want};
 use crate::clerk::{Clerk, Task};
 use crate::crew::{Crew, POOLS};
 use crate::faults::{Counts, Fault, Mask, Phase, Rates};
+use crate::half_broken::Defect;
 use crate::history::draws::OWN;
 use crate::history::historian::{Historian, Mode};
 use crate::keyholders::Keyholders;
@@ -206,7 +207,7 @@ impl Done {
 pub struct Run {
     /// The world.
     pub world: World,
-    senders: Vec<SenderUser>,
+    pub(crate) senders: Vec<SenderUser>,
     pub(crate) inboxes: Vec<InboxUser>,
     keyholders: Option<Keyholders>,
     pub(crate) readers: Option<Readers>,
@@ -262,7 +263,10 @@ impl Run {
         let routings = [Routing::Home, Routing::Any, Routing::Rotate];
         let senders = (0..weather.within(1, 4))
             .map(|number| {
-                let sender = SenderUser::new(&mut world, &format!("cam{number}"), routings[number as usize % 3]);
+                let mut sender = SenderUser::new(&mut world, &format!("cam{number}"), routings[number as usize % 3]);
+                if !(plan.seed + number).is_multiple_of(3) {
+                    sender.ignore_queues();
+                }
                 if number == 2 { sender.with_keys() } else { sender }
             })
             .collect();
@@ -343,7 +347,7 @@ impl Run {
         (senders * receivers) as u64
     }
 
-    fn send(&mut self, want: usize) {
+    pub(crate) fn send(&mut self, want: usize) {
         let content = self.book.submit(want, self.world.now_us);
         let Want { sender, receivers, length } = self.book.wants[want].clone();
         let names: Vec<String> = receivers.iter().map(|&at| self.names[at].clone()).collect();
@@ -1055,6 +1059,10 @@ impl Run {
         }
         if limits.volumes && seed % 23 == 22 && self.world.nodes().len() > 1 && !self.world.plan.is_mixed {
             return self.senders_never_pause();
+        }
+        if limits.volumes && seed % 31 == 30 && self.world.nodes().len() > 1 && !self.world.plan.is_mixed {
+            let defect = Defect::ALL[(seed / 31) as usize % Defect::ALL.len()];
+            return self.node_is_half_broken(defect, (seed / 31).is_multiple_of(2));
         }
         if self.world.nodes().len() == 1 && limits.mask.has(Fault::Join) {
             (0..2).for_each(|_| _ = self.world.join());

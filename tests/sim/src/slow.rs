@@ -99,6 +99,7 @@ impl Run {
             node.pace.chunk_bytes_per_second = 1_200_000;
             node.pace.was_slowed = true;
         }
+        self.senders[0].ignore_queues();
         let before = self.world.lines.client_bytes;
         lengths.iter().for_each(|length| self.submit_one(*length));
         self.eventually("the images are accepted", |run| run.book.open() == 0);

@@ -34,6 +34,7 @@ pub(crate) struct Links {
 pub struct SenderUser {
     name: String,
     routing: Routing,
+    ignores_queues: bool,
     session: SenderSession,
     links: Links,
     images: BTreeMap<Key, u64>, // length; the key is the content
@@ -242,6 +243,7 @@ impl SenderUser {
         let mut user = SenderUser {
             name: name.to_owned(),
             routing,
+            ignores_queues: false,
             session,
             links: Links::default(),
             images: BTreeMap::new(),
@@ -256,6 +258,24 @@ impl SenderUser {
         };
         user.step(world, SenderInput::Start);
         user
+    }
+
+    /// It begins all images that it has, like a sender of 0.5.0.
+    pub fn ignore_queues(&mut self) {
+        self.ignores_queues = true;
+        self.session.ignore_queues();
+    }
+
+    /// Ends its session for good.
+    pub fn leave(&mut self, world: &mut World) {
+        if let Some((link, request)) = self.session.end() {
+            self.links.send(world, link, request);
+        }
+    }
+
+    /// Images under way.
+    pub fn unfinished(&self) -> usize {
+        self.images.len()
     }
 
     /// Gives each of its images an idempotency key.
@@ -359,6 +379,9 @@ impl SenderUser {
         self.begun.clear();
         self.chain.iter_mut().for_each(|chain| *chain = Chain::default());
         self.session = SenderSession::new(options(world, self.routing), &self.name).expect("a valid name");
+        if self.ignores_queues {
+            self.session.ignore_queues();
+        }
         self.step(world, SenderInput::Start);
     }
 

@@ -14,6 +14,7 @@ use proto::links::Relay;
 use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 use proto::versions::Version;
 
+use crate::black_holes::{BlackHoles, Connection};
 use crate::checks::Checks;
 use crate::credit::{Credit, Dues};
 use crate::disk::Facts;
@@ -21,6 +22,7 @@ use crate::faults::{Counts, Fault, Rates};
 use crate::lines::{Lines, Pulse};
 use crate::network::Network;
 use crate::node::{Buffer, Done, Node, is_refused};
+use crate::ports::{Ports, Way};
 use crate::random::Random;
 use crate::setup::SESSION_IDLE_MS;
 use crate::snapshots::SnapshotPart;
@@ -41,6 +43,16 @@ pub(crate) enum Event {
     /// Keeps time going when no process runs.
     Pulse,
     Moving(Pulse),
+    /// The next turn at a limited port.
+    Packet(Way),
+    /// A blocked connection may have waited long enough.
+    Timeout(Connection),
+    /// What the connections of a core have found out.
+    Told {
+        at: Address,
+        start: u64,
+        input: Box<Input>,
+    },
     /// The next pause of a node that has many.
     Pause(NodeId),
     Tick {
@@ -103,11 +115,14 @@ impl Event {
             Event::Input { to, start, .. } | Event::HungUp { to, start, .. } => Some((to.node, *start)),
             Event::Done { at, start, .. }
             | Event::Turn { at, start }
+            | Event::Told { at, start, .. }
             | Event::ClaimsTaken { at, start }
             | Event::Unreachable { at, start, .. } => Some((at.node, *start)),
-            Event::Moving(Pulse::Lane { to, start, .. }) => Some((to.node, *start)),
+            Event::Moving(Pulse::Lane { to, start, .. } | Pulse::Arriving { to, start, .. }) => Some((to.node, *start)),
             Event::Pulse
             | Event::Pause(_)
+            | Event::Packet(_)
+            | Event::Timeout(_)
             | Event::Moving(Pulse::Client(_))
             | Event::Reply { .. }
             | Event::Closed { .. }
@@ -257,6 +272,8 @@ pub struct World {
     /// Whether the system refuses a read of a chunk now and then. Another holder then sends the chunk.
     pub refuses_reads: bool,
     pub(crate) network: Network,
+    pub(crate) ports: Ports,
+    pub(crate) black_holes: BlackHoles,
     pub(crate) programs: Programs,
     pub(crate) credit: Credit,
     pub(crate) events: BTreeMap<(u64, u64), Event>,
@@ -308,6 +325,8 @@ impl World {
             lines: Lines::default(),
             refuses_reads: true,
             network: Network::default(),
+            ports: Ports::default(),
+            black_holes: BlackHoles::default(),
             programs: Programs::new(&plan),
             credit: Credit::default(),
             events: BTreeMap::new(),
@@ -386,15 +405,19 @@ impl World {
     }
 
     fn happen(&mut self, event: Event) {
-        if !matches!(event, Event::Pulse | Event::Tick { .. } | Event::Closed { .. }) {
+        if !matches!(event, Event::Pulse | Event::Packet(_) | Event::Tick { .. } | Event::Closed { .. }) {
             self.trace.add(self.now_us, || format!("{event:?}"));
         }
         match event {
             Event::Pulse => self.after(PULSE_US, Event::Pulse),
             Event::Pause(node) => self.pause(node),
             Event::Moving(pulse) => self.on_pulse(pulse),
+            Event::Packet(way) => self.on_packet(way),
+            Event::Timeout(connection) => self.on_timeout(connection),
+            Event::Told { at, input, .. } => self.input(at, *input),
             Event::Tick { node, start } => {
                 self.take_all_waiting(node);
+                self.tell_carried(node);
                 for core in 0..self.cores_of(node) {
                     // A core may end the process.
                     if self.is_running(node, start) {
@@ -674,6 +697,10 @@ impl World {
             Effect::Release { buf } => return self.release(at, buf),
             Effect::Cached { buf } => return drop(self.buffer(at, buf).dues.take()),
             Effect::HangUp { node } => return self.hang_up_on(at, node),
+            // Connections on which bytes arrive are spared, and an idle one loses nothing.
+            Effect::Renew { node } => return self.replace_connections(at, node, |_, _| true),
+            Effect::SmallPackets { node, is_small } => return self.set_small_packets(at, node, is_small),
+            Effect::TestPackets { node } => return self.test_packets(at, node),
             Effect::ChunkWrite { ticket, extent, chunks } => {
                 let dues = chunks.iter().map(|(buf, _)| self.buffer(at, *buf).dues.take()).collect();
                 let signature = self.nodes[&at.node].cores[usize::from(at.core.0)].files[&extent.file].signature;

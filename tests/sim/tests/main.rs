@@ -2,6 +2,7 @@
 
 mod bad_days;
 mod full;
+mod half_broken;
 mod lines;
 mod links;
 mod members;

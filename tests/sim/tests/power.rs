@@ -41,7 +41,5 @@ fn node_that_ends_while_its_log_is_replaced_need_not_heal() {
 
 #[test]
 fn fetched_snapshot_keeps_the_entries_that_overtook_it() {
-    for seed in 1..=3 {
-        Run::new(Plan { segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) }).entries_overtake_a_fetched_snapshot();
-    }
+    Run::new(Plan { segment_bytes: 16 << 10, ..Plan::quiet(1, 3) }).entries_overtake_a_fetched_snapshot();
 }

@@ -210,11 +210,15 @@ fn is_remarked(trouble: &Trouble) -> bool {
 /// What the table has no column for: slow nodes, several drives, and late scrubs.
 fn remarks(survey: &Survey) -> Vec<String> {
     let mut remarks = Vec::new();
+    let troubles = survey.health().troubles;
     for node in survey.all() {
         if survey.is_slow(node) {
+            let slow =
+                troubles.iter().find(|trouble| matches!(trouble, Trouble::Slow { node: slow, .. } if *slow == node));
+            let reason = slow.map_or_else(|| format!("{node} is much slower than the others"), Trouble::reason);
+            let remedy = slow.map(|slow| format!("; {}", slow.remedy())).unwrap_or_default();
             remarks.push(format!(
-                "{node} is much slower than the others, and gets no new images, receivers or leadership until it has \
-                 recovered; check its disks and the load on its machine"
+                "{reason}, and gets no new images, receivers or leadership until it has recovered{remedy}"
             ));
         }
         let Some((_, status)) = survey.nodes.get(&node) else { continue };

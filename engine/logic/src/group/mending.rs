@@ -11,9 +11,9 @@ use proto::ids::{Address, CoreId, NodeId};
 use crate::group::Group;
 use crate::group::consensus::Outlook;
 use crate::group::forecast::{Forecast, config};
-use crate::seam::backlogs::Backlogs;
-use crate::seam::context::{Context, Suspects, Tickets};
+use crate::seam::context::{Context, Tickets};
 use crate::seam::io::{Effect, Input, Now, Ticket, View};
+use crate::seam::lanes::Lanes;
 use crate::seam::requests::Requests;
 use crate::seam::start::{GroupStart, StartError};
 
@@ -65,14 +65,13 @@ impl Mending {
     }
 
     fn with_group(&mut self, out: &mut Vec<Effect>, act: impl FnOnce(&mut Group, &mut Context<'_>)) {
-        let (view, mut suspects) = (Arc::<View>::default(), Suspects::default());
+        let view = Arc::<View>::default();
         let (mut requests, mut tickets) = (Requests::new(1), Tickets::default());
         let mut cx = Context {
             now: Now::default(),
             me: self.me,
             view: &view,
-            suspects: &mut suspects,
-            backlogs: &mut Backlogs::default(),
+            lanes: &mut Lanes::default(),
             requests: &mut requests,
             tickets: &mut tickets,
             counts: &mut Counts::default(),

@@ -29,6 +29,7 @@ use crate::group::consensus::{
 use crate::group::leader::Duties;
 use crate::group::leader::admission::LeaderDesk;
 use crate::group::leader::answers::refuse_all;
+use crate::group::membership::catching_up::CatchingUp;
 use crate::group::membership::copied::Copied;
 use crate::group::membership::gate::{Gate, text_of_outdated};
 use crate::group::membership::heard::Heard;
@@ -68,6 +69,7 @@ pub(super) struct Running {
     pub gate: Gate,
     pub accepted_us: Option<u64>, // when the record of a new image was applied last
     pub lags: Lags,
+    pub catching_up: CatchingUp,
     pub room: RoomReports,
     pub sampling: Sampling,
     pub reach: Reach,
@@ -114,6 +116,7 @@ impl Running {
             snapshots,
             gate: Gate::new(Span { floor: identity.floor, runs: config.version }),
             lags: Lags::default(),
+            catching_up: CatchingUp::Due(0),
             room: RoomReports::default(),
             sampling: Sampling::default(),
             reach: Reach::default(),
@@ -231,7 +234,8 @@ impl Running {
     /// A note of a core of this node.
     pub fn on_note(&mut self, cx: &mut Context<'_>, from: CoreId, note: CoreNote) {
         match note {
-            CoreNote::Lag(lag) => self.lags.on_core(cx, from, lag),
+            CoreNote::Lag(lag) => self.lags.on_core(cx, from, lag, self.is_near(cx)),
+            CoreNote::Traffic(traffic) => self.lags.port.add(*traffic),
             CoreNote::Awaited(nodes) => nodes.into_iter().for_each(|node| self.reach.doubt(node)),
             CoreNote::ClaimsTaken => self.claims.on_taken(cx, &self.state),
             CoreNote::Unclaimed { .. } if self.claims.is_walking() => {}
@@ -240,6 +244,15 @@ impl Running {
             CoreNote::GiveUp => self.snapshots.give_up(&mut self.state),
             query => self.queries.on_note(cx, &self.state, from, query),
         }
+    }
+
+    /// Whether the leader is near, or for the leader, whether most voters are. `None` without a leader.
+    fn is_near(&self, cx: &Context<'_>) -> Option<bool> {
+        let is_near = |node: NodeId| self.manager.slack_us(node) == 0;
+        let voters = self.manager.voters();
+        let are_most_near =
+            || 2 * voters.iter().filter(|node| **node == cx.me.node || is_near(**node)).count() > voters.len();
+        cx.view.contact.then(|| if cx.view.leader == cx.me.node { are_most_near() } else { is_near(cx.view.leader) })
     }
 
     fn misses_a_member(&self) -> bool {
@@ -288,6 +301,7 @@ impl Running {
         self.reach.on_tick(cx, &self.state);
         self.histories.on_tick(cx, &self.state, self.manager.voters());
         self.led_us = self.led_us.filter(|_| !cx.view.contact).or(Some(cx.now.mono_us));
+        self.look_at_standing(cx, heard);
         self.exhausted_us = self.manager.is_log_exhausted().then(|| self.exhausted_us.unwrap_or(cx.now.mono_us));
         // First: corruption that a snapshot covers is no reason to hand leadership over.
         self.snapshots.scrub(cx, self.manager.log_mut());
@@ -299,6 +313,17 @@ impl Running {
         self.queries.on_tick(cx, &self.state);
         self.duties.on_tick(cx, (&self.state, &mut self.manager), &self.gate, heard);
         self.queries.idle_workers = self.manager.is_serving().then(|| self.duties.admission.idle_workers());
+    }
+
+    /// Whether this node has caught up, and how often it was down.
+    fn look_at_standing(&mut self, cx: &mut Context<'_>, heard: &Heard) {
+        let is_leaderless = self.led_us.is_some_and(|led_us| cx.now.mono_us >= led_us + CUT_OFF_US);
+        self.catching_up.on_tick(cx, self.manager.is_serving(), is_leaderless);
+        match self.state.ring().member(cx.me.node) {
+            Some(member) if !member.up => self.lags.flaps.on_down(cx.now, heard.awake_us(), self.lags.port.silent_us()),
+            Some(_) if self.catching_up.is_done(self.state.applied()) => self.lags.flaps.on_serving(),
+            Some(_) | None => {}
+        }
     }
 
     /// A node cannot be reached.
@@ -716,6 +741,8 @@ impl Running {
         condition.contradicting = self.histories.contradicting();
         condition.is_log_unreadable = self.manager.log().is_unreadable();
         condition.is_log_full = self.manager.log_room() != LogRoom::Enough;
+        condition.is_catching_up = !self.catching_up.is_done(self.state.applied());
+        self.lags.report(&mut condition);
         self.snapshots.report(&self.state, &mut condition);
         condition.memory = self.state.memory();
         self.state.count_copies(&mut condition);

@@ -46,8 +46,7 @@ fn with_ingest(act: impl FnOnce(&mut Batching, &mut Context<'_>)) {
         now: Now::default(),
         me: ME,
         view: &Arc::default(),
-        suspects: &mut Default::default(),
-        backlogs: &mut Default::default(),
+        lanes: &mut Default::default(),
         requests: &mut Default::default(),
         tickets: &mut Default::default(),
         counts: &mut Default::default(),
@@ -115,7 +114,7 @@ fn image_that_has_asked_alone_holds_up_no_batch() {
         begin(batching, cx, intent(2));
         (1..=2).for_each(|node| report(batching, node, &[2]));
         assert_eq!(turn(batching, cx), []);
-        cx.requests.on_tick(ME, cx.now, cx.out);
+        cx.requests.repeat(ME, cx.now, proto::ids::RequestId(1), cx.out);
         batching.on_tick(cx);
         assert_eq!(spans(&turn(batching, cx)), [(2, 2)]);
     });

@@ -17,9 +17,8 @@ use proto::peer::{LeaderAnswer, LeaderRequest};
 use proto::terms::{Secret, SignIn, SignInStep, Terms};
 use proto::versions::Report;
 
-use crate::image::ingest::NO_LEADER;
 use crate::image::redaction::redacted;
-use crate::image::refusals::Refusals;
+use crate::image::refusals::{NO_LEADER, Refusals};
 use crate::image::rights::{fault, fault_of_terms, grant_of, key_of, shown_inbox, trim_status};
 use crate::image::shares::{Payer, Shares};
 use crate::image::strangers::Strangers;

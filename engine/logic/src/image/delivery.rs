@@ -448,7 +448,7 @@ impl Delivery {
     pub fn on_tick(&mut self, cx: &mut Context<'_>, holder: &mut Holder) {
         let now_us = cx.now.mono_us;
         self.wanted.ahead_max = FETCHES_AHEAD_MAX.min(self.wanted.ahead_max + 1);
-        let is_late = |at, asked_us| cx.backlogs.waited_us((at, Lane::Fetch), asked_us, cx.now) >= FETCH_TIMEOUT_US;
+        let is_late = |at, asked_us| cx.lanes.waited_us(at, Lane::Fetch, asked_us, cx.now) >= FETCH_TIMEOUT_US;
         for request in self.wanted.hopeless(is_late) {
             self.on_fetch_failed(cx, request);
         }
@@ -717,7 +717,7 @@ impl Wanted {
     fn note_wait(&self, cx: &Context<'_>, image: ImageId, stalls: &mut Stalls<Awaited>) {
         let is_needed = !self.conns.is_empty() || !self.peeks.is_empty();
         let is_read_here = self.tried == 0;
-        if self.holders.iter().any(|&at| cx.backlogs.is_moving(at, Lane::Fetch, cx.now)) {
+        if self.holders.iter().any(|&at| cx.lanes.is_moving(at, Lane::Fetch, cx.now)) {
             stalls.end(&Awaited::Bytes(image));
         } else if is_needed && (is_read_here || self.holders.iter().any(|at| cx.is_up(at.node))) {
             stalls.note(Awaited::Bytes(image), 0);

@@ -11,7 +11,6 @@
 //! | `refusals` | which answers to senders an operator must hear of, and for how long |
 //! | `batching` | which small images go to the leader together |
 //! | `rivals` | when a late holder's image is stored on another node, too |
-//! | `queued_lanes` | whether a holder that does not answer is only busy |
 //! | `crowding`, `detours` | when a busy home's images are spread; which core stands in for a full one |
 //! | `holder` | stores bytes, and keeps them until the log says that nobody needs them |
 //! | `store` | where chunks lie on disk and in memory |
@@ -26,7 +25,6 @@ mod detours;
 pub(crate) mod holder;
 pub(crate) mod ingest;
 mod placing;
-mod queued_lanes;
 mod redaction;
 mod refusals;
 pub(crate) mod relays;

@@ -15,7 +15,6 @@ use proto::links;
 use proto::ring::Member;
 
 use crate::image::crowding::Crowding;
-use crate::image::rivals::Rivals;
 use crate::seam::context::Context;
 use crate::seam::view::{Fill, counterpart, fill_of, next_with_room};
 
@@ -58,7 +57,7 @@ impl Placement {
 impl Placing<'_, '_> {
     /// Further holders, until there are `copies`: the homes of the receivers first, then the next nodes on the ring
     /// after the first home. They are in different zones if possible.
-    pub fn recruit(mut self, rivals: &Rivals, copies: usize) -> Vec<Address> {
+    pub fn recruit(mut self, copies: usize) -> Vec<Address> {
         let (cx, ring) = (self.cx, &self.cx.view.ring);
         let mut found = Vec::new();
         for receiver in self.placement.receivers(self.begin) {
@@ -66,8 +65,8 @@ impl Placing<'_, '_> {
                 break;
             }
             let stays = self.placement.may_stay && cx.view.pools.contains(receiver.as_str());
-            let own = ring.member(cx.me.node).filter(|own| stays && self.suits_first_copy(rivals, own));
-            let home = || ring.home(&self.queue_of(receiver)).filter(|home| self.is_preferred(rivals, home));
+            let own = ring.member(cx.me.node).filter(|own| stays && self.suits_first_copy(own));
+            let home = || ring.home(&self.queue_of(receiver)).filter(|home| self.is_preferred(home));
             let Some(home) = own.or_else(home) else { continue };
             if !self.nodes.contains(&home.node) && ring.is_apart(home, &self.nodes) {
                 self.nodes.push(home.node);
@@ -75,7 +74,7 @@ impl Placing<'_, '_> {
             }
         }
         while self.nodes.len() < copies {
-            let next = self.next_prompt(rivals, &self.nodes).or_else(|| self.next_holder());
+            let next = self.next_prompt(&self.nodes).or_else(|| self.next_holder());
             let Some(address) = next.or_else(|| self.next_untried()) else { break };
             self.nodes.push(address.node);
             found.push(address);
@@ -84,12 +83,12 @@ impl Placing<'_, '_> {
     }
 
     /// The core of the node at which an upload began, if that may have kept a copy in the place of the holder `empty`.
-    pub fn first_holder(&self, rivals: &Rivals, first_ingest: NodeId, empty: NodeId) -> Option<Address> {
+    pub fn first_holder(&self, first_ingest: NodeId, empty: NodeId) -> Option<Address> {
         let view = self.cx.view;
         let member = view.ring.member(first_ingest).filter(|_| !self.nodes.contains(&first_ingest))?;
         let others = Vec::from_iter(self.nodes.iter().copied().filter(|node| *node != empty));
         let is_for_pool = self.placement.receivers(self.begin).iter().any(|name| view.pools.contains(name.as_str()));
-        (is_for_pool && self.suits_first_copy(rivals, member) && view.ring.is_apart(member, &others))
+        (is_for_pool && self.suits_first_copy(member) && view.ring.is_apart(member, &others))
             .then(|| self.core_on(member))
     }
 
@@ -105,9 +104,9 @@ impl Placing<'_, '_> {
     }
 
     /// Another node beside `holders` that is not known to be slow. Speed is no reason to put two copies into one zone.
-    pub fn next_prompt(&self, rivals: &Rivals, holders: &[NodeId]) -> Option<Address> {
+    pub fn next_prompt(&self, holders: &[NodeId]) -> Option<Address> {
         let is_good =
-            |member: &Member| member.weight > 0 && !self.nodes.contains(&member.node) && self.is_prompt(rivals, member);
+            |member: &Member| member.weight > 0 && !self.nodes.contains(&member.node) && self.is_prompt(member);
         let member = self.next_of(holders, is_good).filter(|member| self.cx.view.ring.is_apart(member, holders))?;
         Some(self.core_on(member))
     }
@@ -136,16 +135,16 @@ impl Placing<'_, '_> {
     }
 
     /// Whether a node may store an image for a pool because it arrives there.
-    fn suits_first_copy(&self, rivals: &Rivals, member: &Member) -> bool {
-        member.up && member.weight > 0 && self.is_preferred(rivals, member)
+    fn suits_first_copy(&self, member: &Member) -> bool {
+        member.up && member.weight > 0 && self.is_preferred(member)
     }
 
-    fn is_preferred(&self, rivals: &Rivals, member: &Member) -> bool {
-        self.is_prompt(rivals, member) && fill_of(&self.cx.view.capacities, member.node) == Fill::Low
+    fn is_preferred(&self, member: &Member) -> bool {
+        self.is_prompt(member) && fill_of(&self.cx.view.capacities, member.node) == Fill::Low
     }
 
-    fn is_prompt(&self, rivals: &Rivals, member: &Member) -> bool {
-        self.is_free(member) && !member.slow && !rivals.is_rivalled(member.node, self.cx.now)
+    fn is_prompt(&self, member: &Member) -> bool {
+        self.is_free(member) && !member.slow && !self.cx.lanes.is_late(member.node, self.cx.now)
     }
 
     fn is_free(&self, member: &Member) -> bool {

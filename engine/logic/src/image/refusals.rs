@@ -6,6 +6,8 @@ use std::collections::VecDeque;
 use proto::condition::LATELY_SECONDS;
 use proto::error::Refusal;
 
+pub(super) const NO_LEADER: &str = "no leader: fewer than a majority of the voters can be reached";
+
 /// Refusals within this time are forgotten together. That bounds the table.
 const SPAN_US: u64 = 10_000_000;
 

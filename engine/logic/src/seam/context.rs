@@ -11,21 +11,18 @@ use proto::ids::{Address, CoreId, Holder, NodeId, RequestId};
 use proto::peer::{Lane, PeerMessage};
 use proto::ring::Member;
 
-use crate::seam::backlogs::Backlogs;
 use crate::seam::discards;
 use crate::seam::io::{Body, BufId, ConnId, CoreNote, Effect, Now, Ticket, View};
-use crate::seam::limits::SUSPECT_US;
+use crate::seam::lanes::Lanes;
 use crate::seam::mutant::Mutant;
 use crate::seam::requests::Requests;
-use crate::seam::small_map::SmallMap;
 
 /// The context of one step.
 pub(crate) struct Context<'a> {
     pub now: Now,
     pub me: Address,
     pub view: &'a Arc<View>,
-    pub suspects: &'a mut Suspects,
-    pub backlogs: &'a mut Backlogs,
+    pub lanes: &'a mut Lanes,
     pub requests: &'a mut Requests,
     pub tickets: &'a mut Tickets,
     pub counts: &'a mut Counts,
@@ -93,7 +90,7 @@ impl Context<'_> {
 
     /// Whether a node could not be reached lately.
     pub fn is_suspect(&self, node: NodeId) -> bool {
-        self.suspects.contains(node, self.now)
+        self.lanes.is_suspect(node, self.now)
             || self.view.unreached.contains(&node) && !Mutant::StoreAcrossCut.is_planted()
     }
 
@@ -112,30 +109,6 @@ impl Context<'_> {
         self.reply(conn, ClientReply::Failure { request: None, refusal, text: text.to_owned() });
         self.out.push(Effect::ClientClose { conn });
         self.dismissed.push(conn);
-    }
-}
-
-/// Nodes that could not be reached lately.
-#[derive(Debug, Default)]
-pub(crate) struct Suspects {
-    until: SmallMap<NodeId, u64>, // monotonic microseconds
-}
-
-impl Suspects {
-    pub fn insert(&mut self, node: NodeId, now: Now) {
-        self.until.insert(node, now.mono_us + SUSPECT_US);
-    }
-
-    pub fn remove(&mut self, node: NodeId) {
-        self.until.remove(&node);
-    }
-
-    pub fn all(&self, now: Now) -> Vec<NodeId> {
-        self.until.keys().copied().filter(|node| self.contains(*node, now)).collect()
-    }
-
-    pub fn contains(&self, node: NodeId, now: Now) -> bool {
-        self.until.get(&node).is_some_and(|&until| now.mono_us < until)
     }
 }
 

@@ -36,6 +36,7 @@ use proto::links::Relay;
 use proto::pages::PageRef;
 use proto::peer::{Lane, PeerMessage};
 
+use crate::seam::traffic::{Carried, Traffic};
 pub use crate::seam::view::View;
 use crate::seam::view::{Grants, KeyTerms};
 
@@ -271,6 +272,25 @@ pub enum Input {
         /// Bytes, for the messages that have them.
         body: Option<Body>,
     },
+    /// Bytes that another core sends here for storing queue up, and are moving.
+    StoreQueued {
+        /// That core.
+        from: Address,
+    },
+    /// The bytes that have passed the sockets of this core since the last such input.
+    Carried(Carried),
+    /// A connection to `node` has ended with bytes that were never acknowledged, or in an unanswered handshake.
+    PeerStalled {
+        /// The node.
+        node: NodeId,
+    },
+    /// Completes `Effect::TestPackets`.
+    PacketsTested {
+        /// The node.
+        node: NodeId,
+        /// Which packets reach it.
+        passing: Passing,
+    },
     /// A connection to `node` was refused, or closed and then refused.
     PeerUnreachable {
         /// The node.
@@ -480,6 +500,23 @@ pub enum Effect {
     /// Drops the image bytes that wait to be sent to a node, so that their senders get the credit back.
     HangUp {
         /// The node. It is down, or does not answer.
+        node: NodeId,
+    },
+    /// Closes this core's connections to a node, except those on which bytes were acknowledged a moment ago.
+    Renew {
+        /// The node.
+        node: NodeId,
+    },
+    /// Closes all of this core's connections to a node. New ones use small packets, or the usual ones again.
+    SmallPackets {
+        /// The node.
+        node: NodeId,
+        /// Which of the two.
+        is_small: bool,
+    },
+    /// Tries on connections of their own which packets reach a node.
+    TestPackets {
+        /// The node.
         node: NodeId,
     },
     /// Writes chunks next to each other, each with its slot in front, and makes them durable.
@@ -856,6 +893,19 @@ pub enum CoreNote {
     Pace(Pace),
     /// To core 0: how long disks or pauses held this core up (`lag`). Sent every `REPORT_US`.
     Lag(CoreLag),
+    /// To core 0: what this core has carried. Sent every `REPORT_US`.
+    Traffic(Box<Traffic>),
+    /// To core 0: see `Input::PeerStalled`.
+    Stalled(NodeId),
+    /// From core 0: see `Effect::Renew`.
+    Renew(NodeId),
+    /// From core 0: see `Effect::SmallPackets`.
+    SmallPackets {
+        /// The node.
+        node: NodeId,
+        /// Whether they are used.
+        is_small: bool,
+    },
     /// To core 0: this core waits for these nodes. Sent every `REPORT_US`, if there are any.
     Awaited(Vec<NodeId>),
     /// To core 0: a client asks for the node's status.
@@ -899,6 +949,8 @@ pub struct CoreReport {
     pub frames: u64,
     /// Uploads that make no progress (`stalls`).
     pub stalled_uploads: u64,
+    /// The holders for which they wait.
+    pub stalled_by: Vec<NodeId>,
     /// The same for deliveries.
     pub stalled_deliveries: u64,
 }
@@ -923,6 +975,17 @@ pub struct CoreRoom {
     pub image_bytes: u64,
     /// Room in its chunk files, which only this core can fill.
     pub free_bytes: u64,
+}
+
+/// Which packets reach another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Passing {
+    /// Also the largest ones that the two nodes would use.
+    All,
+    /// Small ones do, and the largest ones do not.
+    OnlySmall,
+    /// The node does not answer, so nothing is known.
+    None,
 }
 
 /// How long a core was held up since its last report.

@@ -39,6 +39,8 @@ pub const LAG_US_MIN: u64 = SLOW_LAG_US / SLOW_FACTOR;
 pub const LAG_KNOWN_US: u64 = 3 * REPORT_US;
 /// A disk that writes this fast is busy, not slow, however long its queue is.
 pub const DISK_BYTES_PER_SECOND_MIN: u64 = 50 << 20;
+/// The lag that a node reports while its network port is slow, or its link flaps.
+pub const NETWORK_LAG_US: u64 = 5_000_000;
 /// A holder gets a rival after this long at the earliest.
 pub const RIVAL_AFTER_US: u64 = 100_000;
 /// It must have taken this many times as long as it usually does, and as the other holders of the image did.
@@ -152,6 +154,17 @@ pub const TRIM_IMAGES_MAX: u64 = 512;
 pub const STALL_US: u64 = 3_000_000;
 /// Chunks that a holder has not confirmed for this long are sent again.
 pub const RESEND_US: u64 = 1_000_000;
+/// So many uploads at the front of a connection repeat their requests and queries. The others are quiet.
+pub const FRONT_UPLOADS: usize = 4;
+/// Repetitions of one core in a tick, unless they help.
+pub const REPEATS_A_TICK: usize = 4;
+/// An image that a repetition has got accepted allows so many more.
+pub const REPEATS_EARNED: usize = 2;
+/// Any upload repeats after this long at the latest, so that neither a holder nor the leader takes it for abandoned.
+pub const QUIET_US_MAX: u64 = 20_000_000;
+const _: () = assert!(QUIET_US_MAX < INTENT_GONE_US + WITHDRAW_AFTER_US);
+/// The sender of a quiet upload hears of it this often. It would begin again after twice as long.
+pub const QUIET_PROGRESS_US: u64 = 3_000_000;
 /// An answer is waited for so much longer at most while other bytes move on its lane.
 pub const BACKLOG_US_MAX: u64 = 60_000_000;
 /// Round trips by which the waits for a distant node are longer than on a local network.

@@ -7,8 +7,8 @@
 //! | `context` | time, place and view, given to every step |
 //! | `view` | what core 0 tells the other cores |
 //! | `requests` | asks the leader until it answers, and says what the answer means |
-//! | `backlogs` | lanes on which bytes queue up, so that a late answer is not taken for a lost one |
-//! | `lag` | how long this core is held up by its disks and by pauses |
+//! | `lanes` | whether a late answer is queued or lost, and which nodes are avoided |
+//! | `lag`, `traffic` | how long this core is held up by its disks and by pauses; what it carries over the network |
 //! | `stalls`, `discards` | which work makes no progress; counts the messages that are not acted on |
 //! | `rooms` | the free space of a node, from that of its cores |
 //! | `bookmark` | how far the scrub has come, for the next start |
@@ -19,12 +19,12 @@
 //! | `profile` | whether this build is optimised, and for real use |
 //! | `mutant` | planted mistakes that the simulator must find, and its tiny pages and bounds |
 
-pub(crate) mod backlogs;
 pub(crate) mod bookmark;
 pub(crate) mod context;
 pub mod discards;
 pub mod io;
 pub(crate) mod lag;
+pub(crate) mod lanes;
 pub mod limits;
 pub mod load;
 pub mod mutant;
@@ -37,4 +37,5 @@ pub(crate) mod small_map;
 pub(crate) mod stalls;
 pub mod start;
 pub(crate) mod table;
+pub mod traffic;
 pub mod view;

@@ -101,6 +101,24 @@ mutants! {
     ReplacedIsLost = "replaced-is-lost",
     /// A fetched snapshot replaces a log that has its last entry, and so the acknowledged entries after that (P1).
     InstallDropsEntries = "install-drops-entries",
+    /// Every waiting image repeats its request and queries each second, which fills a thin network (P15).
+    AllRepeat = "all-repeat",
+    /// An image that a repetition has got accepted wakes no other, so what was lost comes back slowly (P15).
+    QuietStayQuiet = "quiet-stay-quiet",
+    /// A quiet image never repeats, so its holder has it refused as abandoned (P9).
+    QuietIsAbandoned = "quiet-is-abandoned",
+    /// Connections that may have been forgotten are kept until each has timed out by itself (P15).
+    KeepSilentConnections = "keep-silent-connections",
+    /// A node goes on with packets that do not arrive (P15).
+    KeepLargePackets = "keep-large-packets",
+    /// A node does not report that its port has become slow (P15).
+    PortUnjudged = "port-unjudged",
+    /// Any port at which images queue up counts as slow (P15).
+    BusyPortIsSlow = "busy-port-is-slow",
+    /// A node does not report that it keeps losing its link (P15).
+    FlapsUnjudged = "flaps-unjudged",
+    /// A node that has started says at once that it has caught up (P11).
+    CurrentAtOnce = "current-at-once",
     /// A node whose log lost entries votes as if it had them (P1, P4).
     VoteWhileHealing = "vote-while-healing",
     /// Healing ends as soon as a leader is known (P1, P4).

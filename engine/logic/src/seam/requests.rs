@@ -1,8 +1,9 @@
 //! Requests of this core to the leader that wait for an answer.
 //!
 //! Requests go to core 0 of this node, which forwards them to the leader. A link or a leader may lose a request. So
-//! each request can be repeated without harm, and is sent again after a while and when the leader changes. The number
-//! of open requests is bounded: without room, a stage refuses its own caller as busy.
+//! each request can be repeated without harm, and is sent again after a while and when the leader changes. Those for
+//! images are many, so their stage chooses which to repeat. The number of open requests is bounded: without room, a
+//! stage refuses its own caller as busy.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +29,8 @@ pub(crate) enum Purpose {
     Ack,
     /// A read barrier, before queries are answered (core 0).
     Barrier,
+    /// A read barrier, after which this node has caught up (core 0).
+    CatchUp,
     /// This node asks to be marked as up again.
     Return,
     /// This core lost bytes of images (stage holder).
@@ -60,7 +63,7 @@ impl Answer {
             LeaderRequest::Intent(Intent { image, .. }) | LeaderRequest::Withdraw { image, .. } => {
                 if image.session.0 > index.0 { Answer::SessionUnknown } else { Answer::LeaderLagged }
             }
-            _ if purpose == Purpose::Barrier => Answer::Barrier(index),
+            _ if matches!(purpose, Purpose::Barrier | Purpose::CatchUp) => Answer::Barrier(index),
             _ => Answer::Committed(index),
         }
     }
@@ -81,6 +84,10 @@ impl Open {
         out.push(send(me, request, self.body.clone(), self.by.clone(), self.is_sent));
         self.sent_us = now.mono_us;
         self.is_sent = true;
+    }
+
+    fn is_overdue(&self, now: Now) -> bool {
+        now.mono_us >= self.sent_us + REQUEST_RETRY_US
     }
 }
 
@@ -132,7 +139,7 @@ impl Requests {
         request
     }
 
-    /// Opens a request that is to travel in a batch. It is sent alone whenever any other one would be repeated.
+    /// Opens a request that is to travel in a batch. If it is repeated before, it is sent alone.
     pub fn defer(&mut self, now: Now, purpose: Purpose, body: LeaderRequest) -> RequestId {
         let (request, asked_us) = (self.number(), now.mono_us);
         self.open
@@ -150,6 +157,18 @@ impl Requests {
         if let Some(open) = self.open.get_mut(&request).filter(|open| !open.is_sent) {
             open.send(me, now, request, out);
         }
+    }
+
+    /// Sends a request again, if it has had no answer for `REQUEST_RETRY_US`.
+    pub fn repeat(&mut self, me: Address, now: Now, request: RequestId, out: &mut Vec<Effect>) {
+        if let Some(open) = self.open.get_mut(&request).filter(|open| open.is_overdue(now)) {
+            open.send(me, now, request, out);
+        }
+    }
+
+    /// How long ago a request was last sent, or else opened; 0 if it is not open.
+    pub fn age_us(&self, now: Now, request: RequestId) -> u64 {
+        self.open.get(&request).map_or(0, |open| now.mono_us - open.sent_us)
     }
 
     /// The intent of an open request. It counts as sent.
@@ -184,7 +203,8 @@ impl Requests {
         self.open.retain(|_, open| !matches!(open.purpose, Purpose::Client { conn, .. } if conn == gone));
     }
 
-    /// Repeats requests that wait too long. Removes and returns the clients' requests that are past their deadline.
+    /// Repeats requests that wait too long, except those for images. Removes and returns the clients' requests that are
+    /// past their deadline.
     pub fn on_tick(&mut self, me: Address, now: Now, out: &mut Vec<Effect>) -> Vec<(ConnId, RequestId)> {
         let mut late = Vec::new();
         self.open.retain(|_, open| match open.purpose {
@@ -195,16 +215,16 @@ impl Requests {
             _ => true,
         });
         for (&request, open) in &mut self.open {
-            if now.mono_us >= open.sent_us + REQUEST_RETRY_US {
+            if open.is_overdue(now) && !matches!(open.purpose, Purpose::Image(_)) {
                 open.send(me, now, request, out);
             }
         }
         late
     }
 
-    /// The leader changed: sends all requests again, since the old leader may have lost them.
+    /// The leader changed: sends again what the old one may have lost. What waits for a batch stays there.
     pub fn on_leader(&mut self, me: Address, now: Now, out: &mut Vec<Effect>) {
-        for (&request, open) in &mut self.open {
+        for (&request, open) in self.open.iter_mut().filter(|(_, open)| open.is_sent) {
             open.send(me, now, request, out);
         }
     }

@@ -59,7 +59,12 @@ impl<K: Ord> Stalls<K> {
 
     /// How many are stalled.
     pub fn count(&self) -> u64 {
-        self.waits.values().filter(|wait| wait.last_look >= wait.first_look + STALL_LOOKS).count() as u64
+        self.stalled().count() as u64
+    }
+
+    /// Which.
+    pub fn stalled(&self) -> impl Iterator<Item = &K> {
+        self.waits.iter().filter(|(_, wait)| wait.last_look >= wait.first_look + STALL_LOOKS).map(|(key, _)| key)
     }
 }
 

@@ -62,6 +62,13 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
             core.waiting.forget(node);
             core.peers.hang_up(node);
         }
+        // Bytes that wait for room go to the new connections.
+        Effect::Renew { node } => core.peers.renew(node),
+        Effect::SmallPackets { node, is_small } => {
+            core.waiting.forget(node);
+            core.peers.set_small_packets(node, is_small);
+        }
+        Effect::TestPackets { node } => core.peers.test_packets(node),
         Effect::ChunkWrite { ticket, extent, chunks } => storage::chunk_write(core, ticket, extent, chunks),
         Effect::ChunkRead { ticket, extent, length } => reads.push(ChunkRead { ticket, extent, length }),
         Effect::FileCreate { file, reserve_bytes } => storage::file_create(core, file, reserve_bytes),

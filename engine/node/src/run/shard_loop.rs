@@ -11,10 +11,11 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use link::{breathe, sleep};
+use link::{Traffic, breathe, sleep};
 
 use logic::seam::io::{Effect, Input};
 use logic::seam::limits::{DISK_HANGS_US, TICK_US};
+use logic::seam::traffic::Carried;
 use logic::shard::Shard;
 use proto::discards::{Discard, Discards};
 use proto::ids::CoreId;
@@ -113,11 +114,16 @@ async fn send_ticks(core: &Core) -> io::Result<Infallible> {
         if std::mem::replace(&mut told, discards) != discards {
             core.inputs.push(Input::Discarded(discards));
         }
+        let Traffic { received, from_nodes, sent } = Traffic::take();
+        if received + sent > 0 {
+            core.inputs.push(Input::Carried(Carried { received, from_nodes, sent }));
+        }
         if core.me.core == CoreId(0) && core.ending.is_asked() {
             core.inputs.push(Input::End);
         }
         core.inputs.push(Input::Tick);
         core.slow.expire(core.clock.now().mono_us);
+        core.peers.close_stalled();
         drives::on_tick(core);
         core.ticked.notify();
     }

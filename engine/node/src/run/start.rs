@@ -19,7 +19,7 @@ use link::{Bound, Keys, Listener, MeshSeat, PeerEvent, PeerIdentity, Peers, Task
 use logic::group::consensus::Outlook;
 use logic::group::forecast::Forecast;
 use logic::group::snapshot::Preloaded;
-use logic::seam::io::{Effect, Input, Now};
+use logic::seam::io::{Effect, Input, Now, Passing};
 use logic::seam::start::{Beginning, ShardConfig};
 use logic::shard::{RecoveredGroup, Shard};
 use proto::error::Refusal;
@@ -329,6 +329,15 @@ fn peer_events(inputs: Rc<Inputs>, waiting: Rc<Waiting>, reached: missing::Reach
         PeerEvent::Room { to, lane } => waiting.on_room((to, lane)),
         PeerEvent::Pulse { to, lane: Lane::Store } => inputs.push(Input::PeerPulse { at: to, lane: Lane::Store }),
         PeerEvent::Pulse { .. } => {}
+        PeerEvent::Stalled { node } => inputs.push(Input::PeerStalled { node }),
+        PeerEvent::PacketsTested { node, large_ones_pass } => {
+            let passing = match large_ones_pass {
+                Some(true) => Passing::All,
+                Some(false) => Passing::OnlySmall,
+                None => Passing::None,
+            };
+            inputs.push(Input::PacketsTested { node, passing });
+        }
         PeerEvent::Unreachable { node } => {
             waiting.forget(node);
             reached.borrow_mut().remove(&node);

@@ -166,7 +166,8 @@ impl<'a> Findings<'a> {
             status.incarnation != member.incarnation
                 || status.ring.epoch() < newest.ring.epoch()
                 || status.applied.0.saturating_add(BEHIND_MAX) < newest.applied.0
-                || status.leader.0 == 0 && self.has_leader()
+                || self.has_leader()
+                    && (status.leader.0 == 0 || self.condition(member.node).is_some_and(|it| it.is_catching_up))
         })
     }
 

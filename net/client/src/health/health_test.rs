@@ -242,3 +242,27 @@ fn link_whose_clusters_disagree_is_to_be_reset() {
     assert!(remedy("other bytes: see `helio link reset --help`").starts_with("run `helio link reset east "));
     assert!(!remedy("no space").contains("reset"));
 }
+
+#[test]
+fn node_that_stalls_the_uploads_of_others_may_be_stopped_and_they_may_not() {
+    let stall = |holders: &'static [u64]| {
+        move |it: &mut Condition| {
+            (it.stalled_uploads, it.stalled_by) = (1, holders.iter().copied().map(NodeId).collect())
+        }
+    };
+    let answers = with(with(cluster(2, "v v v"), &[1, 2], stall(&[3])), &[3], stall(&[1, 2]));
+    check(&answers, "degraded stalled:1 stalled:2 stalled:3 | 1 | 3");
+}
+
+#[test]
+fn node_that_catches_up_is_behind_whatever_its_old_state_says() {
+    let answers = with(cluster(2, "v v v"), &[3], |it| it.is_catching_up = true);
+    check(&answers, "degraded behind:3 | 0 | 3");
+    assert_eq!(Vec::from_iter(answers.iter().map(|(status, it)| is_fit(status, it.as_ref()))), [true, true, false]);
+}
+
+#[test]
+fn lost_large_packets_are_blamed_on_the_node_in_the_most_pairs() {
+    let answers = with(cluster(2, "v v v"), &[2, 3], |it| it.small_packets = vec![NodeId(1)]);
+    check(&answers, "degraded small_packets:1 | 1 | 1 2 3");
+}

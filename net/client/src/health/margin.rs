@@ -121,11 +121,16 @@ struct Rest<'a> {
 impl<'a> Rest<'a> {
     fn new(found: &Findings<'a>, stopped: Option<NodeId>) -> Rest<'a> {
         let others = || found.members().filter(|member| Some(member.node) != stopped);
+        // A pair does not say which end is at fault. Pairs with the stopped node do not count, so the cause can always
+        // go.
         let mut cut = BTreeSet::new();
+        let mut stalled = BTreeSet::new();
         for member in others().filter(|member| member.up) {
             let matters =
                 |other: &NodeId| Some(*other) != stopped && found.member(*other).is_some_and(|other| other.up);
             cut.extend(found.unreached(member.node).filter(matters).flat_map(|other| [member.node, other]));
+            let holders = found.condition(member.node).into_iter().flat_map(|condition| &condition.stalled_by);
+            stalled.extend(holders.copied().filter(matters).flat_map(|other| [member.node, other]));
         }
         let mut rest = Rest { voters: Vec::new(), storing: 0, doubted: Vec::new(), copies: recorded_copies(found) };
         for member in others() {
@@ -135,7 +140,7 @@ impl<'a> Rest<'a> {
             if serves && member.voter && has_log(found, node) {
                 rest.voters.push(member);
             }
-            rest.storing += usize::from(serves && !found.is_full(node));
+            rest.storing += usize::from(serves && !found.is_full(node) && !stalled.contains(&node));
             if found.stored(node) > 0 && !(serves && has_images(found, node, stopped)) {
                 rest.doubted.push(member);
                 rest.copies = rest.copies.saturating_sub(member.up.into());

@@ -25,6 +25,18 @@ impl State {
     }
 }
 
+/// The likely cause of `Trouble::Slow`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Slowness {
+    /// Its disks, or pauses of its process.
+    Machine,
+    /// Its network port carries far less than it did.
+    Port,
+    /// Its link keeps failing.
+    Flapping,
+}
+
 /// One reason why a cluster is not healthy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -266,6 +278,16 @@ pub enum Trouble {
     Slow {
         /// The node.
         node: NodeId,
+        /// Why.
+        cause: Slowness,
+    },
+    /// Large packets get lost between a node and others, which use small ones instead.
+    #[non_exhaustive]
+    SmallPackets {
+        /// The node that most such pairs have in common.
+        node: NodeId,
+        /// The others.
+        peers: Vec<NodeId>,
     },
     /// A node takes longer to read all its images than its setting allows.
     #[non_exhaustive]
@@ -354,6 +376,7 @@ impl Trouble {
             Self::CopiesInOneZone { .. } => "copies_in_one_zone",
             Self::VotersInOneZone { .. } => "voters_in_one_zone",
             Self::Slow { .. } => "slow",
+            Self::SmallPackets { .. } => "small_packets",
             Self::LateScrub { .. } => "late_scrub",
             Self::LinkFails { .. } => "link_fails",
             Self::KeyExpires { .. } => "key_expires",
@@ -383,7 +406,8 @@ impl Trouble {
             | Self::Healing { node }
             | Self::LogCorrupt { node }
             | Self::Behind { node }
-            | Self::Slow { node }
+            | Self::Slow { node, .. }
+            | Self::SmallPackets { node, .. }
             | Self::LateScrub { node, .. }
             | Self::KeyExpires { node, .. } => Some(*node),
             _ => None,
@@ -452,7 +476,17 @@ impl Trouble {
             Self::VotersInOneZone { zone, inside, voters } => {
                 format!("losing the zone {zone:?} would stop the cluster: it has {inside} of {voters} votes")
             }
-            Self::Slow { node } => format!("{node} is much slower than the others"),
+            Self::Slow { node, cause } => {
+                let why = match cause {
+                    Slowness::Machine => "",
+                    Slowness::Port => " because its network port carries far less than it did",
+                    Slowness::Flapping => " because its network link keeps failing",
+                };
+                format!("{node} is much slower than the others{why}")
+            }
+            Self::SmallPackets { node, peers } => {
+                format!("large packets get lost between {node} and {}, so they use small ones", named(peers))
+            }
             Self::LateScrub { node, .. } => format!("{node} checks its images too rarely"),
             Self::LinkFails { link, .. } => format!("images do not get to the cluster {link}"),
             Self::KeyExpires { node, days } => format!("the key of {node} expires in {}", counted(*days, "day")),
@@ -555,7 +589,12 @@ impl Trouble {
             Self::VotersInOneZone { .. } => {
                 "add nodes in other zones, or use three zones and `helio cluster set --voters 3`"
             }
-            Self::Slow { .. } => "check its disks and the load on its machine",
+            Self::Slow { cause: Slowness::Machine, .. } => "check its disks and the load on its machine",
+            Self::Slow { cause: Slowness::Port, .. } => {
+                "check the speed of its switch port (`ethtool`), its cable, and what else uses that port"
+            }
+            Self::Slow { cause: Slowness::Flapping, .. } => "check its cable, its switch port and `dmesg`",
+            Self::SmallPackets { .. } => "give their interfaces, and every switch port between them, the same MTU",
             Self::LateScrub { .. } => "raise its scrub_seconds",
             Self::LinkFails { link, needs_reset: true } => &format!(
                 "run `helio link reset {link} HOST:PORT`, with --access if that cluster has keys. Nothing is lost, but some \

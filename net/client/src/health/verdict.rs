@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::client::RelayStatus;
+use proto::ids::NodeId;
 use proto::links::link_of;
 use proto::reasons::Reason;
 use proto::ring::Member;
 
 use super::findings::Findings;
-use super::trouble::{State, Trouble};
+use super::trouble::{Slowness, State, Trouble};
 
 /// A key that expires within so many days is a trouble.
 const KEY_DAYS: u64 = 30;
@@ -44,8 +45,8 @@ pub(super) fn troubles(found: &Findings<'_>) -> Vec<Trouble> {
         troubles.extend((memory.key_percent() >= MEMORY_PERCENT).then_some(Trouble::KeyMemory { memory }));
     }
     troubles.extend(of_zones(found));
-    troubles
-        .extend(newest.slow.iter().filter(|node| found.status(**node).is_some()).map(|&node| Trouble::Slow { node }));
+    troubles.extend(newest.slow.iter().filter_map(|node| slowness(found, *node)));
+    troubles.extend(small_packets(found));
     let late = found.statuses().filter(|status| status.scrub_seconds > 0);
     troubles.extend(late.map(|status| Trouble::LateScrub { node: status.node, seconds: status.scrub_seconds }));
     troubles.extend(failing_links(found));
@@ -152,6 +153,36 @@ fn stall(found: &Findings<'_>, member: &Member) -> Option<Trouble> {
         deliveries,
         relays,
     })
+}
+
+fn slowness(found: &Findings<'_>, node: NodeId) -> Option<Trouble> {
+    let cause = match found.condition(node) {
+        Some(condition) if condition.is_flapping => Slowness::Flapping,
+        Some(condition) if condition.has_slow_port => Slowness::Port,
+        _ => Slowness::Machine,
+    };
+    found.status(node).map(|_| Trouble::Slow { node, cause })
+}
+
+/// Both ends of a pair report it. The node in the most pairs is the likely cause.
+fn small_packets(found: &Findings<'_>) -> Vec<Trouble> {
+    let mut pairs: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
+    for node in found.members().map(|member| member.node) {
+        let peers = found.condition(node).into_iter().flat_map(|condition| &condition.small_packets);
+        for &peer in peers.filter(|peer| found.member(**peer).is_some()) {
+            pairs.entry(node).or_default().insert(peer);
+            pairs.entry(peer).or_default().insert(node);
+        }
+    }
+    let mut troubles = Vec::new();
+    while let Some(node) = pairs.iter().max_by_key(|(_, peers)| peers.len()).map(|(node, _)| *node) {
+        troubles.extend(pairs.remove(&node).map(|peers| Trouble::SmallPackets { node, peers: Vec::from_iter(peers) }));
+        pairs.retain(|_, peers| {
+            peers.remove(&node);
+            !peers.is_empty()
+        });
+    }
+    troubles
 }
 
 /// Why the loss of a zone would not be survived, if several are named.

@@ -212,7 +212,8 @@ fn worker_returns_to_its_first_node_between_questions() {
          3501 status 1
          3501 status 2
          3502 ask 3 status
-         3503 up 1",
+         3503 up 1
+         3503 fit",
         "connect a for any
          connect b for any
          status q1
@@ -221,6 +222,7 @@ fn worker_returns_to_its_first_node_between_questions() {
          ! 2 Status
          close
          connect a for any
+         status q0
          status q3",
     );
 }

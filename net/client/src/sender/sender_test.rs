@@ -843,6 +843,7 @@ fn busy_sender_to_a_pool_returns_to_its_first_node_once_nothing_is_in_flight() {
          3501 accepted 1
          3502 accepted 2
          3503 up 1
+         3503 fit
          3504 stay 1 pool",
         "find pool
          ! 2 is s7.2
@@ -852,10 +853,29 @@ fn busy_sender_to_a_pool_returns_to_its_first_node_once_nothing_is_in_flight() {
          ! 2 accepted at 99
          close
          connect a for any
+         status q0
          find pool
          ! 3 is s7.3
          begin s7.3 low 3 to pool
          chunk s7.3 @0 +1",
+    );
+}
+
+#[test]
+fn sender_does_not_return_to_a_node_that_is_catching_up() {
+    let mut script = Script::open(Routing::Home);
+    script.run("1 submit 1 1 pool\n 1 stay 1 pool\n 2 drop\n 3 up 2\n 3 accepted 1\n 3 stay 2 pool\n 2500 pong");
+    script.text.clear();
+    check(
+        script,
+        "3500 submit 2 1 pool
+         3503 up 1
+         3503 behind",
+        "close
+         connect a for any
+         status q0
+         close
+         connect b for any",
     );
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use admin::access::connect::{self, Nodes};
 use admin::status::survey::{Survey, look_briefly};
 use client::give_up_unreadable;
-use client::health::Obstacle;
+use client::health::{Obstacle, Trouble};
 use proto::ids::NodeId;
 use proto::versions::Version;
 use terminal::consent::{agrees, has_terminal};
@@ -69,6 +69,10 @@ fn judge(survey: &Survey, node: NodeId) -> Result<(), Failure> {
     let obstacles = Obstacle::to_stopping(&survey.findings(), node);
     if obstacles.is_empty() {
         say!("node {node} can be stopped: the others have a majority, and a copy of each of its images");
+        let is_other_slow = |trouble: &Trouble| matches!(trouble, Trouble::Slow { node: slow, .. } if *slow != node);
+        for trouble in survey.health().troubles.into_iter().filter(is_other_slow) {
+            note!("warning: {}. Without {node}, images may have to wait for it.", trouble.reason());
+        }
         return Ok(());
     }
     for trouble in survey.health().troubles {

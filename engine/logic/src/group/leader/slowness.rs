@@ -4,7 +4,7 @@
 //! fast --much slower than most nodes, for SLOW_AFTER_US--> slow --not half as slow, for its probation--> fast
 //! ```
 //! The two thresholds keep a node near the border on one side. Some disks are slow only with images, and seem well once they
-//! get none. So each relapse doubles the probation.
+//! get none. So each relapse doubles the probation. Only a minority is ever marked.
 //!
 //! Only the verdicts are records. A new leader begins every probation anew.
 
@@ -51,10 +51,11 @@ impl Slowness {
         let mut lags_us: Vec<u64> = up().map(|member| self.lag_us(member.node)).collect();
         lags_us.sort_unstable();
         let before = std::mem::take(&mut self.doubted);
+        let mut marks_left = (ring.members().len().saturating_sub(1) / 2).saturating_sub(ring.slow().count());
         // Long pauses make a node count as down now and then. That is no recovery.
         for member in ring.members().iter().filter(|member| member.up || !member.slow) {
             let (node, slow) = (member.node, self.seems_slow(member, &lags_us));
-            if slow == member.slow {
+            if slow == member.slow || slow && marks_left == 0 {
                 continue;
             }
             let since_us = before.get(&node).filter(|(due, _)| *due == slow).map_or(now_us, |(_, since_us)| *since_us);
@@ -64,6 +65,7 @@ impl Slowness {
                 continue;
             }
             if slow {
+                marks_left -= 1;
                 tracing::warn!(%node, lag_ms = self.lag_us(node) / 1000, "a node is much slower than the others: avoiding it");
             } else {
                 tracing::info!(%node, "a slow node has recovered");
@@ -135,6 +137,11 @@ mod tests {
         for lags in [&[0, 29, 0][..], &[100, 100, 100], &[40, 150, 40], &[0, 100, 100], &[0, 100], &[100]] {
             check(&[(30, lags)], "");
         }
+    }
+
+    #[test]
+    fn only_a_minority_is_marked() {
+        check(&[(5, &[100, 0, 0]), (20, &[0, 100, 0])], "n1 slow at 2, n1 fast at 15, n2 slow at 17");
     }
 
     #[test]

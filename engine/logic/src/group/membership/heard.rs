@@ -32,6 +32,11 @@ impl Heard {
         self.last_us.insert(from, now.mono_us);
     }
 
+    /// Since when this core has been running without a pause.
+    pub fn awake_us(&self) -> u64 {
+        self.awake_us
+    }
+
     /// When this node last heard from `node`; 0 if never.
     pub fn last_us(&self, node: NodeId) -> u64 {
         self.last_us.get(&node).copied().unwrap_or(0)

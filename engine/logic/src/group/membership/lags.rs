@@ -1,34 +1,59 @@
-//! Tells the leader the lag of this node: that of its slowest core. A node without any says nothing.
+//! Tells the leader the lag of this node: that of its slowest core, or a large one if its network is at fault. A node
+//! without any says nothing.
 
+use proto::condition::Condition;
 use proto::ids::{CoreId, NodeId};
 use proto::peer::PeerMessage;
 use proto::versions::Version;
 
+use super::flaps::Flaps;
+use super::port::Port;
 use crate::group::consensus::group_address;
 use crate::seam::context::Context;
 use crate::seam::io::CoreLag;
 use crate::seam::lag::of_node_us;
-use crate::seam::limits::LAG_US_MIN;
+use crate::seam::limits::{LAG_US_MIN, NETWORK_LAG_US};
 use crate::seam::small_map::SmallMap;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(crate) struct Lags {
+    pub port: Port,
+    pub flaps: Flaps,
     of_cores: SmallMap<CoreId, CoreLag>, // their last reports
     told_us: u64,
+    // These two last as long as the mark.
+    had_slow_port: bool,
+    has_flapped: bool,
 }
 
 impl Lags {
-    /// A core reports. The leader hears of all cores when core 0 does.
-    pub fn on_core(&mut self, cx: &mut Context<'_>, core: CoreId, lag: CoreLag) {
+    /// A core reports. The leader hears of all cores when core 0 does. See `Port::sample` for `is_near`.
+    pub fn on_core(&mut self, cx: &mut Context<'_>, core: CoreId, lag: CoreLag, is_near: Option<bool>) {
         self.of_cores.insert(core, lag);
-        if core != CoreId(0) || cx.view.leader == NodeId(0) || cx.view.enabled < Version::SLOW {
+        if core != CoreId(0) {
             return;
         }
-        let lag_us = of_node_us(self.of_cores.values().copied());
+        let is_marked = cx.view.ring.member(cx.me.node).is_some_and(|member| member.slow);
+        self.port.sample(cx.now, is_near, is_marked);
+        let has_slow_port = self.port.is_slow(cx.now);
+        let is_flapping = self.flaps.is_flapping(cx.now);
+        self.had_slow_port = has_slow_port || self.had_slow_port && is_marked;
+        self.has_flapped = is_flapping || self.has_flapped && is_marked;
+        if cx.view.leader == NodeId(0) || cx.view.enabled < Version::SLOW {
+            return;
+        }
+        let network_us = if has_slow_port || is_flapping { NETWORK_LAG_US } else { 0 };
+        let lag_us = of_node_us(self.of_cores.values().copied()).max(network_us);
         // One more report says that it is over.
         if lag_us.max(std::mem::replace(&mut self.told_us, lag_us)) >= LAG_US_MIN {
             cx.send(group_address(cx.view.leader), PeerMessage::Lag { lag_us });
         }
+    }
+
+    /// Adds why the node is slow, if its network is the cause.
+    pub fn report(&self, condition: &mut Condition) {
+        condition.has_slow_port = self.had_slow_port;
+        condition.is_flapping = self.has_flapped;
     }
 }

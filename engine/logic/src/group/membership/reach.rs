@@ -1,5 +1,5 @@
 //! Which other nodes answer this one. A node that is heard may not hear, and two followers exchange nothing while the cluster is idle,
-//! so only a round trip tells. See `docs/design/network.md#partial-partitions`.
+//! so only a round trip tells. See `docs/design/failures.md#partial-partitions`.
 //!
 //! In a small cluster each node pings all others. In a large one it pings only those that it has reason to doubt.
 

@@ -233,6 +233,9 @@ fn room_of(CoreReport { status, store, .. }: &CoreReport) -> CoreRoom {
 fn add_faults(condition: &mut Condition, report: &CoreReport) {
     let store = &report.store;
     condition.stalled_uploads += report.stalled_uploads;
+    condition.stalled_by.extend(&report.stalled_by);
+    condition.stalled_by.sort_unstable();
+    condition.stalled_by.dedup();
     condition.stalled_deliveries += report.stalled_deliveries;
     condition.discarded.merge(&report.discards);
     if report.status.core == CoreId(0) {

@@ -55,7 +55,7 @@ impl Holder {
         let is_late = |repair: &Repair| {
             let asked = repair.holders.as_ref().and_then(|holders| holders.get(repair.tried));
             !repair.is_reading
-                && cx.backlogs.waited_us((*asked.unwrap_or(&cx.me), Lane::Fetch), repair.since_us, cx.now)
+                && cx.lanes.waited_us(*asked.unwrap_or(&cx.me), Lane::Fetch, repair.since_us, cx.now)
                     >= FETCH_TIMEOUT_US
         };
         let late: Vec<ObjectId> =

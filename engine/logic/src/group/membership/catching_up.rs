@@ -1,0 +1,51 @@
+//! Whether this node has caught up since it started, or since it was last without a leader for long.
+//!
+//! Its own state cannot tell: that may be old, and say that the node is up. So it passes a read barrier.
+
+use proto::ids::LogIndex;
+use proto::peer::LeaderRequest;
+
+use crate::seam::context::Context;
+use crate::seam::io::Now;
+use crate::seam::limits::REQUEST_RETRY_US;
+use crate::seam::mutant::Mutant;
+use crate::seam::requests::{Answer, Purpose};
+
+/// See the top of this file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CatchingUp {
+    /// It asks for a barrier at this time, or once it has a leader.
+    Due(u64),
+    Asked,
+    /// It has to apply this record.
+    Until(LogIndex),
+    Done,
+}
+
+impl CatchingUp {
+    /// Time passes. A leader that serves has applied all that was committed.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>, is_serving: bool, is_leaderless: bool) {
+        match *self {
+            CatchingUp::Asked => {} // The request is repeated until it has an answer.
+            _ if is_serving || Mutant::CurrentAtOnce.is_planted() => *self = CatchingUp::Done,
+            _ if is_leaderless => *self = CatchingUp::Due(0),
+            CatchingUp::Due(at_us) if cx.now.mono_us >= at_us && cx.view.contact && cx.requests.has_room() => {
+                let barrier = LeaderRequest::Probe { payload: Vec::new() };
+                cx.requests.ask(cx.me, cx.now, Purpose::CatchUp, barrier, cx.out);
+                *self = CatchingUp::Asked;
+            }
+            CatchingUp::Due(_) | CatchingUp::Until(_) | CatchingUp::Done => {}
+        }
+    }
+
+    pub fn on_answer(&mut self, answer: &Answer, now: Now) {
+        *self = match *answer {
+            Answer::Barrier(index) => CatchingUp::Until(index),
+            _ => CatchingUp::Due(now.mono_us + REQUEST_RETRY_US),
+        };
+    }
+
+    pub fn is_done(self, applied: LogIndex) -> bool {
+        self == CatchingUp::Done || matches!(self, CatchingUp::Until(index) if index <= applied)
+    }
+}

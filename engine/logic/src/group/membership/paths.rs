@@ -1,0 +1,103 @@
+//! What this node does about connections that stall: a firewall may have forgotten them, or a switch may drop large
+//! packets.
+//!
+//! One stall renews the idle connections of all cores to that node, since they would each take seconds to find out. It
+//! also starts a test on connections of its own. Packets get small only if that test shows a need, and large again when
+//! it passes.
+
+use proto::ids::{CoreId, NodeId};
+
+use crate::seam::context::Context;
+use crate::seam::io::{CoreNote, Effect, Passing};
+use crate::seam::mutant::Mutant;
+use crate::seam::small_map::SmallMap;
+
+/// Stalls within this time have one cause.
+const STALLS_APART_US: u64 = 1_000_000;
+/// Large packets are first tested again after this long. The time doubles, up to the second one.
+const RETEST_US: (u64, u64) = (10_000_000, 80_000_000);
+
+/// See the top of this file. It has an entry for each node that has stalled lately, or gets small packets.
+#[derive(Debug)]
+pub(crate) struct Paths {
+    cores: u16,
+    to: SmallMap<NodeId, Path>,
+}
+
+#[derive(Debug, Default)]
+struct Path {
+    calm_us: u64, // until then, further stalls are ignored
+    is_testing: bool,
+    small: Option<Retest>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Retest {
+    at_us: u64,
+    wait_us: u64,
+}
+
+impl Paths {
+    pub fn new(cores: u16) -> Paths {
+        Paths { cores, to: SmallMap::new() }
+    }
+
+    /// A connection of any core has stalled.
+    pub fn on_stalled(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        let path = self.to.entry(node).or_default();
+        if cx.now.mono_us < path.calm_us {
+            return;
+        }
+        path.calm_us = cx.now.mono_us + STALLS_APART_US;
+        path.test(cx, node);
+        if !Mutant::KeepSilentConnections.is_planted() {
+            (0..self.cores).for_each(|core| cx.tell(CoreId(core), CoreNote::Renew(node)));
+        }
+    }
+
+    pub fn on_tested(&mut self, cx: &mut Context<'_>, node: NodeId, passing: Passing) {
+        let path = self.to.entry(node).or_default();
+        path.is_testing = false;
+        let was_small = path.small.is_some();
+        let is_small = match passing {
+            Passing::All => false,
+            Passing::OnlySmall => !Mutant::KeepLargePackets.is_planted(),
+            Passing::None => was_small,
+        };
+        let wait_us = path.small.map_or(RETEST_US.0, |retest| RETEST_US.1.min(2 * retest.wait_us));
+        path.small = is_small.then_some(Retest { at_us: cx.now.mono_us + wait_us, wait_us });
+        if is_small == was_small {
+            return;
+        }
+        if is_small {
+            tracing::warn!(%node, "large packets do not reach a node, so it gets small ones: check the MTU");
+        } else {
+            tracing::info!(%node, "large packets reach a node again");
+        }
+        (0..self.cores).for_each(|core| cx.tell(CoreId(core), CoreNote::SmallPackets { node, is_small }));
+    }
+
+    /// Time passes.
+    pub fn on_tick(&mut self, cx: &mut Context<'_>) {
+        self.to.retain(|node, path| {
+            if path.small.is_some_and(|retest| cx.now.mono_us >= retest.at_us) {
+                path.test(cx, *node);
+            }
+            path.is_testing || path.small.is_some() || cx.now.mono_us < path.calm_us
+        });
+    }
+
+    /// The nodes that still get small packets after a second test. On a full network, one test may fail by chance.
+    pub fn small(&self) -> Vec<NodeId> {
+        let is_confirmed = |path: &Path| path.small.is_some_and(|retest| retest.wait_us > RETEST_US.0);
+        self.to.iter().filter(|(_, path)| is_confirmed(path)).map(|(node, _)| *node).collect()
+    }
+}
+
+impl Path {
+    fn test(&mut self, cx: &mut Context<'_>, node: NodeId) {
+        if !std::mem::replace(&mut self.is_testing, true) {
+            cx.out.push(Effect::TestPackets { node });
+        }
+    }
+}

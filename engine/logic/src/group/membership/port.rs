@@ -1,0 +1,158 @@
+//! Whether this node's network port has become slow: images queue up with most of its peers, while it carries far less
+//! than it has shown that it can.
+//!
+//! Queues alone prove nothing, since all paths of a busy home share its port. Neither does a peak from clients alone:
+//! the lines between all nodes may be thin. And far from other nodes, the rate of TCP says little about the port.
+
+use std::collections::VecDeque;
+
+use proto::ids::NodeId;
+
+use crate::seam::io::Now;
+use crate::seam::limits::{LANE_MOVING_US, REPORT_US};
+use crate::seam::mutant::Mutant;
+use crate::seam::small_map::SmallMap;
+use crate::seam::traffic::{Carried, Traffic};
+
+/// A rate is taken over so many samples.
+const SAMPLES: usize = 4;
+/// Samples that are kept.
+const SAMPLES_MAX: usize = 2 * SAMPLES;
+/// A slow port carries less than this part of its peak,
+const PEAK_PART: u64 = 4;
+/// and less than this part of the most that it has received from nodes.
+const NODES_PEAK_PART: u64 = 2;
+/// Each sample takes this part off the peaks, which halves them in about an hour.
+const FADING_PART: u64 = 10_000;
+/// A port that gets no images shows nothing, and each new try holds up other cameras. So a finding lasts this long.
+const FINDING_US: u64 = 30_000_000;
+
+/// See the top of this file. Rates are bytes per second.
+#[derive(Debug, Default)]
+pub(crate) struct Port {
+    gathered: Traffic, // of all cores, for the next sample
+    sampled_us: Option<u64>,
+    samples: VecDeque<Sample>,        // the newest first
+    active_us: SmallMap<NodeId, u64>, // within `LANE_MOVING_US`
+    queued_us: SmallMap<NodeId, u64>, // likewise
+    peak: u64,
+    nodes_peak: u64,
+    is_near: bool, // to the other nodes, when nothing queued last; a queue looks like distance
+    slow_until_us: u64,
+    silent_us: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    length_us: u64,
+    carried: Carried,
+    is_queued: bool,
+}
+
+impl Port {
+    /// A core reports.
+    pub fn add(&mut self, traffic: Traffic) {
+        self.gathered += traffic;
+    }
+
+    /// Called every `REPORT_US`. `is_near` is unknown without a leader. The peaks of a marked node do not fade.
+    pub fn sample(&mut self, now: Now, is_near: Option<bool>, is_marked: bool) {
+        let Traffic { carried, mut active, queued } = std::mem::take(&mut self.gathered);
+        active.extend(&queued);
+        let Some(since_us) = self.sampled_us.replace(now.mono_us) else { return };
+        let is_queued = !queued.is_empty();
+        self.samples.truncate(SAMPLES_MAX - 1);
+        self.samples.push_front(Sample { length_us: now.mono_us - since_us, carried, is_queued });
+        for (times_us, nodes) in [(&mut self.active_us, active), (&mut self.queued_us, queued)] {
+            times_us.extend(nodes.into_iter().map(|node| (node, now.mono_us)));
+            times_us.retain(|_, at_us| now.mono_us < *at_us + LANE_MOVING_US);
+        }
+        if self.queued_us.is_empty() {
+            self.is_near = is_near.unwrap_or(self.is_near);
+        }
+        if carried.from_nodes == 0 {
+            self.silent_us = now.mono_us;
+        }
+        if !is_marked {
+            self.peak -= self.peak / FADING_PART;
+            self.nodes_peak -= self.nodes_peak / FADING_PART;
+        }
+        let recent = rate_of(self.samples.iter().take(SAMPLES));
+        self.peak = self.peak.max(recent.received).max(recent.sent);
+        self.nodes_peak = self.nodes_peak.max(recent.from_nodes);
+        if is_queued && self.is_near && self.seems_slow() {
+            self.slow_until_us = now.mono_us + FINDING_US;
+        }
+    }
+
+    pub fn is_slow(&self, now: Now) -> bool {
+        now.mono_us < self.slow_until_us && !Mutant::PortUnjudged.is_planted()
+    }
+
+    /// When it last received nothing from any node for a whole sample.
+    pub fn silent_us(&self) -> u64 {
+        self.silent_us
+    }
+
+    fn seems_slow(&self) -> bool {
+        let peers = self.queued_us.len();
+        let queued = self.samples.iter().filter(|sample| sample.is_queued).take(SAMPLES);
+        if peers < 2 || 2 * peers <= self.active_us.len() || queued.clone().count() < SAMPLES {
+            return false;
+        }
+        let rate = rate_of(queued);
+        let carried = rate.received.max(rate.sent);
+        carried < self.peak / PEAK_PART && carried < self.nodes_peak / NODES_PEAK_PART
+            || Mutant::BusyPortIsSlow.is_planted()
+    }
+}
+
+fn rate_of<'a>(samples: impl Iterator<Item = &'a Sample>) -> Carried {
+    let mut bytes = Carried::default();
+    let mut length_us = 0;
+    for sample in samples {
+        bytes += sample.carried;
+        length_us += sample.length_us;
+    }
+    let rate = |bytes: u64| bytes.saturating_mul(1_000_000) / length_us.max(REPORT_US);
+    Carried { received: rate(bytes.received), from_nodes: rate(bytes.from_nodes), sent: rate(bytes.sent) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Seconds, kB a second from clients and from nodes, and the peers with which images queue, of those that are
+    /// active.
+    type Phase = (u64, u64, u64, u64, u64);
+
+    fn is_ever_slow(is_near: bool, phases: &[Phase]) -> bool {
+        let (mut port, mut now, mut is_slow) = (Port::default(), Now::default(), false);
+        for &(seconds, clients, nodes, queued, active) in phases {
+            for _ in 0..2 * seconds {
+                let carried = Carried { received: 500 * (clients + nodes), from_nodes: 500 * nodes, sent: 0 };
+                let peers = |count| (1..=count).map(NodeId).collect();
+                port.add(Traffic { carried, active: peers(active), queued: peers(queued) });
+                now = now.after(REPORT_US);
+                port.sample(now, Some(is_near && queued == 0), false);
+                is_slow |= port.is_slow(now);
+            }
+        }
+        is_slow
+    }
+
+    #[test]
+    fn port_is_slow_if_images_queue_with_most_peers_far_below_its_peak() {
+        let usual = (5, 800, 800, 0, 2);
+        assert!(is_ever_slow(true, &[usual, (2, 100, 150, 2, 2)]));
+        assert!(!is_ever_slow(true, &[usual, (9, 800, 700, 2, 2)]), "it is busy");
+        assert!(!is_ever_slow(true, &[usual, (9, 100, 150, 1, 2)]), "another node is slow");
+        assert!(!is_ever_slow(true, &[usual, (9, 100, 150, 2, 9)]), "two others of ten are");
+        assert!(!is_ever_slow(true, &[usual, (1, 800, 800, 2, 2), (9, 0, 0, 0, 0)]), "a burst has ended");
+        assert!(
+            !is_ever_slow(true, &[(1, 0, 1, 0, 0), (2, 90_000, 200, 2, 2), (9, 100, 200, 2, 2)]),
+            "only its clients are fast"
+        );
+        assert!(!is_ever_slow(false, &[usual, (9, 100, 150, 2, 2)]), "it is far");
+    }
+}

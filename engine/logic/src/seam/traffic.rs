@@ -1,0 +1,44 @@
+//! What a core carries over the network, and with which nodes images queue up. Core 0 judges the node's port by it.
+
+use std::collections::BTreeSet;
+use std::ops::AddAssign;
+
+use proto::ids::NodeId;
+
+/// Bytes that have passed sockets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Carried {
+    /// From clients and nodes.
+    pub received: u64,
+    /// The part of it that came from nodes.
+    pub from_nodes: u64,
+    /// To clients and nodes.
+    pub sent: u64,
+}
+
+/// What happened since the last report.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Traffic {
+    /// The bytes.
+    pub carried: Carried,
+    /// The nodes to or from which images went for storing.
+    pub active: BTreeSet<NodeId>,
+    /// The nodes with which they queued up.
+    pub queued: BTreeSet<NodeId>,
+}
+
+impl AddAssign for Carried {
+    fn add_assign(&mut self, other: Carried) {
+        self.received += other.received;
+        self.from_nodes += other.from_nodes;
+        self.sent += other.sent;
+    }
+}
+
+impl AddAssign for Traffic {
+    fn add_assign(&mut self, other: Traffic) {
+        self.carried += other.carried;
+        self.active.extend(other.active);
+        self.queued.extend(other.queued);
+    }
+}

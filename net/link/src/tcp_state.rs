@@ -1,0 +1,67 @@
+//! What the kernel knows of a TCP connection: whether the other end acknowledges what is sent.
+
+#![allow(unsafe_code)]
+
+use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::time::Duration;
+
+use socket2::SockRef;
+
+/// See the top of this file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TcpState {
+    pub backlog: Backlog,
+    pub since_acknowledged: Duration,
+    pub round_trip: Duration,
+    /// The payload of a full packet.
+    pub segment_bytes: u32,
+}
+
+/// What the bytes in the kernel wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Backlog {
+    /// All are acknowledged.
+    None,
+    /// The other end has no room for them.
+    Reader,
+    /// They are on their way, or this machine's own port has refused them.
+    Network { has_timed_out: bool },
+}
+
+impl TcpState {
+    pub(crate) fn of(socket: &impl AsRawFd) -> io::Result<TcpState> {
+        // SAFETY: the struct has only integers, for which zero is valid.
+        let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+        let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
+        let into = (&raw mut info).cast();
+        // SAFETY: the kernel writes at most `length` bytes, the size of `info`.
+        if unsafe { libc::getsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, libc::TCP_INFO, into, &raw mut length) }
+            != 0
+        {
+            return Err(io::Error::last_os_error());
+        }
+        let has_unsent = info.tcpi_notsent_bytes > 0;
+        let backlog = if info.tcpi_unacked > 0 || has_unsent && info.tcpi_snd_wnd >= info.tcpi_snd_mss {
+            Backlog::Network { has_timed_out: info.tcpi_retransmits > 0 || info.tcpi_probes > 0 }
+        } else if has_unsent {
+            Backlog::Reader
+        } else {
+            Backlog::None
+        };
+        Ok(TcpState {
+            backlog,
+            since_acknowledged: Duration::from_millis(info.tcpi_last_ack_recv.into()),
+            round_trip: Duration::from_micros(info.tcpi_rtt.into()),
+            segment_bytes: info.tcpi_snd_mss,
+        })
+    }
+}
+
+/// Has the kernel drop what is unsent when the socket is closed. glommio's stream gives only the number of its
+/// descriptor.
+pub(crate) fn reset_on_close(socket: &impl AsRawFd) -> io::Result<()> {
+    // SAFETY: `socket` owns the descriptor, and is borrowed until this returns.
+    let descriptor = unsafe { BorrowedFd::borrow_raw(socket.as_raw_fd()) };
+    SockRef::from(&descriptor).set_linger(Some(Duration::ZERO))
+}

@@ -1,0 +1,38 @@
+//! Counts the bytes that pass the sockets of this core.
+
+use std::cell::Cell;
+
+/// Bytes since the last `take`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Traffic {
+    /// On all connections.
+    pub received: u64,
+    /// The part of it that came on the connections of other nodes.
+    pub from_nodes: u64,
+    /// On all connections.
+    pub sent: u64,
+}
+
+thread_local! {
+    static COUNTED: Cell<Traffic> = const { Cell::new(Traffic { received: 0, from_nodes: 0, sent: 0 }) };
+}
+
+impl Traffic {
+    /// Begins the next count.
+    pub fn take() -> Traffic {
+        COUNTED.take()
+    }
+}
+
+pub(crate) fn count_received(bytes: usize, is_from_node: bool) {
+    let mut counted = COUNTED.get();
+    counted.received += bytes as u64;
+    counted.from_nodes += if is_from_node { bytes as u64 } else { 0 };
+    COUNTED.set(counted);
+}
+
+pub(crate) fn count_sent(bytes: usize) {
+    let mut counted = COUNTED.get();
+    counted.sent += bytes as u64;
+    COUNTED.set(counted);
+}

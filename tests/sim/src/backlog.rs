@@ -1,0 +1,75 @@
+//! Many small images wait at once. They must only queue up, and what is lost of them must come back quickly.
+
+use proto::ids::Term;
+
+use crate::lines::Line;
+use crate::scenario::Run;
+use crate::user::SenderUser;
+
+const SECOND_US: u64 = 1_000_000;
+const IMAGE_BYTES: u64 = 4096;
+
+impl Run {
+    /// Cameras fill ports of 1 Mbit/s. With a backlog they keep most of their rate, also if they `ignore_queues`.
+    pub fn backlog_only_queues(&mut self, ignore_queues: bool) {
+        self.set_up_cameras(2);
+        self.world.nodes().into_iter().for_each(|node| self.world.limit_port(node, 125_000));
+        let before = self.disruptions();
+        self.keep_in_flight(8, 3 * SECOND_US);
+        let usual = self.keep_in_flight(8, 10 * SECOND_US);
+        self.senders.iter_mut().filter(|_| ignore_queues).for_each(SenderUser::ignore_queues);
+        self.keep_in_flight(96, 15 * SECOND_US);
+        let crowded = self.keep_in_flight(96, 20 * SECOND_US) / 2;
+        assert!(usual > 200 && 100 * crowded >= 80 * usual, "{crowded} images in 10 s, and {usual} without a backlog");
+        assert_eq!(self.disruptions(), before, "the term, and how often a node was marked");
+        self.settle();
+    }
+
+    /// All messages between the nodes are lost for a moment, too briefly for an election.
+    pub fn lost_backlog_returns_at_once(&mut self) {
+        self.set_up_cameras(1);
+        self.senders[0].ignore_queues();
+        self.world.rates.loss = 1000;
+        (0..300).for_each(|_| self.submit_one(IMAGE_BYTES));
+        self.pass(200_000);
+        self.world.rates.loss = 0;
+        self.pass(4 * SECOND_US);
+        assert_eq!(self.book.open(), 0, "images still wait");
+        self.settle();
+    }
+
+    /// Images queue for one holder for much longer than the other one keeps an abandoned upload.
+    pub fn queued_images_are_not_abandoned(&mut self) {
+        self.world.plan.upload_idle_us = 6 * SECOND_US;
+        self.go_dark(self.world.now_us); // Nodes read their settings when they start.
+        self.set_up_cameras(1);
+        self.world.lines.nodes = Line { delay_us: 100, bytes_per_second: 100_000 };
+        self.senders[0].ignore_queues();
+        for number in 0..40 {
+            self.submit_to(number % self.names.len(), 100_000);
+        }
+        self.eventually("the images are accepted", |run| run.book.open() == 0);
+        assert_eq!(self.book.refusals(), []);
+        self.settle();
+    }
+
+    fn disruptions(&self) -> (Option<Term>, u64) {
+        let terms = self.world.nodes().into_iter().filter_map(|node| Some(self.world.standing(node)?.term));
+        (terms.max(), self.world.checks.marked_down + self.world.checks.marked_slow)
+    }
+
+    /// Returns how many images were accepted meanwhile.
+    fn keep_in_flight(&mut self, images: usize, us: u64) -> usize {
+        let accepted = |run: &Run| run.book.wants.len() - run.book.open();
+        let (before, end_us) = (accepted(self), self.world.now_us + us);
+        while self.world.now_us < end_us {
+            for sender in 0..self.senders.len() {
+                while self.senders[sender].unfinished() < images {
+                    self.submit_from(sender, self.book.wants.len() % self.names.len(), IMAGE_BYTES);
+                }
+            }
+            self.pass(20_000);
+        }
+        accepted(self) - before
+    }
+}

@@ -1,0 +1,240 @@
+//! A fault of the network stays for ever, and cameras must go on about as well as beside a dead node.
+
+use client::health::{Health, Slowness, Trouble, is_fit};
+use client::session::Routing;
+use proto::ids::{CoreId, NodeId};
+use proto::peer::Lane;
+
+use crate::book::Want;
+use crate::faults::Fault;
+use crate::scenario::{Done, Run};
+use crate::user::{InboxUser, SenderUser, register};
+
+const SECOND_US: u64 = 1_000_000;
+/// A camera takes a frame this often, unless it still waits for the last one.
+const FRAME_US: u64 = 500_000;
+const FRAME_BYTES: u64 = 200_000;
+/// The time that the cluster gets to react.
+const REACTION_US: u64 = 15 * SECOND_US;
+
+/// What is wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Defect {
+    /// The port of one node drops large packets.
+    WrongMtu,
+    /// It falls to 2 Mbit/s.
+    SlowPort,
+    /// It fails for four seconds in ten.
+    Flapping,
+    /// A firewall forgets all connections between the nodes.
+    Forgotten,
+    /// It spares those over which pings and the log pass.
+    ForgottenData,
+}
+
+impl Defect {
+    /// All kinds.
+    pub const ALL: [Defect; 5] =
+        [Defect::WrongMtu, Defect::SlowPort, Defect::Flapping, Defect::Forgotten, Defect::ForgottenData];
+}
+
+/// What one camera has achieved.
+#[derive(Clone, Copy, Debug, Default)]
+struct Take {
+    frames: u64,
+    gap_us: u64, // the longest time without an accepted frame
+}
+
+impl Run {
+    /// The defect is at the leader, or at a follower.
+    pub fn node_is_half_broken(&mut self, defect: Defect, leads: bool) -> Done {
+        let leader = self.set_up_cameras(2);
+        let nodes = self.world.nodes();
+        let victim = *nodes.iter().find(|node| (**node == leader) == leads).expect("there are several nodes");
+        self.world.meter_ports();
+        self.film(4 * SECOND_US);
+        match defect {
+            Defect::WrongMtu => {
+                self.world.black_holes.narrow.insert(victim);
+                self.film(REACTION_US);
+                self.expect_share(
+                    90,
+                    |run| run.film(10 * SECOND_US),
+                    victim,
+                    |trouble| matches!(trouble, Trouble::SmallPackets { node, .. } if *node == victim),
+                );
+            }
+            Defect::SlowPort => {
+                self.world.limit_port(victim, 250_000);
+                self.node(victim).pace.was_slowed = true;
+                self.film(REACTION_US);
+                self.expect_share(
+                    90,
+                    |run| run.film(10 * SECOND_US),
+                    victim,
+                    |trouble| matches!(trouble, Trouble::Slow { node, cause: Slowness::Port, .. } if *node == victim),
+                );
+            }
+            Defect::Flapping => {
+                (0..2).for_each(|_| _ = self.flap(victim));
+                self.expect_share(90, |run| run.flap(victim), victim, |trouble| {
+                    matches!(trouble, Trouble::Slow { node, cause: Slowness::Flapping, .. } if *node == victim)
+                });
+            }
+            Defect::Forgotten => {
+                self.world.forget_connections(|_, _, _| true);
+                self.expect_gap(6 * SECOND_US);
+            }
+            Defect::ForgottenData => {
+                self.world.forget_connections(|from, to, lane| {
+                    lane != Lane::Control || (from.core, to.core) != (CoreId(0), CoreId(0))
+                });
+                self.expect_gap(20 * SECOND_US);
+            }
+        }
+        self.settle()
+    }
+
+    /// The port of the node that takes all images is full, so they queue with all its peers.
+    pub fn full_port_is_not_slow(&mut self) {
+        self.set_up_cameras(1);
+        self.world.limit_port(self.world.nodes()[0], 2_000_000);
+        (0..30).for_each(|number| self.submit_from(0, number % self.names.len(), 1_000_000));
+        self.pass(REACTION_US);
+        assert_eq!(self.world.checks.marked_slow, 0, "a busy node is marked");
+        self.settle();
+    }
+
+    /// The nodes are 300 ms apart. One then carries far less than before, as when its connections begin anew.
+    pub fn far_node_is_not_slow(&mut self) {
+        self.set_up_cameras(2);
+        self.world.meter_ports();
+        self.world.lines.nodes.delay_us = 150_000;
+        self.film(10 * SECOND_US);
+        self.world.limit_port(self.world.nodes()[0], 100_000);
+        self.film(10 * SECOND_US);
+        assert_eq!(self.world.checks.marked_slow, 0, "a far node is marked");
+        self.world.lines.nodes.delay_us = 0;
+        self.settle();
+    }
+
+    /// Each node restarts twice within a minute.
+    pub fn rolling_restarts_mark_nobody(&mut self) {
+        self.set_up_cameras(1);
+        for node in self.world.nodes().repeat(2) {
+            self.world.crash(node, Fault::Kill);
+            self.film(7 * SECOND_US);
+        }
+        assert_eq!(self.world.checks.marked_slow, 0, "a node that has restarted is marked");
+        self.settle();
+    }
+
+    /// A node starts with an old state, by which it is up. Needs small segments.
+    pub fn node_that_catches_up_is_unfit(&mut self) {
+        let leader = self.warm_up();
+        let away = self.world.nodes().into_iter().find(|node| *node != leader).expect("there are several nodes");
+        self.world.crash(away, Fault::Kill);
+        self.restarts.insert(away, u64::MAX);
+        self.pile_up(200);
+        self.node(away).pace.holds_snapshots = true;
+        self.restarts.remove(&away);
+        assert!(self.world.start(away));
+        self.pass(3 * SECOND_US);
+        let is_away_fit = |run: &mut Run| {
+            let (status, condition) =
+                run.survey().into_iter().find(|(status, _)| status.node == away).expect("it runs");
+            is_fit(&status, condition.as_ref())
+        };
+        assert!(!is_away_fit(self), "{away} calls itself fit");
+        self.node(away).pace.holds_snapshots = false;
+        self.eventually("the node is fit", is_away_fit);
+        self.receive_all();
+    }
+
+    /// Makes each node a home, and replaces the senders by so many at each node. Returns the leader.
+    pub(crate) fn set_up_cameras(&mut self, count: usize) -> NodeId {
+        self.warm_up();
+        self.pass(SECOND_US); // `register` takes the replies to all users.
+        self.world.refuses_reads = false;
+        let nodes = self.world.nodes();
+        let is_home = |run: &Run, node| run.names.iter().any(|name| run.home_of(name) == node);
+        for name in (0..).map(|number| format!("box{number}")) {
+            if nodes.iter().all(|node| is_home(self, *node)) {
+                break;
+            }
+            if !is_home(self, self.home_of(&name)) {
+                register(&mut self.world, &name);
+                self.names.push(name);
+            }
+        }
+        let added = self.names[self.inboxes.len()..].iter().map(|name| InboxUser::new(&mut self.world, name));
+        self.inboxes.extend(added);
+        self.senders.iter_mut().for_each(|sender| sender.leave(&mut self.world));
+        let camera = |(number, node)| SenderUser::at(&mut self.world, &format!("camera{number}"), Routing::Any, node);
+        self.senders = nodes.repeat(count).into_iter().enumerate().map(camera).collect();
+        self.pass(SECOND_US);
+        self.world.leader().expect("images were accepted")
+    }
+
+    pub(crate) fn submit_from(&mut self, sender: usize, receiver: usize, length: u64) {
+        let want = self.book.want(Want { sender, receivers: vec![receiver], length });
+        self.send(want);
+    }
+
+    fn home_of(&self, name: &str) -> NodeId {
+        self.world.checks.ring().home(name).expect("nodes are up").node
+    }
+
+    /// Compares ten seconds of `measure` with as many beside the dead victim.
+    fn expect_share(
+        &mut self,
+        percent: u64,
+        measure: impl FnOnce(&mut Run) -> Vec<Take>,
+        victim: NodeId,
+        is_expected: impl Fn(&Trouble) -> bool,
+    ) {
+        let during = measure(self);
+        let troubles = Health::of(&self.survey()).troubles;
+        assert!(troubles.iter().any(is_expected), "{victim} is not named: {troubles:?}, {during:?}");
+        self.world.crash(victim, Fault::Kill);
+        self.restarts.insert(victim, u64::MAX);
+        self.film(3 * SECOND_US);
+        let beside_dead = self.film(10 * SECOND_US);
+        for ((during, dead), first) in during.iter().zip(&beside_dead).zip(self.world.nodes().iter().cycle()) {
+            let is_enough = 100 * during.frames >= percent * dead.frames && dead.frames > 0;
+            assert!(is_enough, "a camera at {first}: {during:?}, and {dead:?} beside a dead {victim}");
+        }
+    }
+
+    fn expect_gap(&mut self, gap_us_max: u64) {
+        let takes = self.film(gap_us_max + 10 * SECOND_US);
+        assert!(takes.iter().all(|take| take.gap_us <= gap_us_max), "{takes:?}");
+    }
+
+    fn flap(&mut self, node: NodeId) -> Vec<Take> {
+        self.world.isolate(node, true);
+        let mut takes = self.film(4 * SECOND_US);
+        self.world.isolate(node, false);
+        takes.iter_mut().zip(self.film(6 * SECOND_US)).for_each(|(take, later)| take.frames += later.frames);
+        takes
+    }
+
+    /// Each sender is a live camera for `us`, and sends to the receivers in turn.
+    fn film(&mut self, us: u64) -> Vec<Take> {
+        let (count, begun_us) = (self.senders.len(), self.world.now_us);
+        let mut takes = vec![Take::default(); count];
+        let mut idle_us = vec![begun_us; count];
+        for step in 0..us * count as u64 / FRAME_US {
+            let (camera, now_us) = (step as usize % count, self.world.now_us);
+            let take = &mut takes[camera];
+            take.gap_us = take.gap_us.max(now_us - idle_us[camera]);
+            if self.senders[camera].is_idle() {
+                take.frames += 1;
+                idle_us[camera] = now_us;
+                self.submit_from(camera, (camera + take.frames as usize) % self.names.len(), FRAME_BYTES);
+            }
+            self.pass((begun_us + (step + 1) * FRAME_US / count as u64).saturating_sub(now_us));
+        }
+        takes
+    }
+}

@@ -1,0 +1,75 @@
+//! Overload, and faults of the network that never end.
+
+use sim::half_broken::Defect;
+use sim::scenario::Run;
+use sim::world::Plan;
+
+fn run(seed: u64) -> Run {
+    Run::new(Plan { cores: 3, ..Plan::quiet(seed, 3) })
+}
+
+fn at_follower_and_leader(defect: Defect) {
+    run(1).node_is_half_broken(defect, false);
+    run(2).node_is_half_broken(defect, true);
+}
+
+#[test]
+fn port_that_drops_large_packets_gets_small_ones() {
+    at_follower_and_leader(Defect::WrongMtu);
+}
+
+#[test]
+fn node_whose_port_becomes_slow_is_avoided() {
+    at_follower_and_leader(Defect::SlowPort);
+}
+
+#[test]
+fn node_whose_link_flaps_is_avoided() {
+    at_follower_and_leader(Defect::Flapping);
+}
+
+#[test]
+fn forgotten_connections_are_replaced() {
+    run(1).node_is_half_broken(Defect::Forgotten, false);
+    run(2).node_is_half_broken(Defect::ForgottenData, false);
+}
+
+#[test]
+fn node_with_a_full_port_is_not_marked() {
+    run(2).full_port_is_not_slow();
+}
+
+#[test]
+fn far_node_is_not_marked() {
+    run(1).far_node_is_not_slow();
+}
+
+#[test]
+fn rolling_restarts_mark_nobody() {
+    run(1).rolling_restarts_mark_nobody();
+}
+
+#[test]
+fn node_is_unfit_until_it_has_caught_up() {
+    Run::new(Plan { segment_bytes: 16 << 10, ..Plan::quiet(1, 3) }).node_that_catches_up_is_unfit();
+}
+
+#[test]
+fn backlog_only_queues() {
+    run(1).backlog_only_queues(false);
+}
+
+#[test]
+fn backlog_of_released_senders_only_queues() {
+    run(1).backlog_only_queues(true);
+}
+
+#[test]
+fn lost_backlog_returns_at_once() {
+    run(1).lost_backlog_returns_at_once();
+}
+
+#[test]
+fn queued_images_are_not_abandoned() {
+    run(1).queued_images_are_not_abandoned();
+}
