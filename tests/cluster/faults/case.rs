@@ -100,6 +100,17 @@ impl Case {
         add_one(&mut self.outcome.seen, what);
     }
 
+    /// Whether this part may make networks. If not, it counts as not run.
+    pub fn has_networks(&mut self) -> bool {
+        if self.rights < Rights::User {
+            let remedy = "needs network namespaces: run as root, or allow user namespaces (sysctl \
+                          kernel.unprivileged_userns_clone=1, kernel.apparmor_restrict_unprivileged_userns=0), and \
+                          install iproute2 and util-linux";
+            self.outcome.not_run.push(format!("{}: {remedy}", self.name));
+        }
+        self.rights >= Rights::User
+    }
+
     /// The number for the long form or for the short one.
     pub fn scale<T>(&self, full: T, short: T) -> T {
         if self.is_full { full } else { short }

@@ -367,7 +367,7 @@ impl Feed {
         self.random.shuffle(&mut receivers);
         receivers.truncate(if self.random.percent(8) { self.random.between(2, 3) as usize } else { 1 });
         let length = match self.random.between(0, 99) {
-            0 => self.random.between(200_000, self.plan.bytes_max as u64),
+            0 => self.random.between(200_000, self.plan.bytes_max.max(200_000) as u64),
             1..15 => self.random.between(20_000, 200_000),
             _ => self.random.between(1, 20_000),
         };

@@ -21,6 +21,7 @@ mod drives;
 mod filesystems;
 mod full;
 mod ground;
+mod half_broken;
 mod kills;
 mod load;
 mod members;
@@ -89,10 +90,15 @@ struct Arguments {
 
 type Run = fn(&mut Case) -> Result<(), Problem>;
 
-const PARTS: [(&str, Run); 23] = [
+const PARTS: [(&str, Run); 28] = [
     ("kills", kills::kills),
     ("pauses", kills::pauses),
     ("partitions", partitions::partitions),
+    ("network-backlog", half_broken::backlog),
+    ("network-mtu", half_broken::wrong_mtu),
+    ("network-slow-port", half_broken::slow_port),
+    ("network-flaps", half_broken::flaps),
+    ("network-firewall", half_broken::forgetful_firewall),
     ("full-disks", full::full_disks),
     ("power-cuts", power::cuts),
     ("failed-flushes", power::failed_flushes),

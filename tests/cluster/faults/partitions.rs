@@ -7,7 +7,7 @@ use cluster::network::Network;
 use cluster::{Cluster, Problem, Release};
 use proto::client::RoleKind;
 
-use crate::case::{Case, Rights};
+use crate::case::Case;
 use crate::load::{PATIENCE, Plan};
 use crate::verdict::wait_troubles;
 
@@ -87,11 +87,7 @@ impl Cut {
 
 /// See the module.
 pub fn partitions(case: &mut Case) -> Result<(), Problem> {
-    if case.rights < Rights::User {
-        let remedy = "needs network namespaces: run as root, or allow user namespaces (sysctl \
-                      kernel.unprivileged_userns_clone=1, kernel.apparmor_restrict_unprivileged_userns=0), and install \
-                      iproute2 and util-linux";
-        case.outcome.not_run.push(format!("partitions: {remedy}"));
+    if !case.has_networks() {
         return Ok(());
     }
     let mut rounds: Vec<(Cut, &str)> = CUTS.repeat(case.scale(4, 1));

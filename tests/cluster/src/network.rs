@@ -16,7 +16,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::{Child, Command, Stdio};
 
 use crate::nodes::Place;
@@ -24,6 +24,8 @@ use crate::{Problem, ensure, problem};
 
 /// Cuts have rules of this preference and above; those of the system are at 0 and 32766.
 const PREFERENCE: u64 = 1_000;
+/// The rules for forgotten connections all have this one.
+const FORGOTTEN_PREFERENCE: &str = "999";
 /// Nodes of one network: each has a rule for each other one.
 pub const NODES_MAX: u64 = 50;
 
@@ -34,6 +36,8 @@ pub struct Network {
     holders: Vec<Child>,
     // From, to.
     cuts: BTreeSet<(u64, u64)>,
+    // How many rules drop forgotten connections.
+    forgotten: usize,
 }
 
 impl Network {
@@ -41,7 +45,7 @@ impl Network {
     pub fn make(nodes: u64) -> Result<Network, Problem> {
         assert!(nodes <= NODES_MAX, "{nodes} nodes");
         fs::write("/proc/sys/net/ipv4/ip_forward", "1").map_err(problem("cannot make this network forward packets"))?;
-        let mut network = Network { holders: Vec::new(), cuts: BTreeSet::new() };
+        let mut network = Network { holders: Vec::new(), cuts: BTreeSet::new(), forgotten: 0 };
         for number in 1..=nodes {
             network.holders.push(hold_namespace()?);
             network.join(number)?;
@@ -85,17 +89,67 @@ impl Network {
 
     /// Gives each node this bandwidth in each direction, with a queue of 100 ms.
     pub fn limit(&self, bits_per_second: u64) -> Result<(), Problem> {
+        (1..=self.holders.len() as u64).try_for_each(|number| self.limit_port(number, bits_per_second))
+    }
+
+    /// The same for one node.
+    pub fn limit_port(&self, number: u64, bits_per_second: u64) -> Result<(), Problem> {
         // A packet of 64 KiB must fit, and what arrives during a tick of the kernel.
         let burst_bytes = (bits_per_second / 800).max(96 << 10);
-        let add = |device| {
-            format!("qdisc add dev {device} root tbf rate {bits_per_second}bit burst {burst_bytes} latency 100ms")
-        };
+        self.at_both_ends(number, |device| {
+            format!(
+                "tc qdisc replace dev {device} root tbf rate {bits_per_second}bit burst {burst_bytes} latency 100ms"
+            )
+        })
+    }
+
+    /// Ends that limit.
+    pub fn unlimit_port(&self, number: u64) -> Result<(), Problem> {
+        self.at_both_ends(number, |device| format!("tc qdisc del dev {device} root"))
+    }
+
+    /// All ports take jumbo frames, and pass each packet by itself.
+    pub fn use_jumbo_frames(&self) -> Result<(), Problem> {
+        let set = |device: &str| format!("ip link set {device} mtu 9000 gso_max_segs 1");
+        (1..=self.holders.len() as u64).try_for_each(|number| self.at_both_ends(number, set))
+    }
+
+    /// The router silently drops the larger packets that this node sends.
+    pub fn set_port_mtu(&self, number: u64, bytes: u64) -> Result<(), Problem> {
+        run("ip", &["link", "set", &format!("helio{number}"), "mtu", &bytes.to_string()])
+    }
+
+    fn at_both_ends(&self, number: u64, command_for: impl Fn(&str) -> String) -> Result<(), Problem> {
+        let outer = command_for(&format!("helio{number}"));
+        let words = Vec::from_iter(outer.split(' '));
+        run(words[0], &words[1..])?;
+        self.run_inside(number, &Vec::from_iter(command_for(&format!("node{number}")).split(' ')))
+    }
+
+    /// The router drops all packets of the connections that are open between nodes, as a firewall that has restarted.
+    pub fn forget_connections(&mut self) -> Result<(), Problem> {
+        let nodes = Vec::from_iter((1..=self.holders.len() as u64).map(|number| IpAddr::V4(ip(number))));
         for number in 1..=self.holders.len() as u64 {
-            run("tc", &Vec::from_iter(add(format!("helio{number}")).split(' ')))?;
-            let inner = add(format!("node{number}"));
-            self.run_inside(number, &Vec::from_iter(["tc"].into_iter().chain(inner.split(' '))))?;
+            let prefix = self.prefix(number);
+            let listed = Command::new(&prefix[0]).args([&prefix[1], "ss", "-Htn", "state", "established"]).output();
+            for line in String::from_utf8_lossy(&listed.map_err(problem("cannot run ss"))?.stdout).lines() {
+                let ends = Vec::from_iter(line.split_whitespace().filter_map(|word| word.parse::<SocketAddr>().ok()));
+                if let [from, to] = ends[..]
+                    && nodes.contains(&to.ip())
+                {
+                    let rule = format!(
+                        "rule add pref {FORGOTTEN_PREFERENCE} from {} to {} ipproto tcp sport {} dport {} blackhole",
+                        from.ip(),
+                        to.ip(),
+                        from.port(),
+                        to.port()
+                    );
+                    run("ip", &Vec::from_iter(rule.split(' ')))?;
+                    self.forgotten += 1;
+                }
+            }
         }
-        Ok(())
+        ensure(self.forgotten > 0, || "the nodes have no connections to forget".to_owned())
     }
 
     /// Bytes that have entered all nodes together.
@@ -134,7 +188,8 @@ impl Network {
         while let Some((from, to)) = self.cuts.pop_first() {
             run("ip", &["rule", "del", "pref", &preference(from, to)])?;
         }
-        Ok(())
+        (0..std::mem::take(&mut self.forgotten))
+            .try_for_each(|_| run("ip", &["rule", "del", "pref", FORGOTTEN_PREFERENCE]))
     }
 }
 

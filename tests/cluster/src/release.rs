@@ -50,6 +50,11 @@ impl Release {
         !matches!(self.name, "0.1.0" | "981ba18")
     }
 
+    /// Whether it notices a wrong MTU, a slow port and a link that flaps.
+    pub fn judges_its_network(&self) -> bool {
+        !matches!(self.name, "0.1.0" | "981ba18" | "0.2.0" | "0.3.0" | "0.4.0" | "0.5.0")
+    }
+
     /// Whether it runs on disks with sectors of 4096 bytes.
     pub fn runs_on_large_sectors(&self) -> bool {
         self.name != "0.1.0"
