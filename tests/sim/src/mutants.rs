@@ -243,7 +243,7 @@ fn failure_of(mutant: Mutant, seed: u64, planted: Mutant) -> Option<Failure> {
         }
         // These seeds have lanes with little credit.
         Mutant::BusyIsSilent => {
-            try_planned(Plan::quiet(2 + 4 * seed, 3), scheduled, |run| run.drives_are_overloaded(&[900_000; 30])).err()
+            try_planned(Plan::quiet(2 + 4 * seed, 3), scheduled, |run| run.drives_are_overloaded(&[4_000_000; 8])).err()
         }
         Mutant::RepeatLeases => {
             try_planned(Plan::quiet(seed, 3), scheduled, |run| run.workers_ask_once(&[Fault::Isolate])).err()

@@ -73,6 +73,8 @@ fn image_that_queues_for_a_busy_drive_is_sent_once() {
             Run::new(Plan::quiet(seed, 3)).drives_are_overloaded(lengths);
         }
     }
+    // The run that catches the mutant `busy-is-silent`.
+    Run::new(Plan::quiet(6, 3)).drives_are_overloaded(&[4_000_000; 8]);
 }
 
 #[test]
