@@ -8,7 +8,6 @@ use std::time::Instant;
 
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, Uri, header};
-use client::health::is_fit;
 use client::{ClientError, NodeReport, Options};
 use proto::client::NodeStatus;
 use proto::error::Refusal;
@@ -33,18 +32,9 @@ pub struct Readiness {
 
 #[derive(Default)]
 struct Known {
-    verdict: Verdict,
+    is_ready: bool,
     at: Option<Instant>,
     is_asking: bool,
-}
-
-#[derive(Clone, Copy, Default)]
-enum Verdict {
-    #[default]
-    Leaderless,
-    /// It accepts images, but clients do better elsewhere. An error would hold up rolling updates.
-    Unfit,
-    Ready,
 }
 
 /// The routes of this file.
@@ -79,16 +69,11 @@ async fn is_alive() -> &'static str {
 
 /// Whether the cluster can accept images
 ///
-/// The node answers from its own knowledge. The text is `ready` unless it is catching up, or marked as down or slow.
-/// `OPTIONS /` gets the same answer.
+/// The node answers from its own knowledge. `OPTIONS /` gets the same answer.
 #[utoipa::path(get, path = "/readyz", tag = "state", responses((status = 200, description = "It can.", body = String)))]
 async fn is_ready(State(readiness): State<Arc<Readiness>>) -> Result<&'static str, Problem> {
     let text = "this node knows no leader, or does not answer; see `helio status`";
-    match readiness.get().await {
-        Verdict::Ready => Ok("ready\n"),
-        Verdict::Unfit => Ok("catching up, or slow\n"),
-        Verdict::Leaderless => Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)),
-    }
+    readiness.get().await.then_some("ready\n").ok_or_else(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
 }
 
 impl Readiness {
@@ -99,7 +84,7 @@ impl Readiness {
     }
 
     /// Takes at most `PROBE_PATIENCE`. A node that is slower counts with its last answer, for a while.
-    async fn get(self: &Arc<Readiness>) -> Verdict {
+    async fn get(self: &Arc<Readiness>) -> bool {
         let is_due = self.known.send_if_modified(|known| {
             let is_due = !known.is_asking && known.at.is_none_or(|at| at.elapsed() >= READY_FRESH);
             known.is_asking |= is_due;
@@ -111,15 +96,15 @@ impl Readiness {
         }
         let _ = timeout(PROBE_PATIENCE, self.known.subscribe().wait_for(|known| !known.is_asking)).await;
         let known = self.known.borrow();
-        if known.at.is_some_and(|at| at.elapsed() < READY_STALE) { known.verdict } else { Verdict::Leaderless }
+        known.is_ready && known.at.is_some_and(|at| at.elapsed() < READY_STALE)
     }
 
-    fn note(&self, verdict: Verdict) {
-        self.known.send_replace(Known { verdict, at: Some(Instant::now()), is_asking: false });
+    fn note(&self, is_ready: bool) {
+        self.known.send_replace(Known { is_ready, at: Some(Instant::now()), is_asking: false });
     }
 
     /// Asks the nodes side by side. The first one that knows a leader decides.
-    async fn ask(&self) -> Verdict {
+    async fn ask(&self) -> bool {
         let mut answers = JoinSet::new();
         for address in self.addresses() {
             let Options { key, cluster, .. } = self.options.clone();
@@ -127,24 +112,21 @@ impl Readiness {
         }
         let mut is_refused = false;
         while let Some(Ok(answer)) = answers.join_next().await {
-            match answer {
-                Ok(NodeReport { status, condition, .. }) if status.leader.0 > 0 => {
+            match answer.map(|report| report.status) {
+                Ok(status) if status.leader.0 > 0 => {
                     self.learn(&status);
-                    // A gateway without a node uses any of them.
-                    let is_ready = self.voters.is_some() || is_fit(&status, condition.as_ref());
-                    return if is_ready { Verdict::Ready } else { Verdict::Unfit };
+                    return true;
                 }
                 Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => is_refused = true,
                 Ok(_) | Err(_) => {}
             }
         }
         // `Gateway::options` need not have a key that the nodes admit.
-        let has_leader = is_refused && {
+        is_refused && {
             let report = self.report.clone();
             let report = offload(move || report()).await.unwrap_or_default();
             report["majority"] == true && !report["leader"].is_null()
-        };
-        if has_leader { Verdict::Ready } else { Verdict::Leaderless }
+        }
     }
 
     fn addresses(&self) -> Vec<String> {
