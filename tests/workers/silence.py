@@ -55,6 +55,33 @@ def bystander(cluster, delay_seconds):
     equal(paths - {"/livez"}, set())
 
 
+@contextlib.contextmanager
+def catching_up(host):
+    """A gateway that only the strict probe shows as unfit. Gives its address, and the paths that it was asked for."""
+    paths = []
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            paths.append(self.path)
+            is_ready = self.path in ("/readyz", "/livez")
+            with contextlib.suppress(OSError):
+                self.send_response(200 if is_ready else 503)
+                self.end_headers()
+                self.wfile.write(b"ready\n" if is_ready else b"")
+
+        do_POST = do_PUT = do_GET
+
+        def log_message(self, *_):
+            pass
+
+    with http.server.ThreadingHTTPServer((host, 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield f"http://{host}:{server.server_port}", paths
+        finally:
+            server.shutdown()
+
+
 def works_through(stage, **limits):
     url = stage.cluster.urls[0]
     with Relay(url) as relay:
@@ -178,6 +205,26 @@ def worker_returns_to_its_first_gateway(stage):
         stage.until("an image through the first address", has_returned)
         worker.stop()
     equal({call.attempt for call in stage.calls()}, {1})
+
+
+@scenario(MODULES)
+def worker_stays_away_from_a_gateway_that_is_catching_up(stage):
+    names = (f"away-{number}" for number in itertools.count())
+    with catching_up(stage.cluster.hosts[0]) as (unfit, paths):
+        worker = stage.start(addresses=f"{unfit},{stage.cluster.urls[0]}", prefetch=0, **patient(stage))
+        stage.works(next(names))
+        paths.clear()
+
+        def has_probed_twice():
+            name = next(names)
+            stage.send(name)
+            stage.done(name)
+            pause(0.5)
+            return sum(path.startswith("/readyz") for path in paths) >= 2
+
+        stage.until("two probes", has_probed_twice)
+        worker.stop()
+    equal(set(paths) - {"/livez"}, {"/readyz?strict=true"})
 
 
 @scenario(MODULES)

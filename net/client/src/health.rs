@@ -49,6 +49,7 @@ impl Health {
 }
 
 /// Whether a client that does well elsewhere may return to this node: it has caught up, and is neither down nor slow.
+#[doc(hidden)]
 pub fn is_fit(status: &NodeStatus, condition: Option<&Condition>) -> bool {
     status.ring.member(status.node).is_none_or(|member| member.up)
         && !status.slow.contains(&status.node)

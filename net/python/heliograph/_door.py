@@ -315,7 +315,7 @@ class Door:
         return await self._text_of(gateway, "/livez") is not None
 
     async def _is_first_ready(self) -> bool:
-        return await self._text_of(self._gateways.first, "/readyz") == b"ready\n"
+        return await self._text_of(self._gateways.first, "/readyz?strict=true") == b"ready\n"
 
     async def _text_of(self, gateway: _Gateway, path: str) -> bytes | None:
         """The answer to a probe; none if the gateway was not reached."""

@@ -282,7 +282,8 @@ export class Door {
   }
 
   async #isReady(address: string, signal: AbortSignal): Promise<boolean> {
-    const answer = new Answer(await this.#sendProbe(address, "/readyz", signal), address, this.#liveness.get(address)!, () => undefined);
+    const response = await this.#sendProbe(address, "/readyz?strict=true", signal);
+    const answer = new Answer(response, address, this.#liveness.get(address)!, () => undefined);
     return (await answer.text()) === "ready\n";
   }
 

@@ -3,24 +3,29 @@
 //! A probe needs no key, no TLS and no header. The gateway of a node asks only that node, which answers without asking others. So a silent
 //! node fails no probe but its own.
 
+#![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
+
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, Uri, header};
+use client::health::is_fit;
 use client::{ClientError, NodeReport, Options};
 use proto::client::NodeStatus;
 use proto::error::Refusal;
+use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::shared::door::Report;
 use crate::shared::limits::{GLANCE_PATIENCE, PROBE_NODES_MAX, PROBE_PATIENCE, READY_FRESH, READY_STALE};
 use crate::shared::offload::offload;
-use crate::shared::problem::Problem;
+use crate::shared::problem::{Problem, Query};
 
 /// Finds out whether images can be accepted, once for all probes that come together.
 pub struct Readiness {
@@ -32,9 +37,27 @@ pub struct Readiness {
 
 #[derive(Default)]
 struct Known {
-    is_ready: bool,
+    verdict: Verdict,
     at: Option<Instant>,
     is_asking: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+enum Verdict {
+    #[default]
+    Leaderless,
+    /// It accepts images, but clients do better elsewhere.
+    Unfit,
+    Ready,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Demand {
+    /// Also answer 503 while the node is catching up, or marked as down or slow. That would hold up a rolling update.
+    #[serde(default)]
+    #[param(required = false)]
+    strict: bool,
 }
 
 /// The routes of this file.
@@ -53,12 +76,12 @@ pub fn translate(request: &mut Request) {
     if request.method() != Method::OPTIONS || request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD) {
         return;
     }
-    let path = match request.uri().path() {
-        "/" | "*" | "/readyz" => "/readyz",
-        "/livez" => "/livez",
+    match request.uri().path() {
+        "/" | "*" => *request.uri_mut() = Uri::from_static("/readyz"),
+        "/readyz" | "/livez" => {}
         _ => return,
-    };
-    (*request.method_mut(), *request.uri_mut()) = (Method::GET, Uri::from_static(path));
+    }
+    *request.method_mut() = Method::GET;
 }
 
 /// Whether the process runs
@@ -70,10 +93,20 @@ async fn is_alive() -> &'static str {
 /// Whether the cluster can accept images
 ///
 /// The node answers from its own knowledge. `OPTIONS /` gets the same answer.
-#[utoipa::path(get, path = "/readyz", tag = "state", responses((status = 200, description = "It can.", body = String)))]
-async fn is_ready(State(readiness): State<Arc<Readiness>>) -> Result<&'static str, Problem> {
-    let text = "this node knows no leader, or does not answer; see `helio status`";
-    readiness.get().await.then_some("ready\n").ok_or_else(|| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
+#[utoipa::path(
+    get, path = "/readyz", tag = "state", params(Demand),
+    responses((status = 200, description = "It can.", body = String)),
+)]
+async fn is_ready(
+    State(readiness): State<Arc<Readiness>>,
+    Query(demand): Query<Demand>,
+) -> Result<&'static str, Problem> {
+    let text = match readiness.get().await {
+        Verdict::Leaderless => "this node knows no leader, or does not answer; see `helio status`",
+        Verdict::Unfit if demand.strict => "this node is catching up, or marked as down or slow; see `helio status`",
+        Verdict::Unfit | Verdict::Ready => return Ok("ready\n"),
+    };
+    Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
 }
 
 impl Readiness {
@@ -84,7 +117,7 @@ impl Readiness {
     }
 
     /// Takes at most `PROBE_PATIENCE`. A node that is slower counts with its last answer, for a while.
-    async fn get(self: &Arc<Readiness>) -> bool {
+    async fn get(self: &Arc<Readiness>) -> Verdict {
         let is_due = self.known.send_if_modified(|known| {
             let is_due = !known.is_asking && known.at.is_none_or(|at| at.elapsed() >= READY_FRESH);
             known.is_asking |= is_due;
@@ -96,15 +129,15 @@ impl Readiness {
         }
         let _ = timeout(PROBE_PATIENCE, self.known.subscribe().wait_for(|known| !known.is_asking)).await;
         let known = self.known.borrow();
-        known.is_ready && known.at.is_some_and(|at| at.elapsed() < READY_STALE)
+        if known.at.is_some_and(|at| at.elapsed() < READY_STALE) { known.verdict } else { Verdict::Leaderless }
     }
 
-    fn note(&self, is_ready: bool) {
-        self.known.send_replace(Known { is_ready, at: Some(Instant::now()), is_asking: false });
+    fn note(&self, verdict: Verdict) {
+        self.known.send_replace(Known { verdict, at: Some(Instant::now()), is_asking: false });
     }
 
     /// Asks the nodes side by side. The first one that knows a leader decides.
-    async fn ask(&self) -> bool {
+    async fn ask(&self) -> Verdict {
         let mut answers = JoinSet::new();
         for address in self.addresses() {
             let Options { key, cluster, .. } = self.options.clone();
@@ -112,21 +145,24 @@ impl Readiness {
         }
         let mut is_refused = false;
         while let Some(Ok(answer)) = answers.join_next().await {
-            match answer.map(|report| report.status) {
-                Ok(status) if status.leader.0 > 0 => {
+            match answer {
+                Ok(NodeReport { status, condition, .. }) if status.leader.0 > 0 => {
                     self.learn(&status);
-                    return true;
+                    // A gateway without a node uses any of them.
+                    let is_ready = self.voters.is_some() || is_fit(&status, condition.as_ref());
+                    return if is_ready { Verdict::Ready } else { Verdict::Unfit };
                 }
                 Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => is_refused = true,
                 Ok(_) | Err(_) => {}
             }
         }
         // `Gateway::options` need not have a key that the nodes admit.
-        is_refused && {
+        let has_leader = is_refused && {
             let report = self.report.clone();
             let report = offload(move || report()).await.unwrap_or_default();
             report["majority"] == true && !report["leader"].is_null()
-        }
+        };
+        if has_leader { Verdict::Ready } else { Verdict::Leaderless }
     }
 
     fn addresses(&self) -> Vec<String> {

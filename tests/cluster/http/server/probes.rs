@@ -4,6 +4,8 @@ use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use proto::ids::NodeId;
+
 use super::site::{Site, connect, exchange, until};
 use crate::http::ground::Judge;
 use crate::setup::PATIENCE;
@@ -52,6 +54,35 @@ fn probe_tells_of_its_own_node() {
         READINESS.into_iter().for_each(|request| assert_eq!(status(door, request), 503, "{request}"));
         READINESS[2..].iter().for_each(|request| assert_eq!(status(door, &request.replace("ready", "live")), 200));
     }
+}
+
+#[test]
+fn only_the_strict_probe_refuses_a_slow_node() {
+    let mut site = Site::start(3, |_| Vec::new());
+    let slow = site.cluster.wait_leader(PATIENCE).unwrap().0 % 3 + 1;
+    let (door, other) = (site.doors[slow as usize - 1], site.doors[slow as usize % 3]);
+    let ask = |door, line: &str| exchange(&mut connect(door), format!("{line} HTTP/1.0\r\n\r\n"));
+    until("the node is fit", || ask(door, "GET /readyz?strict=true").status == 200);
+
+    let begun = Instant::now();
+    while !site.cluster.status(slow % 3 + 1).unwrap().slow.contains(&NodeId(slow)) {
+        assert!(begun.elapsed() < PATIENCE, "the node is not marked");
+        // These sleeps are the slowness under test.
+        for _ in 0..4 {
+            site.cluster.process(slow).pause_for(Duration::from_millis(250)).unwrap();
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+    for line in ["GET /readyz?strict=true", "OPTIONS /readyz?strict=true"] {
+        until(line, || {
+            let answer = ask(door, line);
+            answer.status == 503 && String::from_utf8_lossy(&answer.body).contains("slow")
+        });
+    }
+    for line in ["GET /readyz", "GET /readyz?strict=false", "GET /readyz?verbose", "OPTIONS /"] {
+        until(line, || ask(door, line).body == b"ready\n");
+    }
+    until("another node is fit", || ask(other, "GET /readyz?strict=true").status == 200);
 }
 
 #[test]
