@@ -69,7 +69,8 @@ pub mod sidecar;
 pub mod text_file;
 pub mod troubles;
 #[doc(hidden)]
-mod window;
+pub mod window;
+#[doc(hidden)]
 pub mod worker;
 
 pub use credentials::{Credentials, KeyError, KeySource, read_key_file, warn_if_public};

@@ -6,23 +6,25 @@ use crate::limits::{QUEUED_US, UNQUEUED_US_MAX};
 /// A window in images or bytes. Each image that is accepted in time widens it by its size, and each late one narrows
 /// it.
 #[derive(Debug)]
-pub(crate) struct Window {
+pub struct Window {
     size: u64,
     size_max: u64,
     unqueued_us: Option<u64>, // what an acceptance takes without a queue, as far as is known
 }
 
 impl Window {
-    pub(crate) fn new(size: u64, size_max: u64) -> Window {
+    /// It begins with `size`.
+    pub fn new(size: u64, size_max: u64) -> Window {
         Window { size, size_max, unqueued_us: None }
     }
 
-    pub(crate) fn size(&self) -> u64 {
+    /// How much may be under way.
+    pub fn size(&self) -> u64 {
         self.size
     }
 
     /// An image of `size` was accepted `took_us` after its last byte was sent. `used` includes it.
-    pub(crate) fn on_accepted(&mut self, size: u64, used: u64, took_us: u64) {
+    pub fn on_accepted(&mut self, size: u64, used: u64, took_us: u64) {
         let unqueued_us = self.unqueued_us.unwrap_or(UNQUEUED_US_MAX).min(took_us);
         self.unqueued_us = Some(unqueued_us);
         // One image is stored while the next one is sent.

@@ -13,6 +13,7 @@ pub mod kinds;
 pub mod limits;
 pub mod offload;
 pub mod openapi;
+pub mod pace;
 pub mod problem;
 pub mod proof;
 pub mod reader;

@@ -29,6 +29,7 @@ use crate::shared::limits::{
     QUERY_CONNECTIONS_MAX, SENDER_IDLE, SENDERS_MAX, SENDERS_SPARE, WAIT_CONNECTIONS_MAX, WAITS_A_CONNECTION,
     WATCH_WAIT,
 };
+use crate::shared::pace::Pace;
 use crate::shared::problem::Problem;
 use crate::shared::sizes::Sizes;
 
@@ -47,6 +48,7 @@ struct Common {
     options: Options,                     // with the gateway's own key
     limit: Mutex<Option<(Instant, u64)>>, // the largest image, and when the cluster told it
     sizes: Sizes,
+    pace: Arc<Pace>,
     spare_senders: Arc<Semaphore>,
     spare_clients: Arc<Semaphore>,
     own_key: Mutex<Option<(Instant, KeySource)>>, // what its file said, and when
@@ -97,6 +99,7 @@ impl Callers {
             options,
             limit: Mutex::default(),
             sizes,
+            pace: Pace::new(sizes.uploads()),
             spare_senders: Arc::new(Semaphore::new(SENDERS_SPARE * scale)),
             spare_clients: Arc::new(Semaphore::new(CLIENTS_SPARE * scale)),
             own_key: Mutex::default(),
@@ -339,6 +342,11 @@ impl Caller {
         let sender = known.sender.clone();
         lock(&self.further).keep(known);
         Ok(sender)
+    }
+
+    /// The window that all keys share.
+    pub fn pace(&self) -> &Arc<Pace> {
+        &self.common.pace
     }
 
     /// This session has ended: the next image begins another one.

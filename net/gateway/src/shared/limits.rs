@@ -58,6 +58,12 @@ pub const READY_STALE: Duration = Duration::from_secs(5);
 pub const PROBE_NODES_MAX: usize = 7;
 /// Images that are being sent at the same time; more are told to come back.
 pub const UPLOADS_MAX: usize = 256;
+/// The window of a gateway begins with so many of them.
+pub const WINDOW_FIRST: u64 = 32;
+/// It never has fewer.
+pub const WINDOW_MIN: u64 = 8;
+/// An image takes room in it for at most this long.
+pub const WINDOW_COUNTS: Duration = Duration::from_secs(3);
 /// Those that are sent from a file, each on a connection of its own, which needs memory for a chunk.
 pub const BUFFERS_MAX: usize = 48;
 /// Chunks that are fetched at the same time.

@@ -190,15 +190,22 @@ impl Way {
     /// The inner result is the cluster's answer.
     async fn offer(self, image: Spooled, notes: Notes) -> Result<Result<Receipt, SendError>, Problem> {
         let buffers = u32::from(self.key.is_some() && image.source.in_memory().is_none());
-        let turn = async { (BUFFERS.permits.acquire_many(buffers).await, UPLOADS.permits.acquire().await) };
-        let Ok(permits) = timeout(PATIENCE, turn).await else {
+        let turn = async {
+            let permits = (BUFFERS.permits.acquire_many(buffers).await, UPLOADS.permits.acquire().await);
+            (permits, self.caller.pace().slot().await)
+        };
+        let Ok((permits, slot)) = timeout(PATIENCE, turn).await else {
             let text = "too many images are being sent here; try again";
             return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text));
         };
         // The image goes on if its client leaves, so the permits must outlive the request.
         let sent = tokio::spawn(async move {
             let _permits = permits;
-            self.hand_over(image, notes).await
+            let outcome = self.hand_over(image, notes).await;
+            if let Ok(Ok(_)) = outcome {
+                slot.on_accepted();
+            }
+            outcome
         });
         sent.await.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error))?
     }
