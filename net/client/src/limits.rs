@@ -65,6 +65,8 @@ pub const CONNECT_SLOW_EVERY: u32 = 5;
 pub const ASK_AFTER_US: u64 = 6_000_000;
 /// Images that a sender has under way at first.
 pub(crate) const WINDOW_FIRST_IMAGES: u64 = 4;
+/// Sessions for keys that it opens at a time, unless its window is wider.
+pub(crate) const OPENINGS_FIRST: usize = 32;
 /// An image has queued if its acceptance takes this much longer than the quickest one.
 pub(crate) const QUEUED_US: u64 = 1_000_000;
 /// The quickest one counts with at most this.

@@ -21,6 +21,7 @@ pub(super) struct Openings {
     unasked: Vec<Opening>,
     asked: BTreeMap<RequestId, Opening>, // on the present link
     request_last: u64,
+    opened_at: u64,
 }
 
 impl Openings {
@@ -41,9 +42,10 @@ impl Openings {
         self.unasked.push(opening);
     }
 
-    /// Sends those that are due.
-    pub(super) fn ask(&mut self, now_us: u64, mut send: impl FnMut(RequestId, Opening)) {
-        for opening in self.unasked.extract_if(.., |opening| opening.ask_at <= now_us) {
+    /// Sends those that are due, until `asked_max` are under way.
+    pub(super) fn ask(&mut self, now_us: u64, asked_max: usize, mut send: impl FnMut(RequestId, Opening)) {
+        let room = asked_max.saturating_sub(self.asked.len());
+        for opening in self.unasked.extract_if(.., |opening| opening.ask_at <= now_us).take(room) {
             self.request_last += 1;
             let request = RequestId(self.request_last);
             self.asked.insert(request, Opening { ask_at: now_us, ..opening });
@@ -56,14 +58,20 @@ impl Openings {
         self.asked.remove(&request)
     }
 
-    /// No answer is expected any more to those that were sent.
-    pub(super) fn ask_again(&mut self) {
-        self.unasked.extend(std::mem::take(&mut self.asked).into_values());
+    /// A session is open. That is progress for those that wait behind it.
+    pub(super) fn on_opened(&mut self, now_us: u64) {
+        self.opened_at = now_us;
     }
 
-    /// Gives up those of idempotency keys for which `is_over` holds, given the time at which they were added.
+    /// No answer is expected any more to those that were sent.
+    pub(super) fn ask_again(&mut self) {
+        self.unasked.splice(..0, std::mem::take(&mut self.asked).into_values());
+    }
+
+    /// Gives up those of idempotency keys for which `is_over` holds, given the time since which they have waited.
     pub(super) fn take_late(&mut self, is_over: impl Fn(u64) -> bool) -> Vec<Key> {
-        let is_late = |opening: &mut Opening| opening.key.is_some() && is_over(opening.since);
+        let opened_at = self.opened_at;
+        let is_late = |opening: &mut Opening| opening.key.is_some() && is_over(opening.since.max(opened_at));
         let asked = self.asked.extract_if(.., |_, opening| is_late(opening)).map(|(_, opening)| opening);
         asked.chain(self.unasked.extract_if(.., is_late)).filter_map(|opening| opening.key).collect()
     }

@@ -27,8 +27,8 @@ use proto::name::{NameError, check_file_name, check_name, check_receiver};
 use proto::versions::Version;
 
 use crate::limits::{
-    ASK_AFTER_US, IMAGES_SUBMITTED_MAX, MOVE_AFTER_US, MOVE_FOR_BYTES, REFUSALS_PER_NODE_MAX, REQUEST_AGAIN_US,
-    SENDER_QUIET_TICK_US, SENDER_TICK_US, WINDOW_FIRST_IMAGES,
+    ASK_AFTER_US, IMAGES_SUBMITTED_MAX, MOVE_AFTER_US, MOVE_FOR_BYTES, OPENINGS_FIRST, REFUSALS_PER_NODE_MAX,
+    REQUEST_AGAIN_US, SENDER_QUIET_TICK_US, SENDER_TICK_US, WINDOW_FIRST_IMAGES,
 };
 use crate::line::{Line, LineEvent};
 use crate::replies::replies_of;
@@ -294,6 +294,7 @@ impl SenderSession {
     }
 
     /// For tests and simulators: it begins all images that it may, like the senders of 0.5.0 and before.
+    #[doc(hidden)]
     pub fn ignore_queues(&mut self) {
         self.window = None;
     }
@@ -440,6 +441,7 @@ impl SenderSession {
         actions: &mut Actions,
     ) {
         let Some(opening) = self.openings.take(request) else { return };
+        self.openings.on_opened(now_us);
         if let Some(key) = opening.key {
             return actions.push(Action::Event(SenderEvent::KeyOpened { key, session, next, accepted }));
         }
@@ -620,7 +622,8 @@ impl SenderSession {
 
     fn ask_for_sessions(&mut self, now_us: u64, actions: &mut Actions) {
         let Some(up) = self.line.up() else { return };
-        self.openings.ask(now_us, |request, opening| {
+        let asked_max = self.window.as_ref().map_or(usize::MAX, |window| OPENINGS_FIRST.max(window.size() as usize));
+        self.openings.ask(now_us, asked_max, |request, opening| {
             let is_temporary = opening.key.is_none() && !self.is_repeated;
             let request =
                 ClientRequest::OpenSession { request, sender: self.sender.clone(), key: opening.secret, is_temporary };
