@@ -1,7 +1,7 @@
 //! The network of three nodes is half broken, or full. Images must go on, and the status must name the node and the
 //! cause.
 //!
-//! `bench/gray.py` judges the rates.
+//! `bench/gray` judges the rates.
 
 use cluster::network::Network;
 use cluster::{Cluster, Problem, Release, ensure};
