@@ -362,6 +362,10 @@ pub enum PeerMessage {
     Pong {
         /// Those of them that answer this node, if it can lead and reaches all that the leader does.
         reached: Vec<NodeId>,
+        /// The most bytes a second that its port has carried lately. It is only a hint, and 0 from older nodes.
+        peak: u64,
+        /// The most that it has received from nodes, likewise.
+        nodes_peak: u64,
     },
     /// A node that receives a snapshot asks for a page that its root lists.
     #[wire(kind = 0x0423)]

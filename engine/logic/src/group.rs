@@ -380,6 +380,16 @@ impl Group {
         }
     }
 
+    /// Messages for another core queue up, and arrive. Pings wait behind them, so this is its answer.
+    pub fn on_pulse(&mut self, at: Address) {
+        if let Phase::Running(running) = &mut self.phase
+            && at.core == CoreId(0)
+            && !Mutant::ThinLineLooksCut.is_planted()
+        {
+            running.reach.on_answer(at.node);
+        }
+    }
+
     /// A completion that belongs to the group's files.
     pub fn on_completion(&mut self, cx: &mut Context<'_>, input: Input) {
         match (&mut self.phase, input) {

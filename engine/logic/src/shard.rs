@@ -301,6 +301,7 @@ impl Stages {
             Input::ClientClosed { conn } => self.on_client_closed(cx, conn),
             Input::ClientPulse { conn } if self.clients.knows(conn) => self.ingest.on_pulse(conn, cx.now),
             Input::ClientPulse { .. } => {}
+            Input::PeerPulse { at, lane: Lane::Control } => self.group.iter_mut().for_each(|group| group.on_pulse(at)),
             Input::PeerPulse { at, lane } => {
                 cx.lanes.on_pulse(at, lane, cx.now);
                 self.traffic.queued.extend((lane == Lane::Store).then_some(at.node));

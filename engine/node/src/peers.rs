@@ -17,7 +17,7 @@ use logic::seam::io::Input;
 use proto::codec::{decode_client_request, decode_peer_hello};
 use proto::discards::Discard;
 use proto::error::Refusal;
-use proto::ids::{Address, ClusterId, NodeId};
+use proto::ids::{Address, ClusterId, CoreId, NodeId};
 use proto::limits::{LANE_CREDIT_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::peer::{Lane, PeerHello, PeerMessage, PeerWelcome};
 use proto::reasons::Reason;
@@ -94,6 +94,7 @@ pub(crate) async fn serve(core: Rc<Core>, accepted: Accepted) {
     let pool = core.pools.of_lane(hello.lane);
     let (inputs, at) = (core.inputs.clone(), hello.source);
     let link = match hello.lane {
+        Lane::Control if at.core == CoreId(0) => link.with_pulse(|| {}), // Only the dialler waits for these bytes.
         Lane::Control => link,
         Lane::Store => link.with_pulse(move || inputs.push(Input::StoreQueued { from: at })),
         Lane::Fetch => link.with_pulse(move || inputs.push(Input::PeerPulse { at, lane: Lane::Fetch })),

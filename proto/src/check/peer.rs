@@ -110,7 +110,7 @@ impl PeerMessage {
             PeerMessage::Capacity { capacity } => node("node", capacity.node),
             PeerMessage::Compare(told) => length("checkpoints", told.checkpoints.len(), 0, CHECKPOINTS_MAX),
             PeerMessage::Ping { unreached } => length("unreached", unreached.len(), 0, NODES_MAX),
-            PeerMessage::Pong { reached } => length("reached", reached.len(), 0, NODES_MAX),
+            PeerMessage::Pong { reached, .. } => length("reached", reached.len(), 0, NODES_MAX),
             PeerMessage::Receiving { inboxes } => length("inboxes", inboxes.len(), 1, crate::limits::ACKS_MAX),
             PeerMessage::FullThere { receivers } => receiver_names(receivers, false),
             PeerMessage::Relay { outbox } => inner_name("outbox", outbox),

@@ -11125,6 +11125,8 @@ impl<'a> ::flatbuffers::Follow<'a> for Pong<'a> {
 
 impl<'a> Pong<'a> {
   pub const VT_REACHED: ::flatbuffers::VOffsetT = 4;
+  pub const VT_PEAK: ::flatbuffers::VOffsetT = 6;
+  pub const VT_NODES_PEAK: ::flatbuffers::VOffsetT = 8;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -11136,6 +11138,8 @@ impl<'a> Pong<'a> {
     args: &'args PongArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Pong<'bldr>> {
     let mut builder = PongBuilder::new(_fbb);
+    builder.add_nodes_peak(args.nodes_peak);
+    builder.add_peak(args.peak);
     if let Some(x) = args.reached { builder.add_reached(x); }
     builder.finish()
   }
@@ -11148,6 +11152,20 @@ impl<'a> Pong<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, u64>>>(Pong::VT_REACHED, None).unwrap()}
   }
+  #[inline]
+  pub fn peak(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Pong::VT_PEAK, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn nodes_peak(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Pong::VT_NODES_PEAK, Some(0)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Pong<'_> {
@@ -11157,18 +11175,24 @@ impl ::flatbuffers::Verifiable for Pong<'_> {
   ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
     v.visit_table(pos)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, u64>>>("reached", Self::VT_REACHED, true)?
+     .visit_field::<u64>("peak", Self::VT_PEAK, false)?
+     .visit_field::<u64>("nodes_peak", Self::VT_NODES_PEAK, false)?
      .finish();
     Ok(())
   }
 }
 pub struct PongArgs<'a> {
     pub reached: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, u64>>>,
+    pub peak: u64,
+    pub nodes_peak: u64,
 }
 impl<'a> Default for PongArgs<'a> {
   #[inline]
   fn default() -> Self {
     PongArgs {
       reached: None, // required field
+      peak: 0,
+      nodes_peak: 0,
     }
   }
 }
@@ -11181,6 +11205,14 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PongBuilder<'a, 'b, A> {
   #[inline]
   pub fn add_reached(&mut self, reached: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , u64>>) {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Pong::VT_REACHED, reached);
+  }
+  #[inline]
+  pub fn add_peak(&mut self, peak: u64) {
+    self.fbb_.push_slot::<u64>(Pong::VT_PEAK, peak, 0);
+  }
+  #[inline]
+  pub fn add_nodes_peak(&mut self, nodes_peak: u64) {
+    self.fbb_.push_slot::<u64>(Pong::VT_NODES_PEAK, nodes_peak, 0);
   }
   #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PongBuilder<'a, 'b, A> {
@@ -11202,6 +11234,8 @@ impl ::core::fmt::Debug for Pong<'_> {
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Pong");
       ds.field("reached", &self.reached());
+      ds.field("peak", &self.peak());
+      ds.field("nodes_peak", &self.nodes_peak());
       ds.finish()
   }
 }

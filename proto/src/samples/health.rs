@@ -44,6 +44,6 @@ pub(super) fn peer_messages() -> [PeerMessage; 4] {
         PeerMessage::Compare(question),
         PeerMessage::Compare(answer),
         PeerMessage::Ping { unreached: vec![NodeId(2), NodeId(3)] },
-        PeerMessage::Pong { reached: vec![NodeId(3)] },
+        PeerMessage::Pong { reached: vec![NodeId(3)], peak: 0, nodes_peak: 0 },
     ]
 }

@@ -25,6 +25,35 @@ impl Run {
         self.settle();
     }
 
+    /// Each camera opens hundreds of sessions at once, as a watched folder does. That must not multiply the records.
+    pub fn keys_only_queue(&mut self, ignore_queues: bool) {
+        self.set_up_cameras(2);
+        self.senders = std::mem::take(&mut self.senders).into_iter().map(SenderUser::with_keys).collect();
+        self.senders.iter_mut().filter(|_| ignore_queues).for_each(SenderUser::ignore_queues);
+        self.world.nodes().into_iter().for_each(|node| self.world.limit_port(node, 125_000));
+        let (before, committed) = (self.disruptions(), self.world.checks.committed());
+        let images = 200 * self.senders.len();
+        (0..images).for_each(|number| self.submit_from(number % self.senders.len(), 0, 100));
+        self.eventually("the images are accepted", |run| run.book.open() == 0);
+        let records = self.world.checks.committed() - committed;
+        // Released senders ask again for each session that is not open within 5 s.
+        assert!(records <= images as u64 * if ignore_queues { 7 } else { 3 }, "{records} records for {images} images");
+        assert_eq!(self.disruptions(), before, "the term, and how often a node was marked");
+        self.settle();
+    }
+
+    /// So many cameras fill the ports that images wait for seconds, although each has only a few under way.
+    pub fn crowd_only_queues(&mut self) {
+        self.set_up_cameras(20);
+        self.world.nodes().into_iter().for_each(|node| self.world.limit_port(node, 250_000));
+        self.keep_in_flight(1, 3 * SECOND_US);
+        let usual = self.keep_in_flight(1, 10 * SECOND_US);
+        self.keep_in_flight(4, 10 * SECOND_US);
+        let crowded = self.keep_in_flight(4, 20 * SECOND_US) / 2;
+        assert!(usual > 400 && 100 * crowded >= 80 * usual, "{crowded} images in 10 s, and {usual} without a crowd");
+        self.settle();
+    }
+
     /// All messages between the nodes are lost for a moment, too briefly for an election.
     pub fn lost_backlog_returns_at_once(&mut self) {
         self.set_up_cameras(1);

@@ -399,7 +399,7 @@ impl Checks {
             }
             RecordBody::Slow { node, slow: true, .. } => {
                 (self.made, self.marked_slow) = (self.made + 1, self.marked_slow + 1);
-                let has_flapped = self.downs.get(&node).is_some_and(|downs| *downs >= 2);
+                let has_flapped = self.downs.get(&node).is_some_and(|downs| *downs >= 2) && disks.has_flapped(node);
                 assert!(
                     disks.was_slowed(node) || has_flapped,
                     "record {index} says that {node} is slow, but it never was"

@@ -72,6 +72,9 @@ impl World {
 
     /// A message has crossed its line. It is taken as soon as its lane has credit.
     pub(crate) fn on_arrival(&mut self, to: Address, start: u64, wire: Wire) {
+        if wire.from.node != to.node {
+            self.nodes.get_mut(&to.node).expect("it runs").hearing.on_arrival(self.now_us);
+        }
         if wire.lane == Lane::Control {
             return self.take_wire(to, wire, None);
         }

@@ -24,6 +24,8 @@ pub enum Defect {
     WrongMtu,
     /// It falls to 2 Mbit/s.
     SlowPort,
+    /// It has that speed when its node starts again.
+    SlowFromStart,
     /// It fails for four seconds in ten.
     Flapping,
     /// A firewall forgets all connections between the nodes.
@@ -34,8 +36,14 @@ pub enum Defect {
 
 impl Defect {
     /// All kinds.
-    pub const ALL: [Defect; 5] =
-        [Defect::WrongMtu, Defect::SlowPort, Defect::Flapping, Defect::Forgotten, Defect::ForgottenData];
+    pub const ALL: [Defect; 6] = [
+        Defect::WrongMtu,
+        Defect::SlowPort,
+        Defect::SlowFromStart,
+        Defect::Flapping,
+        Defect::Forgotten,
+        Defect::ForgottenData,
+    ];
 }
 
 /// What one camera has achieved.
@@ -64,8 +72,12 @@ impl Run {
                     |trouble| matches!(trouble, Trouble::SmallPackets { node, .. } if *node == victim),
                 );
             }
-            Defect::SlowPort => {
+            Defect::SlowPort | Defect::SlowFromStart => {
                 self.world.limit_port(victim, 250_000);
+                if defect == Defect::SlowFromStart {
+                    self.world.crash(victim, Fault::Kill);
+                    self.film(7 * SECOND_US);
+                }
                 self.node(victim).pace.was_slowed = true;
                 self.film(REACTION_US);
                 self.expect_share(
@@ -131,24 +143,54 @@ impl Run {
 
     /// A node starts with an old state, by which it is up. Needs small segments.
     pub fn node_that_catches_up_is_unfit(&mut self) {
-        let leader = self.warm_up();
-        let away = self.world.nodes().into_iter().find(|node| *node != leader).expect("there are several nodes");
-        self.world.crash(away, Fault::Kill);
-        self.restarts.insert(away, u64::MAX);
-        self.pile_up(200);
+        let away = self.leave_one_behind(200);
         self.node(away).pace.holds_snapshots = true;
         self.restarts.remove(&away);
         assert!(self.world.start(away));
         self.pass(3 * SECOND_US);
-        let is_away_fit = |run: &mut Run| {
-            let (status, condition) =
-                run.survey().into_iter().find(|(status, _)| status.node == away).expect("it runs");
-            is_fit(&status, condition.as_ref())
-        };
-        assert!(!is_away_fit(self), "{away} calls itself fit");
+        assert!(!self.is_fit(away), "{away} calls itself fit");
         self.node(away).pace.holds_snapshots = false;
-        self.eventually("the node is fit", is_away_fit);
+        self.eventually("the node is fit", |run| run.is_fit(away));
         self.receive_all();
+    }
+
+    /// A far node has missed appends that each take 8 s. Needs segments of 4 MiB.
+    pub fn log_arrives_on_a_thin_line(&mut self) {
+        let away = self.leave_one_behind(2500);
+        self.world.lines.nodes.delay_us = 150_000;
+        self.catches_up_at(away, 32_000);
+    }
+
+    /// A node needs a snapshot whose pages each take seconds. Needs segments of 512 KiB.
+    pub fn snapshot_arrives_on_a_thin_line(&mut self) {
+        let away = self.leave_one_behind(3000);
+        self.world.lines.nodes.delay_us = 100;
+        self.catches_up_at(away, 16_000);
+    }
+
+    fn catches_up_at(&mut self, away: NodeId, bytes_per_second: u64) {
+        let leader = self.world.leader();
+        self.restarts.remove(&away);
+        self.world.limit_port(away, bytes_per_second);
+        assert!(self.world.start(away));
+        self.pass(SECOND_US);
+        self.eventually("the node has caught up", |run| !run.condition_of(away).is_catching_up);
+        assert_eq!(self.world.leader(), leader);
+    }
+
+    /// A follower stays away while so many images pile up. Returns it.
+    fn leave_one_behind(&mut self, images: u64) -> NodeId {
+        let leader = self.warm_up();
+        let away = self.world.nodes().into_iter().find(|node| *node != leader).expect("there are several nodes");
+        self.world.crash(away, Fault::Kill);
+        self.restarts.insert(away, u64::MAX);
+        self.pile_up(images);
+        away
+    }
+
+    fn is_fit(&mut self, node: NodeId) -> bool {
+        let (status, condition) = self.survey().into_iter().find(|(status, _)| status.node == node).expect("it runs");
+        is_fit(&status, condition.as_ref())
     }
 
     /// Makes each node a home, and replaces the senders by so many at each node. Returns the leader.

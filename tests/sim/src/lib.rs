@@ -26,6 +26,7 @@ mod drive_runs;
 mod drives;
 pub mod faults;
 pub mod half_broken;
+mod hearing;
 mod history;
 mod key_checks;
 mod keyed;

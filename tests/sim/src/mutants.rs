@@ -145,11 +145,14 @@ pub fn history_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
 fn network_schedule(mutant: Mutant) -> Option<fn(&mut Run)> {
     Some(match mutant {
         Mutant::AllRepeat => |run| run.backlog_only_queues(true),
+        Mutant::AllSessionsRepeat => |run| run.keys_only_queue(true),
+        Mutant::AllFrontsRepeat => Run::crowd_only_queues,
         Mutant::QuietStayQuiet => Run::lost_backlog_returns_at_once,
         Mutant::QuietIsAbandoned => Run::queued_images_are_not_abandoned,
         Mutant::KeepSilentConnections => |run| _ = run.node_is_half_broken(Defect::Forgotten, false),
         Mutant::KeepLargePackets => |run| _ = run.node_is_half_broken(Defect::WrongMtu, false),
         Mutant::PortUnjudged => |run| _ = run.node_is_half_broken(Defect::SlowPort, false),
+        Mutant::PortUncompared => |run| _ = run.node_is_half_broken(Defect::SlowFromStart, false),
         Mutant::BusyPortIsSlow => Run::full_port_is_not_slow,
         Mutant::FlapsUnjudged => |run| _ = run.node_is_half_broken(Defect::Flapping, false),
         _ => return None,
@@ -219,6 +222,14 @@ fn failure_of(mutant: Mutant, seed: u64, planted: Mutant) -> Option<Failure> {
         Mutant::InstallDropsEntries => {
             let plan = Plan { segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) };
             try_planned(plan, scheduled, Run::entries_overtake_a_fetched_snapshot).err()
+        }
+        Mutant::ThinLineLooksLossy => {
+            let plan = Plan { segment_bytes: 512 << 10, ..Plan::quiet(seed, 3) };
+            try_planned(plan, scheduled, Run::snapshot_arrives_on_a_thin_line).err()
+        }
+        Mutant::ThinLineLooksCut | Mutant::FullProbes | Mutant::BeatsDisplaceEntries => {
+            let plan = Plan { segment_bytes: 4 << 20, ..Plan::quiet(seed, 3) };
+            try_planned(plan, scheduled, Run::log_arrives_on_a_thin_line).err()
         }
         Mutant::CurrentAtOnce => {
             let plan = Plan { segment_bytes: 16 << 10, ..Plan::quiet(seed, 3) };

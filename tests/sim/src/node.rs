@@ -19,6 +19,7 @@ use crate::credit::Dues;
 use crate::disk::{CoreDisk, Facts, GroupDisk, Tear};
 use crate::drives::DriveFaults;
 use crate::faults::Fault;
+use crate::hearing::Hearing;
 use crate::mutants::Mutant;
 use crate::rejoin::Lives;
 use crate::setup::shard_config;
@@ -100,6 +101,7 @@ pub(crate) struct Node {
     free_bytes: u64,
     is_full: bool,
     pub(crate) pace: Pace,
+    pub(crate) hearing: Hearing,
     slow_until_us: u64,
     hangs_us: (u64, u64), // since when, and until when the disk finishes nothing
     fails_next_sync: bool,
@@ -141,6 +143,7 @@ impl Node {
             has_rot: false,
             lives: Lives::default(),
             is_mapped,
+            hearing: Hearing::default(),
             free_bytes: FS_FREE_BYTES,
             is_full: false,
             pace: Pace::default(),
@@ -308,6 +311,7 @@ impl World {
         }
         (node.heals, node.has_new_rot) = (heals, false);
         node.process = Some(process);
+        node.hearing.on_start();
         node.group.rounds.resize(logic::group::log::ROUNDS_BYTES as usize, 0);
         self.trace.add(self.now_us, || format!("{id} starts with version {version}"));
         self.new_links(id);

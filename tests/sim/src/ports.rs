@@ -76,9 +76,14 @@ impl World {
         self.ports.bytes_per_second.values_mut().for_each(|rate| *rate = 1 << 30);
     }
 
-    /// Tells a node what it has carried since its last tick.
+    /// Tells a node what it has carried since its last tick. Without meters it learns only whether it heard a node.
     pub(crate) fn tell_carried(&mut self, node: NodeId) {
-        if let Some(carried) = self.ports.carried.as_mut().and_then(|all| all.remove(&node)) {
+        let has_heard = std::mem::take(&mut self.nodes.get_mut(&node).expect("it runs").hearing.is_fresh);
+        let carried = match &mut self.ports.carried {
+            Some(all) => all.remove(&node),
+            None => has_heard.then_some(Carried { from_nodes: 1, ..Carried::default() }),
+        };
+        if let Some(carried) = carried {
             self.input(Address { node, core: CoreId(0) }, Input::Carried(carried));
         }
     }
@@ -145,7 +150,8 @@ impl World {
         let start = |at: Address| self.nodes[&at.node].start;
         let pulses = match pipe {
             Pipe::Client(conn, _) => vec![Pulse::Client(conn)],
-            Pipe::Lane(_, _, Lane::Control) => Vec::new(),
+            Pipe::Lane(from, _, Lane::Control) if from.core != CoreId(0) => Vec::new(),
+            Pipe::Lane(to, at, lane @ Lane::Control) => vec![Pulse::Lane { to, start: start(to), at, lane }],
             Pipe::Lane(at, to, lane @ Lane::Fetch) => vec![Pulse::Lane { to, start: start(to), at, lane }],
             Pipe::Lane(from, to, lane @ Lane::Store) => vec![
                 Pulse::Lane { to: from, start: start(from), at: to, lane },

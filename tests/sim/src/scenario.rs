@@ -1061,7 +1061,7 @@ impl Run {
             return self.senders_never_pause();
         }
         if limits.volumes && seed % 31 == 30 && self.world.nodes().len() > 1 && !self.world.plan.is_mixed {
-            let defect = Defect::ALL[(seed / 31) as usize % Defect::ALL.len()];
+            let defect = Defect::ALL[(seed / 62) as usize % Defect::ALL.len()];
             return self.node_is_half_broken(defect, (seed / 31).is_multiple_of(2));
         }
         if self.world.nodes().len() == 1 && limits.mask.has(Fault::Join) {

@@ -184,6 +184,11 @@ impl Disks<'_> {
         self.nodes[&node].pace.was_slowed
     }
 
+    /// See `Hearing::has_flapped`.
+    pub fn has_flapped(&self, node: NodeId) -> bool {
+        self.nodes[&node].hearing.has_flapped
+    }
+
     /// Whether that node has ever lacked room for a chunk file.
     pub fn was_full(&self, node: NodeId) -> bool {
         self.nodes[&node].drives.was_full

@@ -24,6 +24,11 @@ fn node_whose_port_becomes_slow_is_avoided() {
 }
 
 #[test]
+fn node_that_starts_behind_a_slow_port_is_avoided() {
+    at_follower_and_leader(Defect::SlowFromStart);
+}
+
+#[test]
 fn node_whose_link_flaps_is_avoided() {
     at_follower_and_leader(Defect::Flapping);
 }
@@ -55,6 +60,12 @@ fn node_is_unfit_until_it_has_caught_up() {
 }
 
 #[test]
+fn node_catches_up_on_a_thin_line() {
+    Run::new(Plan { segment_bytes: 4 << 20, ..Plan::quiet(1, 3) }).log_arrives_on_a_thin_line();
+    Run::new(Plan { segment_bytes: 512 << 10, ..Plan::quiet(1, 3) }).snapshot_arrives_on_a_thin_line();
+}
+
+#[test]
 fn backlog_only_queues() {
     run(1).backlog_only_queues(false);
 }
@@ -62,6 +73,17 @@ fn backlog_only_queues() {
 #[test]
 fn backlog_of_released_senders_only_queues() {
     run(1).backlog_only_queues(true);
+}
+
+#[test]
+fn keys_only_queue() {
+    run(1).keys_only_queue(false);
+    run(2).keys_only_queue(true);
+}
+
+#[test]
+fn crowd_only_queues() {
+    run(1).crowd_only_queues();
 }
 
 #[test]

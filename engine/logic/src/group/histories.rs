@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, VecDeque};
 use proto::chain::Comparison;
 use proto::discards::Discard;
 use proto::ids::{Address, Incarnation, LogIndex, NodeId};
-use proto::peer::PeerMessage;
+use proto::peer::{PeerMessage, RaftMessage};
 
 use crate::group::consensus::{group_address, is_from_leader};
 use crate::group::state::{Likeness, State};
@@ -23,8 +23,10 @@ const RENEW_US: u64 = 2_000_000;
 const VALID_US: u64 = 8_000_000;
 /// An unanswered question is repeated after this long.
 const ASK_AGAIN_US: u64 = 50_000;
-/// Messages that wait for a comparison. Older ones are dropped, and Raft repeats them.
+/// Messages that wait for a comparison. Raft repeats those that are dropped.
 const HELD_MAX: usize = 64;
+/// They wait for this long after the last one. On a thin line, the answer queues behind appends that each take seconds.
+const HELD_US: u64 = 30_000_000;
 
 /// Why a contradicted node does not run.
 pub(super) const TEXT_OF_CONTRADICTED: &str = "most voters have applied other log entries than this node: somebody has \
@@ -85,8 +87,14 @@ impl Histories {
             return Some(message);
         }
         if self.held.len() == HELD_MAX {
-            self.held.pop_front();
             cx.discard(Discard::QueueFull);
+            // Without its first entries, the others would be useless.
+            let is_spare = |(source, message): &(Source, PeerMessage)| {
+                !has_entries(message)
+                    || (source.address.node, source.link) != (from.address.node, from.link)
+                    || Mutant::BeatsDisplaceEntries.is_planted()
+            };
+            self.held.remove(self.held.iter().position(is_spare)?);
         }
         self.held.push_back((from, message));
         None
@@ -133,7 +141,7 @@ impl Histories {
     /// Time passes. While somebody contradicts this node, it asks the voters who is right.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, voters: &BTreeSet<NodeId>) {
         let now_us = cx.now.mono_us;
-        self.peers.retain(|_, peer| now_us < peer.until_us.max(peer.ask_us + VALID_US));
+        self.peers.retain(|_, peer| now_us < peer.until_us.max(peer.ask_us + HELD_US));
         self.held.retain(|(source, _)| self.peers.contains_key(&source.address.node));
         self.contradicting.retain(|node, incarnation| {
             state.members().incarnation_of(*node) <= *incarnation && !state.members().is_removed(*node)
@@ -159,6 +167,13 @@ impl Histories {
     /// The nodes that have another history.
     pub fn contradicting(&self) -> Vec<NodeId> {
         self.contradicting.keys().copied().collect()
+    }
+}
+
+fn has_entries(message: &PeerMessage) -> bool {
+    match message {
+        PeerMessage::Raft(RaftMessage { entries, .. }) | PeerMessage::Passed { entries, .. } => !entries.is_empty(),
+        _ => false,
     }
 }
 

@@ -35,6 +35,7 @@ use crate::group::membership::gate::{Gate, text_of_outdated};
 use crate::group::membership::heard::Heard;
 use crate::group::membership::identity::{Identity, Membership};
 use crate::group::membership::lags::Lags;
+use crate::group::membership::port::Peaks;
 use crate::group::membership::reach::Reach;
 use crate::group::membership::rejoin::{TEXT_OF_REMOVED, lives_in, text_of_replaced};
 use crate::group::membership::revoking::Revoking;
@@ -217,8 +218,11 @@ impl Running {
                 duties.admission.other_copies.on_told(from.node, applied, asked_us, reads_all, cx.now);
             }
             PeerMessage::Lag { lag_us } => duties.on_lag(state, from.node, lag_us, cx.now),
-            PeerMessage::Ping { unreached } => reach.on_ping(cx, from.node, unreached, manager.can_lead()),
-            PeerMessage::Pong { reached } => {
+            PeerMessage::Ping { unreached } => {
+                reach.on_ping(cx, from.node, unreached, manager.can_lead(), self.lags.port.peaks());
+            }
+            PeerMessage::Pong { reached, peak, nodes_peak } => {
+                self.lags.port.on_peaks(from.node, Peaks { all: peak, from_nodes: nodes_peak });
                 if reach.on_pong(from.node, &reached) && !Mutant::CutLeaderStays.is_planted() {
                     manager.yield_to(from.node);
                 }

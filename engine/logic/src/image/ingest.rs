@@ -198,7 +198,7 @@ impl Ingest {
         let Some(upload) = find(&mut self.uploads, object) else { return cx.discard(Discard::Outdated) };
         let image = object.image;
         self.stalls.end(&image);
-        self.repeats.on_decided(upload);
+        self.repeats.on_decided(upload, cx.now);
         match answer {
             Answer::LeaderLagged => self.end(cx, image, Refusal::Busy, "the leader changed; try again".to_owned()),
             Answer::SessionUnknown => {

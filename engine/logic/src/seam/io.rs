@@ -251,7 +251,7 @@ pub enum Input {
         /// The connection.
         conn: ConnId,
     },
-    /// Bytes queue up on a lane, and are moving: on `Store` those for that core, on `Fetch` those from it.
+    /// Bytes queue up on a lane, and are moving: on `Fetch` those from that core, and else those for it.
     PeerPulse {
         /// The other core.
         at: Address,

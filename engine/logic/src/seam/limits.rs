@@ -156,8 +156,12 @@ pub const STALL_US: u64 = 3_000_000;
 pub const RESEND_US: u64 = 1_000_000;
 /// So many uploads at the front of a connection repeat their requests and queries. The others are quiet.
 pub const FRONT_UPLOADS: usize = 4;
+/// Of a core's requests that open or end a session, so many repeat.
+pub const FRONT_SESSIONS: usize = 4;
 /// Repetitions of one core in a tick, unless they help.
 pub const REPEATS_A_TICK: usize = 4;
+/// While images are accepted, it repeats one in this time.
+pub const REPEATS_APART_US: u64 = 250_000;
 /// An image that a repetition has got accepted allows so many more.
 pub const REPEATS_EARNED: usize = 2;
 /// Any upload repeats after this long at the latest, so that neither a holder nor the leader takes it for abandoned.
@@ -339,6 +343,8 @@ pub const SUCCESSION_TICKS: u32 = 10;
 pub const SNAPSHOT_READS_MAX: usize = 64;
 /// A part of a snapshot that does not arrive is requested again after this long.
 pub const SNAPSHOT_ASK_US: u64 = 500_000;
+/// The slowest pace of parts that is waited out: that of 128 kbit/s. Twice this is within `SNAPSHOT_PINNED_US`.
+pub const SNAPSHOT_GAP_US_MAX: u64 = 4_200_000;
 /// After this many requests without an answer, the transfer of a snapshot is given up.
 pub const SNAPSHOT_ASKS_MAX: u32 = 20;
 /// Time between two reports of a core.

@@ -103,6 +103,10 @@ mutants! {
     InstallDropsEntries = "install-drops-entries",
     /// Every waiting image repeats its request and queries each second, which fills a thin network (P15).
     AllRepeat = "all-repeat",
+    /// Every request for a session repeats each second, and each repetition becomes a record (P15).
+    AllSessionsRepeat = "all-sessions-repeat",
+    /// The fronts of all connections repeat, although images are being accepted.
+    AllFrontsRepeat = "all-fronts-repeat",
     /// An image that a repetition has got accepted wakes no other, so what was lost comes back slowly (P15).
     QuietStayQuiet = "quiet-stay-quiet",
     /// A quiet image never repeats, so its holder has it refused as abandoned (P9).
@@ -113,6 +117,16 @@ mutants! {
     KeepLargePackets = "keep-large-packets",
     /// A node does not report that its port has become slow (P15).
     PortUnjudged = "port-unjudged",
+    /// A port is judged only by its own peak, so one that was never fast is not slow (P15).
+    PortUncompared = "port-uncompared",
+    /// Parts of a snapshot are requested again while they still queue on a thin line.
+    ThinLineLooksLossy = "thin-line-looks-lossy",
+    /// A node counts as unreached while pings queue behind its log, so each leader hands over before that arrives.
+    ThinLineLooksCut = "thin-line-looks-cut",
+    /// Each probe of a follower's log is a full append, so copies of it fill a thin line (P15).
+    FullProbes = "full-probes",
+    /// Heartbeats push out the entries that wait for a comparison, so a node on a thin line never gets them.
+    BeatsDisplaceEntries = "beats-displace-entries",
     /// Any port at which images queue up counts as slow (P15).
     BusyPortIsSlow = "busy-port-is-slow",
     /// A node does not report that it keeps losing its link (P15).

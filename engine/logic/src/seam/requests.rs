@@ -2,8 +2,9 @@
 //!
 //! Requests go to core 0 of this node, which forwards them to the leader. A link or a leader may lose a request. So
 //! each request can be repeated without harm, and is sent again after a while and when the leader changes. Those for
-//! images are many, so their stage chooses which to repeat. The number of open requests is bounded: without room, a
-//! stage refuses its own caller as busy.
+//! images are many, so their stage chooses which to repeat. Those for sessions come in bursts, and each repetition
+//! becomes a record, so only the oldest ones repeat. The number of open requests is bounded: without room, a stage
+//! refuses its own caller as busy.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ use proto::ids::{Address, CoreId, LogIndex, ObjectId, RequestId};
 use proto::peer::{Intent, Lane, LeaderAnswer, LeaderRequest, PeerMessage};
 
 use crate::seam::io::{ConnId, Effect, Now};
-use crate::seam::limits::{REQUEST_DEADLINE_US, REQUEST_HOPS, REQUEST_RETRY_US, REQUESTS_MAX};
+use crate::seam::limits::{FRONT_SESSIONS, REQUEST_DEADLINE_US, REQUEST_HOPS, REQUEST_RETRY_US, REQUESTS_MAX};
+use crate::seam::mutant::Mutant;
 
 /// What a request is for, and so who gets the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -214,8 +216,17 @@ impl Requests {
             }
             _ => true,
         });
+        let mut sessions = 0;
         for (&request, open) in &mut self.open {
-            if open.is_overdue(now) && !matches!(open.purpose, Purpose::Image(_)) {
+            let may_repeat = match (open.purpose, &open.body) {
+                (Purpose::Image(_), _) => false,
+                (_, LeaderRequest::OpenSession { .. } | LeaderRequest::EndSession { .. }) => {
+                    sessions += 1;
+                    sessions <= FRONT_SESSIONS || Mutant::AllSessionsRepeat.is_planted()
+                }
+                _ => true,
+            };
+            if may_repeat && open.is_overdue(now) {
                 open.send(me, now, request, out);
             }
         }

@@ -327,8 +327,8 @@ fn peer_events(inputs: Rc<Inputs>, waiting: Rc<Waiting>, reached: missing::Reach
             reached.borrow_mut().insert(to.node);
         }
         PeerEvent::Room { to, lane } => waiting.on_room((to, lane)),
-        PeerEvent::Pulse { to, lane: Lane::Store } => inputs.push(Input::PeerPulse { at: to, lane: Lane::Store }),
-        PeerEvent::Pulse { .. } => {}
+        PeerEvent::Pulse { lane: Lane::Fetch, .. } => {}
+        PeerEvent::Pulse { to, lane } => inputs.push(Input::PeerPulse { at: to, lane }),
         PeerEvent::Stalled { node } => inputs.push(Input::PeerStalled { node }),
         PeerEvent::PacketsTested { node, large_ones_pass } => {
             let passing = match large_ones_pass {

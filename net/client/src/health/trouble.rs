@@ -31,7 +31,7 @@ impl State {
 pub enum Slowness {
     /// Its disks, or pauses of its process.
     Machine,
-    /// Its network port carries far less than it did.
+    /// Its network port carries far less than it did, or than those of the others.
     Port,
     /// Its link keeps failing.
     Flapping,
@@ -479,7 +479,7 @@ impl Trouble {
             Self::Slow { node, cause } => {
                 let why = match cause {
                     Slowness::Machine => "",
-                    Slowness::Port => " because its network port carries far less than it did",
+                    Slowness::Port => " because its network port carries far less than expected",
                     Slowness::Flapping => " because its network link keeps failing",
                 };
                 format!("{node} is much slower than the others{why}")

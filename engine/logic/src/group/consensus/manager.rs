@@ -609,14 +609,15 @@ impl RaftManager {
             self.durability.want_vote(Term(hard.term), NodeId(hard.vote));
         }
         let number = ready.number();
-        let mut at_once = outgoing::prepare(ready.take_messages());
+        let raft = &self.raw.raft;
+        let is_in_step =
+            |node: NodeId| raft.prs().get(node.0).is_some_and(|progress| progress.state == ProgressState::Replicate);
+        let mut messages = ready.take_messages();
+        outgoing::shorten_probes(&mut messages, is_in_step);
+        let mut at_once = outgoing::prepare(messages);
         self.distance.stamp(&mut at_once, now);
         let mut promised = outgoing::prepare(ready.take_persisted_messages());
         if self.durability.vote_durable() {
-            let raft = &self.raw.raft;
-            let is_in_step = |node: NodeId| {
-                raft.prs().get(node.0).is_some_and(|progress| progress.state == ProgressState::Replicate)
-            };
             outgoing::send(self.notices.hold(at_once, is_in_step), effects);
         } else {
             // The only voter of a group leads a term before that term is durable; nobody must see it yet.

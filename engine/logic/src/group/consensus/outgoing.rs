@@ -1,5 +1,5 @@
-//! Prepares raft's messages for sending: drops superseded ones, splits long ones, and sends the rest to core 0 of the
-//! node.
+//! Prepares raft's messages for sending: drops superseded ones, shortens probes, splits long ones, and sends the rest
+//! to core 0 of the node.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use crate::group::consensus::convert;
 use crate::seam::io::Effect;
+use crate::seam::mutant::Mutant;
 
 /// Prepares the messages of one Ready, in order.
 ///
@@ -33,6 +34,16 @@ pub(super) fn prepare(messages: Vec<Message>) -> Vec<RaftMessage> {
     }
     prepared.reverse();
     prepared
+}
+
+/// While raft looks for the end of a follower's log, it repeats its append for each answered heartbeat. Full ones would
+/// fill a thin line with copies, so these carry one entry. The rest follows once the follower is in step.
+pub(super) fn shorten_probes(messages: &mut [Message], is_in_step: impl Fn(NodeId) -> bool) {
+    for message in messages.iter_mut().filter(|message| message.entries.len() > 1) {
+        if !is_in_step(NodeId(message.to)) && !Mutant::FullProbes.is_planted() {
+            message.entries.truncate(1);
+        }
+    }
 }
 
 /// Splits an append so that no part has more than `entries_max` entries. Adds the parts to `parts`, the last one first.

@@ -32,7 +32,8 @@ impl Flaps {
     /// silent at `silent_us`.
     pub fn on_down(&mut self, now: Now, awake_us: u64, silent_us: u64) {
         let blames_link = now.mono_us >= awake_us + AFTER_PAUSE_US && now.mono_us < silent_us + AFTER_SILENCE_US;
-        if !std::mem::take(&mut self.was_serving) || !blames_link {
+        let is_new_loss = self.down_us.is_none_or(|down_us| down_us < silent_us);
+        if !std::mem::take(&mut self.was_serving) || !blames_link || !is_new_loss {
             return;
         }
         let Some(before_us) = self.down_us.replace(now.mono_us) else { return };
@@ -68,5 +69,6 @@ mod tests {
         assert!(!flaps([100, 170], 50, 1));
         assert!(!flaps([100, 110], 1, 1), "its process was paused");
         assert!(!flaps([100, 110], 50, 50), "the network was only full");
+        assert!(!flaps([100, 102], 50, 3), "it has heard its peers since it was last down");
     }
 }

@@ -23,7 +23,7 @@ pub(crate) mod heard;
 pub mod identity;
 pub(crate) mod lags;
 pub(crate) mod paths;
-mod port;
+pub(crate) mod port;
 pub(crate) mod reach;
 pub(crate) mod rejoin;
 pub(crate) mod revoking;

@@ -1,5 +1,5 @@
-//! Whether this node's network port has become slow: images queue up with most of its peers, while it carries far less
-//! than it has shown that it can.
+//! Whether this node's network port is slow: images queue up with most of its peers, while it carries far less than it
+//! has shown that it can, or than they have.
 //!
 //! Queues alone prove nothing, since all paths of a busy home share its port. Neither does a peak from clients alone:
 //! the lines between all nodes may be thin. And far from other nodes, the rate of TCP says little about the port.
@@ -27,7 +27,14 @@ const FADING_PART: u64 = 10_000;
 /// A port that gets no images shows nothing, and each new try holds up other cameras. So a finding lasts this long.
 const FINDING_US: u64 = 30_000_000;
 
-/// See the top of this file. Rates are bytes per second.
+/// The most bytes a second that a port has carried.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Peaks {
+    pub all: u64,
+    pub from_nodes: u64,
+}
+
+/// See the top of this file.
 #[derive(Debug, Default)]
 pub(crate) struct Port {
     gathered: Traffic, // of all cores, for the next sample
@@ -35,8 +42,8 @@ pub(crate) struct Port {
     samples: VecDeque<Sample>,        // the newest first
     active_us: SmallMap<NodeId, u64>, // within `LANE_MOVING_US`
     queued_us: SmallMap<NodeId, u64>, // likewise
-    peak: u64,
-    nodes_peak: u64,
+    peaks: Peaks,
+    of_peers: SmallMap<NodeId, Peaks>,
     is_near: bool, // to the other nodes, when nothing queued last; a queue looks like distance
     slow_until_us: u64,
     silent_us: u64,
@@ -55,6 +62,16 @@ impl Port {
         self.gathered += traffic;
     }
 
+    /// What this port itself has shown.
+    pub fn peaks(&self) -> Peaks {
+        self.peaks
+    }
+
+    /// A peer tells its own. They count while images pass to or from it.
+    pub fn on_peaks(&mut self, peer: NodeId, peaks: Peaks) {
+        self.of_peers.insert(peer, peaks);
+    }
+
     /// Called every `REPORT_US`. `is_near` is unknown without a leader. The peaks of a marked node do not fade.
     pub fn sample(&mut self, now: Now, is_near: Option<bool>, is_marked: bool) {
         let Traffic { carried, mut active, queued } = std::mem::take(&mut self.gathered);
@@ -67,6 +84,7 @@ impl Port {
             times_us.extend(nodes.into_iter().map(|node| (node, now.mono_us)));
             times_us.retain(|_, at_us| now.mono_us < *at_us + LANE_MOVING_US);
         }
+        self.of_peers.retain(|peer, _| self.active_us.contains_key(peer));
         if self.queued_us.is_empty() {
             self.is_near = is_near.unwrap_or(self.is_near);
         }
@@ -74,12 +92,12 @@ impl Port {
             self.silent_us = now.mono_us;
         }
         if !is_marked {
-            self.peak -= self.peak / FADING_PART;
-            self.nodes_peak -= self.nodes_peak / FADING_PART;
+            self.peaks.all -= self.peaks.all / FADING_PART;
+            self.peaks.from_nodes -= self.peaks.from_nodes / FADING_PART;
         }
         let recent = rate_of(self.samples.iter().take(SAMPLES));
-        self.peak = self.peak.max(recent.received).max(recent.sent);
-        self.nodes_peak = self.nodes_peak.max(recent.from_nodes);
+        self.peaks.all = self.peaks.all.max(recent.received).max(recent.sent);
+        self.peaks.from_nodes = self.peaks.from_nodes.max(recent.from_nodes);
         if is_queued && self.is_near && self.seems_slow() {
             self.slow_until_us = now.mono_us + FINDING_US;
         }
@@ -102,7 +120,11 @@ impl Port {
         }
         let rate = rate_of(queued);
         let carried = rate.received.max(rate.sent);
-        carried < self.peak / PEAK_PART && carried < self.nodes_peak / NODES_PEAK_PART
+        let is_far_below =
+            |peaks: &Peaks| carried < peaks.all / PEAK_PART && carried < peaks.from_nodes / NODES_PEAK_PART;
+        let faster = self.queued_us.keys().filter(|peer| self.of_peers.get(peer).is_some_and(is_far_below));
+        is_far_below(&self.peaks)
+            || 2 * faster.count() > peers && !Mutant::PortUncompared.is_planted()
             || Mutant::BusyPortIsSlow.is_planted()
     }
 }
@@ -127,12 +149,20 @@ mod tests {
     type Phase = (u64, u64, u64, u64, u64);
 
     fn is_ever_slow(is_near: bool, phases: &[Phase]) -> bool {
+        is_slow_beside(&[], is_near, phases)
+    }
+
+    /// The peers tell these peaks, in kB a second.
+    fn is_slow_beside(peaks: &[u64], is_near: bool, phases: &[Phase]) -> bool {
         let (mut port, mut now, mut is_slow) = (Port::default(), Now::default(), false);
         for &(seconds, clients, nodes, queued, active) in phases {
             for _ in 0..2 * seconds {
                 let carried = Carried { received: 500 * (clients + nodes), from_nodes: 500 * nodes, sent: 0 };
                 let peers = |count| (1..=count).map(NodeId).collect();
                 port.add(Traffic { carried, active: peers(active), queued: peers(queued) });
+                for (peer, peak) in (1..).zip(peaks) {
+                    port.on_peaks(NodeId(peer), Peaks { all: 1000 * peak, from_nodes: 500 * peak });
+                }
                 now = now.after(REPORT_US);
                 port.sample(now, Some(is_near && queued == 0), false);
                 is_slow |= port.is_slow(now);
@@ -154,5 +184,14 @@ mod tests {
             "only its clients are fast"
         );
         assert!(!is_ever_slow(false, &[usual, (9, 100, 150, 2, 2)]), "it is far");
+    }
+
+    #[test]
+    fn port_without_a_peak_is_compared_with_most_of_its_peers() {
+        let phases = [(1, 0, 1, 0, 0), (9, 100, 150, 2, 2)];
+        assert!(is_slow_beside(&[1600, 1600], true, &phases));
+        assert!(!is_slow_beside(&[300, 300], true, &phases), "all ports are thin");
+        assert!(!is_slow_beside(&[1600, 300], true, &phases), "one is faster");
+        assert!(!is_slow_beside(&[0, 0], true, &phases), "they are older");
     }
 }

@@ -10,6 +10,7 @@ use proto::ids::NodeId;
 use proto::peer::PeerMessage;
 use proto::versions::Version;
 
+use super::port::Peaks;
 use crate::group::consensus::group_address;
 use crate::group::state::State;
 use crate::seam::context::Context;
@@ -97,14 +98,24 @@ impl Reach {
     }
 
     /// Answers a ping. `missing`: whom the sender does not reach, if it leads.
-    pub fn on_ping(&mut self, cx: &mut Context<'_>, from: NodeId, mut missing: Vec<NodeId>, can_lead: bool) {
+    pub fn on_ping(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        mut missing: Vec<NodeId>,
+        can_lead: bool,
+        peaks: Peaks,
+    ) {
         missing.iter().for_each(|node| self.doubt(*node));
         // Each new leader reaches more nodes than the last, so leadership never goes round in a circle.
         let is_no_worse = can_lead && self.unreached.iter().all(|node| missing.contains(node));
         let answers =
             |node: &NodeId| self.probes.get(node).is_some_and(|probe| probe.has_answered && probe.missed <= 1);
         missing.retain(|node| is_no_worse && answers(node));
-        cx.send(group_address(from), PeerMessage::Pong { reached: missing });
+        cx.send(
+            group_address(from),
+            PeerMessage::Pong { reached: missing, peak: peaks.all, nodes_peak: peaks.from_nodes },
+        );
         if self.unreached.contains(&from) {
             self.ping(cx, from); // It may be back.
         }

@@ -6,6 +6,9 @@
 //! ```
 //! Only a few parts are requested ahead, so nothing piles up. After a broken connection they are requested again. The source stays the
 //! same even if the leader changes. The bytes are checked as they arrive.
+//!
+//! On a thin line, each part takes seconds, and a repeated request would queue it once more. So a part is late only
+//! after twice the time that the last ones took.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -22,8 +25,9 @@ use super::writer::{Base, Writer, Written};
 use crate::group::log::SnapshotMark;
 use crate::group::state::State;
 use crate::seam::context::Context;
-use crate::seam::io::{DiskError, Ticket};
-use crate::seam::limits::{PAGES_ASKED_MAX, SNAPSHOT_ASK_US, SNAPSHOT_ASKS_MAX};
+use crate::seam::io::{DiskError, Now, Ticket};
+use crate::seam::limits::{PAGES_ASKED_MAX, SNAPSHOT_ASK_US, SNAPSHOT_ASKS_MAX, SNAPSHOT_GAP_US_MAX};
+use crate::seam::mutant::Mutant;
 
 /// See the top of this file.
 #[derive(Default)]
@@ -39,7 +43,9 @@ pub(super) struct Incoming {
     wanted: VecDeque<PageRef>,
     asked: VecDeque<(PageRef, Option<Vec<u8>>)>,
     asked_us: u64,
-    asks: u32, // since the last answer
+    asks: u32,     // while an answer was late
+    heard_us: u64, // when the last part or page came, even a duplicate
+    gap_us: u64,   // the time between two of them; a peak that fades
 }
 
 /// The transfer cannot continue.
@@ -52,7 +58,8 @@ impl Incoming {
         let mark = header.mark;
         tracing::info!(index = mark.index.0, %from, "requesting a snapshot: the leader deleted the missing entries");
         let loading = Some(Loading::after(header, own));
-        let mut incoming = Incoming { from, mark, own_upto: own.applied(), first_part, loading, ..Incoming::default() };
+        let (own_upto, heard_us) = (own.applied(), cx.now.mono_us);
+        let mut incoming = Incoming { from, mark, own_upto, first_part, loading, heard_us, ..Incoming::default() };
         incoming.ask(cx);
         incoming
     }
@@ -77,16 +84,31 @@ impl Incoming {
         if cx.now.mono_us < self.asked_us + SNAPSHOT_ASK_US {
             return Ok(());
         }
-        self.asks += u32::from(self.lacks_root() || self.unanswered().next().is_some());
+        self.asked_us = cx.now.mono_us;
+        let is_waiting = self.lacks_root() || self.unanswered().next().is_some();
+        let is_due = cx.now.mono_us >= self.heard_us + 2 * self.gap_us || Mutant::ThinLineLooksLossy.is_planted();
+        let is_late = is_waiting && is_due;
+        self.asks += u32::from(is_late);
         if self.asks >= SNAPSHOT_ASKS_MAX {
             return Err(failed("it does not arrive"));
         }
-        self.ask(cx);
-        // On a slow line they may still be under way.
-        if self.asks > 1 && self.asks.is_power_of_two() {
+        let repeats = is_late && self.asks.is_power_of_two();
+        if repeats || !self.lacks_root() {
+            self.ask(cx);
+        }
+        if repeats && self.asks > 1 {
             self.unanswered().for_each(|page| cx.send(self.from, PeerMessage::PageAsk { page }));
         }
         Ok(())
+    }
+
+    /// Bytes of the snapshot have come from this node.
+    fn hear(&mut self, from: Address, now: Now) {
+        if from == self.from {
+            let gap_us = now.mono_us - std::mem::replace(&mut self.heard_us, now.mono_us);
+            self.gap_us = gap_us.min(SNAPSHOT_GAP_US_MAX).max(self.gap_us - self.gap_us / 8);
+            self.asks = 0;
+        }
     }
 
     /// The source no longer has the snapshot.
@@ -102,13 +124,15 @@ impl Incoming {
         (mark, offset): (SnapshotMark, u64),
         data: &[u8],
     ) -> Result<(), Failed> {
+        if !data.is_empty() {
+            self.hear(from, cx.now);
+        }
         let is_asked = (from, mark, offset) == (self.from, self.mark, self.offset) && self.lacks_root();
         let Some(loading) = self.loading.as_mut().filter(|_| is_asked) else { return Ok(()) };
         if data.is_empty() {
             return Err(failed("it ends too early"));
         }
         loading.feed(data).map_err(failed)?;
-        self.asks = 0;
         self.offset += data.len() as u64;
         if loading.is_whole() {
             self.wanted = loading.pages().clone();
@@ -119,13 +143,13 @@ impl Incoming {
     }
 
     pub fn on_page(&mut self, cx: &mut Context<'_>, from: Address, page: PageRef, data: Vec<u8>) -> Result<(), Failed> {
+        self.hear(from, cx.now);
         let asked = self.asked.iter_mut().find(|(asked, bytes)| from == self.from && *asked == page && bytes.is_none());
         let Some((_, bytes)) = asked else { return Ok(()) };
         if !is_page(&page, &data) {
             return Err(failed("its source cannot read a page"));
         }
         *bytes = Some(data);
-        self.asks = 0;
         self.go_on(cx)
     }
 

@@ -4,6 +4,9 @@
 //! A connection's images are accepted in order, so only those at its front repeat, once they have waited there for a
 //! second. If that gets one accepted, something was lost, and probably for its followers, too: two of them repeat at
 //! once. So the repetitions double with each round trip while they help, and stop when they do not.
+//!
+//! With many connections, all images are at a front. While some are accepted, the others probably only queue. So a core
+//! then repeats few, the oldest first.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +14,16 @@ use proto::ids::ImageId;
 
 use super::upload::Upload;
 use crate::seam::context::Context;
-use crate::seam::io::ConnId;
-use crate::seam::limits::{FRONT_UPLOADS, QUIET_US_MAX, REPEATS_A_TICK, REPEATS_EARNED, RESEND_US};
+use crate::seam::io::{ConnId, Now};
+use crate::seam::limits::{FRONT_UPLOADS, QUIET_US_MAX, REPEATS_A_TICK, REPEATS_APART_US, REPEATS_EARNED, RESEND_US};
 use crate::seam::mutant::Mutant;
 
 /// See the top of this file.
 #[derive(Debug, Default)]
 pub(super) struct Repeats {
     earned: BTreeMap<ConnId, usize>, // since the last tick
+    flowing_until_us: u64,
+    next_us: u64, // until then, it repeats only what was earned while images flow
 }
 
 /// What orders an upload among the others.
@@ -30,7 +35,8 @@ struct Rank {
 
 impl Repeats {
     /// An upload is accepted, or refused for good.
-    pub fn on_decided(&mut self, upload: &Upload) {
+    pub fn on_decided(&mut self, upload: &Upload, now: Now) {
+        self.flowing_until_us = now.mono_us + RESEND_US;
         if upload.needed_repetition() && !Mutant::QuietStayQuiet.is_planted() {
             *self.earned.entry(upload.conn).or_default() += REPEATS_EARNED;
         }
@@ -39,7 +45,9 @@ impl Repeats {
     /// Time passes. Holders give up an upload of which they have not heard for `idle_us`.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, uploads: &mut BTreeMap<ImageId, Box<Upload>>, idle_us: u64) {
         let mut earned = std::mem::take(&mut self.earned);
-        let allowed = REPEATS_A_TICK + earned.values().sum::<usize>();
+        let is_flowing = cx.now.mono_us < self.flowing_until_us && !Mutant::AllFrontsRepeat.is_planted();
+        let unearned = if is_flowing { usize::from(cx.now.mono_us >= self.next_us) } else { REPEATS_A_TICK };
+        let allowed = unearned + earned.values().sum::<usize>();
         let quiet_us_max = (idle_us / 3).clamp(RESEND_US, QUIET_US_MAX);
         let mut uploads = Vec::from_iter(uploads.values_mut().map(Box::as_mut));
         let ranks = Vec::from_iter((0..uploads.len()).map(|position| rank_of(&uploads, position)));
@@ -63,7 +71,9 @@ impl Repeats {
                 due.push((upload.repeated_us, position));
             }
         }
-        // A gateway has a connection for each of many images.
+        if unearned > 0 && !due.is_empty() {
+            self.next_us = cx.now.mono_us + REPEATS_APART_US;
+        }
         due.sort_unstable();
         due.into_iter().take(allowed).for_each(|(_, position)| uploads[position].repeat(cx));
         uploads.into_iter().for_each(|upload| upload.keep_sender_waiting(cx));
