@@ -74,11 +74,11 @@ impl Run {
             }
             Defect::SlowPort | Defect::SlowFromStart => {
                 self.world.limit_port(victim, 250_000);
+                self.node(victim).pace.was_slowed = true;
                 if defect == Defect::SlowFromStart {
                     self.world.crash(victim, Fault::Kill);
                     self.film(7 * SECOND_US);
                 }
-                self.node(victim).pace.was_slowed = true;
                 self.film(REACTION_US);
                 self.expect_share(
                     90,
