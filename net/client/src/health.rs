@@ -49,11 +49,12 @@ impl Health {
 }
 
 /// Whether a client that does well elsewhere may return to this node: it has caught up, and is neither down nor slow.
+/// If it loses large packets with several nodes, it probably loses those of clients, too.
 #[doc(hidden)]
 pub fn is_fit(status: &NodeStatus, condition: Option<&Condition>) -> bool {
     status.ring.member(status.node).is_none_or(|member| member.up)
         && !status.slow.contains(&status.node)
-        && condition.is_none_or(|condition| !condition.is_catching_up)
+        && condition.is_none_or(|condition| !condition.is_catching_up && condition.small_packets.len() < 2)
 }
 
 #[cfg(test)]

@@ -265,4 +265,12 @@ fn node_that_catches_up_is_behind_whatever_its_old_state_says() {
 fn lost_large_packets_are_blamed_on_the_node_in_the_most_pairs() {
     let answers = with(cluster(2, "v v v"), &[2, 3], |it| it.small_packets = vec![NodeId(1)]);
     check(&answers, "degraded small_packets:1 | 1 | 1 2 3");
+    let answers = with(answers, &[1], |it| it.small_packets = vec![NodeId(2), NodeId(3)]);
+    assert_eq!(Vec::from_iter(answers.iter().map(|(status, it)| is_fit(status, it.as_ref()))), [false, true, true]);
+}
+
+#[test]
+fn lost_large_packets_come_before_the_silence_that_they_cause() {
+    let answers = with(cluster(2, "v v vs"), &[1, 2], |it| it.small_packets = vec![NodeId(3)]);
+    check(&answers, "degraded small_packets:3 silent:3 | 0 | 3");
 }

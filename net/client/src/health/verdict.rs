@@ -46,7 +46,11 @@ pub(super) fn troubles(found: &Findings<'_>) -> Vec<Trouble> {
     }
     troubles.extend(of_zones(found));
     troubles.extend(newest.slow.iter().filter_map(|node| slowness(found, *node)));
-    troubles.extend(small_packets(found));
+    for trouble in small_packets(found) {
+        // Its answer to the status has large packets, too.
+        let is_effect = |other: &Trouble| matches!(other, Trouble::Silent { .. }) && other.node() == trouble.node();
+        troubles.insert(troubles.iter().position(is_effect).unwrap_or(troubles.len()), trouble);
+    }
     let late = found.statuses().filter(|status| status.scrub_seconds > 0);
     troubles.extend(late.map(|status| Trouble::LateScrub { node: status.node, seconds: status.scrub_seconds }));
     troubles.extend(failing_links(found));

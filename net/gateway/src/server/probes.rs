@@ -54,7 +54,8 @@ enum Verdict {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct Demand {
-    /// Also answer 503 while the node is catching up, or marked as down or slow. That would hold up a rolling update.
+    /// Also answer 503 while the node is catching up, is marked as down or slow, or loses large packets. That would
+    /// hold up a rolling update.
     #[serde(default)]
     #[param(required = false)]
     strict: bool,
@@ -103,7 +104,9 @@ async fn is_ready(
 ) -> Result<&'static str, Problem> {
     let text = match readiness.get().await {
         Verdict::Leaderless => "this node knows no leader, or does not answer; see `helio status`",
-        Verdict::Unfit if demand.strict => "this node is catching up, or marked as down or slow; see `helio status`",
+        Verdict::Unfit if demand.strict => {
+            "this node is catching up, down, slow, or losing packets; see `helio status`"
+        }
         Verdict::Unfit | Verdict::Ready => return Ok("ready\n"),
     };
     Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
