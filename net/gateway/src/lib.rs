@@ -42,6 +42,7 @@ use crate::server::can_stop;
 use crate::server::guard::{self, Guard};
 pub use crate::server::https::{CertificateError, Certificates};
 use crate::server::probes::{self, Readiness};
+pub use crate::server::traffic::take_traffic;
 use crate::server::{Doors, Server};
 use crate::shared::callers::Callers;
 use crate::shared::domains::Domains;

@@ -12,6 +12,7 @@ pub mod https;
 mod line;
 pub mod probes;
 mod request;
+pub mod traffic;
 
 use std::io;
 use std::sync::Arc;

@@ -26,7 +26,11 @@ pub fn run(config: NodeConfig, stop: StopHandle) -> Result<(), Failure> {
         .chain([&data])
         .any(|path| ["core-0", "identity"].iter().any(|part| path.join(part).exists()));
     let http = gateways::beside(&config)?;
-    let guests = http.as_ref().map(|http| node::Guests { mark: gateway::RELAY_MARK, take: http.entrance() });
+    let guests = http.as_ref().map(|http| node::Guests {
+        mark: gateway::RELAY_MARK,
+        take: http.entrance(),
+        traffic: gateway::take_traffic,
+    });
     service::tell_when_ready(&config);
     node::run_beside(config, stop, guests).map_err(|error| match (&error, DataDir::in_use(&data)) {
         // Most likely the same node was started twice, so the directory is the better explanation.

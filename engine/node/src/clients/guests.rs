@@ -11,12 +11,19 @@
 
 use std::io::Write;
 use std::net::TcpStream;
+use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
-use link::Accepted;
+use link::{Accepted, sleep};
 
+use logic::seam::io::Input;
+use logic::seam::limits::REPORT_US;
+use logic::seam::traffic::Carried;
 use proto::client::ClientRequest;
 use proto::codec::decode_client_request;
+
+use crate::core::Core;
 
 /// Who takes the connections that ask for it.
 #[derive(Clone)]
@@ -25,6 +32,19 @@ pub struct Guests {
     pub mark: &'static [u8],
     /// Gets each socket, which is non-blocking. It runs on a core, so it must not block.
     pub take: Arc<dyn Fn(TcpStream) + Send + Sync>,
+    /// What the taker has received and sent since the last call, on all its sockets. They share this node's port.
+    pub traffic: fn() -> (u64, u64),
+}
+
+/// Keeps the logic told of `Guests::traffic`.
+pub(crate) async fn tell_traffic(core: Rc<Core>, traffic: fn() -> (u64, u64)) {
+    loop {
+        sleep(Duration::from_micros(REPORT_US / 2)).await;
+        let (received, sent) = traffic();
+        if received + sent > 0 {
+            core.inputs.push(Input::Carried(Carried { received, from_nodes: 0, sent }));
+        }
+    }
 }
 
 impl Guests {

@@ -28,7 +28,7 @@ use proto::limits::{BLOCK_BYTES, DMA_BUFFER_BYTES};
 use proto::peer::Lane;
 
 use crate::clients;
-use crate::clients::guests::Guests;
+use crate::clients::guests::{Guests, tell_traffic};
 use crate::core::buffers::Buffers;
 use crate::core::clock::Clock;
 use crate::core::dealer::Dealer;
@@ -383,7 +383,8 @@ fn listen(core: &Rc<Core>, listeners: CoreListeners) -> Result<Listening, NodeEr
     let client = Rc::new(listeners.client.adopt(listeners.clients_max, core.keys.clone()).map_err(refused("clients"))?);
     let peer = Rc::new(listeners.peer.adopt(listeners.peers_max, core.keys.clone()).map_err(refused("peers"))?);
     tracing::info!(node = core.me.node.0, clients = %client.address(), peers = %peer.address(), "listening");
-    if listeners.guests.is_some() {
+    if let Some(guests) = &listeners.guests {
+        core.attend("gateway meter", tell_traffic(core.clone(), guests.traffic));
         core.attend("gateway listener", clients::accept_gateway(core.clone(), client.clone(), listeners.own_addresses));
     }
     let refusing = client.clone();

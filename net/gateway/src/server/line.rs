@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
+use super::traffic::{count_received, count_sent};
 use crate::shared::hangup::Hangup;
 use crate::shared::limits::{LINGER_BYTES_MAX, UNSENT_BYTES, YIELD_IDLE, YIELD_STALLED};
 
@@ -171,7 +172,7 @@ impl Socket {
 impl AsyncRead for Socket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let stream = &self.line.stream;
-        let read = attempt(|| stream.poll_read_ready(cx), || stream.try_read_buf(into).map(drop));
+        let read = attempt(|| stream.poll_read_ready(cx), || stream.try_read_buf(into).map(count_received));
         self.watch(cx, Interest::READABLE, read)
     }
 }
@@ -187,7 +188,10 @@ impl AsyncWrite for Socket {
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let stream = &self.line.stream;
-        let written = attempt(|| stream.poll_write_ready(cx), || stream.try_write_vectored(parts));
+        let written = attempt(
+            || stream.poll_write_ready(cx),
+            || stream.try_write_vectored(parts).inspect(|bytes| count_sent(*bytes)),
+        );
         self.watch(cx, Interest::WRITABLE, written)
     }
 
