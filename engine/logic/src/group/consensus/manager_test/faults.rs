@@ -10,7 +10,7 @@ use crate::group::consensus::random::Random;
 use crate::seam::profile::scaled;
 
 const SEEDS: u64 = scaled(300);
-const STEPS: usize = 2000;
+const STEPS: usize = 3000;
 
 /// How often each fault occurred in all runs, to notice one that never does.
 #[derive(Debug, Default)]
