@@ -160,5 +160,7 @@ def backlog(site: Site) -> Result:
     usual = rate(site, by_send if entrance in UNTUNED else entrance, max(1, MODEST // site.options.cameras), 8, 15)
     crowded = rate(site, entrance, site.options.in_flight, 25, 30)
     elections = site.term() - term
-    figure = f"{crowded / usual:.0%} of {usual:.0f} images/s, {elections} elections; status: {site.verdict()}"
-    return Result(figure, crowded >= 0.5 * usual if site.options.sender else crowded >= 0.8 * usual and elections == 0)
+    verdict = site.verdict()
+    figure = f"{crowded / usual:.0%} of {usual:.0f} images/s, {elections} elections; status: {verdict}"
+    is_calm = elections == 0 and "slower" not in verdict
+    return Result(figure, crowded >= 0.5 * usual if site.options.sender else crowded >= 0.8 * usual and is_calm)
