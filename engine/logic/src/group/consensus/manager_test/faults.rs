@@ -10,7 +10,7 @@ use crate::group::consensus::random::Random;
 use crate::seam::profile::scaled;
 
 const SEEDS: u64 = scaled(300);
-const STEPS: usize = 3000;
+const STEPS: usize = 2000;
 
 /// How often each fault occurred in all runs, to notice one that never does.
 #[derive(Debug, Default)]
@@ -119,11 +119,15 @@ impl Run {
 
 /// Runs one seed, then lets the group recover: the nodes must agree and continue.
 pub fn run(seed: u64) -> Drawn {
+    run_for(seed, STEPS)
+}
+
+fn run_for(seed: u64, steps: usize) -> Drawn {
     let voters = [3, 3, 5][(seed % 3) as usize];
     let mut world = World::with_segments(voters, seed % 3, seed, SEGMENT_BYTES);
     world.turns = Some(Random::new(!seed));
     let mut run = Run { world, random: Random::new(seed), proposed: 0, drawn: Drawn::default() };
-    for step in 0..STEPS {
+    for step in 0..steps {
         run.step();
         if step % 50 == 0 {
             run.world.check_logs_match();
@@ -160,7 +164,7 @@ pub fn run(seed: u64) -> Drawn {
 fn no_fault_breaks_a_property_of_the_paper() {
     let mut sum = Drawn::default();
     for seed in 0..SEEDS {
-        let drawn = std::panic::catch_unwind(|| run(seed)).unwrap_or_else(|_| panic!("seed {seed}"));
+        let drawn = std::panic::catch_unwind(|| run_for(seed, STEPS * 3 / 2)).unwrap_or_else(|_| panic!("seed {seed}"));
         sum.crashes += drawn.crashes;
         sum.torn += drawn.torn;
         sum.lost += drawn.lost;
