@@ -79,7 +79,8 @@ impl Run {
                     self.world.crash(victim, Fault::Kill);
                     self.film(7 * SECOND_US);
                 }
-                self.film(REACTION_US);
+                // What was under way still has to pass the port, and each further node has two more cameras.
+                self.film(REACTION_US + 2 * SECOND_US * nodes.len().saturating_sub(3) as u64);
                 self.expect_share(
                     90,
                     |run| run.film(10 * SECOND_US),
