@@ -9,12 +9,13 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from statistics import median
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import clusters
 import network
+import versions
 from clusters import Cluster
-from results import Case
+from results import FAULTS, Case
 from servers import Servers
 
 PEERS = {"rabbit": "RabbitMQ", "nats": "NATS"}
@@ -164,16 +165,33 @@ def summary(turns: dict[Setup, list[Turn]], systems: list[System], node_counts: 
     return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
 
-def compare(plan: Plan, programs: Programs, folder: Path) -> bool:
-    """Prints the tables, and returns whether Heliograph delivered every image correctly."""
+def setup_json(setup: Setup, turns: list[Turn]) -> dict[str, Any]:
+    entries = [turn.entries for turn in turns if turn.rate]
+    return {
+        "queues": setup.queues,
+        "system": setup.system.name,
+        "copies": setup.system.copies,
+        "nodes": setup.nodes,
+        "images_per_second": median(turn.rate for turn in turns),
+        "enters_nodes": median(entries) if entries else None,
+        **{name: sum(turn.faults[at] for turn in turns) for at, name in enumerate(FAULTS)},
+    }
+
+
+def compare(plan: Plan, programs: Programs, folder: Path) -> dict[str, Any]:
+    """Prints the tables, and returns what `--json` prints."""
     network.isolate()
     systems = [System("helio", 2), System("helio", 3), *(System(peer, clusters.REPLICAS) for peer in plan.peers)]
     turns: dict[Setup, list[Turn]] = {}
+    peers = {}
     head = ["system", "copies", "nodes", "queues", "images/s", "enters", "mean use", "max use", "lost/dup/order"]
     print(detail_line(head), flush=True)
     for nodes in plan.node_counts * plan.rounds:
         for system in systems:
             with running(system, nodes, plan, programs, folder) as cluster:
+                if system.name in PEERS:
+                    address = cluster.hosts[0].address
+                    peers[system.name] = versions.reported(cluster.servers, address, clusters.CLIENT_PORT)
                 # In this order, RabbitMQ balances the cameras' queues over an empty cluster.
                 for queues in (OWN_QUEUES, ONE_QUEUE):
                     setup = Setup(queues, system, nodes)
@@ -181,4 +199,9 @@ def compare(plan: Plan, programs: Programs, folder: Path) -> bool:
                     turns.setdefault(setup, []).append(turn)
                     print(detail(setup, turn), flush=True)
     print(f"\n{summary(turns, systems, plan.node_counts)}")
-    return not any(any(turn.faults) for setup in turns if setup.system.name == "helio" for turn in turns[setup])
+    return {
+        "shape": {"cores": clusters.HELIO_CORES, "keys": False, "history": False, "drives": 1},
+        "versions": peers,
+        "congestion_control": Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip(),
+        "setups": [setup_json(setup, own) for setup, own in turns.items()],
+    }

@@ -16,6 +16,7 @@ CLIENT_PORT = 7400
 PEER_PORT = 7500
 EPMD_PORT = 4369
 REPLICAS = 3
+HELIO_CORES = 1
 
 
 class Endpoint(NamedTuple):
@@ -81,7 +82,7 @@ class Helio(Cluster):
         for number, host in enumerate(self.hosts, 1):
             if number == len(members) + 1:
                 self.servers.wait_until(lambda: self.is_up(len(members)))
-            flags = [f"--id={number}", f"--data=node{number}", "--cores=1", "--http=off", "--insecure"]
+            flags = [f"--id={number}", f"--data=node{number}", f"--cores={HELIO_CORES}", "--http=off", "--insecure"]
             flags += [f"--client={host.address}:{CLIENT_PORT}", f"--peer={host.address}:{PEER_PORT}"]
             flags += members if number <= len(members) else [f"--join={self.first}"]
             self.servers.spawn(*host.enter, self.program, "node", *flags)

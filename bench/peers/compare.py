@@ -16,11 +16,13 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+from typing import Any
 
 import bandwidth
 import network
 import results
 import servers
+import versions
 from machine import CpuTimes, ceiling
 from results import TARGETS, Case, Result, Turn
 from servers import Failure, Servers
@@ -28,7 +30,8 @@ from servers import Failure, Servers
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).absolute()
-GENERATOR = TARGET / "release" / "peers"
+HELIO = TARGET / "release" / "helio"
+GENERATOR_TARGET = TARGET / "peers"
 
 WARM_UP_CASE = Case(4 << 10, 16)
 # A turn is repeated if others took more of the CPUs than this.
@@ -39,6 +42,7 @@ SETTLE_SECONDS = 1
 # Beyond its sending time, a turn may take this long to connect and to receive its backlog.
 TURN_EXTRA_SECONDS_MAX = 300
 NODES_MAX = 24
+SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 WRONG_DELIVERY = "Heliograph lost, duplicated or reordered images"
 
 
@@ -73,7 +77,7 @@ def parse_nodes(text: str) -> list[int]:
 
 
 def plan_bandwidth(parser: argparse.ArgumentParser, arguments: argparse.Namespace) -> bandwidth.Plan:
-    for flag in ("bars", "other", "workers", "pools", "door"):
+    for flag in ("bars", "other", "workers", "pools", "door", "sync"):
         if getattr(arguments, flag):
             parser.error(f"--bandwidth and --{flag} do not go together")
     if arguments.against not in (None, *bandwidth.PEERS):
@@ -98,16 +102,21 @@ def parse_arguments() -> argparse.Namespace:
     add("--against", choices=list(servers.PROGRAMS), help="the other system (default: rabbit; with --bandwidth, nats too)")
     add("--bars", action="store_true", help="hold each case to its target")
     add("--helio", type=parse_program, metavar="FILE", help="measure this program instead of building one")
+    add("--generator", type=parse_program, metavar="FILE", help="use this load generator instead of building one")
     add("--other", type=parse_program, metavar="FILE", help="the second program, for --against helio")
     add("--cases", type=parse_cases, metavar="LIST", help="sizes and images in flight, such as 4Kx64,1Mx1")
     add("--workers", type=int, default=0, metavar="N", help="a pool with N workers, against N consumers of a queue")
     add("--pools", type=int, default=0, metavar="N", help="first N pools or queues, which label each image and pass it on")
     add("--door", action="store_true", help="with --against s3: Heliograph gets the same requests, at its S3 door")
+    add("--sync", action="store_true", help="with --against nats: NATS syncs each write (sync_interval: always)")
     add("--bandwidth", type=parse_bandwidth, metavar="RATE", help="limit each node to these bits a second each way, such as 20M")
     add("--nodes", type=parse_nodes, metavar="LIST", help="with --bandwidth: the sizes of the clusters (default: 3,6)")
     add("--rounds", type=int, metavar="N", help="turns of each system in each case (default: 3; with --bandwidth, 1)")
     add("--seconds", type=float, metavar="S", help="sending time of a turn (default: 3; with --bandwidth, 30 after a warm-up)")
     add("--dir", type=Path, default=TARGET, help="a folder on the disk to measure (default: cargo's target folder)")
+    add("--no-ceiling", action="store_true", help="do not measure the machine's ceiling before each round")
+    add("--check", action="store_true", help="only check that this machine has what the comparison needs")
+    add("--json", action="store_true", help="print the result as JSON, and the tables on standard error")
     arguments = parser.parse_args()
     if arguments.rounds is None:
         arguments.rounds = 1 if arguments.bandwidth else 3
@@ -129,6 +138,10 @@ def parse_arguments() -> argparse.Namespace:
         parser.error("--workers takes at most 256, against RabbitMQ")
     if arguments.door and arguments.against != "s3":
         parser.error("--door needs --against s3")
+    if arguments.sync and arguments.against != "nats":
+        parser.error("--sync needs --against nats")
+    if arguments.bars and arguments.no_ceiling:
+        parser.error("--bars and --no-ceiling do not go together")
     flags = f"--against {arguments.against}" + " --door" * arguments.door
     for flag, count in (("workers", arguments.workers), ("pools", arguments.pools)):
         flags += f" --{flag} {count}" if count else ""
@@ -145,8 +158,36 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
-def build(folder: Path, *flags: str) -> None:
-    subprocess.run([servers.find("cargo"), "build", "--locked", "--target-dir", TARGET, *flags], cwd=folder, check=True)
+def check_machine(arguments: argparse.Namespace) -> None:
+    for peer in arguments.plan.peers if arguments.bandwidth else [arguments.against]:
+        versions.check_programs(peer)
+    if arguments.bandwidth:
+        for tool in network.PACKAGES:
+            network.find_tool(tool)
+        # A real run does this after its build, which may need the network.
+        if arguments.check:
+            network.isolate()
+            with contextlib.ExitStack() as stack:
+                network.add_host(1, arguments.bandwidth, stack)
+
+
+def build(folder: Path, target: Path, *flags: str) -> None:
+    command = [str(servers.find("cargo")), "build", "--release", "--locked", f"--target-dir={target}", *flags]
+    subprocess.run(command, cwd=folder, check=True)
+
+
+def build_programs(arguments: argparse.Namespace) -> None:
+    """Sets `helio`, `bench` and `generator`, and builds those that the user has not named."""
+    if arguments.helio is None:
+        build(ROOT, TARGET, "-p", "tools", "-p", "bench")
+        arguments.helio = HELIO
+    arguments.bench = arguments.helio.with_name("bench")
+    if arguments.bars and not arguments.bench.is_file():
+        build(ROOT, TARGET, "-p", "bench")
+        arguments.bench = HELIO.with_name("bench")
+    if arguments.generator is None:
+        build(HERE, GENERATOR_TARGET, *(["--features", "etcd"] if arguments.against == "etcd" else []))
+        arguments.generator = GENERATOR_TARGET / "release" / "peers"
 
 
 def run_turn(system: Servers, case: Case, seconds: float, arguments: argparse.Namespace) -> Turn:
@@ -154,7 +195,7 @@ def run_turn(system: Servers, case: Case, seconds: float, arguments: argparse.Na
     stages = (arguments.workers, arguments.pools)
     before = CpuTimes.now(pids)
     ended = subprocess.run(
-        [str(part) for part in (GENERATOR, system.system, system.addresses(), *case, seconds, *stages)],
+        [str(part) for part in (arguments.generator, system.system, system.addresses(), *case, seconds, *stages)],
         env=servers.environment(),
         capture_output=True,
         text=True,
@@ -192,7 +233,7 @@ def run_case(case: Case, ours: Servers, theirs: Servers, folder: Path, arguments
     result = Result(case, [], [], [])
     order = [(ours, result.ours), (theirs, result.theirs)]
     for _ in range(arguments.rounds):
-        if arguments.bench.is_file() and not arguments.workers:
+        if arguments.bench.is_file() and not arguments.workers and not arguments.no_ceiling:
             result.ceilings.append(ceiling(arguments.bench, folder, *case))
             time.sleep(SETTLE_SECONDS)
         for system, turns in order:
@@ -201,17 +242,21 @@ def run_case(case: Case, ours: Servers, theirs: Servers, folder: Path, arguments
     return result
 
 
-def compare(arguments: argparse.Namespace, helio: Path, stack: contextlib.ExitStack) -> list[Result]:
+def compare(arguments: argparse.Namespace, stack: contextlib.ExitStack) -> tuple[list[Result], dict[str, Any]]:
+    """Returns the results, and what `--json` prints."""
     folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="peers-", dir=arguments.dir.absolute())))
     ours = Servers("s3" if arguments.door else "helio", folder / "ours")
     theirs = Servers(arguments.against, folder / "theirs")
     stack.callback(ours.stop)
     stack.callback(theirs.stop)
-    servers.start_helio(ours, helio)
+    cores = servers.start_helio(ours, arguments.helio)
     if arguments.against == "helio":
         servers.start_helio(theirs, arguments.other)
+    elif arguments.sync:
+        servers.start_nats(theirs, syncs_always=True)
     else:
         servers.STARTS[arguments.against](theirs)
+    version = versions.reported(theirs, "127.0.0.1", theirs.ports[0])
     for system in (ours, theirs):
         turn = run_turn(system, WARM_UP_CASE, 1, arguments)
         if system.system == "helio" and any(results.faults([turn])):
@@ -224,43 +269,22 @@ def compare(arguments: argparse.Namespace, helio: Path, stack: contextlib.ExitSt
         print(results.detail(case, "helio", result.ours))
         print(results.detail(case, "other" if arguments.other else arguments.against, result.theirs), flush=True)
         found.append(result)
-    return found
+    return found, {
+        "shape": {"nodes": len(servers.MEMBERS), "cores": cores, "keys": False, "history": False, "drives": 1},
+        "versions": {arguments.against: version},
+        "others_share_max": OTHERS_SHARE_MAX,
+        "cases": [results.result_json(result) for result in found],
+    }
 
 
-def compare_bandwidth(arguments: argparse.Namespace) -> int:
-    for tool in network.PACKAGES:
-        network.find_tool(tool)
-    for peer in arguments.plan.peers:
-        for program in servers.PROGRAMS[peer]:
-            servers.find(program)
-    if arguments.helio is None:
-        build(ROOT, "--profile", "dist", "-p", "tools")
-    build(HERE, "--release")
-    programs = bandwidth.Programs(arguments.helio or TARGET / "dist" / "helio", GENERATOR)
-    if bandwidth.compare(arguments.plan, programs, arguments.dir.absolute()):
-        return 0
-    print(f"\n{WRONG_DELIVERY}")
-    return 1
+def judge_bandwidth(report: dict[str, Any]) -> int:
+    if any(setup[fault] for setup in report["setups"] if setup["system"] == "helio" for fault in results.FAULTS):
+        print(f"\n{WRONG_DELIVERY}")
+        return 1
+    return 0
 
 
-def main() -> int:
-    arguments = parse_arguments()
-    # The servers have sessions of their own, so no signal reaches them: this process must live to end them.
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, lambda received, _: sys.exit(128 + received))
-    if arguments.bandwidth:
-        return compare_bandwidth(arguments)
-    for program in servers.PROGRAMS[arguments.against]:
-        servers.find(program)
-    if arguments.helio is None:
-        build(ROOT, "--profile", "dist", "-p", "tools", "-p", "bench")
-    arguments.bench = (arguments.helio or TARGET / "dist" / "helio").with_name("bench")
-    if arguments.bars and not arguments.bench.is_file():
-        build(ROOT, "--release", "-p", "bench")
-        arguments.bench = TARGET / "release" / "bench"
-    build(HERE, "--release", *(["--features", "etcd"] if arguments.against == "etcd" else []))
-    with contextlib.ExitStack() as stack:
-        found = compare(arguments, arguments.helio or TARGET / "dist" / "helio", stack)
+def judge(found: list[Result], arguments: argparse.Namespace) -> int:
     print(f"\n{results.summary(found, arguments.bars)}")
     if any(any(results.faults(result.ours)) for result in found):
         print(f"\n{WRONG_DELIVERY}")
@@ -270,6 +294,36 @@ def main() -> int:
         print(f"\n{sum(met)} of {len(met)} targets met")
         return 0 if all(met) else 1
     return 0
+
+
+def on_signal(received: int, _: object) -> None:
+    # A second signal must not interrupt the cleanup.
+    for number in SIGNALS:
+        signal.signal(number, signal.SIG_IGN)
+    sys.exit(128 + received)
+
+
+def main() -> int:
+    arguments = parse_arguments()
+    # The servers have sessions of their own, so no signal reaches them: this process must live to end them.
+    for number in SIGNALS:
+        signal.signal(number, on_signal)
+    check_machine(arguments)
+    if arguments.check:
+        return 0
+    build_programs(arguments)
+    with contextlib.redirect_stdout(sys.stderr if arguments.json else sys.stdout):
+        if arguments.bandwidth:
+            programs = bandwidth.Programs(arguments.helio, arguments.generator)
+            report = bandwidth.compare(arguments.plan, programs, arguments.dir.absolute())
+            code = judge_bandwidth(report)
+        else:
+            with contextlib.ExitStack() as stack:
+                found, report = compare(arguments, stack)
+            code = judge(found, arguments)
+    if arguments.json:
+        print(json.dumps(report, indent=2))
+    return code
 
 
 if __name__ == "__main__":

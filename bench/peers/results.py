@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from statistics import median
-from typing import NamedTuple
+from typing import Any, NamedTuple
+
+FAULTS = ("lost", "duplicates", "out_of_order")
 
 
 class Case(NamedTuple):
@@ -99,6 +101,28 @@ def faults(turns: list[Turn]) -> tuple[int, int, int]:
         sum(turn.duplicates for turn in turns),
         sum(turn.out_of_order for turn in turns),
     )
+
+
+def turns_json(turns: list[Turn]) -> dict[str, Any]:
+    """The medians, the worst share of other programs, and the sums of the faults."""
+    return {
+        "images_per_second": rate(turns),
+        "turns_per_second": [turn.rate for turn in turns],
+        "p50_ms": median(turn.p50_ms for turn in turns),
+        "cpu_us_per_image": median(turn.cpu_us_per_image for turn in turns),
+        "others_share": max(turn.others_share for turn in turns),
+        **dict(zip(FAULTS, faults(turns))),
+    }
+
+
+def result_json(result: Result) -> dict[str, Any]:
+    return {
+        **result.case._asdict(),
+        "ours": turns_json(result.ours),
+        "theirs": turns_json(result.theirs),
+        "ratio": result.ratio(),
+        "ceiling_per_second": median(result.ceilings) if result.ceilings else None,
+    }
 
 
 def detail_line(cells: Sequence[str]) -> str:

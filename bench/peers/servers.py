@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import shutil
 import signal
@@ -116,8 +117,8 @@ class Servers:
                 process.wait()
 
 
-def start_helio(servers: Servers, program: Path) -> None:
-    """If the system is S3, clients get the port of the first node's door."""
+def start_helio(servers: Servers, program: Path) -> int | None:
+    """Returns the cores of a node, if it reports them. If the system is S3, clients get the first node's door."""
     door, *ports = free_ports(7)
     servers.ports, peer_ports = ports[:3], ports[3:]
     members = [f"--member={at + 1}=127.0.0.1:{servers.ports[at]},127.0.0.1:{peer_ports[at]}" for at in MEMBERS]
@@ -130,9 +131,14 @@ def start_helio(servers: Servers, program: Path) -> None:
     no_history = ["cluster", "set", "--retain-for", "off"]
     if servers.succeeds(program, *no_history, "--help"):
         servers.wait_until(lambda: servers.succeeds(program, *no_history, "--nodes", servers.addresses()))
+    status = [str(program), "status", "--json", "--nodes", servers.addresses()]
+    answer = subprocess.run(status, env=servers.environment, capture_output=True, timeout=START_SECONDS_MAX)
+    nodes = json.loads(answer.stdout or "{}").get("nodes", [])
+    cores = max((len(node.get("cores") or []) for node in nodes), default=0)
     if servers.system == "s3":
         servers.wait_until(lambda: servers.succeeds(program, "register", "images", "--pool", "--nodes", servers.addresses()))
         servers.ports = [door]
+    return cores or None
 
 
 def find_rabbit() -> Path:
@@ -211,9 +217,16 @@ def nats_name(address: str) -> str:
 
 
 def spawn_nats(
-    servers: Servers, address: str, route: str, routes: list[str], settings: Sequence[str] = (), enter: Sequence[str] = ()
+    servers: Servers,
+    address: str,
+    route: str,
+    routes: list[str],
+    settings: Sequence[str] = (),
+    enter: Sequence[str] = (),
+    syncs_always: bool = False,
 ) -> None:
     """`address` is for clients, and `route` is this server's among the `routes`."""
+    sync = ", sync_interval: always" if syncs_always else ""
     node = f"node{routes.index(route)}"
     urls = ", ".join(f"nats://{member}" for member in routes)
     settings = [
@@ -223,7 +236,7 @@ def spawn_nats(
         "max_payload: 8MB",
         # The default is too little for 64 large images, and the server would end the connection.
         "max_pending: 512MB",
-        f'jetstream {{ store_dir: "{node}" }}',
+        f'jetstream {{ store_dir: "{node}"{sync} }}',
         f"cluster {{ name: peers, listen: {route}, routes: [{urls}] }}",
     ]
     (servers.folder / f"{node}.conf").write_text("\n".join(settings) + "\n")
@@ -236,12 +249,12 @@ def wait_for_jetstream(servers: Servers) -> None:
     time.sleep(3)
 
 
-def start_nats(servers: Servers) -> None:
+def start_nats(servers: Servers, syncs_always: bool = False) -> None:
     ports = free_ports(6)
     servers.ports = ports[:3]
     routes = [f"127.0.0.1:{port}" for port in ports[3:]]
     for at in MEMBERS:
-        spawn_nats(servers, f"127.0.0.1:{servers.ports[at]}", routes[at], routes)
+        spawn_nats(servers, f"127.0.0.1:{servers.ports[at]}", routes[at], routes, syncs_always=syncs_always)
     servers.wait_for_ports()
     wait_for_jetstream(servers)
 
@@ -289,4 +302,9 @@ def start_etcd(servers: Servers) -> None:
     servers.wait_for_ports()
 
 
-STARTS = {"rabbit": start_rabbit, "nats": start_nats, "s3": start_s3, "etcd": start_etcd}
+STARTS: dict[str, Callable[[Servers], None]] = {
+    "rabbit": start_rabbit,
+    "nats": start_nats,
+    "s3": start_s3,
+    "etcd": start_etcd,
+}

@@ -1,4 +1,4 @@
-//! NATS JetStream: a work queue in files on three servers, with its defaults. So it confirms a message before any sync.
+//! NATS JetStream: a work queue in files on three servers. It confirms before any sync, unless `compare` has `--sync`.
 //!
 //! The sender and the receiver connect to the server that leads the stream, which is the shortest route.
 
