@@ -104,6 +104,9 @@ class Answer:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
         self._response.close()
 
     async def piece(self, bytes_max: int) -> bytes:

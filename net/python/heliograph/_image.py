@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import builtins
 import io
+import math
 import os
+import time
 from collections.abc import Callable, Mapping
 from typing import IO, Any, Protocol, TypeVar
 
@@ -29,8 +31,10 @@ class Client(Protocol):
 class BaseImage:
     """An image that waits for its receiver, or is retained."""
 
-    #: Its checked bytes, while a worker has them at hand.
+    #: Its checked bytes, while a worker or receiver has them at hand.
     _prefetched: builtins.bytes | None = None
+    #: A receiver's are used only up to this time.
+    _prefetched_until = math.inf
     #: For a copy that an earlier release has pickled.
     _proof = ""
     image_id: str | None = None
@@ -85,6 +89,10 @@ class BaseImage:
         #: How many attempts workers have begun with it, if it is in a pool.
         self.attempt: int = facts.get("work", {}).get("attempts", 0)
 
+    def __getstate__(self) -> dict[str, object]:
+        """A copy may be read under another clock, so it gets no bytes that expire."""
+        return vars(self) if self._prefetched_until == math.inf else {**vars(self), "_prefetched": None}
+
     @property
     def id(self) -> str:
         """The same when the image comes again. No other image has it."""
@@ -113,6 +121,9 @@ class BaseImage:
     def _expect_iteration(self) -> None:
         self._reads.failures[self.place] = RuntimeError("nothing has iterated over its `pieces()`")
 
+    def _fresh_bytes(self) -> builtins.bytes | None:
+        return self._prefetched if time.monotonic() < self._prefetched_until else None
+
     async def _spool(self, file: IO[builtins.bytes]) -> None:
         """Fills and rewinds a file that keeps a small image in memory."""
         runtime = self._door.runtime
@@ -122,7 +133,7 @@ class BaseImage:
             await runtime.offload(lambda: file.seek(0), self._is_light)
 
     async def _read(self) -> builtins.bytes:
-        if (data := self._prefetched) is not None:
+        if (data := self._fresh_bytes()) is not None:
             with self._reads.attempt(self.place):
                 self._is_read = True
                 return data
@@ -144,7 +155,7 @@ class BaseImage:
         route = "/history" if self.state else ""
         path = f"{inbox_path(self.receiver)}{route}/{self.place}?inbox={self.inbox}"
         self._progress = Progress()
-        if (data := self._prefetched) is not None:
+        if (data := self._fresh_bytes()) is not None:
             await self._door.runtime.offload(lambda: file.write(data), is_light)
         else:
             await Download(self._door, path, file, is_light, self._progress).run(self.bytes, self.checksum)

@@ -12,7 +12,10 @@ from ._bundle import ITEM_BYTES_MAX
 from ._checksum import crc64, is_quick
 from ._door import Answer, Door
 from ._errors import HeliographError
+from ._image import BaseImage
 from ._job import Job
+from ._lease import Pool
+from ._runtime import Runtime
 
 _SILENCE_SECONDS = 10.0
 #: The worker is woken after so many bytes, so that small images do not wake it one by one.
@@ -23,7 +26,7 @@ class Prefetcher:
     """Of one worker."""
 
     def __init__(self, door: Door, background: Background) -> None:
-        self._door = door.hurried(_SILENCE_SECONDS)
+        self._door = door
         self._background = background
         self._queue: deque[list[Job]] = deque()
 
@@ -40,8 +43,8 @@ class Prefetcher:
         jobs = [job for job in self._queue.popleft() if job.is_fetching]
         if not jobs:
             return
-        path = jobs[0].lease.pool.path("batch/bytes", places=",".join(str(job.image.place) for job in jobs))
-        with contextlib.suppress(HeliographError), await self._door.once("GET", path) as answer:
+        images = [job.image for job in jobs]
+        with contextlib.suppress(HeliographError), await ask_for_bytes(self._door, images) as answer:
             await self._receive(answer, jobs)
         for job in jobs:
             job.is_fetching = False
@@ -49,19 +52,41 @@ class Prefetcher:
     async def _receive(self, answer: Answer, jobs: Sequence[Job]) -> None:
         unannounced = 0
         for job in jobs:
-            length = int.from_bytes(await _exactly(answer, 4), "big")
-            if not job.is_fetching or length not in (0, job.image.bytes):
+            if not job.is_fetching:
                 return
-            data = await _exactly(answer, length)
-            checksum = await self._door.runtime.offload(partial(crc64, data), is_quick(length))
-            if data and f"{checksum:016x}" == job.image.checksum:
+            data = await take_bytes(self._door.runtime, answer, job.image)
+            if data and job.is_fetching:
                 job.image._prefetched = data
+                unannounced += len(data)
             job.is_fetching = False
-            unannounced += length
             if unannounced >= _WAKE_BYTES:
                 unannounced = 0
                 self._background.changed.notify()
-        # Only an answer that was read to its end keeps its connection.
+        await read_end(answer)
+
+
+async def ask_for_bytes(door: Door, images: Sequence[BaseImage]) -> Answer:
+    """One attempt, for images of one inbox. The route serves ordered inboxes, too."""
+    places = ",".join(str(image.place) for image in images)
+    path = Pool(images[0].receiver, images[0].inbox).path("batch/bytes", places=places)
+    return await door.hurried(_SILENCE_SECONDS).once("GET", path)
+
+
+async def take_bytes(runtime: Runtime, answer: Answer, image: BaseImage) -> bytes | None:
+    """The answer's next image; none if it is left out or wrong. After an error, the rest is of no use."""
+    length = int.from_bytes(await _exactly(answer, 4), "big")
+    if not length:
+        return None
+    if length != image.bytes:
+        raise HeliographError(0, f"the image at place {image.place} arrives with a wrong length")
+    data = await _exactly(answer, length)
+    checksum = await runtime.offload(partial(crc64, data), is_quick(length))
+    return data if f"{checksum:016x}" == image.checksum else None
+
+
+async def read_end(answer: Answer) -> None:
+    """Only an answer that was read to its end keeps its connection."""
+    with contextlib.suppress(HeliographError):
         await answer.piece(1)
 
 

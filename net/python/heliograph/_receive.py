@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
+from collections.abc import Sequence
 
 from . import _calls
 from ._claim import Claim
@@ -12,6 +13,7 @@ from ._errors import HeliographError, StoppedError
 from ._handler import INTERRUPTS, Handler, is_uncalled
 from ._image import BaseImage, ImageOf
 from ._log import LOG
+from ._lookahead import Lookahead
 from ._outage import Outages, Stop
 from ._outcome import OUTCOMES
 from ._reads import inbox_path
@@ -30,6 +32,7 @@ class Receiver:
         self._outages = Outages(door, f"the receiver of {name}", forever, stop)
         self._asking = self._outages.door_for_asking()
         self._finishing = self._outages.door_for_finishing()
+        self._lookahead = Lookahead(door)
         self._count = 0
         self._done: BaseImage | None = None
         self._told: BaseImage | None = None
@@ -56,23 +59,31 @@ class Receiver:
         while True:
             await claim.check()
             images = await _calls.waiting(self._asking, self._image_of, self._name, self._done)
-            for image in images:
-                if not await claim.check() and image is not images[0]:
-                    break
-                if image.is_erased:
-                    LOG.warning("%s skips place %d, whose image was erased", self._outages.who, image.place)
-                elif await self._offer(image, handler):
-                    self._count += 1
-                else:
-                    break
-                self._done = image
-                if self._is_acknowledgement_due():
-                    await self._acknowledge(self._asking)
+            with contextlib.closing(self._lookahead):
+                await self._receive_list(handler, claim, images)
             if not images:
                 await self._acknowledge(self._asking)
                 if not self._outages.forever:
                     return
                 await claim.wait()
+
+    async def _receive_list(self, handler: Handler, claim: Claim, images: Sequence[BaseImage]) -> None:
+        """Returns early if the list may be out of date."""
+        for index, image in enumerate(images):
+            if not await claim.check() and index > 0:
+                return
+            # A stop or a takeover may have come during the wait for the bytes.
+            if await self._lookahead.fetch(images, index) and not await claim.check():
+                return
+            if image.is_erased:
+                LOG.warning("%s skips place %d, whose image was erased", self._outages.who, image.place)
+            elif await self._offer(image, handler):
+                self._count += 1
+            else:
+                return
+            self._done = image
+            if self._is_acknowledgement_due():
+                await self._acknowledge(self._asking)
 
     async def _offer(self, image: BaseImage, handler: Handler) -> bool:
         """False if the image left its inbox before it was read: the former receiver had it, or it was dropped or erased."""
@@ -86,6 +97,8 @@ class Receiver:
                 raise
             LOG.warning("%s skips place %d, whose image has left the inbox", self._outages.who, image.place)
             return False
+        finally:
+            self._lookahead.on_handled(image)
         if isinstance(value, OUTCOMES):
             raise TypeError("`receive` sends no results, so the image stays: use `work` on a pool")
         if not image._is_read and is_uncalled(value):
