@@ -17,6 +17,9 @@ export const requested = new WeakSet<Image>();
 /** Bytes that were fetched ahead. Only the first read gets them, since the program may change them. */
 export const prefetched = new WeakMap<Image, Promise<Uint8Array | undefined>>();
 
+/** A receiver's prefetched bytes are used only up to this time. */
+export const prefetchedUntil = new WeakMap<Image, number>();
+
 /** Images of a list that left others out. */
 export const filtered = new WeakSet<Image>();
 
@@ -169,7 +172,8 @@ export class Image {
   }
 
   async #whole(): Promise<Uint8Array> {
-    const ahead = prefetched.get(this);
+    const isFresh = performance.now() < (prefetchedUntil.get(this) ?? Infinity);
+    const ahead = isFresh ? prefetched.get(this) : undefined;
     prefetched.delete(this);
     // A read that the function has not awaited must still be running when it returns, or nobody would notice.
     if (ahead) await nextTurn();

@@ -16,6 +16,7 @@ import * as history from "./history.js";
 import { withName } from "./identity.js";
 import { type Facts, Image, type Page, checkRead, filtered, inbox, newReads, readsOf, requested } from "./image.js";
 import { warn } from "./log.js";
+import { Lookahead } from "./lookahead.js";
 import { Outages } from "./outages.js";
 import { isOutcome } from "./outcome.js";
 import { type Rules, poolPath, queryOf } from "./pools.js";
@@ -164,6 +165,7 @@ export class Heliograph {
     let done: Image | undefined, told: Image | undefined;
     const outages = new Outages(this.#door, `receiver ${name}`, forever, signal);
     const door = this.#door.observed(outages);
+    const lookahead = new Lookahead(door, signal);
     const acknowledge = async () => {
       if (done && done !== told) {
         await checkRead(done);
@@ -183,15 +185,18 @@ export class Heliograph {
     try {
       for (await claim.check(signal); !signal?.aborted; await claim.check(signal)) {
         const images = await this.#list(door, name, done, "", signal).catch((error) => (signal?.aborted ? [] : Promise.reject(error)));
-        for (const image of images) {
-          if (!(await claim.check(signal)) && (signal?.aborted || image !== images[0])) break;
+        for (const [index, image] of images.entries()) {
+          if (!(await claim.check(signal)) && (signal?.aborted || index > 0)) break;
+          // A stop or a takeover may have come during the wait for the bytes.
+          if ((await lookahead.fetch(images, index)) && !(await claim.check(signal))) break;
           if (image.isErased) warn(`receiver ${name} skips place ${image.place}, whose image was erased`);
-          else if (await this.#offer(image, handle)) count++;
+          else if (await this.#offer(image, handle).finally(() => lookahead.onHandled(image))) count++;
           else break;
           done = image;
           if (Date.now() - toldAt > ACKNOWLEDGE_MS) await acknowledge();
           if (signal?.aborted) break;
         }
+        lookahead.close();
         if (!images.length) {
           await acknowledge();
           if (!forever) break;
@@ -201,6 +206,7 @@ export class Heliograph {
     } catch (error) {
       outages.throwUnlessStopped(error);
     } finally {
+      lookahead.close();
       claim.close();
       outages.close();
       await acknowledge().catch((error) => outages.throwUnlessStopped(error));

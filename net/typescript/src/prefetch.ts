@@ -3,7 +3,7 @@
 import { ITEM_BYTES_MAX } from "./bundles.js";
 import { Checksum } from "./checksum.js";
 import type { Answer, Door } from "./door.js";
-import type { Facts } from "./image.js";
+import type { Facts, Page } from "./image.js";
 import type { Input } from "./leasing.js";
 import { poolPath } from "./pools.js";
 
@@ -11,19 +11,30 @@ import { poolPath } from "./pools.js";
 export function prefetch(door: Door, pool: string, inputs: readonly Input[], signal: AbortSignal): void {
   const small = inputs.filter(({ facts }) => facts.bytes <= ITEM_BYTES_MAX && !facts.is_damaged);
   if (!small[0]) return;
-  const path = poolPath(pool, "/batch/bytes", { inbox: small[0].inbox, places: small.map(({ facts }) => facts.place).join() });
-  const images = fetchAll(door, path, small.map(({ facts }) => facts), signal);
+  const images = fetchAll(door, { name: pool, inbox: small[0].inbox }, small.map(({ facts }) => facts), signal);
   // A generator answers calls of `next` in their order. The last one ends it.
   const next = (): Promise<Uint8Array | undefined> => images.next().then(({ value }) => value, () => undefined);
   for (const input of small) input.prefetched = next();
   void next();
 }
 
-/** The answer has, for each image, its length in 4 bytes and then its bytes. The length is 0 if it is left out. */
-async function* fetchAll(door: Door, path: string, images: Facts[], signal: AbortSignal): AsyncGenerator<Uint8Array | undefined, undefined> {
+/** The checked bytes of each image; none if it is left out or wrong. It may also end early, or throw. */
+export type Fetched = AsyncGenerator<Uint8Array | undefined, undefined>;
+
+/**
+ * The route serves ordered inboxes, too. Its answer has, for each image, its length in 4 bytes and then its bytes. The
+ * length is 0 if it is left out.
+ */
+export async function* fetchAll(
+  door: Door,
+  { name, inbox }: Pick<Page, "name" | "inbox">,
+  images: readonly Pick<Facts, "place" | "bytes" | "checksum">[],
+  signal?: AbortSignal,
+): Fetched {
+  const path = poolPath(name, "/batch/bytes", { inbox, places: images.map(({ place }) => place).join() });
   const answer = await door.once("GET", path, { signal });
   const close = (): void => answer.close();
-  signal.addEventListener("abort", close);
+  signal?.addEventListener("abort", close);
   try {
     const read = readerOf(answer);
     for (const facts of images) {
@@ -35,7 +46,7 @@ async function* fetchAll(door: Door, path: string, images: Facts[], signal: Abor
     // The connection is used again only if the answer's end was read.
     await answer.piece();
   } finally {
-    signal.removeEventListener("abort", close);
+    signal?.removeEventListener("abort", close);
     close();
   }
 }
