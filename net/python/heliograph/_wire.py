@@ -27,6 +27,8 @@ from ._runtime import TICK_SECONDS, Origin, Request, Response, SilentError, T
 _IDLE_MAX = 64
 #: Unlike the default, it needs no descriptor of its own.
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
+#: The most that a TLS record carries.
+_RECORD_BYTES = 16 << 10
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 #: The head of an answer that needs no thought: a success, and fields of one line each.
 _PLAIN_HEAD = re.compile(rb"HTTP/1\.1 (20[01]) ([ -~]*)\r\n((?:[!-9;-~]+: [ -~]*\r\n)+)\r\n")
@@ -75,6 +77,7 @@ class _Watched(io.RawIOBase):
         self.link = link
         self.silence_seconds = request.silence_seconds
         self._request = request
+        self._failure: OSError | None = None  # raised after the bytes that came before it
 
     def makefile(self, _mode: str) -> io.BufferedReader:
         """All that `http.client` asks of a socket."""
@@ -84,7 +87,12 @@ class _Watched(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        return self.complete(lambda: self.link.recv_into(buffer))
+        if self._failure:
+            raise self._failure
+        count = self.complete(lambda: self.link.recv_into(buffer))
+        if count and len(buffer) - count > _RECORD_BYTES and isinstance(self.link, ssl.SSLSocket):
+            count += self._read_arrived(memoryview(buffer)[count:])
+        return count
 
     def complete(self, call: Callable[[], T]) -> T:
         """Repeats a call of the socket, whose timeout is one tick."""
@@ -106,6 +114,21 @@ class _Watched(io.RawIOBase):
             while not (ready := selector.select(TICK_SECONDS)):
                 self._request.check_silence(since, self.silence_seconds)
         return int(ready[0][1])
+
+    def _read_arrived(self, buffer: memoryview) -> int:
+        """TLS gives one record for each call. This takes the others that have arrived, and does not wait."""
+        count = 0
+        self.link.setblocking(False)
+        try:
+            while count < len(buffer) and (more := self.link.recv_into(buffer[count:])):
+                count += more
+        except _WOULD_BLOCK:
+            pass
+        except OSError as failure:
+            self._failure = failure
+        finally:
+            self.link.settimeout(TICK_SECONDS)
+        return count
 
 
 class _Reading:
