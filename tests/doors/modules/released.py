@@ -139,6 +139,17 @@ def check_caught_up():
         assert [image["is_known"] for image in use(user, [GATEWAY], "waiting")["result"]] == [False] * (8 + count)
 
 
+def check_backlog():
+    """Each module drains an inbox through each address, whether or not that serves batches."""
+    pictures = [os.urandom(1000 + number) for number in range(40)]
+    ask(NODE, "PUT", "/v1/inboxes/backlog")
+    for user in USERS:
+        for address in NODE, GATEWAY:
+            for data in pictures:
+                assert ask(NODE, "POST", "/v1/images?from=a&to=backlog", {"Content-Type": "image/png"}, data)[0] == 201
+            assert use(user, [address], "drain", name="backlog") == {"result": [data.hex() for data in pictures]}
+
+
 before_the_upgrade, after_the_upgrade = (check_left_out, check_caught_up) if IS_FIRST else (check_kept, check_kept)
 with workspace("released") as site, Cluster(released, site / "cluster", SHAPE, "--http={host}:7480", [ip]) as cluster:
     os.chdir(cluster.folder)
@@ -147,9 +158,11 @@ with workspace("released") as site, Cluster(released, site / "cluster", SHAPE, "
     with gateway(helio):
         ask(NODE, "PUT", "/v1/inboxes/gallery")
         before_the_upgrade()
+        check_backlog()
     cluster.stop([1])
     cluster.helio = helio
     cluster.start()
     with gateway(released):
         cluster.run("cluster", "upgraded")
         after_the_upgrade()
+        check_backlog()

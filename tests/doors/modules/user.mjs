@@ -6,7 +6,7 @@ import { spawn } from "node:child_process";
 import console from "node:console";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { createReadStream, openAsBlob } from "node:fs";
+import { createReadStream, existsSync, openAsBlob } from "node:fs";
 import { appendFile, open, readFile, utimes, writeFile } from "node:fs/promises";
 import process from "node:process";
 import { Readable, Writable } from "node:stream";
@@ -15,6 +15,7 @@ import { Heliograph, HeliographError, MissingError, Output, PassOn, RejectedErro
 
 const job = JSON.parse(process.argv[2]);
 const helio = new Heliograph(job.addresses, { keyFile: job.key_file ?? undefined, token: job.token ?? undefined, patience: job.patience * 1000 });
+const stop = new AbortController();
 const say = (facts) => process.stdout.write(`${JSON.stringify(facts)}\n`);
 const { content_type: contentType, modified: seconds, ...given } = job.details ?? {};
 const modified = seconds && new Date(seconds * 1000);
@@ -186,16 +187,27 @@ async function streamWithLostAnswers() {
 
 async function handle(image) {
   say({ place: image.place, safe_name: image.safeName, details: details(image) });
-  if (image.place === job.holds) {
-    await once(process.stdin, "data");
+  if (image.place === job.holds || existsSync(`${job.folder}.holds-${image.place}`)) {
+    if (String(await once(process.stdin, "data")) === "stop\n") stop.abort();
     process.stdin.destroy();
   }
   if (job.pause) await setTimeout(job.pause * 1000);
+  if (image.place > job.reads_upto) return;
   const path = `${job.folder}/${image.place}-${image.safeName}`;
   if (job.way === "save" || job.way === "whole") await writeFile(path, await image.bytes());
   if (job.way === "pieces") for await (const piece of image.stream()) await appendFile(path, piece);
   if (job.way === "careless") await image.bytes().catch(() => undefined);
 }
+
+/** As quickly as it can. */
+async function drain() {
+  const pictures = [];
+  const keep = async (image) => pictures.push(Buffer.from(await image.bytes()).toString("hex"));
+  await helio.receive(job.name, keep, { forever: false });
+  return pictures;
+}
+
+const receive = () => helio.receive(job.name, handle, { forever: job.forever, signal: stop.signal });
 
 /** Functions that return before they have taken their last step, whose value is their result. */
 function kindsOf(lastStep) {
@@ -441,7 +453,9 @@ const jobs = {
   send_weighed: sendWeighed,
   send_in_turn: sendInTurn,
   send_open: sendOpen,
-  receive: () => helio.receive(job.name, handle, { forever: job.forever }),
+  drain,
+  receive,
+  receive_later: () => once(process.stdin, "data").then(receive).finally(() => process.stdin.destroy()),
   work,
   work_side_by_side: workSideBySide,
 };

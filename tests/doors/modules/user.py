@@ -27,6 +27,7 @@ from heliograph import Heliograph, HeliographError, MissingError, Output, PassOn
 job = json.loads(sys.argv[1])
 helio = Heliograph(job["addresses"], key_file=job["key_file"], token=job.get("token"), patience=job["patience"])
 raises = unittest.TestCase().assertRaisesRegex
+stop = threading.Event()
 
 
 def say(**facts):
@@ -143,9 +144,12 @@ def many():
 
 def handle(image):
     say(place=image.place, safe_name=image.safe_name, details=details(image))
-    if image.place == job.get("holds"):
-        sys.stdin.readline()
+    if image.place == job.get("holds") or Path(f"{job['folder']}.holds-{image.place}").exists():
+        if sys.stdin.readline() == "stop\n":
+            stop.set()
     time.sleep(job.get("pause", 0))
+    if image.place > job.get("reads_upto", image.place):
+        return
     path = Path(job["folder"], f"{image.place}-{image.safe_name}")
     if job["way"] == "save":
         image.save(path)
@@ -162,8 +166,20 @@ def handle(image):
             pass
 
 
+def drain():
+    """As quickly as it can."""
+    pictures = []
+    helio.receive(job["name"], lambda image: pictures.append(image.read().hex()), forever=False)
+    return pictures
+
+
+def receive_later():
+    sys.stdin.readline()
+    return receive()
+
+
 def receive():
-    return helio.receive(job["name"], handle, forever=job["forever"])
+    return helio.receive(job["name"], handle, forever=job["forever"], stop=stop)
 
 
 def work():

@@ -294,6 +294,16 @@ async def close_while_working():
         await asyncio.sleep(0.05)
 
 
+@on_loop
+async def drain():
+    async def keep(image):
+        pictures.append((await image.read()).hex())
+
+    pictures = []
+    await receive_with(keep)
+    return pictures
+
+
 threading.Thread(target=loop.run_forever, daemon=True).start()
 user.helio = Bridge(helio)
 try:
