@@ -1,7 +1,9 @@
 //! `bench images`: how fast images are accepted and delivered, what each of them costs, and whether all arrived as they should.
 
+mod counts;
+mod turns;
+
 use std::fs;
-use std::os::linux::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
@@ -9,18 +11,19 @@ use std::time::{Duration, Instant};
 
 use ::disk::baseline::{FloorFile, flush_floor};
 use ::node::units;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use client::{Client, Options};
 use cluster::Shape;
 use hdrhistogram::Histogram;
 use seal::Keys;
 use serde_json::{Value, json};
 
+use self::counts::Counts;
 use crate::ceiling::Blocks;
 use crate::chart::Style;
 use crate::failure::failed;
 use crate::leader::{self, Leader, Role};
-use crate::load::{Load, Snapshot, TICK_US};
+use crate::load::{Load, Snapshot};
 use crate::names::{Kind, Names};
 use crate::node::Started;
 use crate::numbers::{PERCENTILES, at_us, measured_us, percentiles_json, round, shown, table};
@@ -49,6 +52,7 @@ const COST_KEYS: [&str; 5] = ["node_cpu_us", "client_cpu_us", "disk_writes", "di
 
 /// `bench images`. Exit code 1 if an image was lost, changed, or came twice or out of order.
 #[derive(Args, Debug)]
+#[command(group = ArgGroup::new("in_turns").multiple(true).conflicts_with_all(["nodes", "pool", "rules", "sealed", "html"]))]
 pub struct ImagesArguments {
     /// Client addresses of a running cluster; HELIO_KEY names the key. Without it, three nodes are started on this
     /// machine. In a running cluster, the inboxes get unique names, retain nothing, and are removed at the end.
@@ -108,6 +112,16 @@ pub struct ImagesArguments {
     /// Run the nodes with this `helio`, to compare versions.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "nodes")]
     helio: Option<PathBuf>,
+    /// Also start nodes of this `helio`, and measure the builds in alternating turns. May be repeated.
+    #[arg(long, value_name = "PROGRAM", group = "in_turns")]
+    beside: Vec<PathBuf>,
+    /// Add a sender of 100 images of 4 KiB a second at the same node, and report its latency. Measures in turns.
+    #[arg(long, group = "in_turns")]
+    light_sender: bool,
+    /// Turns of each build, of --seconds each. Without --leader, they go through the leader's three roles.
+    #[arg(long, default_value_t = 9, value_name = "N", requires = "in_turns")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=999))]
+    turns: u16,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -123,16 +137,6 @@ struct Costs {
     hop: f64,
     model: f64,              // the mean time of the ceiling, with one in flight
     disk_mb_per_second: f64, // not a latency: what the disk writes durably
-}
-
-/// What the machine did during a step.
-#[derive(Clone, Copy, Default)]
-struct Counts {
-    cpu_ticks: u64,    // of the nodes
-    client_ticks: u64, // of this process, which sends and receives
-    writes: u64,       // of the disk
-    flushes: u64,
-    packets: u64, // over loopback
 }
 
 struct Step {
@@ -154,6 +158,9 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
         return Err("--rate must be above 0; leave it out to send as fast as possible".to_owned());
     }
     let contents = Arc::new(pictures(arguments)?);
+    if arguments.light_sender || !arguments.beside.is_empty() {
+        return turns::run(arguments, &contents);
+    }
     let (mut started, options) = subject(arguments)?;
     let shape = match &started {
         Some(started) => started.shape,
@@ -193,17 +200,8 @@ fn measure(
         names.register(name, public.as_deref().map_or(Kind::Ordered, Kind::Sealed))?;
     }
     let backlog_max = (!arguments.nodes.is_empty()).then(|| BACKLOG_IMAGES_MAX.min(BACKLOG_BYTES_MAX / mean.max(1)));
-    let plan_of = |in_flight: usize| Plan {
-        contents: contents.clone(),
-        senders: arguments.senders.max(1),
-        receivers: receivers.clone(),
-        in_flight: in_flight.max(1),
-        rate: arguments.rate,
-        duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
-        keys: keys.clone(),
-        there: None,
-        backlog_max,
-    };
+    let plan_of =
+        |in_flight| Plan { keys: keys.clone(), backlog_max, ..plan(arguments, contents, &receivers, in_flight) };
     if let Some(rules) = arguments.rules {
         let plans = Vec::from_iter(arguments.in_flight.iter().copied().map(plan_of));
         return routes::compare(options, names, shape, &plans, rules, arguments.json);
@@ -263,6 +261,25 @@ fn measure(
     }
 }
 
+fn plan(
+    arguments: &ImagesArguments,
+    contents: &Arc<Vec<Arc<Vec<u8>>>>,
+    receivers: &[String],
+    in_flight: usize,
+) -> Plan {
+    Plan {
+        contents: contents.clone(),
+        senders: arguments.senders.max(1),
+        receivers: receivers.to_vec(),
+        in_flight: in_flight.max(1),
+        rate: arguments.rate,
+        duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
+        keys: None,
+        there: None,
+        backlog_max: None,
+    }
+}
+
 /// The images to send: photographs of a folder, or bytes that cannot be compressed.
 fn pictures(arguments: &ImagesArguments) -> Result<Vec<Arc<Vec<u8>>>, String> {
     let Some(folder) = &arguments.pictures else {
@@ -288,15 +305,22 @@ fn subject(arguments: &ImagesArguments) -> Result<(Option<Started>, Options), St
         crate::incidents::watch_running(&options);
         return Ok((None, options));
     }
+    let program = arguments.helio.as_deref().map(|named| node::helio(Some(named))).transpose()?;
+    let (started, options) = start(arguments, program)?;
+    Ok((Some(started), options))
+}
+
+/// Nodes of `program`, or else of this one.
+fn start(arguments: &ImagesArguments, program: Option<PathBuf>) -> Result<(Started, Options), String> {
     let mut setup = node::setup(&arguments.dir, arguments.cores)?;
     setup.keys = arguments.keys.as_ref().map(std::path::absolute).transpose().map_err(failed("--keys"))?;
     setup.has_history = arguments.history;
-    if arguments.helio.is_some() {
-        setup.program = node::helio(arguments.helio.as_deref())?;
+    if let Some(program) = program {
+        setup.program = program;
     }
     let started = node::start_as(setup, arguments.as_deployed)?;
     let options = started.cluster.options(client::Routing::Home, Duration::from_secs(60));
-    Ok((Some(started), options))
+    Ok((started, options))
 }
 
 fn baseline(dir: &Path, image_bytes: usize) -> Result<Costs, String> {
@@ -337,41 +361,6 @@ fn disk_limit(dir: &Path) -> std::io::Result<f64> {
     })
 }
 
-impl Counts {
-    fn now(nodes: &[u32], dir: &Path) -> Counts {
-        let ticks = |pid: &u32| {
-            let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-            let mut fields = text[text.rfind(')')? + 1..].split_whitespace().skip(11);
-            Some(fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?)
-        };
-        let device = fs::metadata(dir).map_or(0, |found| found.st_dev());
-        let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xfff00));
-        let numbers = |path: String| -> Vec<u64> {
-            let text = fs::read_to_string(path).unwrap_or_default();
-            text.split_whitespace().filter_map(|word| word.parse().ok()).collect()
-        };
-        let disk = numbers(format!("/sys/dev/block/{major}:{minor}/stat"));
-        let loopback = numbers("/sys/class/net/lo/statistics/tx_packets".to_owned());
-        Counts {
-            cpu_ticks: nodes.iter().filter_map(ticks).sum(),
-            client_ticks: ticks(&std::process::id()).unwrap_or(0),
-            writes: disk.get(4).copied().unwrap_or(0),
-            flushes: disk.get(15).copied().unwrap_or(0),
-            packets: loopback.first().copied().unwrap_or(0),
-        }
-    }
-
-    fn since(self, before: Counts) -> Counts {
-        Counts {
-            cpu_ticks: self.cpu_ticks.saturating_sub(before.cpu_ticks),
-            client_ticks: self.client_ticks.saturating_sub(before.client_ticks),
-            writes: self.writes.saturating_sub(before.writes),
-            flushes: self.flushes.saturating_sub(before.flushes),
-            packets: self.packets.saturating_sub(before.packets),
-        }
-    }
-}
-
 impl Step {
     fn count(&self) -> f64 {
         self.outcome.times.len().max(1) as f64
@@ -385,11 +374,8 @@ impl Step {
         self.outcome.bytes as f64 / 1e6 / self.seconds.max(1e-9)
     }
 
-    /// CPU time of the nodes and of their clients, disk writes, disk flushes and packets, for each image.
     fn costs(&self) -> [f64; 5] {
-        let Counts { cpu_ticks, client_ticks, writes, flushes, packets } = self.spent;
-        let us = |ticks: u64| ticks as f64 * TICK_US;
-        [us(cpu_ticks), us(client_ticks), writes as f64, flushes as f64, packets as f64].map(|sum| sum / self.count())
+        self.spent.each(self.count())
     }
 }
 

@@ -70,6 +70,7 @@ Examples:
   bench scaling --nodes 3 --cores 8 --to pool --from rust --beside old/helio
   bench images                                images a second, latencies, and the cost of each, at 1 and 64 in flight
   bench images --as-deployed --size 256K      the same with keys, the default history and the default cores
+  bench images --as-deployed --light-sender --beside old/helio    two builds in turns, with a light sender's p99
   bench images --pictures tools/images --html curves.html
   bench images --pool --size 256K             16 workers of a pool, beside one ordered receiver
   bench failover                              how long no image is accepted after a node was killed

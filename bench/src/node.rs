@@ -108,11 +108,12 @@ pub fn helio(named: Option<&Path>) -> Result<PathBuf, String> {
 }
 
 /// The programs of `--helio` and `--beside`.
-pub fn builds(named: Option<&Path>, beside: Option<&Path>) -> Result<Vec<PathBuf>, String> {
-    if let Some(other) = beside.filter(|other| !other.is_file()) {
+pub fn builds<'a>(named: Option<&Path>, beside: impl IntoIterator<Item = &'a Path>) -> Result<Vec<PathBuf>, String> {
+    let beside = Vec::from_iter(beside.into_iter().map(Path::to_owned));
+    if let Some(other) = beside.iter().find(|other| !other.is_file()) {
         return Err(format!("--beside: {} is not a file; name a build of `helio`", other.display()));
     }
-    Ok([helio(named)?].into_iter().chain(beside.map(Path::to_owned)).collect())
+    Ok([helio(named)?].into_iter().chain(beside).collect())
 }
 
 /// Whether a cluster accepts such images by default.

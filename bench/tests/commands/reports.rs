@@ -109,3 +109,22 @@ fn only_an_unoptimised_build_warns_of_its_figures() {
     let ran = cluster::run(bench(dir.path(), "placement --nodes 8 --clients 100 --receivers 10")).ok();
     assert_eq!(ran.stderr.contains("this build is unoptimised"), cfg!(debug_assertions), "{}", ran.stderr);
 }
+
+#[test]
+fn images_compares_two_builds_with_a_light_sender() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = bench(dir.path(), "images --size 4K --in-flight 4 --seconds 0.1 --turns 3 --light-sender --json");
+    let result = json_of(command.args(["--helio", BENCH, "--beside", BENCH]));
+    let builds = &result["steps"][0]["builds"];
+    assert!(builds[0]["ratios"].is_null(), "{result}");
+    for figure in ["images_per_second", "light_p99_us"] {
+        for spread in [&builds[0]["figures"][figure], &builds[1]["figures"][figure], &builds[1]["ratios"][figure]] {
+            let [min, median, max] = ["min", "median", "max"].map(|key| spread[key].as_f64().unwrap());
+            assert!(0.0 < min && min <= median && median <= max, "{result}");
+        }
+    }
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    check_failure(&mut bench(dir.path(), "images --turns 3"), 2, "--beside");
+    check_failure(&mut bench(dir.path(), "images --light-sender --nodes 127.0.0.1:1"), 2, "--nodes");
+    check_failure(bench(dir.path(), "images --beside missing").args(["--helio", BENCH]), 1, "missing is not a file");
+}
