@@ -8,8 +8,8 @@ use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use crate::limits::{BREATH_BYTES, FRAME_TIMEOUT, PULSE_INTERVAL};
-use crate::local::breathe;
+use crate::breaths::Busy;
+use crate::limits::{FRAME_TIMEOUT, PULSE_INTERVAL};
 use crate::read_error::ReadError;
 use crate::stream::Stream;
 use crate::timers::Deadline;
@@ -24,7 +24,7 @@ pub(crate) struct Arrival {
     /// The first byte of a frame has arrived.
     pub(crate) is_inside_frame: bool,
     look: Option<Look>,
-    busy_bytes: usize, // read since this task last waited
+    busy: Busy,
 }
 
 /// The next look at a reader that waits inside frames.
@@ -36,7 +36,14 @@ struct Look {
 
 impl Arrival {
     pub(crate) fn new(stream: Stream) -> Arrival {
-        Arrival { stream, timeout: FRAME_TIMEOUT, on_pulse: None, is_inside_frame: false, look: None, busy_bytes: 0 }
+        Arrival {
+            stream,
+            timeout: FRAME_TIMEOUT,
+            on_pulse: None,
+            is_inside_frame: false,
+            look: None,
+            busy: Busy::default(),
+        }
     }
 
     /// The reader had to wait for something else than bytes. That does not count against the line.
@@ -47,20 +54,17 @@ impl Arrival {
     /// Reads some bytes, or returns 0 after a look that found the line slow.
     pub(crate) async fn read(&mut self, into: &mut [u8]) -> Result<usize, ReadError> {
         assert!(!into.is_empty());
-        if self.busy_bytes >= BREATH_BYTES {
-            self.busy_bytes = 0;
-            breathe().await;
-        }
+        self.busy.breathe_if_due(1).await;
         poll_fn(|context| match self.stream.poll_read(context, into)? {
             Poll::Ready(0) if self.is_inside_frame => Poll::Ready(Err(ReadError::Truncated)),
             Poll::Ready(0) => Poll::Ready(Err(ReadError::Closed)),
             Poll::Ready(read) => {
                 self.is_inside_frame = true;
-                self.busy_bytes += read;
+                self.busy.add(read);
                 Poll::Ready(Ok(read))
             }
             Poll::Pending => {
-                self.busy_bytes = 0;
+                self.busy.reset();
                 self.poll_look(context).map_ok(|()| 0)
             }
         })

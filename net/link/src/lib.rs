@@ -10,6 +10,7 @@
 //! user space, in either direction, except for the few bytes that were read ahead with earlier frames.
 
 mod arrival;
+mod breaths;
 pub mod connection;
 pub mod credit;
 pub mod dial;
@@ -33,6 +34,7 @@ mod timers;
 mod traffic;
 mod whereabouts;
 
+pub use breaths::Busy;
 pub use connection::{Connection, ConnectionEnd};
 pub use credit::{CreditGuard, CreditMeter};
 pub use dial::{DialError, connect, refusal_of};

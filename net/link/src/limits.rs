@@ -25,9 +25,13 @@ pub const ENCRYPTED_BYTES_MAX: usize = 64 << 10;
 pub const PAIR_BUFFER_BYTES: usize = 1 << 20;
 /// A connection that has taken this much without blocking gets pieces of `CALL_BYTES_MAX`, which cost less.
 pub const FAST_AFTER_BYTES: usize = 1 << 20;
-/// A task that has moved this many bytes without waiting lets the executor poll its I/O, which costs about 7 µs.
+/// A task that has moved this many bytes without waiting lets the executor poll its I/O. More brings no gain.
+pub const LONG_BREATH_BYTES: usize = 2 << 20;
+/// The same once its core has used up `OVERTIME`.
 pub const BREATH_BYTES: usize = 512 << 10;
-/// The same for each of many tasks that write at the same time.
+/// How long the tasks of a core may go beyond `BREATH_BYTES` between two polls: less than half a tick.
+pub const OVERTIME: Duration = Duration::from_millis(20);
+/// The least for each of many tasks that write at the same time.
 pub const BREATH_BYTES_MIN: usize = 32 << 10;
 /// The first frame of a connection must be complete within this time: two round trips of a satellite link, each with a lost packet.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -109,7 +113,7 @@ impl OutboxLimits {
 }
 
 const _: () = assert!(READ_AHEAD_CHUNK_BYTES >= FRAME_HEADER_BYTES && READ_AHEAD_CHUNK_BYTES <= READ_AHEAD_BYTES);
-const _: () = assert!(BREATH_BYTES >= PIECE_BYTES);
+const _: () = assert!(BREATH_BYTES >= PIECE_BYTES && LONG_BREATH_BYTES >= BREATH_BYTES);
 /// Small frames that leave together never need more credit than one chunk.
 const _: () = assert!(PIECE_BYTES + BODY_COPIED_BYTES_MAX <= CHUNK_BYTES_MAX);
 const _: () = assert!(READ_AHEAD_BYTES >= FRAME_HEADER_BYTES && READ_AHEAD_BYTES <= PIECE_BYTES);

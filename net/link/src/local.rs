@@ -16,7 +16,6 @@ use futures_lite::FutureExt;
 use glommio::Task;
 use glommio::timer::Timer;
 
-use crate::limits::{BREATH_BYTES, BREATH_BYTES_MIN};
 use crate::timers::{Deadline, sleep};
 
 /// Tasks that may have a timer of glommio for their breath: see `timers`.
@@ -121,9 +120,9 @@ impl Writing {
         Writing(())
     }
 
-    /// After so many bytes it lets other tasks run: many writers together take about as long as a single one.
-    pub(crate) fn breath_bytes(&self) -> usize {
-        (BREATH_BYTES / WRITERS.get()).max(BREATH_BYTES_MIN)
+    /// How many there are now, including this one.
+    pub(crate) fn writers(&self) -> usize {
+        WRITERS.get()
     }
 }
 

@@ -17,8 +17,9 @@ use std::task::Poll;
 
 use proto::frame::{FRAME_HEADER_BYTES, Kept};
 
+use crate::breaths::Busy;
 use crate::limits::{BODY_COPIED_BYTES_MAX, CALL_BYTES_MAX, OutboxLimits, PIECE_BYTES};
-use crate::local::{Event, Writing, breathe};
+use crate::local::{Event, Writing};
 use crate::stream::Stream;
 
 /// The most pieces of memory that one call writes.
@@ -303,7 +304,7 @@ impl Outbox {
     pub(crate) async fn write_to(&self, stream: &Stream) -> Result<WriteEnd, WriteError> {
         let inner = &*self.inner;
         let mut batch = VecDeque::new();
-        let mut busy_bytes = 0;
+        let mut busy = Busy::default();
         loop {
             match inner.changed.until(|| inner.next_step()).await {
                 Step::End(end) => return Ok(end),
@@ -316,10 +317,11 @@ impl Outbox {
                     return Ok(WriteEnd::Aborted);
                 }
                 inner.on_written(&mut batch, written);
-                busy_bytes = if waited { 0 } else { busy_bytes + written };
-                if busy_bytes >= writing.breath_bytes() {
-                    busy_bytes = 0;
-                    breathe().await;
+                if waited {
+                    busy.reset();
+                } else {
+                    busy.add(written);
+                    busy.breathe_if_due(writing.writers()).await;
                 }
             }
         }

@@ -5,8 +5,9 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::limits::{BREATH_BYTES, ENCRYPTED_BYTES_MAX};
-use crate::local::{breathe, within};
+use crate::breaths::Busy;
+use crate::limits::ENCRYPTED_BYTES_MAX;
+use crate::local::within;
 use crate::slots::{Slot, Slots};
 use crate::stream::Stream;
 
@@ -19,7 +20,7 @@ pub struct RawStream {
 impl RawStream {
     /// Copies everything that arrives here to `target`, until this connection ends. Fails if `target` takes nothing for `patience`.
     pub async fn pour_into(&self, target: &RawStream, patience: Duration) -> io::Result<()> {
-        let (mut buffer, mut moved) = (vec![0; ENCRYPTED_BYTES_MAX], 0);
+        let (mut buffer, mut busy) = (vec![0; ENCRYPTED_BYTES_MAX], Busy::default());
         loop {
             let read = self.stream.read(&mut buffer).await?;
             if read == 0 {
@@ -30,11 +31,8 @@ impl RawStream {
                 let write = poll_fn(|context| target.stream.poll_write(context, &[IoSlice::new(rest)]));
                 rest = &rest[within(patience, write).await.ok_or(io::ErrorKind::TimedOut)??..];
             }
-            moved += read;
-            if moved >= BREATH_BYTES {
-                moved = 0;
-                breathe().await;
-            }
+            busy.add(read);
+            busy.breathe_if_due(1).await;
         }
     }
 

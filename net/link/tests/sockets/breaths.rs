@@ -4,13 +4,15 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::io::Write;
 use std::os::unix::net::UnixStream;
+use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures_lite::future::or;
+use futures_lite::future::{or, poll_once};
 use glommio::io::PollableFd;
-use link::{breathe, within};
+use link::limits::{BREATH_BYTES, LONG_BREATH_BYTES, OVERTIME, PIECE_BYTES};
+use link::{Busy, breathe, within};
 
 use crate::support::run;
 
@@ -52,5 +54,51 @@ fn every_deadline_of_a_crowded_core_passes() {
             };
             assert_eq!(or(task, lost).await, None);
         }
+    });
+}
+
+/// Moves one piece. Returns whether the task yielded.
+async fn yields(busy: &mut Busy, tasks: usize) -> bool {
+    busy.add(PIECE_BYTES);
+    let mut breath = pin!(busy.breathe_if_due(tasks));
+    let is_due = poll_once(&mut breath).await.is_none();
+    if is_due {
+        breath.await;
+    }
+    is_due
+}
+
+async fn yields_in_16_mib(tasks: usize) -> usize {
+    let (mut busy, mut count) = (Busy::default(), 0);
+    for _ in 0..(16 << 20) / PIECE_BYTES {
+        count += usize::from(yields(&mut busy, tasks).await);
+    }
+    count
+}
+
+/// Each yield ends a batch, which costs flushes. A machine that stalls the test may add a few.
+#[test]
+fn sixteen_mib_move_in_eight_batches_and_writers_share_them() {
+    run(async {
+        let alone = yields_in_16_mib(1).await;
+        assert!((8..12).contains(&alone), "{alone}");
+        let among_four = yields_in_16_mib(4).await;
+        assert!((32..36).contains(&among_four), "{among_four}");
+    });
+}
+
+#[test]
+fn tasks_of_a_slow_core_share_one_overtime_until_io_is_polled() {
+    run(async {
+        let mut first = Busy::default();
+        first.add(BREATH_BYTES);
+        assert!(!yields(&mut first, 1).await);
+        std::thread::sleep(OVERTIME);
+        let mut second = Busy::default();
+        assert!(!yields(&mut second, 1).await, "each task may move BREATH_BYTES");
+        assert!(yields(&mut second, 1).await);
+        breathe().await;
+        second.add(LONG_BREATH_BYTES / 2);
+        assert!(!yields(&mut second, 1).await, "the overtime begins anew");
     });
 }
