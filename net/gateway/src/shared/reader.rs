@@ -31,9 +31,6 @@ const SCARCE_BYTES: usize = 32 << 10;
 /// Images that one answer fetches ahead of its client.
 const AHEAD: usize = 8;
 
-/// Images up to this size are copied into one piece of an answer. Each piece costs the client more than that copy.
-const JOINED_BYTES_MAX: usize = 16 << 10;
-
 /// Which images can be read.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Scope {
@@ -74,39 +71,20 @@ pub fn small_images(viewer: Viewer, places: Vec<InboxSeq>) -> impl Stream<Item =
     // As tasks, they return their permits even if the client stalls.
     let fetch = move |place: InboxSeq| {
         let mut viewer = viewer.clone();
-        let task = tokio::spawn(async move {
+        tokio::spawn(async move {
             let opened = open(&mut viewer, place.0, Scope::Waiting).await.ok()?;
             let whole = opened.filter(|(image, chunk)| image.fingerprint.length == chunk.len() as u64);
             Some(whole.and_then(|(_, chunk)| InMemory::of(chunk).ok()).map(Bytes::from_owner).unwrap_or_default())
-        });
-        async {
-            let read = task.await;
-            // The node's answers arrive together. Without this, the first one would leave in a write of its own.
-            tokio::task::yield_now().await;
-            read
-        }
+        })
     };
     let count = places.len();
     // Once the cluster fails to answer, the others are not asked for.
     let images =
         stream::iter(places).map(fetch).buffered(AHEAD).scan((), |(), read| std::future::ready(read.ok().flatten()));
-    let images = images.chain(stream::repeat(Bytes::new())).take(count);
-    images.ready_chunks(AHEAD).flat_map(|images| stream::iter(with_lengths(images))).map(Ok)
-}
-
-/// Each image after its length, in few pieces.
-fn with_lengths(images: Vec<Bytes>) -> Vec<Bytes> {
-    let (mut pieces, mut joined) = (Vec::new(), Vec::new());
-    for image in images {
-        joined.extend_from_slice(&(image.len() as u32).to_be_bytes());
-        if image.len() <= JOINED_BYTES_MAX {
-            joined.extend_from_slice(&image);
-        } else {
-            pieces.extend([Bytes::from(std::mem::take(&mut joined)), image]);
-        }
-    }
-    pieces.extend((!joined.is_empty()).then(|| Bytes::from(joined)));
-    pieces
+    images
+        .chain(stream::repeat(Bytes::new()))
+        .take(count)
+        .flat_map(|bytes| stream::iter([Ok(Bytes::copy_from_slice(&(bytes.len() as u32).to_be_bytes())), Ok(bytes)]))
 }
 
 /// The chunk that begins at `offset`, and its image if the node tells it.
@@ -226,19 +204,5 @@ pub fn range_of(asked: &HeaderMap, tag: &ETag, length: u64) -> Option<(u64, u64)
         Some((Bound::Included(start), Bound::Included(last))) => Some((start, last.saturating_add(1).min(length))),
         Some((Bound::Included(start), _)) => Some((start, length)),
         Some(_) => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn small_images_share_a_piece_and_large_ones_are_not_copied() {
-        let large = Bytes::from(vec![7; JOINED_BYTES_MAX + 1]);
-        let pieces = with_lengths(vec![Bytes::from("ab"), Bytes::new(), large.clone(), Bytes::from("c")]);
-        assert_eq!(pieces, [&b"\0\0\0\x02ab\0\0\0\0\0\0\x40\x01"[..], &large[..], &b"\0\0\0\x01c"[..]]);
-        assert_eq!(pieces[1].as_ptr(), large.as_ptr());
-        assert_eq!(with_lengths(vec![large]).len(), 2);
     }
 }
