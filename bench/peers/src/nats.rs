@@ -3,18 +3,22 @@
 //! The sender and the receiver connect to the server that leads the stream, which is the shortest route.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
-use async_nats::jetstream::consumer::pull;
+use async_nats::jetstream::consumer::{PullConsumer, pull};
 use async_nats::jetstream::{self, stream};
 use futures_lite::StreamExt;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::ledger::{Ledger, RECEIVE_WAIT};
 use crate::load::{Load, Sent};
 
 /// Images that the receiver asks for at once.
 const BATCH: usize = 64;
+/// How often a new consumer is asked, and the pause in between.
+const PULLS_MAX: usize = 100;
+const PULL_PAUSE: Duration = Duration::from_millis(50);
 
 pub async fn run(servers: &[String], load: &Load, ledger: &Arc<Ledger>) -> Result<Sent> {
     let name = format!("images-{}", std::process::id());
@@ -25,6 +29,7 @@ pub async fn run(servers: &[String], load: &Load, ledger: &Arc<Ledger>) -> Resul
 
     let config = pull::Config { durable_name: Some("viewer".to_owned()), ..Default::default() };
     let consumer = connect(leader).await?.create_consumer_on_stream(config, &name).await?;
+    wait_for_answer(&consumer).await?;
     let messages = consumer.stream().max_messages_per_batch(BATCH).messages().await?;
     let receiver = tokio::spawn(receive(messages, ledger.clone()));
 
@@ -56,6 +61,17 @@ pub fn server_name(address: &str) -> String {
 
 async fn connect(server: &str) -> Result<jetstream::Context> {
     Ok(jetstream::new(async_nats::connect(server).await?))
+}
+
+/// A new consumer is confirmed before the other servers know where to send its pulls. Call it while its stream is empty.
+async fn wait_for_answer(consumer: &PullConsumer) -> Result<()> {
+    for _ in 0..PULLS_MAX {
+        if consumer.fetch().max_messages(1).messages().await?.next().await.is_none() {
+            return Ok(());
+        }
+        sleep(PULL_PAUSE).await;
+    }
+    bail!("a new consumer of NATS does not answer")
 }
 
 async fn receive(mut messages: pull::Stream, ledger: Arc<Ledger>) -> Result<()> {
