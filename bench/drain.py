@@ -16,6 +16,7 @@ import multiprocessing
 import os
 import random
 import re
+import shutil
 import signal
 import statistics
 import sys
@@ -35,6 +36,7 @@ MODULE = Path(__file__).resolve().parents[1] / "net/python"
 #: By default, a turn has as many images as both bounds allow.
 TURN_IMAGES_MAX = 3000
 TURN_BYTES_MAX = 100 << 20
+IMAGE_BYTES_MAX = 64 << 20
 
 
 class Backlog(NamedTuple):
@@ -158,6 +160,13 @@ def main() -> None:
     options = parser.parse_args()
     if options.size < 8 or options.turns < 1 or (options.images is not None and options.images < 1):
         parser.error("all numbers must be positive, and an image has at least 8 bytes")
+    if options.size > IMAGE_BYTES_MAX:
+        parser.error("an image has at most 64M")
+    if not Path(options.dir).is_dir():
+        parser.error(f"{options.dir} is no folder")
+    for program in filter(None, [options.helio, options.beside_helio]):
+        if not shutil.which(program):
+            parser.error(f"{program} is no program: build one with `cargo build --release`")
     if options.beside_helio and not options.beside:
         parser.error("--beside-helio needs --beside")
     if options.beside and not (options.beside / "heliograph/__init__.py").is_file():

@@ -118,7 +118,8 @@ pub struct ImagesArguments {
     /// Add a sender of 100 images of 4 KiB a second at the same node, and report its latency. Measures in turns.
     #[arg(long, group = "in_turns")]
     light_sender: bool,
-    /// Turns of each build, of --seconds each. Without --leader, they go through the leader's three roles.
+    /// With --beside or --light-sender: turns of each build, of --seconds each. Without --leader, they go through the
+    /// leader's three roles.
     #[arg(long, default_value_t = 9, value_name = "N", requires = "in_turns")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=999))]
     turns: u16,

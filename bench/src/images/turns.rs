@@ -17,7 +17,7 @@ use crate::failure::failed;
 use crate::leader::{self, Role};
 use crate::names::{Kind, Names};
 use crate::node::{self, Started};
-use crate::numbers::{measured_us, median, shown, table};
+use crate::numbers::{measured_us, shown, table};
 use crate::stream::{self, Outcome, Plan};
 use crate::{progress, shape};
 
@@ -101,7 +101,8 @@ fn light_plan(heavy: &Plan, receiver: &str) -> Plan {
 
 impl Build {
     fn start(arguments: &ImagesArguments, program: PathBuf) -> Result<Build, String> {
-        let (mut started, options) = start(arguments, Some(program.clone()))?;
+        let (mut started, options) =
+            start(arguments, Some(program.clone())).map_err(failed(&program.display().to_string()))?;
         let cluster = &mut started.cluster;
         let processes = cluster.numbers().into_iter().map(|number| cluster.process(number).id()).collect();
         let names = Names::fixed(&options)?;
@@ -201,8 +202,9 @@ struct Spread {
 impl Spread {
     fn of(values: impl Iterator<Item = f64>) -> Option<Spread> {
         let mut values = Vec::from_iter(values);
-        let (min, max) = (values.iter().copied().reduce(f64::min)?, values.iter().copied().reduce(f64::max)?);
-        Some(Spread { median: median(&mut values), min, max })
+        values.sort_by(f64::total_cmp);
+        let (min, max) = (*values.first()?, *values.last()?);
+        Some(Spread { median: values[(values.len() - 1) / 2].midpoint(values[values.len() / 2]), min, max })
     }
 
     fn text(self, decimals: usize) -> String {
@@ -228,5 +230,6 @@ mod tests {
         let step = Step { in_flight: 1, turns: vec![this, other] };
         assert_eq!(step.ratios(1, 0), Some(Spread { median: 2.0, min: 0.5, max: 3.0 }));
         assert_eq!(step.ratios(0, 0), None);
+        assert_eq!(step.values(0, 0), Some(Spread { median: 65.0, min: 7.0, max: 200.0 }));
     }
 }

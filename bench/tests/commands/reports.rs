@@ -124,6 +124,7 @@ fn images_compares_two_builds_with_a_light_sender() {
         }
     }
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    check_failure(&mut bench(dir.path(), "images --light-sender --helio /bin/true"), 1, "/bin/true: node");
     check_failure(&mut bench(dir.path(), "images --turns 3"), 2, "--beside");
     check_failure(&mut bench(dir.path(), "images --light-sender --nodes 127.0.0.1:1"), 2, "--nodes");
     check_failure(bench(dir.path(), "images --beside missing").args(["--helio", BENCH]), 1, "missing is not a file");
