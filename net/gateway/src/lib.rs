@@ -41,6 +41,7 @@ pub use crate::server::Plain;
 use crate::server::can_stop;
 use crate::server::guard::{self, Guard};
 pub use crate::server::https::{CertificateError, Certificates};
+use crate::server::identity;
 use crate::server::probes::{self, Readiness};
 pub use crate::server::traffic::take_traffic;
 use crate::server::{Doors, Server};
@@ -310,7 +311,7 @@ fn guarded(s3: Router, guard: Arc<Guard>, readiness: Arc<Readiness>, has_keys: b
 }
 
 fn routes(apis: OpenApiRouter<Arc<Door>>, door: Arc<Door>, guard: Arc<Guard>, readiness: Arc<Readiness>) -> Router {
-    openapi::finish(apis.merge(probes::routes().with_state(readiness)))
+    openapi::finish(apis.merge(probes::routes().with_state(readiness.clone())))
         // Released modules know these two answers by their first words.
         .fallback(|| async {
             Problem::new(StatusCode::NOT_FOUND, "there is nothing here; see docs/http.md")
@@ -322,6 +323,7 @@ fn routes(apis: OpenApiRouter<Arc<Door>>, door: Arc<Door>, guard: Arc<Guard>, re
         })
         // `send` counts by itself, against the cluster's limit.
         .layer(DefaultBodyLimit::disable())
+        .layer(middleware::from_fn_with_state(readiness, identity::check))
         .layer(middleware::from_fn_with_state(guard, guard::check))
         .layer(SetResponseHeaderLayer::overriding(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")))
         .with_state(door)

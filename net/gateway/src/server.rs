@@ -9,6 +9,7 @@ pub mod can_stop;
 mod crowd;
 pub mod guard;
 pub mod https;
+pub mod identity;
 mod line;
 pub mod probes;
 mod request;

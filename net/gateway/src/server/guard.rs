@@ -26,6 +26,7 @@ const SHOWN: &[&str] = &[
     "content-disposition",
     "content-range",
     "etag",
+    "heliograph-cluster",
     "heliograph-content-type",
     "heliograph-labels",
     "heliograph-modified",

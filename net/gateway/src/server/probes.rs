@@ -5,7 +5,7 @@
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Instant;
 
 use axum::extract::{Request, State};
@@ -14,6 +14,7 @@ use client::health::is_fit;
 use client::{ClientError, NodeReport, Options};
 use proto::client::NodeStatus;
 use proto::error::Refusal;
+use proto::ids::ClusterId;
 use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -33,6 +34,17 @@ pub struct Readiness {
     report: Report,
     voters: Option<Mutex<Vec<String>>>, // of a gateway without a node: whom it may ask beside those of `options`
     known: watch::Sender<Known>,
+    cluster: OnceLock<ClusterId>, // a running node never changes it
+}
+
+/// The cluster to which a gateway passes requests.
+#[derive(Clone, Copy)]
+pub enum Identity {
+    Known(ClusterId),
+    /// Its node is starting, or has no cluster yet.
+    Pending,
+    /// It cannot say. Without a node, each of its connections uses the cluster that answers.
+    Open,
 }
 
 #[derive(Default)]
@@ -116,7 +128,25 @@ impl Readiness {
     /// With `has_node`, `options` name the node beside this gateway.
     pub fn new(options: Options, report: Report, has_node: bool) -> Arc<Readiness> {
         let voters = (!has_node).then(Mutex::default);
-        Arc::new(Readiness { options, report, voters, known: watch::Sender::default() })
+        let cluster =
+            if options.cluster == ClusterId::UNKNOWN { OnceLock::new() } else { OnceLock::from(options.cluster) };
+        Arc::new(Readiness { options, report, voters, known: watch::Sender::default(), cluster })
+    }
+
+    /// The id that the options name, or that the node beside this gateway has told.
+    pub fn cluster(&self) -> Option<ClusterId> {
+        self.cluster.get().copied()
+    }
+
+    /// Asks the node until it has told its cluster. Takes at most `PROBE_PATIENCE`.
+    pub async fn identity(self: &Arc<Readiness>) -> Identity {
+        let is_due = self.cluster().is_none() && self.voters.is_none();
+        let is_leaderless = is_due && matches!(self.get().await, Verdict::Leaderless);
+        match self.cluster() {
+            Some(cluster) => Identity::Known(cluster),
+            None if is_leaderless => Identity::Pending,
+            None => Identity::Open,
+        }
     }
 
     /// Takes at most `PROBE_PATIENCE`. A node that is slower counts with its last answer, for a while.
@@ -139,6 +169,12 @@ impl Readiness {
         self.known.send_replace(Known { verdict, at: Some(Instant::now()), is_asking: false });
     }
 
+    fn note_cluster(&self, cluster: ClusterId) {
+        if self.voters.is_none() && cluster != ClusterId::UNKNOWN {
+            self.cluster.get_or_init(|| cluster);
+        }
+    }
+
     /// Asks the nodes side by side. The first one that knows a leader decides.
     async fn ask(&self) -> Verdict {
         let mut answers = JoinSet::new();
@@ -148,6 +184,9 @@ impl Readiness {
         }
         let mut is_refused = false;
         while let Some(Ok(answer)) = answers.join_next().await {
+            if let Ok(report) = &answer {
+                self.note_cluster(report.status.cluster);
+            }
             match answer {
                 Ok(NodeReport { status, condition, .. }) if status.leader.0 > 0 => {
                     self.learn(&status);

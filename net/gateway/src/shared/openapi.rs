@@ -79,7 +79,7 @@ schemas! {
             },
             "reason": {
                 "type": "string",
-                "description": "A code for some problems: `unrouted`, or `no_such_route` for an unknown endpoint.",
+                "description": "A code for some problems: `unrouted`, `wrong_cluster`, or `no_such_route` for an unknown endpoint.",
             },
             "is_unrouted": { "type": "boolean", "description": "With 422: a route has refused the image." },
             "idempotency_key": { "type": "string", "description": "With this key, that form may be sent again." },

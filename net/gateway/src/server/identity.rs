@@ -1,0 +1,59 @@
+//! Which cluster answers at this address.
+//!
+//! A machine that comes back empty may form a cluster of its own, with the same keys. So answers name their cluster, and a
+//! client names the one that it means. Its request is then carried out nowhere else, even if it never saw the restart.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use client::shell::OwnNode;
+use proto::error::Refusal;
+
+use crate::server::probes::{self, Identity, Readiness};
+use crate::shared::problem::Problem;
+use crate::shared::refusals::Cause;
+
+const CLUSTER: HeaderName = HeaderName::from_static("heliograph-cluster");
+
+/// Refuses a request that is meant for another cluster, and names this one in the answer.
+pub async fn check(State(readiness): State<Arc<Readiness>>, request: Request, next: Next) -> Response {
+    // A probe has a deadline of its own.
+    let refusal = if probes::is_probe(&request) {
+        None
+    } else {
+        let identity = readiness.identity().await;
+        request.headers().get(CLUSTER).and_then(|meant| refusal(meant, identity))
+    };
+    let mut response = match refusal {
+        Some(response) => response,
+        None => next.run(request).await,
+    };
+    if let Some(Ok(id)) = readiness.cluster().map(|cluster| HeaderValue::try_from(cluster.to_string())) {
+        response.headers_mut().insert(CLUSTER, id);
+    }
+    response
+}
+
+fn refusal(meant: &HeaderValue, identity: Identity) -> Option<Response> {
+    match identity {
+        Identity::Known(cluster) if !meant.as_bytes().eq_ignore_ascii_case(cluster.to_string().as_bytes()) => {
+            let text = format!(
+                "this node belongs to cluster {cluster}, and Heliograph-Cluster names another one: try another node"
+            );
+            let problem = Problem::new(StatusCode::PRECONDITION_FAILED, text).with_member("reason", "wrong_cluster");
+            let mut response = problem.into_response();
+            // By its status alone, it would count as a bad request.
+            response.extensions_mut().remove::<Cause>();
+            OwnNode::count_refusal(Refusal::WrongCluster);
+            Some(response)
+        }
+        Identity::Pending => {
+            let text = "this node does not know its cluster yet; try again, or another node";
+            Some(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text).into_response())
+        }
+        Identity::Known(_) | Identity::Open => None,
+    }
+}
