@@ -30,14 +30,14 @@ class Sessions:
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
-        tracing = aiohttp.TraceConfig()
-        tracing.on_connection_create_end.append(_on_stream)
-        self._requests = _session(is_reused=True, tracings=[])
-        self._streams = _session(is_reused=False, tracings=[tracing])
+        self._is_closed = False
+        # By host, and by whether it is for streams. aiohttp would reuse a connection that was verified for another name.
+        self._sessions: dict[tuple[str, bool], aiohttp.ClientSession] = {}
 
     async def close(self) -> None:
-        await self._requests.close()
-        await self._streams.close()
+        self._is_closed = True
+        for session in list(self._sessions.values()):
+            await session.close()
 
     async def exchange(self, request: Request, context: ssl.SSLContext | None) -> Response:
         """aiohttp has no timeout for a body that stalls, so the silence is measured here."""
@@ -57,15 +57,21 @@ class Sessions:
             raise
 
     async def _ask(self, request: Request, context: ssl.SSLContext | None, upload: _Upload) -> Response:
-        host, port, is_secure = request.origin
-        origin = yarl.URL.build(scheme="https" if is_secure else "http", host=host, port=port)
+        host, port, is_secure, ip = request.origin
+        if self._is_closed:
+            raise RuntimeError("this client is closed")
+        is_stream = request.on_stream is not None
+        if (host, is_stream) not in self._sessions:
+            self._sessions[host, is_stream] = _session(is_stream)
+        origin = yarl.URL.build(scheme="https" if is_secure else "http", host=ip or host, port=port)
         with _as_os_errors():
-            response = await (self._streams if request.on_stream else self._requests).request(
+            response = await self._sessions[host, is_stream].request(
                 request.method,
                 yarl.URL(f"{origin}{request.target}", encoded=True),
                 headers=request.headers,
                 data=upload.slices(request.body) if request.body else None,
                 ssl=context or True,
+                server_hostname=host.rstrip(".") if is_secure and ip else None,
                 allow_redirects=False,
                 trace_request_ctx={"on_stream": request.on_stream},
             )
@@ -152,16 +158,18 @@ class _Socket(socket.socket):
             return sum(map(len, buffers))
 
 
-def _session(is_reused: bool, tracings: list[aiohttp.TraceConfig]) -> aiohttp.ClientSession:
+def _session(is_stream: bool) -> aiohttp.ClientSession:
+    tracing = aiohttp.TraceConfig()
+    tracing.on_connection_create_end.append(_on_stream)
     return aiohttp.ClientSession(
         # With a limit, renewals of leases would wait behind images.
-        connector=aiohttp.TCPConnector(limit=0, force_close=not is_reused, socket_factory=lambda address: _Socket(*address[:3])),
+        connector=aiohttp.TCPConnector(limit=0, force_close=is_stream, socket_factory=lambda address: _Socket(*address[:3])),
         timeout=aiohttp.ClientTimeout(),
         cookie_jar=aiohttp.DummyCookieJar(),
         skip_auto_headers=["Content-Type"],
         auto_decompress=False,
         read_bufsize=_READ_BUFFER_BYTES,
-        trace_configs=tracings,
+        trace_configs=[tracing] if is_stream else [],
     )
 
 

@@ -46,7 +46,8 @@ class Dispatcher:
 
     async def send(self, entries: Sequence[Entry]) -> list[dict[str, Any] | Exception]:
         """The outcomes of the first entries, if any. The others must come again. Raises if the first has timed out."""
-        count = self._uploader.bundles.fitting(_alike(entries[: self._count_max]))
+        # A bundle succeeds as a whole, also at a cluster that knows none of its receivers.
+        count = 1 if self._door.is_undecided else self._uploader.bundles.fitting(_alike(entries[: self._count_max]))
         self._count_max = min(2 * self._count_max, ITEMS_MAX)
         outcomes = await self._send_bundle(entries, count) if count > 1 else [await self._send_one(entries[0])]
         for entry in entries[: len(outcomes)]:

@@ -4,25 +4,27 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import errno
 import http.client
-import ipaddress
 import json
 import os
-import random
 import re
 import socket
 import ssl
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from functools import partial
-from typing import Any, final
-from urllib.parse import quote, urlsplit
+from typing import Any, NamedTuple, final
 
-from ._errors import ForeignError, HeliographError, SourceError, UntrustedError
-from ._failback import Failback
+from ._affinity import CLUSTER_HEADER
+from ._errors import ForeignError, HeliographError, SourceError, StrangerError, UntrustedError
+from ._gateways import Gateway, Gateways
 from ._keys import Keys, cluster_context, public_context
-from ._liveness import CHECK_SECONDS_MAX, Liveness, Other, Probing
-from ._runtime import Body, OnStream, Origin, Request, Response, Runtime
+from ._liveness import CHECK_SECONDS_MAX, Other, Probing, spawn
+from ._lookup import RETRY_SECONDS
+from ._reasons import UNKNOWN_KEY, is_unknown, reason_of
+from ._round import LOOKUP_SECONDS_MAX, Round
+from ._runtime import Body, OnStream, Request, Response, Runtime
 
 #: A request that hears nothing for this long is repeated, even if its node answers probes. A node itself waits 30 seconds for its cluster.
 SILENCE_SECONDS = 35.0
@@ -37,63 +39,36 @@ _DOCUMENT_BYTES_MAX = 4 << 20
 #: With these, a proxy says that it does not reach its gateway.
 _UNREACHED = (502, 504)
 _BROKEN = (OSError, http.client.HTTPException)
+#: With these, no connection has come about.
+_UNCONNECTED = (errno.ECONNREFUSED, errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
+#: A gateway that has shown its cluster after a refusal is not asked again for so long.
+_CLEARED_SECONDS = 1.0
+_CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
+
+#: Earlier releases have pickled clients with these names.
+_Gateway = Gateway
+_Gateways = Gateways
 
 
-class _Gateway:
-    """One address."""
+class _Call(NamedTuple):
+    """A request, for any gateway."""
 
-    def __init__(self, address: str) -> None:
-        parts = urlsplit(address)
-        if parts.scheme not in ("http", "https") or not parts.hostname or "@" in parts.netloc:
-            raise ValueError(f"{address!r} is not an address such as http://127.0.0.1:7480")
-        self.address = address
-        is_secure = parts.scheme == "https"
-        self.origin = Origin(parts.hostname, parts.port or (443 if is_secure else 80), is_secure)
-        self.authority = parts.netloc if parts.netloc.isascii() else parts.netloc.encode("idna").decode()
-        self.prefix = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=")
-        #: Its last certificate was not from the cluster's authorities.
-        self.is_public = False
-        self.liveness = Liveness()
-
-
-class _Gateways:
-    """All addresses, and the one that is asked."""
-
-    def __init__(self, addresses: str | Iterable[str]) -> None:
-        self.all = [_Gateway(address) for address in ([addresses] if isinstance(addresses, str) else addresses)]
-        if not self.all:
-            raise ValueError("name at least one address, such as http://127.0.0.1:7480")
-        # Clients with the same list must not all load one node, also if their programs seed `random` alike.
-        local = [gateway for gateway in self.all if len(self.all) == 1 or _is_local(gateway.origin)]
-        self.present = self.first = random.SystemRandom().choice(local or self.all)
-        self.failback = Failback()
-
-    def replace(self, silent: _Gateway, successor: _Gateway) -> None:
-        if self.present is silent:
-            self.present = successor
-            self.failback.on_left()
-
-
-def _is_local(origin: Origin) -> bool:
-    """Whether an address is of this machine. It looks up no name, and sends nothing."""
-    try:
-        address = ipaddress.ip_address(origin.host)
-        if address.is_loopback:
-            return True
-        with socket.socket(socket.AF_INET if address.version == 4 else socket.AF_INET6, socket.SOCK_DGRAM) as probe:
-            probe.connect((origin.host, origin.port))
-            return ipaddress.ip_address(probe.getsockname()[0]) == address
-    except (OSError, ValueError):
-        return origin.host == "localhost"
+    method: str
+    path: str
+    headers: Mapping[str, str] | None = None
+    body: Body | None = None
+    on_stream: OnStream | None = None
 
 
 @final
 class Answer:
     """An answer whose body is still to be read. Closing it frees its connection."""
 
-    def __init__(self, door: Door, gateway: _Gateway, response: Response) -> None:
+    def __init__(self, door: Door, gateway: Gateway, response: Response) -> None:
         self.status = response.status
         self.headers = response.headers
+        #: The gateway's cluster, unless it is too old to tell, or has no node.
+        self.cluster = _cluster_id(response.headers.get(CLUSTER_HEADER))
         self.silence_seconds = door.silence_seconds
         self._door = door
         self._gateway = gateway
@@ -136,6 +111,11 @@ class Answer:
             if expects is None or expects in found:
                 return found
         raise self.fails(f"answered {self.status} with {_gist(text)}")
+
+    async def discard(self) -> None:
+        """Reads the body, so that the connection is kept."""
+        with self, self._reading():
+            await self._whole()
 
     def fails(self, what: str) -> HeliographError:
         """The error for an answer that is of no use. Later requests go to the next address."""
@@ -181,6 +161,7 @@ class Answer:
         try:
             yield
         except _BROKEN as error:
+            self._gateway.on_broken()
             raise self.fails(f"broke off its answer ({error!r})") from error
 
 
@@ -190,7 +171,7 @@ class Door:
     def __init__(
         self, runtime: Runtime, addresses: str | Iterable[str], token: str | None, key_file: str | os.PathLike[str] | None, patience: float
     ) -> None:
-        self._gateways = _Gateways(addresses)
+        self._gateways = Gateways(addresses)
         self._retries: Callable[[Door], Retries] = Retries
         self.runtime = runtime
         self.keys = Keys(token, key_file)
@@ -203,6 +184,11 @@ class Door:
     def __getstate__(self) -> dict[str, object]:
         """A copy of an image does not belong to its receiver."""
         return {**vars(self), "_retries": Retries}
+
+    @property
+    def is_undecided(self) -> bool:
+        """Whether the next success chooses the client's cluster."""
+        return self._gateways.has_choice and not self._gateways.affinity.has_succeeded
 
     def with_retries(self, retries: Callable[[Door], Retries]) -> Door:
         """The same gateways, keys and connections, with another rule for repeating requests."""
@@ -241,9 +227,11 @@ class Door:
 
     async def json_of_newer(self, ask: Callable[[], Awaitable[dict[str, Any] | None]], what: str) -> dict[str, Any]:
         """The answer of the first gateway that knows labels. `ask` returns none if the present one is older."""
-        for _ in self._gateways.all:
+        asked = 0
+        while asked < len(self):
             if (answer := await ask()) is not None:
                 return answer
+            asked += 1
             self.leave()
         raise HeliographError(501, f"the gateway is too old to {what}: upgrade it")
 
@@ -256,73 +244,198 @@ class Door:
         body: Body | None = None,
         on_stream: OnStream | None = None,
     ) -> Answer:
-        """One attempt, which fails unless the status is 2xx. A key that is refused and was just replaced gets a second one."""
-        gateway = self._choose()
-        on_quiet = partial(self._on_quiet, gateway)
-        request = Request(gateway.origin, method, gateway.prefix + path, headers or {}, body, self.silence_seconds, on_stream, on_quiet)
+        """One attempt in the client's cluster, which fails unless the status is 2xx."""
+        call = _Call(method, path, headers, body, on_stream)
+        gateway = await self._choose()
+        visits = Round(self._gateways, gateway)
+        while True:
+            try:
+                if not visits.refusers or await self._may_know_more(gateway, visits.refusers):
+                    answer = await self._visit(gateway, call, visits.cluster)
+                    break
+            except HeliographError as failure:
+                visits.on_failure(failure, is_unconnected=getattr(failure.__cause__, "errno", None) in _UNCONNECTED)
+            gateway = await visits.next(self.runtime)
+        visits.on_success()
+        if self._gateways.has_choice and _is_success(path, answer):
+            self._gateways.affinity.on_success(gateway.cluster, visits.lost)
+            if self._gateways.affinity.learns_now():
+                spawn(self.runtime, self.hurried(CHECK_SECONDS_MAX)._learn(gateway))
+        return answer
+
+    def leave(self, gateway: Gateway | None = None) -> None:
+        """Goes on to the next address, unless another request has already left `gateway`."""
+        gateways = self._gateways
+        present = gateways.present
+        if gateway in (None, present):
+            gateways.replace(present, gateways.after(present)[0])
+
+    def pinned(self) -> contextlib.AbstractContextManager[None]:
+        """Meanwhile only a failure leads to another gateway."""
+        return self._gateways.failback.pinned()
+
+    async def _choose(self) -> Gateway:
+        gateways = self._gateways
+        gateways.refresh()
+        if gateways.present is not gateways.first and gateways.failback.returns_now(self.runtime, self._is_first_ready):
+            gateways.present = gateways.first
+        present = gateways.present
+        if present.is_unresolved and (lookup := present.host.lookup):
+            lookup.start(RETRY_SECONDS)
+            await lookup.wait(self.runtime, LOOKUP_SECONDS_MAX if len(gateways.hosts) > 1 else self.silence_seconds)
+            gateways.refresh()
+        return gateways.present
+
+    async def _visit(self, gateway: Gateway, call: _Call, cluster: str | None) -> Answer:
+        """Raises `StrangerError` if the gateway is not of `cluster`."""
+        if cluster and (gateway.cluster not in (None, cluster) or time.monotonic() >= gateway.checked_until):
+            await self._check(gateway, cluster)
+        try:
+            return await self._ask_with_key(gateway, call, cluster)
+        except HeliographError as failure:
+            # Another process may have taken the address between two requests. Not every gateway says so by itself.
+            is_suspect = failure.status == 409 or is_unknown(failure)
+            is_cleared = time.monotonic() - gateway.cleared_at < _CLEARED_SECONDS
+            if cluster and is_suspect and not is_cleared:
+                await self._check(gateway, cluster)
+                gateway.cleared_at = time.monotonic()
+            raise
+
+    async def _check(self, gateway: Gateway, cluster: str) -> None:
+        """Raises `StrangerError` if the gateway is not of `cluster`. One that cannot tell passes."""
+        try:
+            found = await self._identify(gateway)
+        except HeliographError as failure:
+            if reason_of(failure) == UNKNOWN_KEY:
+                gateway.on_broken()
+                raise self._on_stranger(gateway, "does not know the client's key", cluster) from failure
+            if not is_final(failure):
+                raise
+            # Either a proxy hides the id, or the request itself will be refused as well.
+            if not is_key_refused(failure) or isinstance(failure, ForeignError):
+                gateway.on_identified(None)
+            return
+        if found != cluster:
+            raise self._on_stranger(gateway, f"belongs to cluster {found}", cluster)
+
+    async def _identify(self, gateway: Gateway) -> str:
+        """The id of its cluster. A gateway whose answers lack it must ask all nodes for their status."""
+        await self.keys.refresh(self.runtime)
+        answer = await self._reach(gateway, _Call("GET", "/readyz"), None)
+        await answer.discard()
+        if answer.cluster:
+            return answer.cluster
+        with await self._ask_with_key(gateway, _Call("GET", "/v1/cluster"), None) as answer:
+            cluster = _cluster_id((await answer.document("cluster"))["cluster"])
+            if cluster is None:
+                raise answer.fails("reaches no node of a cluster")
+        gateway.on_identified(cluster)
+        return cluster
+
+    async def _learn(self, gateway: Gateway) -> None:
+        with contextlib.suppress(HeliographError, RuntimeError):
+            self._gateways.affinity.on_success(await self._identify(gateway), None)
+
+    async def _may_know_more(self, gateway: Gateway, refusers: set[str | None]) -> bool:
+        """Whether it runs, and may be of another cluster than these."""
+        with contextlib.suppress(HeliographError):
+            answer = await self._reach(gateway, _Call("GET", "/readyz"), None)
+            await answer.discard()
+            if answer.cluster:
+                return answer.cluster not in refusers
+            return answer.status < 500
+        return False
+
+    def _on_stranger(self, gateway: Gateway, finding: str, cluster: str) -> StrangerError:
+        self.leave(gateway)
+        remedy = "stop that node, or restart this program if the cluster was rebuilt"
+        text = f"{gateway} {finding}, so the client stays with cluster {cluster} and skips it: {remedy}"
+        self._gateways.affinity.on_stranger(text)
+        return StrangerError(0, text)
+
+    async def _ask_with_key(self, gateway: Gateway, call: _Call, cluster: str | None) -> Answer:
+        """A key that is refused and was just replaced gets a second request."""
         await self.keys.refresh(self.runtime)
         key = self.keys.key
         try:
-            return await self._ask(gateway, request)
+            return await self._ask(gateway, call, cluster)
         except HeliographError as failure:
             if not is_key_refused(failure) and not isinstance(failure, UntrustedError):
                 raise
             await self.keys.refresh(self.runtime, is_refused=True)
             if self.keys.key == key:
                 raise
-        return await self._ask(gateway, request)
+        return await self._ask(gateway, call, cluster)
 
-    def leave(self, gateway: _Gateway | None = None) -> None:
-        """Goes on to the next address, unless another request has already left `gateway`."""
-        gateways = self._gateways
-        present = gateways.present
-        if gateway in (None, present):
-            gateways.replace(present, gateways.all[(gateways.all.index(present) + 1) % len(self)])
-
-    def pinned(self) -> contextlib.AbstractContextManager[None]:
-        """Meanwhile only a failure leads to another gateway."""
-        return self._gateways.failback.pinned()
-
-    def _choose(self) -> _Gateway:
-        gateways = self._gateways
-        if gateways.present is not gateways.first and gateways.failback.returns_now(self.runtime, self._is_first_ready):
-            gateways.present = gateways.first
-        return gateways.present
-
-    async def _ask(self, gateway: _Gateway, request: Request) -> Answer:
-        try:
-            response = await self._exchange(gateway, request._replace(headers=self._headers(gateway, request)))
-        except _BROKEN as error:
-            self.leave(gateway)
-            raise _unreachable(gateway.address, error) from error
-        gateway.liveness.on_heard()
-        answer = Answer(self, gateway, response)
+    async def _ask(self, gateway: Gateway, call: _Call, cluster: str | None) -> Answer:
+        answer = await self._reach(gateway, call, cluster)
+        if cluster and answer.cluster not in (None, cluster):
+            answer.close()
+            raise self._on_stranger(gateway, f"belongs to cluster {answer.cluster}", cluster)
         if 200 <= answer.status < 300:
             return answer
         with answer:
             failure = await answer.refusal()
+        if answer.cluster:
+            gateway.cleared_at = time.monotonic()
         if not is_final(failure):
             self.leave(gateway)
         raise failure
 
-    def _on_quiet(self, gateway: _Gateway, since: float) -> None:
+    async def _reach(self, gateway: Gateway, call: _Call, cluster: str | None) -> Answer:
+        """The answer, whatever its status."""
+        target = gateway.host.prefix + call.path
+        headers = self._headers(gateway, call, cluster)
+        on_quiet = partial(self._on_quiet, gateway)
+        request = Request(gateway.origin, call.method, target, headers, call.body, self.silence_seconds, call.on_stream, on_quiet)
+        lookup = gateway.host.lookup
+        try:
+            if lookup and gateway.is_unresolved:
+                raise OSError(lookup.failure or "the resolver has not found the name yet")
+            response = await self._exchange(gateway, request)
+        except _BROKEN as error:
+            gateway.on_broken()
+            self.leave(gateway)
+            if lookup:
+                lookup.start(RETRY_SECONDS)
+            raise _unreachable(gateway, error) from error
+        gateway.on_answer()
+        answer = Answer(self, gateway, response)
+        if answer.cluster:
+            gateway.on_identified(answer.cluster)
+        elif answer.status in _UNREACHED:
+            gateway.on_broken()
+        return answer
+
+    def _on_quiet(self, gateway: Gateway, since: float) -> None:
+        # The only address that answers may be one that the name did not have before.
+        self._gateways.refresh()
         others = [
             Other(partial(self._probe, other), partial(self._gateways.replace, gateway, other))
             for other in self._gateways.all
-            if other.address != gateway.address
+            if (other.address, other.origin) != (gateway.address, gateway.origin) and not other.is_unresolved
         ]
         gateway.liveness.on_quiet(since, Probing(self.runtime, partial(self._probe, gateway), others))
 
-    async def _probe(self, gateway: _Gateway) -> bool:
+    async def _probe(self, gateway: Gateway) -> bool:
         """Whether it answers. A refusal counts, since a proxy may not pass this path on."""
         return await self._text_of(gateway, "/livez") is not None
 
     async def _is_first_ready(self) -> bool:
-        return await self._text_of(self._gateways.first, "/readyz?strict=true") == b"ready\n"
+        first = self._gateways.first
+        if await self._text_of(first, "/readyz?strict=true") != b"ready\n":
+            return False
+        with contextlib.suppress(HeliographError, RuntimeError):
+            if cluster := self._gateways.affinity.cluster:
+                await self.hurried(CHECK_SECONDS_MAX)._check(first, cluster)
+            return True
+        return False
 
-    async def _text_of(self, gateway: _Gateway, path: str) -> bytes | None:
+    async def _text_of(self, gateway: Gateway, path: str) -> bytes | None:
         """The answer to a probe; none if the gateway was not reached."""
-        request = Request(gateway.origin, "GET", gateway.prefix + path, {"Host": gateway.authority}, None, CHECK_SECONDS_MAX, None)
+        if gateway.is_unresolved:
+            return None
+        request = Request(gateway.origin, "GET", gateway.host.prefix + path, {"Host": gateway.host.authority}, None, CHECK_SECONDS_MAX, None)
         # A client that was closed meanwhile raises `RuntimeError`.
         with contextlib.suppress(*_BROKEN, RuntimeError), contextlib.closing(await self._exchange(gateway, request)) as response:
             text = await response.piece(_TEXT_PIECE_BYTES, CHECK_SECONDS_MAX)
@@ -331,10 +444,12 @@ class Door:
                 return text
         return None
 
-    def _headers(self, gateway: _Gateway, request: Request) -> dict[str, str]:
-        fields = {"Host": gateway.authority, "Accept-Encoding": "identity", **request.headers}
-        if request.body or request.method in ("POST", "PUT"):
-            fields["Content-Length"] = str(request.body.length if request.body else 0)
+    def _headers(self, gateway: Gateway, call: _Call, cluster: str | None) -> dict[str, str]:
+        fields = {"Host": gateway.host.authority, "Accept-Encoding": "identity", **(call.headers or {})}
+        if call.body or call.method in ("POST", "PUT"):
+            fields["Content-Length"] = str(call.body.length if call.body else 0)
+        if cluster:
+            fields[CLUSTER_HEADER] = cluster
         if token := self.keys.token:
             fields["Authorization"] = f"Bearer {token}"
         for name, value in fields.items():
@@ -342,7 +457,7 @@ class Door:
                 raise ValueError(f"the header {name} cannot have a line break")
         return fields
 
-    async def _exchange(self, gateway: _Gateway, request: Request) -> Response:
+    async def _exchange(self, gateway: Gateway, request: Request) -> Response:
         if not gateway.origin.is_secure:
             return await self.runtime.exchange(request, None)
         is_public = gateway.is_public
@@ -394,11 +509,11 @@ class Retries:
 class _OneRound(Retries):
     def __init__(self, door: Door) -> None:
         super().__init__(door, door.silence_seconds)
-        self._attempts_left = len(door)
+        self._attempts = 0
 
     async def after(self, failure: HeliographError) -> None:
-        self._attempts_left -= 1
-        if not self._attempts_left:
+        self._attempts += 1
+        if self._attempts >= len(self._door):
             raise failure
         await super().after(failure)
 
@@ -420,11 +535,23 @@ def document(text: bytes | str) -> dict[str, Any]:
     raise HeliographError(0, "an answer makes no sense: check the address, and any proxy in between")
 
 
-def _unreachable(address: str, error: BaseException) -> HeliographError:
+def _cluster_id(told: object) -> str | None:
+    return told if isinstance(told, str) and _CLUSTER_ID.fullmatch(told) else None
+
+
+def _is_success(path: str, answer: Answer) -> bool:
+    """False if any cluster would have answered so, whether or not it knows the client's receivers."""
+    if path.startswith("/v1/uploads"):
+        return answer.headers.get("Heliograph-Receipt", "pending") != "pending"
+    return path != "/v1/rights"
+
+
+def _unreachable(gateway: Gateway, error: BaseException) -> HeliographError:
+    where = f"{gateway.origin.ip}: " if gateway.origin.ip else ""
     if isinstance(error, ssl.SSLCertVerificationError):
         remedy = "pass a key file of this cluster as `key_file`, or use the host that the certificate names"
-        return UntrustedError(0, f"the certificate of {address} is not trusted ({error.verify_message}): {remedy}")
-    return HeliographError(0, f"{address} does not answer ({error}): is the node running?")
+        return UntrustedError(0, f"the certificate of {gateway.address} is not trusted ({where}{error.verify_message}): {remedy}")
+    return HeliographError(0, f"{gateway.address} does not answer ({where}{error}): is the node running?")
 
 
 def _gist(body: bytes) -> str:

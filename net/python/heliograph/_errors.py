@@ -27,6 +27,10 @@ class ForeignError(HeliographError):
     """The answer is not from a gateway: a proxy wrote it, or another server."""
 
 
+class StrangerError(HeliographError):
+    """The gateway belongs to another cluster than the client. Callers of a door never see it."""
+
+
 class UntrustedError(HeliographError):
     """The server's certificate was not accepted."""
 

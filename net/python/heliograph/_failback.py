@@ -43,6 +43,10 @@ class Failback:
         self._due_at = now + self._wait_seconds
         self._is_ready = False
 
+    @property
+    def is_pinned(self) -> bool:
+        return bool(self._pins)
+
     @contextlib.contextmanager
     def pinned(self) -> Iterator[None]:
         """Meanwhile the client stays, since the present gateway has a part of an upload."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ._errors import HeliographError
+from ._errors import ForeignError, HeliographError
 
 #: No rule of a route takes the image.
 UNROUTED = "unrouted"
@@ -12,6 +12,10 @@ NO_SUCH_ROUTE = "no_such_route"
 NOT_UNDERSTOOD = "not_understood"
 #: The cluster does not know the idempotency key that a request continues.
 FORGOTTEN = "forgotten"
+#: The cluster has never heard of the client's key, or the client has none.
+UNKNOWN_KEY = "unknown_key"
+#: The name is not registered.
+UNKNOWN_RECEIVER = "unknown_receiver"
 
 
 def reason_of(failure: HeliographError) -> str | None:
@@ -25,4 +29,14 @@ def reason_of(failure: HeliographError) -> str | None:
         return NOT_UNDERSTOOD
     if failure.status == 409 and "the sending session has expired" in text:
         return FORGOTTEN
+    if not isinstance(failure, ForeignError):
+        if failure.status == 401 or (failure.status == 403 and "this cluster does not know the key" in text):
+            return UNKNOWN_KEY
+        if failure.status == 404 and ("unknown receiver" in text or "registered" in text):
+            return UNKNOWN_RECEIVER
     return UNROUTED if "the image cannot be routed" in text else None
+
+
+def is_unknown(failure: HeliographError) -> bool:
+    """Whether the cluster does not know the key or the receiver. Another cluster may."""
+    return reason_of(failure) in (UNKNOWN_KEY, UNKNOWN_RECEIVER)

@@ -44,6 +44,7 @@ class Origin(NamedTuple):
     host: str
     port: int
     is_secure: bool
+    ip: str | None = None  # is dialled in place of a host name
 
 
 class Request(NamedTuple):

@@ -20,7 +20,7 @@ from ._details import Details
 from ._door import Door, Retries, is_final, is_key_refused
 from ._errors import ForeignError, HeliographError
 from ._log import LOG, Reminder
-from ._reasons import FORGOTTEN, NO_SUCH_ROUTE, UNROUTED, reason_of
+from ._reasons import FORGOTTEN, NO_SUCH_ROUTE, UNKNOWN_KEY, UNROUTED, reason_of
 from ._source import Picture
 from ._spool_folder import Frame, SpoolFolder
 from ._spool_format import DamagedError, Head, Note
@@ -192,6 +192,8 @@ class SpoolSender:
         """Whether other frames may fare better. Otherwise all wait, and keep their order."""
         if isinstance(failure, ForeignError):
             return failure.status in (413, 414, 431)
+        if reason_of(failure) == UNKNOWN_KEY:
+            return False
         if is_key_refused(failure):
             # Either the key is invalid, or it does not allow this frame's names.
             try:

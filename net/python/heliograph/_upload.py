@@ -16,7 +16,7 @@ from ._bundle import Bundles
 from ._details import Details
 from ._door import Answer, Door, document, is_final
 from ._errors import ForeignError, HeliographError
-from ._reasons import NO_SUCH_ROUTE, UNROUTED, reason_of
+from ._reasons import NO_SUCH_ROUTE, UNKNOWN_RECEIVER, UNROUTED, reason_of
 from ._source import Picture
 
 #: Half of what nginx allows by default.
@@ -144,7 +144,7 @@ async def _send_after(door: Door, picture: Picture, address: str, key: str, is_i
             is_refused = failure.status == 409 and not isinstance(failure, ForeignError)
             if is_refused or (attempts == 1 and failure.status > 0 and is_final(failure)):
                 return None
-            if failure.status in (404, 413):
+            if failure.status in (404, 413) and reason_of(failure) != UNKNOWN_RECEIVER:
                 # An earlier attempt may have been accepted. Only a gateway that takes this request can tell.
                 door.leave()
                 failure = HeliographError(0, f"no gateway can tell whether the picture has arrived: {failure}")

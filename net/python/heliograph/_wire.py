@@ -25,6 +25,8 @@ from ._runtime import TICK_SECONDS, Origin, Request, Response, SilentError, T
 
 #: Connections that are kept for later requests, to each address.
 _IDLE_MAX = 64
+#: Those to an address that was not used for so long are closed. It may have left its name.
+_UNUSED_SECONDS_MAX = 60.0
 #: Unlike the default, it needs no descriptor of its own.
 _Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
 #: The most that a TLS record carries.
@@ -39,6 +41,7 @@ class Connections:
 
     def __init__(self) -> None:
         self._idle: dict[Origin, list[tuple[int, socket.socket]]] = {}  # each with the process that opened it
+        self._used_at: dict[Origin, float] = {}
 
     def __del__(self) -> None:
         for idle in self._idle.values():
@@ -48,6 +51,9 @@ class Connections:
     def exchange(self, request: Request, context: ssl.SSLContext | None) -> Response:
         fields = (f"{name}: {value}" for name, value in request.headers.items())
         head = "\r\n".join([f"{request.method} {request.target} HTTP/1.1", *fields, "", ""]).encode("latin-1")
+        if request.origin not in self._used_at:
+            self._close_unused()
+        self._used_at[request.origin] = time.monotonic()
         idle = self._idle.setdefault(request.origin, [])
         link = None if request.on_stream else _take(idle)
         while True:
@@ -68,6 +74,14 @@ class Connections:
                 if not is_reused or not is_broken or isinstance(error, (socket.timeout, TimeoutError, SilentError)):
                     raise
                 link = None
+
+    def _close_unused(self) -> None:
+        for origin, used_at in self._used_at.copy().items():
+            if time.monotonic() - used_at >= _UNUSED_SECONDS_MAX:
+                self._used_at.pop(origin, None)
+                idle = self._idle.pop(origin, [])
+                while link := _take(idle):
+                    link.close()
 
 
 class _Watched(io.RawIOBase):
@@ -201,25 +215,19 @@ def _dial(request: Request, context: ssl.SSLContext | None) -> socket.socket:
 
 
 def _connect(request: Request) -> socket.socket:
-    """Tries each address of the host. `socket.create_connection` could not be interrupted."""
-    failure = OSError("the host has no address")
-    for family, kind, protocol, _, address in socket.getaddrinfo(request.origin.host, request.origin.port, 0, socket.SOCK_STREAM):
-        try:
-            with contextlib.ExitStack() as closing:
-                link = closing.enter_context(socket.socket(family, kind, protocol))
-                link.setblocking(False)
-                with contextlib.suppress(BlockingIOError, InterruptedError):
-                    link.connect(address)
-                _Watched(link, request).wait(selectors.EVENT_WRITE)
-                if code := link.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
-                    raise OSError(code, os.strerror(code))
-                closing.pop_all()
-                return link
-        except SilentError:
-            raise
-        except OSError as error:
-            failure = error
-    raise failure
+    """`socket.create_connection` could not be interrupted."""
+    host, port, _, ip = request.origin
+    family, kind, protocol, _, address = socket.getaddrinfo(ip or host, port, 0, socket.SOCK_STREAM)[0]
+    with contextlib.ExitStack() as closing:
+        link = closing.enter_context(socket.socket(family, kind, protocol))
+        link.setblocking(False)
+        with contextlib.suppress(BlockingIOError, InterruptedError):
+            link.connect(address)
+        _Watched(link, request).wait(selectors.EVENT_WRITE)
+        if code := link.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            raise OSError(code, os.strerror(code))
+        closing.pop_all()
+        return link
 
 
 def _exchange(watched: _Watched, request: Request, head: bytes) -> http.client.HTTPResponse:

@@ -1,11 +1,13 @@
 // The gateways of a cluster: which one is asked, and when a request is repeated.
 
-import { ForeignError, HeliographError, SilenceError, UntrustedError, ours } from "./errors.js";
-import { Failback } from "./failback.js";
+import { CLUSTER_HEADER, clusterId } from "./affinity.js";
+import { ForeignError, HeliographError, SilenceError, StrangerError, UnconnectedError, UntrustedError, ours } from "./errors.js";
+import { type Gateway, Gateways } from "./gateways.js";
 import { type Key, KeyFile } from "./keys.js";
-import { Liveness } from "./liveness.js";
-import { type Outgoing, UNASKED_BYTES_MAX, fetchInSlices, isNode, ownAddresses, request } from "./node.js";
-import { withCode } from "./refusals.js";
+import { RETRY_MS } from "./lookup.js";
+import { type Outgoing, UNASKED_BYTES_MAX, fetchInSlices, isNode, request, toAddress } from "./node.js";
+import { UNKNOWN_KEY, codeOf, isUnknown, withCode } from "./refusals.js";
+import { Round } from "./round.js";
 import { TIMER_MS_MAX, pause } from "./time.js";
 
 /** A request that hears nothing for this long is repeated, even if its node answers probes. A node itself waits 30 seconds for its cluster. */
@@ -20,6 +22,10 @@ const PAUSE_MS_MAX = 2000;
 const OUTAGE_PAUSE_MS_MAX = 1000;
 /** With these, a proxy says that it does not reach its gateway. */
 const UNREACHED = [502, 504];
+/** A gateway that has shown its cluster after a refusal is not asked again for so long. */
+const CLEARED_MS = 1000;
+/** For learning the cluster's id in the background. Short, since Node.js does not exit meanwhile. */
+const LEARN_MS_MAX = 3000;
 const TIMED_OUT = "timed out";
 const CHECK = "check the address, and any proxy in between";
 
@@ -37,6 +43,12 @@ export interface Asking {
   silenceMs?: number;
 }
 
+/** A request, for any gateway. */
+interface Call extends Asking {
+  method: string;
+  path: string;
+}
+
 /** Is told how repeated requests go. */
 export interface Observer {
   onProgress(hadFailed: boolean): void;
@@ -48,17 +60,18 @@ export interface Observer {
 export class Answer {
   readonly status: number;
   readonly headers: Headers;
+  /** The gateway's cluster, unless it is too old to tell, or has no node. */
+  readonly cluster: string | undefined;
   readonly #reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
-  readonly #address: string;
-  readonly #liveness: Liveness;
+  readonly #gateway: Gateway;
   readonly #leave: () => void;
 
-  constructor(response: Response, address: string, liveness: Liveness, leave: () => void) {
+  constructor(response: Response, gateway: Gateway, leave: () => void) {
     this.status = response.status;
     this.headers = response.headers;
     this.#reader = response.body?.getReader();
-    this.#address = address;
-    this.#liveness = liveness;
+    this.cluster = clusterId(response.headers.get(CLUSTER_HEADER));
+    this.#gateway = gateway;
     this.#leave = leave;
   }
 
@@ -68,11 +81,11 @@ export class Answer {
       this.#leave();
       this.close();
     });
-    const unwatch = this.#liveness.watch(() => this.close());
+    const unwatch = this.#gateway.liveness.watch(() => this.close());
     const next = await this.#reader?.read().catch(() => undefined);
     stop();
     unwatch();
-    if (next?.value) this.#liveness.onHeard();
+    if (next?.value) this.#gateway.liveness.onHeard();
     return next?.value;
   }
 
@@ -101,7 +114,7 @@ export class Answer {
   /** The error for an answer that is of no use. Later requests go to the next address. */
   fails(what: string): HeliographError {
     this.#leave();
-    return new HeliographError(0, `${this.#address} ${what}: ${CHECK}`);
+    return new HeliographError(0, `${this.#gateway.address} ${what}: ${CHECK}`);
   }
 
   /** The error that this answer reports. */
@@ -112,42 +125,34 @@ export class Answer {
     const Kind = problem?.status === this.status ? HeliographError : ForeignError;
     if (problem?.detail !== undefined) return withCode(new Kind(this.status, String(problem.detail)), problem.reason);
     const remedy = this.status === 413 ? "raise the proxy's limit for bodies (client_max_body_size in nginx)" : CHECK;
-    return new ForeignError(this.status, `${this.#address} answered ${this.status} with ${gist(text)}: ${remedy}`);
+    return new ForeignError(this.status, `${this.#gateway.address} answered ${this.status} with ${gist(text)}: ${remedy}`);
   }
-}
-
-/** Puts a random address first, of this machine if there is any. Clients with the same list must not all load one node. */
-function spread(addresses: string[]): string[] {
-  if (addresses.length < 2) return addresses;
-  const own = ["localhost", "::1", ...ownAddresses()];
-  const local = addresses.filter((address) => {
-    const host = /^\w+:\/\/(\[[^\]]*|[^:/]*)/.exec(address)?.[1]?.replace("[", "") ?? "";
-    return own.includes(host) || /^127(\.\d+){3}$/.test(host);
-  });
-  const choices = local.length ? local : addresses;
-  const first = addresses.indexOf(choices[Math.floor(Math.random() * choices.length)]!);
-  return [...addresses.slice(first), ...addresses.slice(0, first)];
 }
 
 /** Asks one gateway until it fails, then the next, until the first is back. */
 export class Door {
-  addresses: string[];
   observer: Observer | undefined;
   readonly patience: number;
+  readonly #gateways: Gateways;
   readonly #token: string | undefined;
   #keyFile: KeyFile | undefined;
-  /** Addresses whose last certificate was not from the cluster's authorities. */
-  #public = new Set<string>();
-  #liveness: Map<string, Liveness>;
-  #failback: Failback;
 
-  constructor(addresses: string[], patience: number, token?: string, keyFile?: string) {
-    this.addresses = spread(addresses).map((address) => address.replace(/\/+$/, ""));
+  constructor(addresses: string[] | Gateways, patience: number, token?: string, keyFile?: string) {
+    const probe = (gateway: Gateway, signal: AbortSignal): Promise<boolean> => this.#probe(gateway, signal).catch(() => false);
+    this.#gateways = addresses instanceof Gateways ? addresses : new Gateways(addresses, probe);
     this.patience = patience;
     this.#token = token;
     this.#keyFile = keyFile === undefined ? undefined : new KeyFile(keyFile);
-    this.#liveness = new Map(this.addresses.map((address) => [address, this.#newLiveness(address)]));
-    this.#failback = new Failback(this.addresses[0]);
+  }
+
+  /** The number of gateways. */
+  get size(): number {
+    return this.#gateways.all.length;
+  }
+
+  /** Whether the next success chooses the client's cluster. */
+  get isUndecided(): boolean {
+    return this.#gateways.hasChoice && !this.#gateways.affinity.hasSucceeded;
   }
 
   get canReplaceKey(): boolean {
@@ -156,13 +161,9 @@ export class Door {
 
   /** A view with an observer of its own. It shares the key, the connections and the order of the addresses. */
   observed(observer: Observer, patience: number = this.patience): Door {
-    const view = new Door([], patience, this.#token);
-    view.addresses = this.addresses;
+    const view = new Door(this.#gateways, patience, this.#token);
     view.observer = observer;
     view.#keyFile = this.#keyFile;
-    view.#public = this.#public;
-    view.#liveness = this.#liveness;
-    view.#failback = this.#failback;
     return view;
   }
 
@@ -182,138 +183,236 @@ export class Door {
 
   /** The answer of the first gateway that knows labels. `ask` gives none if the present one is older. */
   async jsonOfNewer<T>(ask: () => Promise<T | undefined>, what: string): Promise<T> {
-    for (let left = this.addresses.length; left > 0; left--) {
-      const address = this.choose();
+    for (let asked = 0; asked < this.size; asked++) {
+      const gateway = await this.choose();
       const answer = await ask();
       if (answer) return answer;
-      this.leave(address);
+      this.leave(gateway);
     }
     throw new HeliographError(501, `the gateway is too old to ${what}: upgrade it`);
   }
 
-  /** One attempt, which fails unless the status is 2xx. */
+  /** One attempt in the client's cluster, which fails unless the status is 2xx. */
   async once(method: string, path: string, asking: Asking = {}): Promise<Answer> {
-    const key = await this.#keyFile?.key();
-    try {
-      return await this.#ask(method, path, asking, key);
-    } catch (error) {
-      // The file may have been replaced since it was last read.
-      const fresh = this.canReplaceKey && isKeyRefused(ours(error)) ? await this.#keyFile?.freshKey() : key;
-      if (fresh?.token === key?.token) throw error;
-      return this.#ask(method, path, asking, fresh);
+    const call = { ...asking, method, path };
+    let gateway = await this.choose();
+    for (const round = new Round(this.#gateways, gateway); ; gateway = await round.next()) {
+      let answer: Answer;
+      try {
+        if (round.refusers.size && !(await this.#mayKnowMore(gateway, call, round.refusers))) continue;
+        answer = await this.#visit(gateway, call, round.cluster);
+      } catch (error) {
+        round.onFailure(ours(error));
+        continue;
+      }
+      round.onSuccess();
+      const { affinity, hasChoice } = this.#gateways;
+      if (hasChoice && isSuccess(path, answer)) {
+        affinity.onSuccess(gateway.cluster, round.lost);
+        if (affinity.learnsNow()) void this.#learn(gateway).catch(() => undefined);
+      }
+      return answer;
     }
   }
 
   /** Goes on to the next address, unless another request has already left this one. */
-  leave(address: string = this.addresses[0]!): void {
-    if (address !== this.addresses[0]) return;
-    this.addresses.push(this.addresses.shift()!);
-    this.#failback.onLeft();
+  leave(gateway: Gateway = this.#gateways.present): void {
+    if (gateway === this.#gateways.present) this.#gateways.replace(gateway, this.#gateways.after(gateway)[0]!);
   }
 
-  /** The address for the next request. */
-  choose(): string {
-    const first = this.#failback.first!;
-    if (this.addresses[0] !== first && this.#failback.returnsNow((signal) => this.#isReady(first, signal).catch(() => false))) {
-      this.addresses.push(...this.addresses.splice(0, this.addresses.indexOf(first)));
+  /** The gateway for the next request. */
+  async choose(): Promise<Gateway> {
+    const gateways = this.#gateways;
+    gateways.refresh();
+    const { first } = gateways;
+    if (gateways.present !== first && gateways.failback.returnsNow((signal) => this.#isReady(first, signal).catch(() => false))) {
+      gateways.present = first;
     }
-    return this.addresses[0]!;
+    if (gateways.present.isUnresolved) {
+      const { lookup } = gateways.present.host;
+      lookup?.start(RETRY_MS);
+      await lookup?.wait();
+      gateways.refresh();
+    }
+    return gateways.present;
   }
 
   /** Meanwhile only a failure leads to another gateway. */
   pinned<T>(upload: () => Promise<T>): Promise<T> {
-    return this.#failback.pinned(upload);
+    return this.#gateways.failback.pinned(upload);
   }
 
-  async #ask(method: string, path: string, { body, cache, silenceMs = SILENCE_MS, ...asking }: Asking, key?: Key): Promise<Answer> {
+  /** Throws `StrangerError` if the gateway is not of `cluster`. */
+  async #visit(gateway: Gateway, call: Call, cluster: string | undefined): Promise<Answer> {
+    if (!cluster) return this.#askWithKey(gateway, call);
+    const isChecked = (gateway.cluster ?? cluster) === cluster && performance.now() < gateway.checkedUntil;
+    if (!isChecked) await this.#check(gateway, call, cluster);
+    try {
+      return await this.#askWithKey(gateway, call, cluster);
+    } catch (error) {
+      // Another process may have taken the address between two requests. Not every gateway says so by itself.
+      const isSuspect = ours(error).status === 409 || isUnknown(ours(error));
+      if (isSuspect && performance.now() - gateway.clearedAt >= CLEARED_MS) {
+        await this.#check(gateway, call, cluster);
+        gateway.clearedAt = performance.now();
+      }
+      throw error;
+    }
+  }
+
+  /** Throws `StrangerError` if the gateway is not of `cluster`. One that cannot tell passes. */
+  async #check(gateway: Gateway, asking: Asking, cluster: string): Promise<void> {
+    let found: string;
+    try {
+      found = await this.#identify(gateway, asking);
+    } catch (error) {
+      const failure = ours(error);
+      if (codeOf(failure) === UNKNOWN_KEY) {
+        gateway.onBroken();
+        throw this.#onStranger(gateway, "does not know the client's key", cluster);
+      }
+      if (!isFinal(failure)) throw failure;
+      // Either a proxy hides the id, or the request itself will be refused as well.
+      if (!isKeyRefused(failure) || failure instanceof ForeignError) gateway.onIdentified(undefined);
+      return;
+    }
+    if (found !== cluster) throw this.#onStranger(gateway, `belongs to cluster ${found}`, cluster);
+  }
+
+  /** The id of its cluster. A gateway whose answers lack it must ask all nodes for their status. */
+  async #identify(gateway: Gateway, { signal, silenceMs }: Asking): Promise<string> {
+    // A proxy may pass on only `/v1`. To a browser, its refusal looks like an outage.
+    const told = isNode ? (await this.#glance(gateway, { signal, silenceMs })).cluster : undefined;
+    if (told) return told;
+    const answer = await this.#askWithKey(gateway, { method: "GET", path: "/v1/cluster", cache: "reload", signal, silenceMs });
+    const cluster = clusterId((await answer.document<{ cluster: unknown }>("cluster")).cluster);
+    if (!cluster) throw answer.fails("reaches no node of a cluster");
+    gateway.onIdentified(cluster);
+    return cluster;
+  }
+
+  async #learn(gateway: Gateway): Promise<void> {
+    this.#gateways.affinity.onSuccess(await this.#identify(gateway, { signal: AbortSignal.timeout(LEARN_MS_MAX) }));
+  }
+
+  /** Whether it runs, and may be of another cluster than these. */
+  async #mayKnowMore(gateway: Gateway, asking: Asking, refusers: ReadonlySet<string | undefined>): Promise<boolean> {
+    try {
+      const answer = await this.#glance(gateway, asking);
+      return answer.cluster ? !refusers.has(answer.cluster) : answer.status < 500;
+    } catch (error) {
+      ours(error);
+      return false;
+    }
+  }
+
+  /** The answer to `/readyz`, whatever its status. */
+  async #glance(gateway: Gateway, { signal, silenceMs }: Asking): Promise<Answer> {
+    const call: Call = { method: "GET", path: "/readyz", cache: "reload", signal, silenceMs };
+    const answer = await this.#reach(gateway, call, await this.#keyFile?.key());
+    await answer.text();
+    return answer;
+  }
+
+  #onStranger(gateway: Gateway, finding: string, cluster: string): StrangerError {
+    this.leave(gateway);
+    const remedy = "stop that node, or restart this program if the cluster was rebuilt";
+    const text = `${gateway} ${finding}, so the client stays with cluster ${cluster} and skips it: ${remedy}`;
+    this.#gateways.affinity.onStranger(text);
+    return new StrangerError(0, text);
+  }
+
+  async #askWithKey(gateway: Gateway, call: Call, cluster?: string): Promise<Answer> {
+    const key = await this.#keyFile?.key();
+    try {
+      return await this.#ask(gateway, call, key, cluster);
+    } catch (error) {
+      // The file may have been replaced since it was last read.
+      const fresh = this.canReplaceKey && isKeyRefused(ours(error)) ? await this.#keyFile?.freshKey() : key;
+      if (fresh?.token === key?.token) throw error;
+      return this.#ask(gateway, call, fresh, cluster);
+    }
+  }
+
+  async #ask(gateway: Gateway, call: Call, key: Key | undefined, cluster: string | undefined): Promise<Answer> {
+    // A browser fails a request with a header that the server has not allowed.
+    const meant = cluster && (isNode || gateway.hasHeader) && { [CLUSTER_HEADER]: cluster };
+    const answer = await this.#reach(gateway, { ...call, headers: { ...call.headers, ...meant } }, key);
+    if (cluster && (answer.cluster ?? cluster) !== cluster) {
+      answer.close();
+      throw this.#onStranger(gateway, `belongs to cluster ${answer.cluster}`, cluster);
+    }
+    if (answer.status >= 200 && answer.status < 300) return answer;
+    const failure = await answer.refusal();
+    if (answer.cluster) gateway.clearedAt = performance.now();
+    if (!isFinal(failure)) this.leave(gateway);
+    throw failure;
+  }
+
+  /** The answer, whatever its status. */
+  async #reach(gateway: Gateway, { method, path, body, cache, silenceMs = SILENCE_MS, ...asking }: Call, key?: Key): Promise<Answer> {
     const token = this.#token || key?.token;
     const headers = { ...asking.headers, ...(token && { Authorization: `Bearer ${token}` }) };
     new Headers(headers); // Fails at once for a value that no header can have.
-    const address = this.choose();
     const bytes = body instanceof Blob ? body.size : (body?.length ?? 0);
     const stop = new AbortController();
     const end = (): void => stop.abort(TIMED_OUT);
     const heard = afterSilence(silenceMs + bytes / UPLOAD_BYTES_PER_MS, end);
-    const liveness = this.#liveness.get(address)!;
-    const unwatch = liveness.watch(() => stop.abort("it fell silent, while another node answers"));
+    const unwatch = gateway.liveness.watch(() => stop.abort("it fell silent, while another node answers"));
     asking.signal?.addEventListener("abort", end);
     let response: Response;
     try {
       asking.signal?.throwIfAborted();
-      response = await this.#send(address, path, { method, headers, body, signal: stop.signal, ...(cache && { cache }) }, key);
+      response = await send(gateway, path, { method, headers, body, signal: stop.signal, ...(cache && { cache }) }, key);
     } catch (error) {
       asking.signal?.throwIfAborted();
       // A file that has changed cannot be read any more, and another attempt would not help.
       if (body instanceof Blob) await body.slice(0, 1).arrayBuffer();
-      this.leave(address);
-      throw unreachable(address, error, stop.signal.reason === TIMED_OUT);
+      gateway.onBroken();
+      this.leave(gateway);
+      gateway.host.lookup?.start(RETRY_MS);
+      throw unreachable(gateway, error, stop.signal.reason === TIMED_OUT);
     } finally {
       heard();
       unwatch();
       asking.signal?.removeEventListener("abort", end);
     }
-    liveness.onHeard();
-    const answer = new Answer(response, address, liveness, () => this.leave(address));
-    if (response.ok) return answer;
-    const failure = await answer.refusal();
-    if (!isFinal(failure)) this.leave(address);
-    throw failure;
-  }
-
-  #newLiveness(address: string): Liveness {
-    return new Liveness(address, {
-      others: this.addresses.filter((other) => other !== address),
-      probe: (target, signal) => this.#probe(target, signal).catch(() => false),
-      moveTo: (successor): void => {
-        if (this.addresses[0] !== address) return;
-        while (this.addresses[0] !== successor) this.leave();
-      },
-    });
+    gateway.onAnswer();
+    const answer = new Answer(response, gateway, () => this.leave(gateway));
+    gateway.hasHeader = answer.cluster !== undefined;
+    if (answer.cluster) gateway.onIdentified(answer.cluster);
+    else if (UNREACHED.includes(answer.status)) gateway.onBroken();
+    return answer;
   }
 
   /** Whether it answers. A refusal counts, since a proxy may not pass this path on. */
-  async #probe(address: string, signal: AbortSignal): Promise<boolean> {
-    const response = await this.#sendProbe(address, "/livez", signal);
+  async #probe(gateway: Gateway, signal: AbortSignal): Promise<boolean> {
+    const response = await this.#sendProbe(gateway, "/livez", signal);
     // Read to its end, so that the connection is kept.
     await response.body?.pipeTo(new WritableStream());
     if (UNREACHED.includes(response.status)) return false;
-    this.#liveness.get(address)!.onHeard();
+    gateway.liveness.onHeard();
     return true;
   }
 
-  async #isReady(address: string, signal: AbortSignal): Promise<boolean> {
-    const response = await this.#sendProbe(address, "/readyz?strict=true", signal);
-    const answer = new Answer(response, address, this.#liveness.get(address)!, () => undefined);
-    return (await answer.text()) === "ready\n";
+  async #isReady(gateway: Gateway, signal: AbortSignal): Promise<boolean> {
+    const response = await this.#sendProbe(gateway, "/readyz?strict=true", signal);
+    if ((await new Answer(response, gateway, () => undefined).text()) !== "ready\n") return false;
+    const { cluster } = this.#gateways.affinity;
+    if (cluster) await this.#check(gateway, { signal }, cluster);
+    return true;
   }
 
-  async #sendProbe(address: string, path: string, signal: AbortSignal): Promise<Response> {
+  async #sendProbe(gateway: Gateway, path: string, signal: AbortSignal): Promise<Response> {
     const outgoing: Outgoing = { method: "GET", headers: {}, body: undefined, signal, cache: "no-store", redirect: "manual" };
-    return this.#send(address, path, outgoing, await this.#keyFile?.key());
-  }
-
-  async #send(address: string, path: string, outgoing: Outgoing, key?: Key): Promise<Response> {
-    const agent = address.startsWith("https:") ? key?.agent : undefined;
-    if (!agent) return fetched(address + path, outgoing);
-    const attempt = (isPublic: boolean): Promise<Response> =>
-      isPublic ? fetched(address + path, outgoing) : request(address + path, outgoing, agent);
-    const isPublic = this.#public.has(address);
-    try {
-      return await attempt(isPublic);
-    } catch (error) {
-      if (!isUntrusted(error)) throw error;
-    }
-    const response = await attempt(!isPublic);
-    if (isPublic) this.#public.delete(address);
-    else this.#public.add(address);
-    return response;
+    return send(gateway, path, outgoing, await this.#keyFile?.key());
   }
 }
 
 /** The pauses between the attempts of one request, and their end. */
 export class Retries {
   readonly #patience: number;
-  readonly #addresses: number;
+  readonly #door: Door;
   readonly #observer: Observer | undefined;
   #until: number | undefined;
   #pause = PAUSE_MS_MIN;
@@ -321,7 +420,7 @@ export class Retries {
 
   constructor(door: Door, patience: number = door.patience) {
     this.#patience = patience;
-    this.#addresses = door.addresses.length;
+    this.#door = door;
     this.#observer = door.observer;
   }
 
@@ -339,7 +438,7 @@ export class Retries {
     this.#until ??= performance.now() + this.#patience;
     if (this.#observer?.onFailure(failure)) return this.#wait(OUTAGE_PAUSE_MS_MAX);
     this.#untrusted = failure instanceof UntrustedError ? this.#untrusted + 1 : 0;
-    if (isFinal(failure) || this.#untrusted >= this.#addresses || performance.now() >= this.#until) throw failure;
+    if (isFinal(failure) || this.#untrusted >= this.#door.size || performance.now() >= this.#until) throw failure;
     await this.#wait(PAUSE_MS_MAX);
   }
 
@@ -366,6 +465,23 @@ export function parsed<T>(text: string): T | undefined {
   } catch {
     return undefined;
   }
+}
+
+async function send(gateway: Gateway, path: string, given: Outgoing, key?: Key): Promise<Response> {
+  const url = gateway.address + path;
+  const outgoing = toAddress(url, given, gateway.ip);
+  const agent = url.startsWith("https:") ? key?.agent : undefined;
+  if (!agent) return fetched(url, outgoing);
+  const attempt = (isPublic: boolean): Promise<Response> => (isPublic ? fetched(url, outgoing) : request(url, outgoing, agent));
+  const { isPublic } = gateway;
+  try {
+    return await attempt(isPublic);
+  } catch (error) {
+    if (!isUntrusted(error)) throw error;
+  }
+  const response = await attempt(!isPublic);
+  gateway.isPublic = !isPublic;
+  return response;
 }
 
 async function fetched(url: string, outgoing: Outgoing): Promise<Response> {
@@ -395,12 +511,20 @@ function isUntrusted(error: unknown): boolean {
   return /CERT|UNABLE_TO_VERIFY|INVALID_PURPOSE/.test(String(Object(reason(error)).code));
 }
 
-function unreachable(address: string, error: unknown, isSilent: boolean): HeliographError {
+/** False if any cluster would have answered so, whether or not it knows the client's receivers. */
+function isSuccess(path: string, answer: Answer): boolean {
+  if (path.startsWith("/v1/uploads")) return (answer.headers.get("Heliograph-Receipt") ?? "pending") !== "pending";
+  return path !== "/v1/rights";
+}
+
+function unreachable({ address, ip }: Gateway, error: unknown, isSilent: boolean): HeliographError {
+  const why = `${ip ? `${ip}: ` : ""}${reason(error)}`;
   if (isUntrusted(error)) {
     const remedy = "pass a key file of this cluster as `keyFile`, or use the host that the certificate names";
-    return new UntrustedError(0, `the certificate of ${address} is not trusted (${reason(error)}): ${remedy}`);
+    return new UntrustedError(0, `the certificate of ${address} is not trusted (${why}): ${remedy}`);
   }
-  return new (isSilent ? SilenceError : HeliographError)(0, `${address} does not answer (${reason(error)}): is the node running?`);
+  const Kind = isSilent ? SilenceError : Object(reason(error)).syscall === "connect" ? UnconnectedError : HeliographError;
+  return new Kind(0, `${address} does not answer (${why}): is the node running?`);
 }
 
 /** The title of a page, or the start of a text. */

@@ -24,6 +24,12 @@ export class ForeignError extends HeliographError {}
 /** The server's certificate was not accepted. */
 export class UntrustedError extends HeliographError {}
 
+/** The gateway belongs to another cluster than the client. Callers of a door never see it. */
+export class StrangerError extends HeliographError {}
+
+/** No connection came about. */
+export class UnconnectedError extends HeliographError {}
+
 /** The server took a request, and did not answer. */
 export class SilenceError extends HeliographError {}
 

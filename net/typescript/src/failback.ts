@@ -13,7 +13,6 @@ const PROBE_MS_MAX = 3000;
 export type Readiness = (signal: AbortSignal) => Promise<boolean>;
 
 export class Failback {
-  readonly first: string | undefined;
   #waitMs = WAIT_MS_MIN;
   #leftAt = -Infinity;
   #dueAt = -Infinity;
@@ -21,8 +20,8 @@ export class Failback {
   #isReady = false;
   #pins = 0;
 
-  constructor(first: string | undefined) {
-    this.first = first;
+  get isPinned(): boolean {
+    return this.#pins > 0;
   }
 
   /** The client has gone on to another gateway. Earlier probes no longer count. */

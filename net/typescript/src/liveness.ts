@@ -26,17 +26,19 @@ const CHECK_MS_MAX = 10_000;
 const BROWSER_CONNECTIONS = 6;
 
 /** What a check needs. */
-export interface Probing {
-  others: readonly string[];
+export interface Probing<T> {
+  /** Whether there can never be others. */
+  isAlone(): boolean;
+  others(): readonly T[];
   /** If it is answered, it calls `onHeard` and gives true. It never throws. */
-  probe(address: string, signal: AbortSignal): Promise<boolean>;
-  moveTo(address: string): void;
+  probe(gateway: T, signal: AbortSignal): Promise<boolean>;
+  moveTo(gateway: T): void;
 }
 
 /** What is known of one gateway. */
-export class Liveness {
-  readonly #address: string;
-  readonly #probing: Probing;
+export class Liveness<T> {
+  readonly #gateway: T;
+  readonly #probing: Probing<T>;
   /** Each ends one wait. */
   readonly #waits = new Set<() => void>();
   #heardAt = -Infinity;
@@ -44,8 +46,8 @@ export class Liveness {
   #nextCheckAt = -Infinity;
   #graceMs = GRACE_MS;
 
-  constructor(address: string, probing: Probing) {
-    this.#address = address;
+  constructor(gateway: T, probing: Probing<T>) {
+    this.#gateway = gateway;
     this.#probing = probing;
   }
 
@@ -56,11 +58,12 @@ export class Liveness {
 
   /** Calls `end` if the gateway falls silent, unless the result is called first. */
   watch(end: () => void): () => void {
-    if (!this.#probing.others.length) return () => undefined;
+    if (this.#probing.isAlone()) return () => undefined;
     const since = performance.now();
     const timer = setInterval(() => {
       const dueAt = Math.max(since + QUIET_MS, this.#heardAt + QUIET_MS, this.#nextCheckAt);
-      if (performance.now() >= dueAt && (isNode || this.#waits.size < BROWSER_CONNECTIONS)) void this.#check();
+      const isDue = performance.now() >= dueAt && (isNode || this.#waits.size < BROWSER_CONNECTIONS);
+      if (isDue && this.#probing.others().length) void this.#check();
     }, TICK_MS);
     this.#waits.add(end);
     return () => {
@@ -88,20 +91,20 @@ export class Liveness {
   }
 
   /** The first other gateway that answered, if this one is silent. */
-  async #findSuccessor(began: number, signal: AbortSignal): Promise<string | undefined> {
-    let first: { address: string; tookMs: number } | undefined;
-    const ask = async (address: string): Promise<void> => {
+  async #findSuccessor(began: number, signal: AbortSignal): Promise<T | undefined> {
+    let first: { gateway: T; tookMs: number } | undefined;
+    const ask = async (gateway: T): Promise<void> => {
       const askedAt = performance.now();
-      if (await this.#probing.probe(address, signal)) first ??= { address, tookMs: performance.now() - askedAt };
+      if (await this.#probing.probe(gateway, signal)) first ??= { gateway, tookMs: performance.now() - askedAt };
     };
-    void this.#probing.probe(this.#address, signal);
+    void this.#probing.probe(this.#gateway, signal);
     // It counts ticks, since a program that was held up has not read its answers yet.
     for (let waitedMs = 0; this.#waits.size && this.#heardAt < began && performance.now() - began < CHECK_MS_MAX; waitedMs += TICK_MS) {
-      if (first && waitedMs >= this.#graceMs + SLOWER_MAX * first.tookMs) return first.address;
+      if (first && waitedMs >= this.#graceMs + SLOWER_MAX * first.tookMs) return first.gateway;
       if (waitedMs === ALONE_MS) {
         // The first probe may have lost a packet.
-        void this.#probing.probe(this.#address, signal);
-        for (const other of sample(this.#probing.others, OTHERS_MAX)) void ask(other);
+        void this.#probing.probe(this.#gateway, signal);
+        for (const other of sample(this.#probing.others(), OTHERS_MAX)) void ask(other);
       }
       await pause(TICK_MS);
     }
@@ -110,7 +113,7 @@ export class Liveness {
 }
 
 /** Up to `count` of them, at random. */
-function sample(all: readonly string[], count: number): string[] {
+function sample<T>(all: readonly T[], count: number): T[] {
   const left = [...all];
-  return Array.from({ length: count }, () => left.splice(Math.floor(Math.random() * left.length), 1)).flat();
+  return Array.from({ length: count }, () => left.splice(Math.floor(Math.random() * left.length), 1)).flatMap((one) => one);
 }

@@ -1,8 +1,10 @@
-// What only Node.js can do: read a key file, trust a cluster's authorities, ask before sending a body, and wait for processes and streams.
+// What only Node.js can do: read a key file, trust a cluster's authorities, choose an IP address of a name, ask before
+// sending a body, and wait for processes and streams.
 //
 // Nothing is imported until it is needed, and bundlers cannot see the imports. So browsers load this file, too.
 
 import type { ChildProcess } from "node:child_process";
+import type * as Dns from "node:dns/promises";
 import type * as Files from "node:fs/promises";
 import type * as Http from "node:http";
 import type * as Https from "node:https";
@@ -26,6 +28,43 @@ export interface Outgoing {
   signal: AbortSignal;
   cache?: "reload" | "no-store";
   redirect?: "manual";
+  /** Is dialled in place of the URL's host name. `fetch` needs `dispatcher` for that. */
+  ip?: string;
+  dispatcher?: Dispatcher;
+}
+
+/** What carries out the requests of `fetch` in Node.js. It comes from the package undici. */
+interface Dispatcher {
+  dispatch(options: { origin: string | URL; headers: Record<string, string>; servername?: string }, handler: unknown): boolean;
+}
+
+/** The dispatcher of `fetch`, if that connects by itself. None if the program has set a proxy, or in another runtime. */
+function directDispatcher(): Dispatcher | undefined {
+  new Headers(); // Loads undici.
+  const globals = globalThis as unknown as Record<symbol, Dispatcher | undefined>;
+  const dispatcher = globals[Symbol.for("undici.globalDispatcher.2")] ?? globals[Symbol.for("undici.globalDispatcher.1")];
+  return /^_?Agent$/.test(dispatcher?.constructor.name ?? "") ? dispatcher : undefined;
+}
+
+/** The IP addresses of a name. None if it is for a proxy to resolve. */
+export async function resolveName(name: string): Promise<string[]> {
+  if (!directDispatcher()) return [];
+  const found = await (await load<typeof Dns>("node:dns/promises")).lookup(name, { all: true });
+  return found.map(({ address }) => address);
+}
+
+/** The same request, to one IP address of its host. The header `Host` and the certificate still go by the name. */
+export function toAddress(url: string, outgoing: Outgoing, ip: string | undefined): Outgoing {
+  const direct = ip && directDispatcher();
+  if (!direct) return outgoing;
+  const { origin, protocol, host, hostname, port } = new URL(url);
+  const dialled = `${protocol}//${ip.includes(":") ? `[${ip}]` : ip}${port && `:${port}`}`;
+  const dispatch: Dispatcher["dispatch"] = (options, handler) => {
+    // A redirect may lead to another host.
+    if (String(options.origin) !== origin) return direct.dispatch(options, handler);
+    return direct.dispatch({ ...options, origin: dialled, servername: hostname, headers: { ...options.headers, host } }, handler);
+  };
+  return { ...outgoing, ip, dispatcher: { dispatch } };
 }
 
 /** The IP addresses of this machine. None in a browser, in a sandbox, or before Node.js 20.16. */
@@ -102,12 +141,14 @@ export async function fetchInSlices(url: string, outgoing: Outgoing, body: Blob)
 export async function request(url: string, outgoing: Outgoing, agent?: Http.Agent): Promise<Response> {
   const client = await load<typeof Http>(url.startsWith("https:") ? "node:https" : "node:http");
   const { Readable } = await load<typeof Streams>("node:stream");
-  const { method, body, signal } = outgoing;
+  const { method, body, signal, ip } = outgoing;
   const length = body instanceof Blob ? body.size : (body?.length ?? 0);
   const asksFirst = length > UNASKED_BYTES_MAX;
   const headers = { ...outgoing.headers, ...(body && { "Content-Length": length }), ...(asksFirst && { Expect: "100-continue" }) };
   return new Promise((resolve, reject) => {
-    const asking = client.request(url, { method, headers, signal, agent });
+    const { host, hostname } = new URL(url);
+    const dialled = ip && { hostname: ip, servername: hostname, headers: { ...headers, Host: host } };
+    const asking = client.request(url, { method, headers, signal, agent, ...dialled });
     let state: "asked" | "sending" | "over" = "asked";
     const send = (): void => {
       if (state !== "asked") return;

@@ -1,6 +1,6 @@
 // Why a gateway has refused a request, as a code. Only this file knows the texts of gateways that send none.
 
-import type { HeliographError } from "./errors.js";
+import { ForeignError, type HeliographError } from "./errors.js";
 
 /** No rule of a route takes the image. */
 export const UNROUTED = "unrouted";
@@ -8,6 +8,10 @@ export const UNROUTED = "unrouted";
 export const NO_SUCH_ROUTE = "no_such_route";
 /** It is too old for the method, for a word after an inbox's name, or for `at_most`. */
 export const NOT_UNDERSTOOD = "not_understood";
+/** The cluster has never heard of the client's key, or the client has none. */
+export const UNKNOWN_KEY = "unknown_key";
+/** The name is not registered. */
+const UNKNOWN_RECEIVER = "unknown_receiver";
 
 const TEXTS: readonly [RegExp, string][] = [
   [/^there is nothing here/, NO_SUCH_ROUTE],
@@ -25,5 +29,17 @@ export function withCode(failure: HeliographError, reason: unknown): HeliographE
 
 /** The gateway's code, or else the one for its text. */
 export function codeOf(failure: HeliographError): string | undefined {
-  return codes.get(failure) ?? TEXTS.find(([text]) => text.test(failure.message))?.[1];
+  return codes.get(failure) ?? TEXTS.find(([text]) => text.test(failure.message))?.[1] ?? unknownOf(failure);
+}
+
+/** Whether the cluster does not know the key or the receiver. Another cluster may. */
+export function isUnknown(failure: HeliographError): boolean {
+  return [UNKNOWN_KEY, UNKNOWN_RECEIVER].includes(codeOf(failure) ?? "");
+}
+
+function unknownOf(failure: HeliographError): string | undefined {
+  if (failure instanceof ForeignError) return undefined;
+  const { status, message } = failure;
+  if (status === 401 || (status === 403 && message.includes("this cluster does not know the key"))) return UNKNOWN_KEY;
+  return status === 404 && /unknown receiver|registered/.test(message) ? UNKNOWN_RECEIVER : undefined;
 }

@@ -117,6 +117,8 @@ export class SendQueue {
 
   /** The first images, as far as they have one sender and different keys. */
   #nextBundle(): Item[] {
+    // A bundle succeeds as a whole, also at a cluster that knows none of its receivers.
+    if (this.#door.isUndecided) return [];
     const items: Item[] = [];
     const ownKeys = new Set<string | undefined>();
     for (const { upload, item } of this.#entries) {

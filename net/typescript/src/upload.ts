@@ -175,7 +175,7 @@ export async function uploadResult(door: Door, picture: Picture | undefined, pat
   const retries = new Retries(door);
   let receipt: Receipt | { was_sent: true } | undefined;
   while (!receipt) {
-    const address = door.choose();
+    const gateway = await door.choose();
     try {
       const answer = await door.once("POST", path, asking);
       receipt = await answer.document(answer.status === 208 ? "was_sent" : "checksum");
@@ -183,7 +183,7 @@ export async function uploadResult(door: Door, picture: Picture | undefined, pat
       let failure = ours(error);
       if ([403, 507].includes(failure.status)) throw failure;
       if (failure.status === 404 && codeOf(failure) === NO_SUCH_ROUTE) {
-        door.leave(address);
+        door.leave(gateway);
         failure = new HeliographError(501, "the gateway is too old for a result's name, type, labels or outputs: upgrade it");
       }
       await retries.after(failure);

@@ -1,0 +1,44 @@
+// The cluster of a client: the one where it first succeeded. A gateway of any other cluster is a stranger.
+//
+// A machine that comes back empty may form a cluster of its own, with the same keys. Only the cluster's id tells them apart.
+
+import { Reminder, warn } from "./log.js";
+
+/** In an answer it names the gateway's cluster. In a request it makes a stranger refuse. */
+export const CLUSTER_HEADER = "Heliograph-Cluster";
+/** Between attempts to learn the id from a gateway whose answers lack it. */
+const LEARN_MS = 10_000;
+
+export class Affinity {
+  /** None before the first success, and until a gateway has told it. */
+  cluster: string | undefined;
+  hasSucceeded = false;
+  readonly #strangers = new Reminder();
+  #learnAt = -Infinity;
+
+  /** `lost` is the client's cluster if all its addresses have just answered for another one. */
+  onSuccess(cluster: string | undefined, lost?: string): void {
+    this.hasSucceeded = true;
+    if (lost && this.cluster === lost && cluster !== lost) {
+      warn(`no address belongs to cluster ${lost} any more: the client uses the one that answers there`);
+      this.cluster = undefined;
+    }
+    this.cluster ??= cluster;
+  }
+
+  onStranger(text: string): void {
+    this.#strangers.warn(text);
+  }
+
+  /** Whether a gateway should be asked for the id. */
+  learnsNow(): boolean {
+    if (this.cluster || performance.now() < this.#learnAt) return false;
+    this.#learnAt = performance.now() + LEARN_MS;
+    return true;
+  }
+}
+
+/** What a gateway has told, if that is an id. */
+export function clusterId(told: unknown): string | undefined {
+  return typeof told === "string" && /^[0-9a-f]{32}$/.test(told) ? told : undefined;
+}
