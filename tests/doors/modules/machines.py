@@ -1,0 +1,100 @@
+"""Addresses whose machine a test can swap, and a host name that leads to them, for addresses.py."""
+
+import contextlib
+import fcntl
+import os
+import random
+import socket
+import threading
+
+PORT = 7480
+BUSY = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+
+
+class Machine:
+    """A loopback address. It passes TCP on to a gateway, or fails as it is told. Each change breaks its connections."""
+
+    def __init__(self):
+        self.ip = "127." + ".".join(str(random.randint(2, 250)) for _ in range(3))
+        self.url = f"http://{self.ip}:{PORT}"
+        #: All that clients have sent since the last change.
+        self.heard = b""
+        self._sockets = []
+
+    def serve(self, gateway):
+        """`gateway` is a host and a port."""
+
+        def relay(client):
+            server = socket.create_connection(gateway)
+            self._sockets.append(server)
+            threading.Thread(target=self._copy, args=(server, client, False), daemon=True).start()
+            self._copy(client, server, True)
+
+        self._listen(relay)
+
+    def hang(self):
+        self._listen(lambda _client: None)
+
+    def be_busy(self):
+        def refuse(client):
+            client.recv(1 << 16)
+            client.sendall(BUSY)
+
+        self._listen(refuse)
+
+    def switch_off(self):
+        while self._sockets:
+            with self._sockets.pop(0) as connection, contextlib.suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
+        self.heard = b""
+
+    def _listen(self, handle):
+        self.switch_off()
+        listener = socket.create_server((self.ip, PORT))
+        self._sockets.append(listener)
+
+        def serve(client):
+            with contextlib.suppress(OSError):
+                handle(client)
+
+        def accept():
+            with contextlib.suppress(OSError):
+                while True:
+                    client, _ = listener.accept()
+                    self._sockets.append(client)
+                    threading.Thread(target=serve, args=[client], daemon=True).start()
+
+        threading.Thread(target=accept, daemon=True).start()
+
+    def _copy(self, source, target, is_from_client):
+        with contextlib.suppress(OSError):
+            while piece := source.recv(1 << 16):
+                if is_from_client:
+                    self.heard += piece
+                target.sendall(piece)
+        with contextlib.suppress(OSError):
+            target.shutdown(socket.SHUT_WR)
+
+
+class Resolver:
+    """The file /etc/hosts of the programs that run behind `prefix`. They ask no other source."""
+
+    def __init__(self, folder):
+        self._hosts = folder / "hosts"
+        self._hosts.touch()
+        (folder / "nsswitch.conf").write_text("hosts: files\n")
+        (folder / "host.conf").write_text("multi on\n")
+        mounts = 'for file in hosts nsswitch.conf host.conf; do mount --bind "$0/$file" "/etc/$file" || exit; done; exec "$@"'
+        self.prefix = ["unshare", "--mount", *(["--map-root-user"] if os.getuid() else []), "sh", "-c", mounts, folder]
+
+    def point(self, names, *ips):
+        """One write of a fixed length, so that no reader sees half of the file."""
+        with open(self._hosts, "r+") as file:
+            file.write("".join(f"{ip} {names}\n" for ip in ips).ljust(1000, "\n"))
+
+    @contextlib.contextmanager
+    def hanging(self):
+        """A lease makes each `open` wait. The process must ignore SIGIO."""
+        with open(self._hosts, "r+") as file:
+            fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+            yield
