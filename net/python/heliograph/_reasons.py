@@ -38,5 +38,5 @@ def reason_of(failure: HeliographError) -> str | None:
 
 
 def is_unknown(failure: HeliographError) -> bool:
-    """Whether the cluster does not know the key or the receiver. Another cluster may."""
-    return reason_of(failure) in (UNKNOWN_KEY, UNKNOWN_RECEIVER)
+    """Whether the cluster does not know the key, the receiver, or a spooled frame's ticket. Another cluster may."""
+    return reason_of(failure) in (UNKNOWN_KEY, UNKNOWN_RECEIVER, FORGOTTEN)

@@ -28,6 +28,7 @@ sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[2]))
 from harness.checks import HELIO, TIMEOUT, check, equal, pause, require_success, select, summary, until, workspace  # noqa: E402
 from harness.cluster import Cluster, token_of  # noqa: E402
+from heliograph.spool import waiting  # noqa: E402
 from machines import PORT, Machine, Resolver  # noqa: E402
 from shape import chosen  # noqa: E402
 
@@ -59,7 +60,7 @@ class Client:
         with open(self.log, "w") as log:
             self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
         stage.stack.enter_context(self._process)
-        stage.stack.callback(self._process.kill)
+        stage.stack.callback(self.kill)
         threading.Thread(target=self._listen, daemon=True).start()
         equal(self._answers.get(timeout=TIMEOUT), {"status": 200})
 
@@ -67,6 +68,10 @@ class Client:
         for facts in map(json.loads, self._process.stdout):
             self.handled.append(facts["handled"]) if "handled" in facts else self._answers.put(facts)
         self._answers.put({"status": None, "error": "the client has ended"})
+
+    def kill(self):
+        self._process.kill()
+        self._process.wait()
 
     def order(self, do, **more):
         print(json.dumps({"do": do, "to": self._stage.receiver, **more}), file=self._process.stdin, flush=True)
@@ -160,6 +165,8 @@ def outage_is_no_rebuild(stage):
     client.fails(0)
     third.serve(stage.empty)
     client.fails(0, key="own key")
+    first.hang()
+    client.fails(0)
     first.be_busy()
     client.fails(503)
     first.serve(stage.own)
@@ -226,6 +233,22 @@ def new_client_finds_the_cluster_that_knows_it(stage):
     client = stage.client(machines)
     client.order("work", to=pool)
     until("the job", lambda: client.handled == ["job"])
+
+
+def spool_of_an_earlier_run_finds_its_cluster(stage):
+    """Its frame continues an idempotency key, and is in doubt. The twin knows neither that nor the receiver."""
+    first, second = stage.machines(stage.twin, stage.own)
+    spool = stage.folder / "spool"
+    client = stage.client([second], patience=SHORT_PATIENCE)
+    client.order("spool", names=["sent"], spool=str(spool))
+    until("the first frame", lambda: stage.arrived(own) and not waiting(spool))
+    second.hang()
+    client.order("spool", names=["left"], spool=str(spool))
+    until("a request that continues the key", lambda: b"/v1/images/after/" in second.heard)
+    client.kill()
+    second.serve(stage.own)
+    stage.client([first, second]).sends(0, do="stream", spool=str(spool))
+    equal(stage.arrived(own), ["sent", "left"])
 
 
 def unknown_receiver_is_still_refused(stage):
@@ -370,6 +393,7 @@ PARTS = {
     swap_is_refused_by_the_node: False,
     rebuilt_cluster_is_used: False,
     new_client_finds_the_cluster_that_knows_it: False,
+    spool_of_an_earlier_run_finds_its_cluster: False,
     unknown_receiver_is_still_refused: False,
     workers_and_spools_wait_for_their_cluster: True,
     each_address_of_a_name_is_tried: False,
@@ -380,6 +404,8 @@ PARTS = {
     proxy_of_fetch_gets_the_name: False,
     node_comes_back_empty: False,
 }
+#: Parts for one kind of client. Both of Python have the same spool.
+ONLY = {spool_of_an_earlier_run_finds_its_cluster: "python", proxy_of_fetch_gets_the_name: "typescript"}
 
 
 @contextlib.contextmanager
@@ -420,8 +446,7 @@ cells = [
     for part in select(PARTS, options.parts)
     for kind in options.kind or KINDS
     for port in ([PORT, PORT + 1] if PARTS[part] and not options.released else [PORT])
-    if (part is not proxy_of_fetch_gets_the_name or kind == "typescript")
-    and not (part is swap_is_refused_by_the_node and options.released)
+    if ONLY.get(part, kind) == kind and not (part is swap_is_refused_by_the_node and options.released)
 ]
 signal.signal(signal.SIGIO, signal.SIG_IGN)
 

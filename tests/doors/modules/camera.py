@@ -5,6 +5,7 @@ what they handle.
 """
 
 import asyncio
+import contextlib
 import json
 import random
 import sys
@@ -16,6 +17,9 @@ from heliograph.aio import AsyncHeliograph
 
 random.SystemRandom.choice = lambda _, choices: choices[0]
 SETTINGS = json.loads(sys.argv[2])
+#: The streams that stay open between orders, by their spool.
+streams = {}
+opened = contextlib.ExitStack()
 
 
 def say(**facts):
@@ -34,6 +38,10 @@ def obey(helio, do, to, names=(), key=None, spool=None):
         with helio.sending(spool=spool) as stream:
             for name in names:
                 stream.send(name.encode(), sender="camera", to=to, name=name)
+    elif do == "spool":
+        if spool not in streams:
+            streams[spool] = opened.enter_context(helio.sending(spool=spool))
+        streams[spool].send(names[0].encode(), sender="camera", to=to, name=names[0])
     else:
         threading.Thread(target=getattr(helio, do), args=(to, handle), daemon=True).start()
 

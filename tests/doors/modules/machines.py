@@ -33,7 +33,11 @@ class Machine:
         self._listen(relay)
 
     def hang(self):
-        self._listen(lambda _client: None)
+        def read(client):
+            while piece := client.recv(1 << 16):
+                self.heard += piece
+
+        self._listen(read)
 
     def be_busy(self):
         def refuse(client):
