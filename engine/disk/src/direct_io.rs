@@ -2,9 +2,13 @@
 //!
 //! Every transfer is whole blocks of 4096 bytes, whatever the disk. So one code path serves disks with sectors of 512 and of
 //! 4096 bytes, and files can be copied between them.
+//!
+//! No transfer is polled. glommio would poll every drive that has polling queues, and has no setting against it. A core then spins
+//! while it waits, and on Linux 6.1 a polled read never ends if the drive needs two requests for it.
 
 use std::future::{Future, poll_fn};
 use std::io;
+use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -14,7 +18,10 @@ use glommio::allocate_dma_buffer;
 use glommio::io::{DmaBuffer, DmaFile, OpenOptions, ReadResult};
 use proto::limits::BLOCK_BYTES;
 
-use crate::error::from_glommio;
+use crate::error::{from_glommio, is_no_descriptor};
+
+/// It lies on a tmpfs, also in containers and under systemd's `PrivateDevices`.
+const NEVER_POLLED: &str = "/dev/null";
 
 /// A zeroed buffer of whole blocks, from io_uring's registered memory while that lasts. For small and medium I/O.
 pub(crate) fn zeroed(bytes: usize) -> DmaBuffer {
@@ -44,10 +51,10 @@ pub(crate) async fn open_to_read(path: &Path) -> io::Result<DmaFile> {
 /// The kernel updates a file's access time on the thread that submits the read, and may wait for the filesystem's
 /// journal there. A drive that hangs would stop the whole core.
 async fn open_existing(options: &mut OpenOptions, path: &Path, flags: i32) -> io::Result<DmaFile> {
-    match options.custom_flags(flags | libc::O_NOATIME).dma_open(path).await.map_err(from_glommio) {
+    match open_unpolled(options.custom_flags(flags | libc::O_NOATIME), path).await {
         // Only the file's owner may use that flag.
         Err(error) if error.raw_os_error() == Some(libc::EPERM) => {
-            options.custom_flags(flags).dma_open(path).await.map_err(from_glommio)
+            open_unpolled(options.custom_flags(flags), path).await
         }
         opened => opened,
     }
@@ -55,7 +62,30 @@ async fn open_existing(options: &mut OpenOptions, path: &Path, flags: i32) -> io
 
 /// Creates an empty file, which must not exist yet.
 pub(crate) async fn create(path: &Path) -> io::Result<DmaFile> {
-    OpenOptions::new().read(true).write(true).create_new(true).dma_open(path).await.map_err(from_glommio)
+    open_unpolled(OpenOptions::new().read(true).write(true).create_new(true), path).await
+}
+
+/// glommio decides by a file's device, once, whether to poll it. So this opens `NEVER_POLLED`, too, and moves the real file
+/// under that descriptor. The result's `path` and `inode` mean nothing.
+#[allow(unsafe_code)]
+async fn open_unpolled(options: &OpenOptions, path: &Path) -> io::Result<DmaFile> {
+    // First, so that no file is created if descriptors run out.
+    let unpolled = match DmaFile::open(NEVER_POLLED).await.map_err(from_glommio) {
+        Ok(unpolled) => unpolled,
+        Err(error) if is_no_descriptor(&error) => return Err(error),
+        // A chroot without the usual /dev.
+        Err(_) => return options.dma_open(path).await.map_err(from_glommio),
+    };
+    let file = match options.dma_open(path).await {
+        Ok(file) => file,
+        Err(error) => return unpolled.close().await.and(Err(error)).map_err(from_glommio),
+    };
+    // SAFETY: both descriptors are open and ours. `unpolled` keeps its number, and has no operation under way.
+    if unsafe { libc::dup3(file.as_raw_fd(), unpolled.as_raw_fd(), libc::O_CLOEXEC) } < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    file.close().await.map_err(from_glommio)?;
+    Ok(unpolled)
 }
 
 /// Writes the whole buffer. A short write is a failure.
