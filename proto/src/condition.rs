@@ -116,4 +116,11 @@ pub struct FailedDrive {
     pub is_retired: bool,
     /// Whether the disk works, and the start missed chunk files or a drive that the node had.
     pub is_incomplete: bool,
+    /// One of its files that cannot be read; empty if none is known.
+    #[wire(with = sparse)]
+    pub file: String,
+    /// Whether a read of that file does not end.
+    pub is_late: bool,
+    /// Whether the disk works, and the node's user may not open that file.
+    pub is_forbidden: bool,
 }

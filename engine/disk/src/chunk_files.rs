@@ -6,7 +6,8 @@
 //! Invariants:
 //! - A completed write is durable.
 //! - The slot table of a closed file names every chunk in it. Those of an open file are found by reading all of it.
-//! - At most `IO_UNITS_MAX` reads and writes are under way on each drive; further ones wait in order.
+//! - At most `IO_UNITS_MAX` reads and as many writes are under way on each drive; further ones wait in order. So reads that never
+//!   end hold up no write.
 //! - A chunk file appears under its name only when it is complete: allocated, its header and slot table durable.
 
 use std::cell::{Cell, RefCell};
@@ -38,7 +39,7 @@ use crate::chunk_file_header::{ChunkFileHeader, ChunkHeaderError};
 use crate::descriptors;
 use crate::dir::{DataDir, DataDirView, chunk_files_in, remove_unfinished, sync_dir};
 use crate::direct_io;
-use crate::error::{Outcome, from_glommio, is_device_fault, outcome};
+use crate::error::{Outcome, from_glommio, is_device_fault, is_forbidden, outcome};
 use crate::inventory;
 use crate::machine;
 use crate::new_file::{self, NewFile};
@@ -47,7 +48,7 @@ use crate::reading;
 use crate::repair::{Repair, lengthen};
 use crate::write_depth::WriteDepth;
 
-/// Maximum reads and writes under way: well below the 128 entries of io_uring, and enough for any disk of today.
+/// Maximum reads, or writes, under way: well below the 128 entries of io_uring, and enough for any disk of today.
 const IO_UNITS_MAX: u64 = 32;
 /// Bytes of a slot table that are written at once.
 const TABLE_PIECE_BYTES: usize = 256 << 10;
@@ -108,6 +109,12 @@ impl ChunkOpenError {
     pub fn is_device_fault(&self) -> bool {
         matches!(self, ChunkOpenError::System { error, .. } if is_device_fault(error))
     }
+
+    /// Whether the file's owner or mode forbids it.
+    #[must_use]
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self, ChunkOpenError::System { error, .. } if is_forbidden(error))
+    }
 }
 
 /// A chunk file as it will be after its repairs.
@@ -142,7 +149,8 @@ struct Inner {
     without_inodes: RefCell<BTreeSet<DriveId>>,
     open: RefCell<OpenFiles>,
     opening: BTreeMap<DriveId, Budget>, // one file at a time, so that many reads of it share a descriptor
-    io: BTreeMap<DriveId, Budget>,
+    reading: BTreeMap<DriveId, Budget>,
+    writing: BTreeMap<DriveId, Budget>,
     beside_log: WriteDepth,
     complained: Cell<Option<Instant>>,
 }
@@ -208,8 +216,8 @@ impl ChunkFiles {
     #[must_use]
     pub fn new(dir: &DataDir, core: CoreId, pool: BufferPool) -> ChunkFiles {
         let dir = dir.view().clone();
-        let io = dir.drives().map(|(drive, _)| (drive, Budget::new(IO_UNITS_MAX))).collect();
-        let opening = dir.drives().map(|(drive, _)| (drive, Budget::new(1))).collect();
+        let budgets = |units| dir.drives().map(|(drive, _)| (drive, Budget::new(units))).collect();
+        let [opening, reading, writing] = [1, IO_UNITS_MAX, IO_UNITS_MAX].map(budgets);
         let open_max = descriptors::chunk_files_max(descriptors::limit().unwrap_or(0), dir.cores());
         let open = RefCell::new(OpenFiles::new(open_max as usize));
         let inner = Inner {
@@ -220,7 +228,8 @@ impl ChunkFiles {
             without_inodes: RefCell::default(),
             open,
             opening,
-            io,
+            reading,
+            writing,
             beside_log: WriteDepth::new(IO_UNITS_MAX),
             complained: Cell::default(),
         };
@@ -348,7 +357,7 @@ impl ChunkFiles {
                     let path = self.path(extent.file);
                     tracing::error!(path = %path.display(), %error, "cannot read a chunk; using other copies, and trying again");
                 }
-                Err(reading::failure(&error))
+                Err(if is_forbidden(&error) { DiskError::Forbidden } else { reading::failure(&error) })
             }
         }
     }
@@ -445,13 +454,13 @@ async fn close(file: Option<Rc<DmaFile>>) -> io::Result<()> {
 }
 
 impl Inner {
-    /// Waits until the file's drive takes another read or write.
+    /// Waits until the file's drive takes another write.
     fn turn(&self, file: FileId) -> Acquire {
-        self.io[&drive_of(file)].acquire(1)
+        self.writing[&drive_of(file)].acquire(1)
     }
 
     async fn read(&self, extent: Extent) -> io::Result<ReadResult> {
-        let _unit = self.turn(extent.file).await;
+        let _unit = self.reading[&drive_of(extent.file)].acquire(1).await;
         let known = self.open.borrow_mut().readable(extent.file);
         let file = match known {
             Some(file) => file,

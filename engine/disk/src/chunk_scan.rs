@@ -31,7 +31,7 @@ pub struct ChunkScan {
     absent: BTreeSet<FileId>,
     absent_drives: Vec<PathBuf>, // their entries in the inventory
     unnoted: Vec<FileId>,        // the inventory lacks them
-    /// The last read that the device failed.
+    /// The last read that the device failed, or that was forbidden.
     pub read_error: Option<ChunkOpenError>,
     /// A write or sync that the device failed. Nothing more may be confirmed on the drive then.
     pub write_error: Option<ChunkOpenError>,
@@ -123,11 +123,17 @@ impl ChunkScan {
         self.unread = Some(listed);
     }
 
-    /// Reads and syncs one of them; `None` if the device fails. With `skips_errors`, the chunks that begin in unreadable blocks are lost.
+    /// Reads and syncs one of them; `None` if the device fails, or the file is forbidden. With `skips_errors`, the chunks that begin in unreadable blocks are lost.
     pub fn read(&mut self, file: FileId, skips_errors: bool) -> Result<Option<FoundChunkFile>, ChunkOpenError> {
         let view = self.dir.view();
         let loaded = chunk_files::load_file(view, self.core, file, if skips_errors { SKIPS_MAX } else { 0 });
-        let Some(found) = note(&mut self.read_error, loaded)? else { return Ok(None) };
+        let found = match loaded {
+            Err(error) if error.is_device_fault() || error.is_forbidden() => {
+                self.read_error = Some(error);
+                return Ok(None);
+            }
+            loaded => loaded?,
+        };
         note(&mut self.write_error, chunk_files::sync(&view.chunk_path(self.core, file)))?;
         self.allocate(file);
         self.unread.as_mut().expect("the file was listed").remove(&file);

@@ -22,6 +22,12 @@ pub fn is_no_descriptor(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
+/// Whether a file's owner or mode forbids what was tried.
+#[must_use]
+pub fn is_forbidden(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EACCES | libc::EPERM))
+}
+
 /// Whether a device or its filesystem has failed, as opposed to a mistake in the setup. A filesystem turns read-only after errors.
 #[must_use]
 pub fn is_device_fault(error: &io::Error) -> bool {

@@ -44,7 +44,7 @@ mod new_file;
 mod no_descriptor_test;
 mod open_files;
 mod page_folder;
-mod reading;
+pub mod reading;
 pub mod repair;
 mod set_aside;
 pub mod small_files;

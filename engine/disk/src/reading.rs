@@ -7,6 +7,8 @@ use std::path::Path;
 
 use logic::seam::io::DiskError;
 
+use crate::error::is_forbidden;
+
 /// Opens a regular file for reading. Anything else is an error; opening a pipe, for example, would wait for ever.
 pub(crate) fn open(path: &Path) -> io::Result<File> {
     // O_NONBLOCK has no effect on regular files.
@@ -23,6 +25,13 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     io::Read::read_to_end(&mut open(path)?, &mut bytes)?;
     Ok(bytes)
+}
+
+/// Whether this process may not open a file for reading, or also for writing. Blocking.
+#[must_use]
+pub fn is_refused(path: &Path, writes: bool) -> bool {
+    let opened = OpenOptions::new().read(true).write(writes).custom_flags(libc::O_NONBLOCK).open(path);
+    opened.is_err_and(|error| is_forbidden(&error))
 }
 
 /// Classifies a read error while the node runs: a temporary refusal of the system, or unreadable bytes.

@@ -447,7 +447,7 @@ impl Group {
                     ),
                 };
                 let state = if let Phase::Running(running) = &phase { Some(&running.state) } else { None };
-                self.reports.on_report(cx, *report, state, status);
+                self.reports.on_report(cx, *report, state, &self.faults.failed_reads, status);
             }
             (Phase::Running(running), CoreNote::Sampled { has_read }) => {
                 running

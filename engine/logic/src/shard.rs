@@ -322,6 +322,7 @@ impl Stages {
             Input::ChunkRead { ticket, result } => self.on_chunk_read(cx, ticket, result),
             Input::FileCreated { file, result } => self.holder.chunks.space.on_file_created(file, result),
             Input::FileOpened { file } => self.holder.chunks.space.on_file_opened(file),
+            Input::FileForbidden { file } => self.holder.chunks.space.on_file_forbidden(file),
             Input::FileUnallocated { file } => self.holder.chunks.space.on_file_unallocated(file),
             Input::FileClosed { file } => self.holder.chunks.space.on_file_closed(file),
             Input::Space { drive, room } => self.holder.chunks.space.on_room(drive, room),

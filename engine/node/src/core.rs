@@ -15,6 +15,8 @@ pub(crate) mod new_files;
 pub(crate) mod parcels;
 pub(crate) mod pools;
 pub(crate) mod queue;
+pub(crate) mod read_faults;
+pub(crate) mod reads;
 pub(crate) mod relays;
 pub(crate) mod replies;
 pub(crate) mod shares;
@@ -53,6 +55,7 @@ use self::new_files::NewFiles;
 use self::parcels::{Parcel, Parcels};
 use self::pools::Pools;
 use self::queue::Queue;
+use self::read_faults::ReadFaults;
 use self::relays::Relays;
 use self::replies::Replies;
 use self::shares::Shares;
@@ -142,6 +145,7 @@ pub(crate) struct Core {
     pub(crate) ticked: link::Event,
     pub(crate) writes: Writes,
     pub(crate) new_files: NewFiles,
+    pub(crate) read_faults: ReadFaults,
     pub(crate) discarded: Discarded,
     pub(crate) ending: Ending,
     pub(crate) inputs: Rc<Inputs>,

@@ -48,8 +48,12 @@ pub const WAITING_MESSAGES_MAX: usize = 16 << 10;
 pub const SPACE_INTERVAL_US: u64 = 1_000_000;
 /// A core that competes with others for the last room of a drive measures it again after this long.
 pub const NEW_FILE_RETRY: Duration = Duration::from_millis(10);
-/// A further drive hangs when its reads, or its writes, are under way and none has ended for this long.
+/// A further drive hangs when writes are under way and none has ended for this long. A read on any drive is late then.
 pub const DRIVE_HANGS_US: u64 = 10_000_000;
+/// With so many late reads on a drive, a core begins no further ones there.
+pub const LATE_READS_MAX: usize = 8;
+/// The scan of one chunk file is late after this long. It may read 64 MiB, while all other cores do the same.
+pub const SCAN_HANGS_US: u64 = 60_000_000;
 /// Bytes of slot tables that a core reads before it starts. It reads the others while it runs.
 pub const START_TABLE_BYTES: usize = 32 << 20;
 /// Bytes of them that a scan after the start passes on at once.

@@ -37,6 +37,7 @@ use crate::core::clock::Clock;
 use crate::core::ending::Ending;
 use crate::core::hanging::Writes;
 use crate::core::new_files::NewFiles;
+use crate::core::read_faults::ReadFaults;
 use crate::core::shares::ConnectionCounts;
 use crate::cpus;
 use crate::error::NodeError;
@@ -295,6 +296,7 @@ fn start_cores(
     }
     // Only now, since it changes the times by which a copy is told.
     disk::allocation::complete_log(dir.view());
+    let read_faults = ReadFaults::default();
     let new_files = NewFiles::new(dir.view().drives().map(|(drive, _)| drive));
     let connections = connections(config, dir)?;
     let of_clients = ConnectionCounts::new(connections_a_client(config, connections.clients));
@@ -324,6 +326,7 @@ fn start_cores(
             clock,
             writes: writes.clone(),
             new_files: new_files.clone(),
+            read_faults: read_faults.clone(),
             ending: ending.clone(),
             endpoint,
             start,

@@ -4,26 +4,25 @@
 //! Expected failures, a full disk and unreadable sectors, go back to logic as results.
 
 pub(crate) mod drives;
+pub(crate) mod reads;
 pub(crate) mod snapshots;
 
 use std::io;
 use std::rc::Rc;
 
-use disk::error::{is_device_fault, is_no_descriptor, is_no_space};
-use disk::{ChunkBuffer, SmallFiles};
-use link::{breathe, sleep};
+use disk::SmallFiles;
+use disk::error::{is_device_fault, is_forbidden, is_no_descriptor, is_no_space};
+use link::sleep;
 
 use logic::image::store::layout::{FILE_BYTES, SLOT_BYTES, drive_of};
 use logic::seam::io::{BufId, DiskError, DriveId, Extent, FileId, Input, LogWrite, SegmentId, Ticket};
-use logic::seam::limits::SMALL_CHUNK_BLOCKS;
-use proto::checksum::Sums;
 use proto::ids::ClusterId;
 use proto::limits::SECTOR_BYTES;
 
-use crate::core::buffers::{BufferUse, Filled, Use};
+use crate::core::buffers::{BufferUse, Use};
 use crate::core::new_files::NewFile;
 use crate::core::{Core, GroupFiles, SmallWrite};
-use crate::limits::{IDENTITY_RETRY, NEW_FILE_RETRY, READ_RUN_BLOCKS, SPACE_INTERVAL_US, SUM_PIECE_BYTES};
+use crate::limits::{IDENTITY_RETRY, NEW_FILE_RETRY, SPACE_INTERVAL_US};
 
 type Sector = Box<[u8; SECTOR_BYTES]>;
 
@@ -52,69 +51,6 @@ pub(crate) fn chunk_write(core: &Rc<Core>, ticket: Ticket, extent: Extent, chunk
             Err(error) => failed_in(&own, extent.file, "write a chunk", &error),
         }
     });
-}
-
-/// An `Effect::ChunkRead`.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ChunkRead {
-    pub ticket: Ticket,
-    pub extent: Extent,
-    pub length: u32,
-}
-
-/// Reads chunks. Small ones that follow each other on disk share a request.
-pub(crate) fn chunk_reads(core: &Rc<Core>, reads: &[ChunkRead]) {
-    for run in runs(reads) {
-        let id = drive_of(run[0].extent.file);
-        if core.drives[&id].reading.hangs() {
-            run.iter().for_each(|read| drives::fail_read(core, read.ticket));
-            continue;
-        }
-        core.drives[&id].reads.borrow_mut().extend(run.iter().map(|read| read.ticket));
-        let (own, run) = (core.clone(), run.to_vec());
-        core.operate("chunk read", async move {
-            let drive = &own.drives[&id];
-            let _operation = drive.reading.begin();
-            let extents: Vec<Extent> = run.iter().map(|read| read.extent).collect();
-            for (ChunkRead { ticket, length, .. }, read) in run.into_iter().zip(own.chunks.read_run(&extents).await) {
-                if !drive.reads.borrow_mut().remove(&ticket) {
-                    continue;
-                }
-                let result = match read {
-                    Ok(chunk) => {
-                        let (crc32, crc64) = sums(&chunk, length).await;
-                        Ok(own.buffers.add(Filled { chunk, length, crc32, crc64 }, None))
-                    }
-                    Err(error) => Err(error),
-                };
-                own.inputs.push(Input::ChunkRead { ticket, result });
-            }
-        });
-    }
-}
-
-fn runs(reads: &[ChunkRead]) -> impl Iterator<Item = &[ChunkRead]> {
-    let mut blocks = 0; // of the run, before `one`
-    reads.chunk_by(move |one, next| {
-        blocks += one.extent.blocks;
-        let joins = one.extent.is_followed_by(&next.extent)
-            && one.extent.blocks.max(next.extent.blocks) <= SMALL_CHUNK_BLOCKS
-            && blocks + next.extent.blocks <= READ_RUN_BLOCKS;
-        blocks *= u32::from(joins);
-        joins
-    })
-}
-
-/// Computes both checksums of a payload in pieces, and lets other tasks run in between.
-async fn sums(chunk: &ChunkBuffer, length: u32) -> (u32, u64) {
-    let mut sums = Sums::new();
-    for (number, piece) in chunk.payload(length as usize).chunks(SUM_PIECE_BYTES).enumerate() {
-        if number > 0 {
-            breathe().await;
-        }
-        sums.update(piece);
-    }
-    sums.finish()
 }
 
 /// `Effect::FileCreate`.
@@ -168,13 +104,18 @@ pub(crate) fn file_open(core: &Rc<Core>, file: FileId, signature: u64, reserve_b
     let own = core.clone();
     core.operate("opening of a chunk file", async move {
         let _operation = own.drives[&drive_of(file)].writing.begin();
-        match own.chunks.allocate(file, reserve_bytes).await {
-            Ok(true) => {}
+        let opened = match own.chunks.allocate(file, reserve_bytes).await {
+            Ok(true) => own.chunks.open(file, signature).await,
             Ok(false) => return own.inputs.push(Input::FileUnallocated { file }),
-            Err(error) => return failed_in(&own, file, "open a chunk file", &error),
-        }
-        match own.chunks.open(file, signature).await {
+            Err(error) => Err(error),
+        };
+        match opened {
             Ok(()) => own.inputs.push(Input::FileOpened { file }),
+            // Nothing was written.
+            Err(error) if is_forbidden(&error) => {
+                own.read_faults.note_forbidden(drive_of(file), own.chunks.path(file));
+                own.inputs.push(Input::FileForbidden { file });
+            }
             Err(error) => failed_in(&own, file, "open a chunk file", &error),
         }
     });
@@ -234,15 +175,6 @@ pub(crate) fn segments_retire(core: &Rc<Core>, end: SegmentId) {
         if let Err(error) = group(&own).log.retire(end).await {
             fatal(&own, "recycle log segments", &error);
         }
-    });
-}
-
-/// `Effect::LogRead`.
-pub(crate) fn log_read(core: &Rc<Core>, ticket: Ticket, segment: SegmentId, offset: u32, length: u32) {
-    let own = core.clone();
-    core.operate("log read", async move {
-        let result = group(&own).log.read(segment, offset, length).await;
-        own.inputs.push(Input::LogRead { ticket, result });
     });
 }
 
@@ -325,28 +257,4 @@ pub(crate) fn group(core: &Core) -> &GroupFiles {
 
 pub(crate) fn fatal(core: &Core, what: &str, error: &io::Error) {
     drives::fail(core, DriveId(0), &format!("cannot {what}: {error}"));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Each read is a file, a first block and a number of blocks. Checks the lengths of the runs.
-    fn check(reads: impl IntoIterator<Item = (u32, u32, u32)>, expected: &[usize]) {
-        let read = |(file, block, blocks): (u32, u32, u32)| ChunkRead {
-            ticket: Ticket(0),
-            extent: Extent { file: FileId(file.into()), block, blocks },
-            length: 1,
-        };
-        let reads: Vec<ChunkRead> = reads.into_iter().map(read).collect();
-        assert_eq!(runs(&reads).map(<[_]>::len).collect::<Vec<_>>(), expected);
-    }
-
-    #[test]
-    fn small_neighbours_share_a_read_of_bounded_size() {
-        check([(1, 0, 2), (1, 2, 17), (1, 19, 1)], &[3]);
-        check([(1, 0, 2), (1, 3, 2), (2, 5, 2), (2, 3, 2), (2, 3, 2)], &[1, 1, 1, 1, 1]);
-        check([(1, 0, 2), (1, 2, 18), (1, 20, 2), (1, 22, 2)], &[1, 1, 2]);
-        check((0..40).map(|number| (1, number * 8, 8)), &[16, 16, 8]);
-    }
 }

@@ -9948,6 +9948,9 @@ impl<'a> FailedDrive<'a> {
   pub const VT_ID: ::flatbuffers::VOffsetT = 6;
   pub const VT_RETIRED: ::flatbuffers::VOffsetT = 8;
   pub const VT_INCOMPLETE: ::flatbuffers::VOffsetT = 10;
+  pub const VT_FILE: ::flatbuffers::VOffsetT = 12;
+  pub const VT_LATE: ::flatbuffers::VOffsetT = 14;
+  pub const VT_FORBIDDEN: ::flatbuffers::VOffsetT = 16;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -9959,8 +9962,11 @@ impl<'a> FailedDrive<'a> {
     args: &'args FailedDriveArgs<'args>
   ) -> ::flatbuffers::WIPOffset<FailedDrive<'bldr>> {
     let mut builder = FailedDriveBuilder::new(_fbb);
+    if let Some(x) = args.file { builder.add_file(x); }
     if let Some(x) = args.id { builder.add_id(x); }
     if let Some(x) = args.path { builder.add_path(x); }
+    builder.add_forbidden(args.forbidden);
+    builder.add_late(args.late);
     builder.add_incomplete(args.incomplete);
     builder.add_retired(args.retired);
     builder.finish()
@@ -9995,6 +10001,27 @@ impl<'a> FailedDrive<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<bool>(FailedDrive::VT_INCOMPLETE, Some(false)).unwrap()}
   }
+  #[inline]
+  pub fn file(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(FailedDrive::VT_FILE, None)}
+  }
+  #[inline]
+  pub fn late(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(FailedDrive::VT_LATE, Some(false)).unwrap()}
+  }
+  #[inline]
+  pub fn forbidden(&self) -> bool {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<bool>(FailedDrive::VT_FORBIDDEN, Some(false)).unwrap()}
+  }
 }
 
 impl ::flatbuffers::Verifiable for FailedDrive<'_> {
@@ -10007,6 +10034,9 @@ impl ::flatbuffers::Verifiable for FailedDrive<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("id", Self::VT_ID, true)?
      .visit_field::<bool>("retired", Self::VT_RETIRED, false)?
      .visit_field::<bool>("incomplete", Self::VT_INCOMPLETE, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("file", Self::VT_FILE, false)?
+     .visit_field::<bool>("late", Self::VT_LATE, false)?
+     .visit_field::<bool>("forbidden", Self::VT_FORBIDDEN, false)?
      .finish();
     Ok(())
   }
@@ -10016,6 +10046,9 @@ pub struct FailedDriveArgs<'a> {
     pub id: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub retired: bool,
     pub incomplete: bool,
+    pub file: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub late: bool,
+    pub forbidden: bool,
 }
 impl<'a> Default for FailedDriveArgs<'a> {
   #[inline]
@@ -10025,6 +10058,9 @@ impl<'a> Default for FailedDriveArgs<'a> {
       id: None, // required field
       retired: false,
       incomplete: false,
+      file: None,
+      late: false,
+      forbidden: false,
     }
   }
 }
@@ -10051,6 +10087,18 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FailedDriveBuilder<'a, 'b, A>
     self.fbb_.push_slot::<bool>(FailedDrive::VT_INCOMPLETE, incomplete, false);
   }
   #[inline]
+  pub fn add_file(&mut self, file: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(FailedDrive::VT_FILE, file);
+  }
+  #[inline]
+  pub fn add_late(&mut self, late: bool) {
+    self.fbb_.push_slot::<bool>(FailedDrive::VT_LATE, late, false);
+  }
+  #[inline]
+  pub fn add_forbidden(&mut self, forbidden: bool) {
+    self.fbb_.push_slot::<bool>(FailedDrive::VT_FORBIDDEN, forbidden, false);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> FailedDriveBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     FailedDriveBuilder {
@@ -10074,6 +10122,9 @@ impl ::core::fmt::Debug for FailedDrive<'_> {
       ds.field("id", &self.id());
       ds.field("retired", &self.retired());
       ds.field("incomplete", &self.incomplete());
+      ds.field("file", &self.file());
+      ds.field("late", &self.late());
+      ds.field("forbidden", &self.forbidden());
       ds.finish()
   }
 }

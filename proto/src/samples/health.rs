@@ -14,7 +14,7 @@ pub(super) fn condition() -> Condition {
             path: "/mnt/b".into(),
             id: "5c1e0a77".into(),
             is_retired: true,
-            is_incomplete: false,
+            ..FailedDrive::default()
         }],
         unreadable: 7,
         stranded: 2,

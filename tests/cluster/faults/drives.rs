@@ -1,7 +1,7 @@
-//! Drives that fail reads, fail writes or hang, with each remedy; and a scrub that is interrupted again and again.
+//! Drives that fail reads, fail writes or hang, and files that are forbidden, with each remedy; and a scrub that is interrupted again and again.
 
-use std::fs::{self, File};
-use std::os::unix::fs::FileExt;
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use crate::HELIO;
 use crate::case::{CHUNK_FILE_BYTES, Case};
 use crate::filesystems::outrun;
 use crate::load::{PATIENCE, Plan};
-use crate::verdict::wait_troubles;
+use crate::verdict::{troubles, wait_troubles};
 
 /// For a node with one core.
 const VOLUME_BYTES: u64 = 400 << 20;
@@ -114,16 +114,7 @@ impl Site {
     }
 
     fn receive_all(&self, case: &mut Case) -> Result<(), Problem> {
-        let out = self.folder.join("out");
-        helio(&self.cluster, &["inbox", "archive", "--out", &out.to_string_lossy()])?;
-        let files = fs::read_dir(&out).map_err(problem("the receiver's folder"))?;
-        let received: Vec<Vec<u8>> = files.flatten().filter_map(|file| fs::read(file.path()).ok()).collect();
-        for number in 0..self.sent {
-            assert!(received.contains(&bytes_of(number, PICTURE_BYTES)), "picture {number} is lost");
-        }
-        case.outcome.accepted += self.sent as usize;
-        case.outcome.findings.received += self.sent as usize;
-        Ok(())
+        receive(case, &self.cluster, &self.folder.join("out"), self.sent)
     }
 
     /// Waits for the condition of node 1, and the number of its repairs.
@@ -146,6 +137,7 @@ impl Site {
     fn wait_stranded(&mut self) -> Result<(), Problem> {
         let condition = self.wait("images are stranded", |it, repairs| it.stranded > 0 && it.stranded == repairs)?;
         assert_eq!(Path::new(&condition.failed_drives[0].path), self.path());
+        self.wait("a file is named", |it, _| it.failed_drives.iter().any(|drive| !drive.file.is_empty()))?;
         wait_troubles(&mut self.cluster, "reads fail", &["stranded", "failed_drive"])
     }
 
@@ -251,6 +243,93 @@ fn unreadable_log(case: &mut Case) -> Result<(), Problem> {
     site.receive_all(case)
 }
 
+/// One read in the data directory never ends, while the drive does everything else.
+pub fn late_reads(case: &mut Case) -> Result<(), Problem> {
+    if let Some(reason) = crate::power::forbidden(case) {
+        case.outcome.not_run.push(format!("reads that never end: {reason}"));
+        return Ok(());
+    }
+    let is_late = |it: &Condition| it.failed_drives.iter().any(|drive| drive.is_late && drive.file.ends_with(".chk"));
+    let marker = &bytes_of(0, PICTURE_BYTES)[100..][..32];
+
+    let mut site = Site::new(case, "shared", 3, true)?;
+    site.send()?;
+    site.volume().hold_read(marker)?;
+    site.wait("the read is late", |it, _| is_late(it))?;
+    site.wait("other copies have replaced its chunk", |it, repairs| is_late(it) && it.unreadable + repairs == 0)?;
+    wait_troubles(&mut site.cluster, "a read is late", &["failed_drive"])?;
+    site.send()?;
+    site.receive_all(case)?;
+    site.volume().drive().release();
+    site.wait_clear()?;
+    case.count("read that hung, beside other copies");
+    drop(site);
+
+    let mut site = Site::new(case, "alone", 1, true)?;
+    site.send()?;
+    site.volume().hold_read(marker)?;
+    site.wait("only its image waits", |it, _| is_late(it) && it.stranded == 1 && it.unreadable == 1)?;
+    site.volume().drive().release();
+    site.wait_clear()?;
+    case.count("read of the only copy that hung, and ended");
+    site.receive_all(case)
+}
+
+/// A single node may not open one of its three chunk files: while it runs, and at a start.
+pub fn forbidden_files(case: &mut Case) -> Result<(), Problem> {
+    const PICTURES: u64 = 17 * BATCH;
+    // Root may open any file.
+    let powerless = "setpriv --bounding-set -dac_override,-dac_read_search --inh-caps -all";
+    let prefix = if rustix::process::geteuid().is_root() { powerless } else { "" };
+    let prefix = prefix.split_whitespace().map(str::to_owned).collect();
+    let mut setup = case.setup(1, vec![Place { prefix, ..Place::default() }]);
+    setup.others.clear();
+    // So that two files fill up.
+    setup.cores = 1;
+    setup.drives = 1;
+    let mut cluster = case.start(setup)?;
+    helio(&cluster, &["register", "archive"])?;
+    (0..PICTURES).step_by(BATCH as usize).try_for_each(|first| send(&cluster, first))?;
+    let restart = |cluster: &mut Cluster| {
+        cluster.kill(1)?;
+        cluster.start_node(1)?;
+        cluster.wait_ready(PATIENCE).map(drop)
+    };
+    restart(&mut cluster)?;
+    let process = cluster.process_id(1).expect("it runs");
+    let descriptors = fs::read_dir(format!("/proc/{process}/fd")).map_err(problem("its descriptors"))?;
+    let open = Vec::from_iter(descriptors.flatten().filter_map(|entry| fs::read_link(entry.path()).ok()));
+    let closed = files_with(&cluster.data_path(1), "chk").into_iter().filter(|file| !open.contains(file)).min();
+    let closed = closed.expect("a core writes to at most two files");
+    let chmod = |mode| fs::set_permissions(&closed, Permissions::from_mode(mode)).map_err(problem("chmod"));
+    let check_status = |cluster: &mut Cluster| {
+        wait_troubles(cluster, "a file is forbidden", &["file_forbidden", "stranded"])?;
+        let reason = troubles(cluster)?[0]["reason"].to_string();
+        assert!(reason.contains(&*closed.to_string_lossy()), "{reason}");
+        Ok::<(), Problem>(())
+    };
+
+    chmod(0)?;
+    let out = case.path("out");
+    helio(&cluster, &["inbox", "archive", "--timeout", "3", "--out", &out.to_string_lossy()])
+        .expect_err("an image cannot be read");
+    check_status(&mut cluster)?;
+    helio(&cluster, &["cluster", "give-up", "1", "--yes"])?;
+    send(&cluster, PICTURES)?;
+    case.pass(3_000, 3_500)?;
+    chmod(0o600)?;
+    wait_troubles(&mut cluster, "it is permitted again", &[])?;
+    case.count("file that was forbidden while its node ran");
+
+    chmod(0)?;
+    restart(&mut cluster)?;
+    check_status(&mut cluster)?;
+    chmod(0o600)?;
+    wait_troubles(&mut cluster, "it is permitted again", &[])?;
+    case.count("file that was forbidden at a start");
+    receive(case, &cluster, &out, PICTURES + BATCH)
+}
+
 /// A further drive fails under load, and its node goes on.
 pub fn failed_drives(case: &mut Case) -> Result<(), Problem> {
     if let Some(reason) = crate::power::forbidden(case) {
@@ -345,6 +424,19 @@ fn send(cluster: &Cluster, first: u64) -> Result<(), Problem> {
             .map_err(problem("a picture"))?;
     }
     helio(cluster, &["send", &folder.to_string_lossy(), "--to", "archive"])
+}
+
+/// Receives the first `count` pictures.
+fn receive(case: &mut Case, cluster: &Cluster, out: &Path, count: u64) -> Result<(), Problem> {
+    helio(cluster, &["inbox", "archive", "--out", &out.to_string_lossy()])?;
+    let files = fs::read_dir(out).map_err(problem("the receiver's folder"))?;
+    let received: Vec<Vec<u8>> = files.flatten().filter_map(|file| fs::read(file.path()).ok()).collect();
+    for number in 0..count {
+        assert!(received.contains(&bytes_of(number, PICTURE_BYTES)), "picture {number} is lost");
+    }
+    case.outcome.accepted += count as usize;
+    case.outcome.findings.received += count as usize;
+    Ok(())
 }
 
 fn helio(cluster: &Cluster, arguments: &[&str]) -> Result<(), Problem> {

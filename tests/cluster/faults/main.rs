@@ -90,7 +90,7 @@ struct Arguments {
 
 type Run = fn(&mut Case) -> Result<(), Problem>;
 
-const PARTS: [(&str, Run); 28] = [
+const PARTS: [(&str, Run); 30] = [
     ("kills", kills::kills),
     ("pauses", kills::pauses),
     ("partitions", partitions::partitions),
@@ -104,6 +104,8 @@ const PARTS: [(&str, Run); 28] = [
     ("failed-flushes", power::failed_flushes),
     ("hung-drives", power::hung_drives),
     ("read-errors", drives::read_errors),
+    ("late-reads", drives::late_reads),
+    ("forbidden-files", drives::forbidden_files),
     ("failed-drives", drives::failed_drives),
     ("scrub-restarts", drives::scrub_restarts),
     ("filesystems", filesystems::filesystems),

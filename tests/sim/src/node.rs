@@ -606,6 +606,9 @@ impl World {
         let Some(done) = self.unless_drive_fails(at, done) else { return };
         let node = self.nodes.get_mut(&at.node).expect("a known node");
         let reads = |drive| node.drives.reads(drive, self.now_us);
+        // For some processes, the files of a drive that is away have the wrong owner instead.
+        let has_wrong_owner = node.start % 4 == 3;
+        let forbids = |file| has_wrong_owner && !reads(drive_of(file));
         let core = &mut node.cores[usize::from(at.core.0)];
         let input = match done {
             Done::Scan { drive } => return self.finish_scan(at, drive),
@@ -624,6 +627,7 @@ impl World {
                 node.drives.was_full = true;
                 Input::FileUnallocated { file }
             }
+            Done::FileOpen { file } if forbids(file) => Input::FileForbidden { file },
             Done::FileOpen { file } => {
                 core.open(file);
                 Input::FileOpened { file }
@@ -633,7 +637,8 @@ impl World {
                 Input::FileClosed { file }
             }
             Done::ChunkRead { ticket, extent } => {
-                let facts = core.read(extent).filter(|_| reads(drive_of(extent.file))).ok_or(DiskError::Unreadable);
+                let error = if forbids(extent.file) { DiskError::Forbidden } else { DiskError::Unreadable };
+                let facts = core.read(extent).filter(|_| reads(drive_of(extent.file))).ok_or(error);
                 let found = if self.refuses_reads && is_refused(ticket) { Err(DiskError::Refused) } else { facts };
                 Input::ChunkRead { ticket, result: found.map(|facts| self.new_body(at, facts, None)) }
             }

@@ -54,7 +54,12 @@ fn file(slots: &[Slot]) -> ChunkFileStart {
 
 impl Core {
     fn new(slots: &[Slot]) -> Core {
-        let config = ShardConfig { address: Address { node: NodeId(1), core: CoreId(1) }, ..config(NodeId(1), 2) };
+        Core::with_scrub(slots, 0)
+    }
+
+    fn with_scrub(slots: &[Slot], scrub_pass_us: u64) -> Core {
+        let address = Address { node: NodeId(1), core: CoreId(1) };
+        let config = ShardConfig { address, scrub_pass_us, ..config(NodeId(1), 2) };
         let files = slots.chunk_by(|one, next| one.extent.file == next.extent.file).map(file).collect();
         let start = ShardStart { files, room: Room::default(), group: None };
         let shard = Shard::new(config, start, Now::default(), &mut Vec::new()).unwrap();
@@ -299,6 +304,29 @@ fn bad_older_slot_of_an_unjudged_chunk_does_not_cost_the_younger_one() {
     assert_eq!(core.read(0), 1);
     core.claim(&slots[2..]);
     assert_eq!((core.fetch(&slots[2]), core.read(1), core.refusal()), (None, 2, None));
+}
+
+#[test]
+fn scrub_passes_a_forbidden_file_whose_chunks_stay_even_if_they_are_given_up() {
+    let slots = Vec::from_iter((0..200).map(|at| slot(at + 1, 1 + at / 100, (at % 100) as u32)));
+    let mut core = Core::with_scrub(&slots, 1_000_000);
+    core.claim(&slots);
+    let mut reads_of_last = 0;
+    for tick in 0..400 {
+        core.ticks(1);
+        if tick == 200 {
+            core.note(CoreNote::GiveUp);
+        }
+        for effect in std::mem::take(&mut core.effects) {
+            let Effect::ChunkRead { ticket, extent, .. } = effect else { continue };
+            let body = Body { buf: BufId(ticket.0), length: 10, crc32: 0, crc64: 101 + u64::from(extent.block) };
+            let result = if extent.file == FileId(1) { Err(DiskError::Forbidden) } else { Ok(body) };
+            reads_of_last += usize::from(extent == slots[199].extent);
+            core.step(Input::ChunkRead { ticket, result });
+        }
+    }
+    assert!(reads_of_last > 2, "{reads_of_last} passes have ended");
+    assert_eq!(core.stored(), 200);
 }
 
 #[test]

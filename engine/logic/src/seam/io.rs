@@ -154,6 +154,8 @@ pub enum DiskError {
     Unreadable,
     /// The system refused to open or to read, for lack of permission, memory or descriptors. The data may be intact.
     Refused,
+    /// The owner or mode of a chunk file forbids reading it, until an operator changes that.
+    Forbidden,
 }
 
 /// Room for new chunk files of a core.
@@ -181,6 +183,8 @@ pub struct MachineFaults {
     pub shortages: Vec<String>,
     /// Files that the next start would miss.
     pub missing_files: Vec<String>,
+    /// For each drive, a file whose read is late, is forbidden, or has failed last. The last kind may be long over.
+    pub failed_reads: Vec<FailedDrive>,
 }
 
 /// Which of a core's chunk files on a drive have been read since the start.
@@ -332,7 +336,12 @@ pub enum Input {
         /// Which file.
         file: FileId,
     },
-    /// The other completion of `Effect::FileOpen`: the file has holes, and its disk has no room for them. It stays closed.
+    /// Another completion of `Effect::FileOpen`: the file's owner or mode forbids writing. It stays closed.
+    FileForbidden {
+        /// Which file.
+        file: FileId,
+    },
+    /// Another completion of `Effect::FileOpen`: the file has holes, and its disk has no room for them. It stays closed.
     FileUnallocated {
         /// Which file.
         file: FileId,

@@ -1,7 +1,7 @@
 //! What a core has under way on each drive, so that it can stop waiting for one that hangs.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use disk::chunk_scan::ChunkScan;
 
@@ -9,16 +9,15 @@ use logic::seam::io::Ticket;
 use logic::seam::limits::TICK_US;
 
 use crate::core::buffers::BufferUse;
+use crate::core::reads::Reads;
 use crate::limits::DRIVE_HANGS_US;
 
 /// One drive, as one core uses it.
 #[derive(Default)]
 pub(crate) struct Drive {
-    pub(crate) reading: Activity,
     pub(crate) writing: Activity,
-    /// The reads that logic waits for.
-    pub(crate) reads: RefCell<BTreeSet<Ticket>>,
-    /// The writes that it waits for. Their buffers keep their senders' credit.
+    pub(crate) reads: RefCell<Reads>,
+    /// The writes that logic waits for. Their buffers keep their senders' credit.
     pub(crate) writes: RefCell<BTreeMap<Ticket, Vec<BufferUse>>>,
     /// Whether logic has heard that the drive is retired.
     pub(crate) is_retired: Cell<bool>,
@@ -26,7 +25,7 @@ pub(crate) struct Drive {
     pub(crate) scan: Cell<Option<ChunkScan>>,
 }
 
-/// Operations of one kind. Time is counted in ticks, so that a pause of the process is not blamed on the drive.
+/// Writes of all kinds. Time is counted in ticks, so that a pause of the process is not blamed on the drive.
 #[derive(Default)]
 pub(crate) struct Activity {
     under_way: Cell<u32>,

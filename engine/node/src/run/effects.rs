@@ -8,12 +8,13 @@ use proto::discards::Discard;
 use proto::ids::CoreId;
 
 use crate::core::buffers::Use;
+use crate::core::reads::ChunkRead;
 use crate::core::relays::Relays;
 use crate::core::{Core, MeshItem, SmallWrite, SnapshotChange};
 use crate::error::NodeError;
 use crate::peers::route;
 use crate::relaying;
-use crate::storage::{self, ChunkRead, drives, group, snapshots};
+use crate::storage::{self, drives, group};
 
 /// Carries out and removes all of `effects`. If one of them is fatal, none is carried out: the others could confirm
 /// something that depends on what failed.
@@ -33,7 +34,7 @@ pub(crate) fn carry_out(core: &Rc<Core>, effects: &mut Vec<Effect>) {
     for effect in effects.drain(..) {
         carry_out_one(core, effect, &mut reads);
     }
-    storage::chunk_reads(core, &reads);
+    storage::reads::chunks(core, &reads);
 }
 
 /// Reads of chunks are only gathered, since neighbours share a request.
@@ -81,7 +82,9 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         Effect::BookmarkWrite(bytes) => core.bookmark.set(Some(bytes)),
         Effect::LogFlush { ticket, drop_from, writes } => storage::log_flush(core, ticket, drop_from, writes),
         Effect::SegmentPrepare { segment, header } => storage::segment_prepare(core, segment, header),
-        Effect::LogRead { ticket, segment, offset, length } => storage::log_read(core, ticket, segment, offset, length),
+        Effect::LogRead { ticket, segment, offset, length } => {
+            storage::reads::log(core, ticket, segment, offset, length)
+        }
         Effect::SegmentsRetire { end } => storage::segments_retire(core, end),
         Effect::SnapshotWrite { ticket, file, offset, bytes } => {
             group(core).snapshot_changes.push(SnapshotChange::Write { ticket, file, offset, bytes });
@@ -92,7 +95,7 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         Effect::SnapshotRemove { file } => group(core).snapshot_changes.push(SnapshotChange::Remove { file }),
         Effect::Ballast { bytes } => group(core).snapshot_changes.push(SnapshotChange::Ballast { bytes }),
         Effect::SnapshotRead { ticket, file, offset, length } => {
-            snapshots::read(core, ticket, (file, offset, length));
+            storage::reads::snapshot(core, ticket, file, offset, length);
         }
         Effect::VoteWrite { ticket, sector } => group(core).small_writes.push(SmallWrite::Vote(ticket, sector)),
         Effect::IdentityWrite { ticket, bytes } => group(core).small_writes.push(SmallWrite::Identity(ticket, bytes)),

@@ -12,6 +12,7 @@ use logic::seam::io::{DriveId, Input, MachineFaults};
 use proto::condition::FAULTS_MAX;
 
 use crate::core::Core;
+use crate::core::read_faults::ReadFaults;
 use crate::limits::SPACE_INTERVAL_US;
 use crate::storage::group;
 
@@ -26,13 +27,19 @@ pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
     loop {
         let due_us = core.clock.now().mono_us + SPACE_INTERVAL_US;
         core.ticked.until(|| (core.clock.now().mono_us >= due_us).then_some(())).await;
-        let paths: Vec<PathBuf> = changing(&core).into_iter().chain(small.clone()).collect();
+        let own = changing(&core);
+        let paths: Vec<PathBuf> = own.iter().chain(&small).cloned().collect();
         if !is_original && core.view().contact && !core.view().is_unsettled {
             let dir = core.dir.clone();
             executor::blocking(move || last_start::note_original(&dir)).await;
             is_original = true;
         }
-        let (mut absent, lacks_descriptors) = executor::blocking(|| (absent_of(paths), lacks_descriptors())).await;
+        let faults = core.read_faults.clone();
+        let (mut absent, lacks_descriptors) = executor::blocking(move || {
+            check_permissions(&faults, &own);
+            (absent_of(paths), lacks_descriptors())
+        })
+        .await;
         let name = |drive: &DriveId| format!("inodes on the filesystem of {}", core.dir.drive_path(*drive).display());
         let mut shortages: Vec<String> = core.chunks.drives_without_inodes().iter().map(name).collect();
         shortages.truncate(FAULTS_MAX - 1);
@@ -42,7 +49,7 @@ pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
         let needed = changing(&core);
         absent.retain(|path| needed.contains(path) || lasting.contains(path));
         let missing_files = absent.iter().take(FAULTS_MAX).map(|path| path.display().to_string()).collect();
-        let faults = MachineFaults { shortages, missing_files };
+        let faults = MachineFaults { shortages, missing_files, failed_reads: core.read_faults.describe(&core.dir) };
         if let Some(path) = faults.missing_files.iter().find(|path| !told.missing_files.contains(path)) {
             tracing::error!(
                 "{path}: was deleted, and the next start needs it: see `helio status` before you stop this node"
@@ -59,6 +66,15 @@ pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
 fn changing(core: &Core) -> BTreeSet<PathBuf> {
     let files = group(core);
     files.log.paths().into_iter().chain(files.snapshot_paths.borrow().iter().cloned()).collect()
+}
+
+/// Finds those of the log's and snapshots' files that the node may not read, and forgets all files that it may use again. Blocking.
+fn check_permissions(faults: &ReadFaults, own: &BTreeSet<PathBuf>) {
+    // Chunk files are written again and again.
+    let is_refused = |path: &PathBuf| disk::reading::is_refused(path, !own.contains(path));
+    let permitted: Vec<PathBuf> = faults.forbidden().into_iter().filter(|path| !is_refused(path)).collect();
+    faults.forget_forbidden(&permitted);
+    own.iter().filter(|path| is_refused(path)).for_each(|path| faults.note_forbidden(DriveId(0), path.clone()));
 }
 
 /// Blocking.

@@ -41,6 +41,7 @@ use crate::core::new_files::NewFiles;
 use crate::core::parcels::Parcels;
 use crate::core::pools::Pools;
 use crate::core::queue::Queue;
+use crate::core::read_faults::ReadFaults;
 use crate::core::relays::Relays;
 use crate::core::replies::Replies;
 use crate::core::shares::{ConnectionCounts, Shares};
@@ -71,6 +72,7 @@ pub(crate) struct CoreStart {
     pub(crate) clock: Clock,
     pub(crate) writes: Writes,
     pub(crate) new_files: NewFiles,
+    pub(crate) read_faults: ReadFaults,
     pub(crate) ending: Ending,
     pub(crate) endpoint: MeshSeat<MeshItem>,
     /// A random number, drawn at the start of the process.
@@ -113,6 +115,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         clock,
         writes,
         new_files,
+        read_faults,
         ending,
         endpoint,
         start,
@@ -163,6 +166,7 @@ pub(crate) async fn run_core(start: CoreStart) {
         ticked: link::Event::new(),
         writes,
         new_files,
+        read_faults,
         discarded,
         ending,
         inputs,

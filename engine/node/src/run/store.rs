@@ -98,7 +98,12 @@ impl StoreFound {
     pub(super) fn hand_over(self, core: &Core) -> Vec<Input> {
         let mut inputs: Vec<Input> = self.bookmark.map(Input::BookmarkFound).into_iter().collect();
         for (drive, scan) in self.scans {
-            if let Some(error) = &scan.read_error {
+            drives::note_read_error(core, drive, &scan);
+            if let Some(error) = scan.read_error.as_ref().filter(|error| error.is_forbidden()) {
+                tracing::error!(
+                    "{error}; using other copies, and trying again. Give it to the node's user with `chown`"
+                );
+            } else if let Some(error) = &scan.read_error {
                 tracing::error!(
                     "{error}; using other copies, and trying again. Check the disk (`dmesg`). If the error stays, `helio cluster give-up {}` \
                      keeps only what can be read",

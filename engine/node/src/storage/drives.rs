@@ -1,17 +1,22 @@
 //! Drives that fail: retires them, stops waiting for those that hang, and reads the files that the start did not.
 
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, SyncSender, TryRecvError};
 use std::thread;
 
 use disk::chunk_files::ChunkOpenError;
 use disk::chunk_scan::ChunkScan;
 
-use logic::seam::io::{ChunkFileStart, DiskError, DriveId, Input, Scanned, Ticket};
+use logic::seam::io::{ChunkFileStart, DriveId, FileId, Input, Scanned};
+use logic::seam::limits::TICK_US;
 
 use crate::core::Core;
 use crate::core::buffers::BufferUse;
-use crate::limits::{DRIVE_HANGS_US, SCAN_BATCH_BYTES, SCAN_BATCHES_AHEAD, SCAN_REST};
+use crate::core::read_faults::Late;
+use crate::limits::{DRIVE_HANGS_US, SCAN_BATCH_BYTES, SCAN_BATCHES_AHEAD, SCAN_HANGS_US, SCAN_REST};
+use crate::storage::reads;
 
 /// A write or sync has failed. That ends the node if the drive is its data directory, and retires any other drive.
 pub(crate) fn fail(core: &Core, drive: DriveId, why: &str) {
@@ -38,21 +43,16 @@ fn tell_retired(core: &Core, id: DriveId) {
     }
 }
 
-/// Answers a read for a drive that hangs.
-pub(super) fn fail_read(core: &Core, ticket: Ticket) {
-    core.inputs.push(Input::ChunkRead { ticket, result: Err(DiskError::Unreadable) });
-}
-
-/// Notices further drives that hang, or that another core has retired.
+/// Notices reads that never end, and further drives that hang or that another core has retired.
 pub(crate) fn on_tick(core: &Core) {
+    // While the data directory hangs, the whole node pauses, and the cause is no single read or further drive.
+    let is_paused = core.writes.hang_on_data();
+    if !is_paused {
+        core.drives.keys().for_each(|&id| reads::on_tick(core, id));
+    }
     for (&id, drive) in core.drives.iter().skip(1) {
-        // If the data directory hangs as well, the cause is not this drive.
-        if !core.writes.hang_on_data() {
-            drive.reading.on_tick();
+        if !is_paused {
             drive.writing.on_tick();
-        }
-        if drive.reading.hangs() {
-            drive.reads.take().into_iter().for_each(|ticket| fail_read(core, ticket));
         }
         if core.writes.is_retired(id) {
             tell_retired(core, id);
@@ -70,13 +70,44 @@ enum Step {
     Done(Box<ChunkScan>),
 }
 
+/// Notices a scan that stays at one file.
+#[derive(Default)]
+struct Progress {
+    /// Where its thread is; `NO_FILE` while it lists them.
+    file: Arc<AtomicU64>,
+    seen: u64,
+    silent_us: u64,
+    late: Option<Late>,
+}
+
+const NO_FILE: u64 = u64::MAX;
+
+impl Progress {
+    fn on_tick(&mut self, core: &Core, drive: DriveId) {
+        let file = self.file.load(Ordering::Relaxed);
+        if std::mem::replace(&mut self.seen, file) != file {
+            self.silent_us = 0;
+            self.late = None;
+        }
+        self.silent_us += TICK_US;
+        if self.silent_us >= SCAN_HANGS_US && self.late.is_none() {
+            let path =
+                if file == NO_FILE { core.dir.drive_path(drive).to_owned() } else { core.chunks.path(FileId(file)) };
+            self.late = Some(core.read_faults.note_late(drive, path));
+        }
+    }
+}
+
 /// `Effect::DriveScan`. It gets a thread of its own, because the log needs the blocking pool, and the drive may hang.
 pub(crate) fn scan(core: &Rc<Core>, drive: DriveId, skips_errors: bool) {
     let mut scan = core.drives[&drive].scan.take().expect("logic asks for one scan at a time");
+    scan.read_error = None;
     let is_retired = core.writes.is_retired(drive);
     let (steps, reported) = mpsc::sync_channel(SCAN_BATCHES_AHEAD);
+    let mut progress = Progress { file: Arc::new(AtomicU64::new(NO_FILE)), ..Progress::default() };
+    let file = progress.file.clone();
     let spawned = thread::Builder::new().name("drive-scan".to_owned()).spawn(move || {
-        if let Err(error) = read_files(&mut scan, skips_errors, is_retired, &steps) {
+        if let Err(error) = read_files(&mut scan, skips_errors, is_retired, &steps, &file) {
             tracing::error!("{error}");
         }
         // Nobody listens if the node has ended.
@@ -88,9 +119,15 @@ pub(crate) fn scan(core: &Rc<Core>, drive: DriveId, skips_errors: bool) {
     }
     let own = core.clone();
     core.attend("drive scan", async move {
-        let next = || Some(reported.try_recv()).filter(|step| !matches!(step, Err(TryRecvError::Empty)));
+        let mut next = || match reported.try_recv() {
+            Err(TryRecvError::Empty) => {
+                progress.on_tick(&own, drive);
+                None
+            }
+            step => Some(step),
+        };
         loop {
-            match own.ticked.until(next).await.expect("the thread reports its end") {
+            match own.ticked.until(&mut next).await.expect("the thread reports its end") {
                 Step::Found(batch) => {
                     for found in batch {
                         own.chunks.add(found.file);
@@ -111,11 +148,21 @@ fn end_scan(core: &Core, drive: DriveId, scan: ChunkScan) {
         fail(core, drive, &error.to_string());
     }
     let scanned = scan.scanned();
+    note_read_error(core, drive, &scan);
     if scanned == Scanned::All {
         tracing::info!(core = core.me.core.0, drive = %core.dir.drive_path(drive).display(), "all chunk files were read");
     }
     core.drives[&drive].scan.set(Some(scan));
     core.inputs.push(Input::DriveScanned { drive, scanned });
+}
+
+/// Lets the status name the last file that a scan could not read.
+pub(crate) fn note_read_error(core: &Core, drive: DriveId, scan: &ChunkScan) {
+    match &scan.read_error {
+        Some(error) if error.is_forbidden() => core.read_faults.note_forbidden(drive, error.path().to_owned()),
+        Some(error) => core.read_faults.note_failed(drive, error.path().to_owned()),
+        None => {}
+    }
 }
 
 /// Blocking.
@@ -124,12 +171,14 @@ fn read_files(
     skips_errors: bool,
     is_retired: bool,
     steps: &SyncSender<Step>,
+    progress: &AtomicU64,
 ) -> Result<(), ChunkOpenError> {
     let mut result = Ok(());
     let mut batch = Vec::new();
     let files = scan.unread()?;
     scan.take_stock(skips_errors);
     for file in files {
+        progress.store(file.0, Ordering::Relaxed);
         let found = scan.read(file, skips_errors).unwrap_or_else(|error| {
             result = Err(error);
             None

@@ -1,4 +1,4 @@
-//! Snapshot files, as logic requests them, on core 0. Writes are carried out in order; reads run independently.
+//! Changes of snapshot files, as logic requests them, on core 0. They are carried out in order.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,19 +6,10 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use disk::DataDirView;
-use logic::seam::io::{Input, SnapshotFile, Ticket};
+use logic::seam::io::Input;
 
 use crate::core::{Core, SnapshotChange};
 use crate::storage::{fatal, group};
-
-/// `Effect::SnapshotRead`.
-pub(crate) fn read(core: &Rc<Core>, ticket: Ticket, (file, offset, length): (SnapshotFile, u64, u32)) {
-    let own = core.clone();
-    core.operate("snapshot read", async move {
-        let result = group(&own).snapshots.read(file, offset, length).await;
-        own.inputs.push(Input::SnapshotRead { ticket, result });
-    });
-}
 
 /// Carries out the changes, for as long as the core lives.
 pub(crate) async fn carry_out(core: Rc<Core>) {

@@ -111,6 +111,8 @@ fn copies_and_votes_in_doubt_do_not_count() {
     check(&second(|it| it.unreadable = 1), "degraded unreadable:2 | 0 | 2");
     check(&second(|it| it.is_log_unreadable = true), "degraded log_unreadable:2 | 0 | 2");
     check(&second(|it| it.failed_drives.push(FailedDrive::default())), "degraded failed_drive:2 | 0 | 2");
+    let failed = second(|it| it.failed_drives.push(FailedDrive::default()));
+    check(&with(failed, &[2], |it| it.failed_drives[0].is_forbidden = true), "degraded file_forbidden:2 | 0 | 2");
     check(&with(second(|it| it.unreadable = 1), &[2], |it| it.stranded = 1), "degraded stranded:2 | 0 |");
     check(&with(cluster(2, "v v0 v0"), &[1, 2, 3], |it| it.copies_min = 0), "degraded few_nodes | 0 |");
 }

@@ -119,6 +119,14 @@ pub enum Trouble {
         /// Where it has looked.
         path: String,
     },
+    /// A node's user may not open one of its files.
+    #[non_exhaustive]
+    FileForbidden {
+        /// The node.
+        node: NodeId,
+        /// The file; there may be more.
+        path: String,
+    },
     /// A node has run out of something other than bytes.
     #[non_exhaustive]
     Shortage {
@@ -352,6 +360,7 @@ impl Trouble {
             Self::LogUnreadable { .. } => "log_unreadable",
             Self::FilesDeleted { .. } => "files_deleted",
             Self::FilesAbsent { .. } => "files_absent",
+            Self::FileForbidden { .. } => "file_forbidden",
             Self::Shortage { .. } => "shortage",
             Self::LogFull { .. } => "log_full",
             Self::AuthorityExpires { .. } => "authority_expires",
@@ -392,6 +401,7 @@ impl Trouble {
             | Self::LogUnreadable { node }
             | Self::FilesDeleted { node, .. }
             | Self::FilesAbsent { node, .. }
+            | Self::FileForbidden { node, .. }
             | Self::Shortage { node, .. }
             | Self::LogFull { node }
             | Self::Gone { node }
@@ -434,7 +444,15 @@ impl Trouble {
             Self::Stranded { node, images } => {
                 format!("{node} cannot read {} that no other node can supply", some(images))
             }
-            Self::FailedDrive { node, drive, .. } => format!("{node} has a failed drive, {}", drive.path),
+            Self::FailedDrive { node, drive, .. } => {
+                let detail = match &drive.file {
+                    file if file.is_empty() => String::new(),
+                    file if drive.is_late => format!(": a read of {file} does not end"),
+                    file => format!(": it cannot read {file}"),
+                };
+                format!("{node} has a failed drive, {}{detail}", drive.path)
+            }
+            Self::FileForbidden { node, path } => format!("{node} may not open {path}"),
             Self::LogUnreadable { node } => format!("{node} cannot read its log or a snapshot"),
             Self::FilesDeleted { node, paths } => {
                 format!("{node} needs files that were deleted while it ran: {}", paths.join(", "))
@@ -542,6 +560,9 @@ impl Trouble {
                  give-up {}` gives up the rest",
                 node.0
             ),
+            Self::FileForbidden { .. } => {
+                "let the node's user read and write it and the files beside it (`chown`, `chmod u+rw`). No restart is needed"
+            }
             Self::Shortage { what, .. } if what.starts_with("inodes") => {
                 "delete other programs' files there; see `df -i`"
             }

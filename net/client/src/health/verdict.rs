@@ -94,11 +94,18 @@ fn of_data(found: &Findings<'_>, member: &Member) -> Vec<Trouble> {
     let mut troubles = Vec::new();
     troubles.extend(found.contradicted_by(node).map(|by| Trouble::Contradicted { node, by: by.to_vec() }));
     if let Some(condition) = found.condition(node) {
+        // Before the stranded images, whose remedy is drastic.
+        let (forbidden, failed): (Vec<_>, Vec<_>) =
+            condition.failed_drives.iter().partition(|drive| drive.is_forbidden && !drive.is_retired);
+        troubles.extend(forbidden.iter().map(|drive| Trouble::FileForbidden { node, path: drive.file.clone() }));
         troubles.extend((condition.stranded > 0).then_some(Trouble::Stranded { node, images: condition.stranded }));
-        troubles.extend(condition.failed_drives.iter().map(|drive| match drive.is_incomplete && !drive.is_retired {
-            true => Trouble::FilesAbsent { node, path: drive.path.clone() },
-            false => Trouble::FailedDrive { node, drive: drive.clone(), images: found.repairs(node) },
-        }));
+        for drive in failed {
+            troubles.push(if drive.is_incomplete && !drive.is_retired && !drive.is_late {
+                Trouble::FilesAbsent { node, path: drive.path.clone() }
+            } else {
+                Trouble::FailedDrive { node, drive: drive.clone(), images: found.repairs(node) }
+            });
+        }
         let paths = condition.missing_files.clone();
         troubles.extend((!paths.is_empty()).then_some(Trouble::FilesDeleted { node, paths }));
         troubles.extend(condition.shortages.iter().map(|what| Trouble::Shortage { node, what: what.clone() }));

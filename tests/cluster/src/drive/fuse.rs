@@ -9,6 +9,7 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::thread;
 
 use super::Drive;
 
@@ -48,6 +49,7 @@ const MAJOR: u32 = 7;
 const MINOR: u32 = 31;
 const FLAG_ASYNC_READ: u32 = 1;
 const FLAG_BIG_WRITES: u32 = 1 << 5;
+const FLAG_ASYNC_DIO: u32 = 1 << 15;
 const FLAG_MAX_PAGES: u32 = 1 << 22;
 /// The file only changes through the kernel, so the kernel's cache stays valid.
 const VALID_SECONDS: u64 = 3_600;
@@ -73,12 +75,24 @@ pub fn serve(mut device: File, drive: &Drive) -> io::Result<()> {
         let (error, results) = answer.map_or_else(|error| (-error, Out::default()), |results| (0, results));
         let mut out = Out::default().u32(16 + results.0.len() as u32).u32(error as u32).u64(unique);
         out.0.extend_from_slice(&results.0);
-        match device.write(&out.0) {
-            // ENOENT: nobody waits for the answer any more.
-            Ok(_) => {}
-            Err(error) if error.raw_os_error() == Some(ENOENT) => {}
-            Err(error) => return Err(error),
+        if opcode == READ && drive.holds_read(&results.0) {
+            let device = device.try_clone()?;
+            let drive = drive.clone();
+            thread::spawn(move || {
+                drive.wait_released();
+                reply(&device, &out)
+            });
+        } else {
+            reply(&device, &out)?;
         }
+    }
+}
+
+fn reply(mut device: &File, out: &Out) -> io::Result<()> {
+    match device.write(&out.0) {
+        // Nobody waits for the answer any more.
+        Err(error) if error.raw_os_error() == Some(ENOENT) => Ok(()),
+        written => written.map(drop),
     }
 }
 
@@ -121,7 +135,7 @@ fn answer(drive: &Drive, opcode: u32, node: u64, arguments: &[u8]) -> Result<Out
 }
 
 fn init() -> Out {
-    let flags = FLAG_ASYNC_READ | FLAG_BIG_WRITES | FLAG_MAX_PAGES;
+    let flags = FLAG_ASYNC_READ | FLAG_BIG_WRITES | FLAG_ASYNC_DIO | FLAG_MAX_PAGES;
     let head = Out::default().u32(MAJOR).u32(MINOR).u32(WRITE_BYTES_MAX).u32(flags);
     let head = head.u16(16).u16(12).u32(WRITE_BYTES_MAX).u32(1).u16(WRITE_PAGES_MAX).u16(0);
     (0..8).fold(head, |out, _| out.u32(0))

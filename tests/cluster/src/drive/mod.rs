@@ -74,6 +74,9 @@ struct State {
     flush_takes: Duration,
     // Sectors that begin like this cannot be read.
     unreadable: Option<Vec<u8>>,
+    // The next read that finds these bytes gets no answer until `release`.
+    read_to_hold: Option<Vec<u8>>,
+    holds_read: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,6 +108,8 @@ impl Drive {
             flushes: 0,
             flush_takes: Duration::ZERO,
             unreadable: None,
+            read_to_hold: None,
+            holds_read: false,
         };
         Ok(Drive { shared: Arc::new(Shared { state: Mutex::new(state), changed: Condvar::new() }) })
     }
@@ -141,9 +146,23 @@ impl Drive {
         true
     }
 
-    /// Lets a held flush continue.
+    /// Whether the answer to a read that has found these bytes must wait for `wait_released`.
+    fn holds_read(&self, found: &[u8]) -> bool {
+        let mut state = self.lock();
+        let is_wanted = |bytes: &mut Vec<u8>| found.windows(bytes.len()).any(|window| window == bytes);
+        let holds = state.read_to_hold.take_if(is_wanted).is_some();
+        state.holds_read |= holds;
+        holds
+    }
+
+    fn wait_released(&self) {
+        drop(self.shared.changed.wait_while(self.lock(), |state| state.holds_read));
+    }
+
+    /// Lets a held flush or read continue.
     pub fn release(&self) {
         self.lock().hold = Hold::No;
+        self.lock().holds_read = false;
         self.shared.changed.notify_all();
     }
 

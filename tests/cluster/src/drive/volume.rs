@@ -43,6 +43,7 @@ pub struct Volume {
     point: PathBuf,
     // Where the filesystem is.
     mounted: PathBuf,
+    loop_device: String,
     is_gone: bool,
 }
 
@@ -80,10 +81,17 @@ impl Volume {
                 eprintln!("the drive ended: {error}");
             }
         });
-        let volume = Volume { drive, point: point.to_owned(), mounted: mounted.to_owned(), is_gone: false };
+        let mut volume = Volume {
+            drive,
+            point: point.to_owned(),
+            mounted: mounted.to_owned(),
+            loop_device: String::new(),
+            is_gone: false,
+        };
         // The loop device disappears with the mount.
         let file = point.join(fuse::FILE_NAME);
         with_loop(&file, sector_bytes, |device| {
+            device.clone_into(&mut volume.loop_device);
             run("mount", &["-t", filesystem::kind(), device, &mounted.to_string_lossy()])
         })?;
         Ok(volume)
@@ -99,6 +107,14 @@ impl Volume {
         self.drive.lock().unreadable = start.map(<[u8]>::to_vec);
         // Opening a FUSE file drops what the kernel has cached of it.
         File::open(self.point.join(fuse::FILE_NAME)).map(drop).map_err(problem("cannot open the drive"))
+    }
+
+    /// The next read that finds these bytes does not end until `Drive::release`. All other requests go on.
+    pub fn hold_read(&self, bytes: &[u8]) -> Result<(), Problem> {
+        // Otherwise a loop device waits for each request before it passes on the next one.
+        run("losetup", &["--direct-io=on", &self.loop_device])?;
+        self.drive.lock().read_to_hold = Some(bytes.to_vec());
+        Ok(())
     }
 
     /// Unmounts the filesystem, which nothing may use any more. This works without power, too.

@@ -454,7 +454,8 @@ impl Survey {
 fn condition_json(condition: &Condition) -> Value {
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
     let drives = condition.failed_drives.iter();
-    let drives = drives.map(|drive| json!({ "path": drive.path, "id": drive.id, "retired": drive.is_retired }));
+    let drives = drives
+        .map(|drive| json!({ "path": drive.path, "id": drive.id, "retired": drive.is_retired, "file": drive.file }));
     json!({
         "failed_drives": drives.collect::<Vec<_>>(),
         "unreadable": condition.unreadable,

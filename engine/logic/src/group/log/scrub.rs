@@ -21,6 +21,9 @@ use crate::seam::limits::SCRUB_LOG_BYTES;
 use crate::seam::mutant::Mutant;
 use crate::seam::reread::Reread;
 
+/// How often a part that the system refuses is tried again, before the pass goes on with the next segment.
+const REFUSALS_MAX: u32 = 16;
+
 /// A part of a segment to read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogRead {
@@ -81,6 +84,8 @@ pub(super) struct Scrub {
     // Size of the entry at `at`, if it is known.
     entry_bytes: u32,
     under_way: Option<LogRead>,
+    // Of the part at `at`.
+    refusals: u32,
     // Bytes that may still be read; the last read may exceed them.
     pub budget: u32,
     rot: Option<Rot>,
@@ -179,9 +184,18 @@ impl Scrub {
         // After an error the bytes may be good: the same part is read again.
         let bytes = match bytes {
             Ok(bytes) => bytes,
-            Err(DiskError::Refused) => return,
+            Err(DiskError::Refused) if self.refusals < REFUSALS_MAX => {
+                self.refusals += 1;
+                return;
+            }
+            // This file is forbidden, or a read of it never ends. The next pass tries it again.
+            Err(DiskError::Refused) => {
+                self.refusals = 0;
+                return self.skip(segments, end_of(read.segment));
+            }
             Err(_) => return self.note_error(read),
         };
+        self.refusals = 0;
         match self.judge_read(segments, read, header, bytes) {
             Ok(next) => self.at = Some(next),
             Err((at, error)) => {

@@ -159,6 +159,24 @@ fn part_deleted_while_it_is_read_is_not_corruption() {
     assert!(!log.is_unreadable() && log.rot().is_some());
 }
 
+#[test]
+fn segment_that_is_always_refused_stops_no_pass() {
+    let (mut disk, mut log) = random_log(&mut Random::new(13));
+    let mut read_segments = Vec::new();
+    log.begin_scrub();
+    for _ in 0..1000 {
+        let Some(read) = log.take_scrub() else { break };
+        if read.segment.0 == 2 {
+            log.on_scrubbed(Err(DiskError::Refused));
+        } else {
+            read_segments.push(read.segment.0);
+            log.on_scrubbed(Ok(&bytes_of(&mut disk, read)));
+        }
+    }
+    assert!(!log.is_scrubbing() && log.rot().is_none());
+    assert!([1, 3, 4].iter().all(|segment| read_segments.contains(segment)), "{read_segments:?}");
+}
+
 /// Replaced entries stay where they were written, and the next start reads them. So damage in them is corruption, but
 /// being replaced during the read is not.
 #[test]

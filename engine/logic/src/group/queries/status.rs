@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use proto::client::{CoreStatus, DriveStatus, NodeStatus};
 use proto::codec::decode_record;
-use proto::condition::{Condition, Repair};
+use proto::condition::{Condition, FailedDrive, Repair};
 use proto::counts::Counts;
 use proto::ids::{CoreId, LogIndex, NodeId, RequestId};
 use proto::limits::BLOCK_BYTES;
@@ -83,6 +83,7 @@ impl Reports {
         cx: &mut Context<'_>,
         report: CoreReport,
         state: Option<&State>,
+        failed_reads: &[FailedDrive],
         status: impl Fn() -> (NodeStatus, Condition),
     ) {
         let from = report.status.core;
@@ -98,6 +99,7 @@ impl Reports {
             let mut status = Box::new(self.with_cores(status));
             status.cores[0].repairs += unchecked;
             self.last.values().for_each(|report| add_faults(&mut condition, report));
+            add_failed_reads(&mut condition, failed_reads);
             condition.reads_all = Some(unchecked == 0 && state.is_some_and(|state| self.reads_all(state, cx.me.node)));
             condition.repair = state.map(|state| self.repair(state));
             condition.stalled_relays = self.outboxes.count();
@@ -250,6 +252,22 @@ fn add_faults(condition: &mut Condition, report: &CoreReport) {
                 known.is_incomplete |= drive.is_incomplete;
             }
             None => condition.failed_drives.push(drive.clone()),
+        }
+    }
+}
+
+/// Names a file for each drive that fails its reads. One that is late or forbidden is a fault even after its images were repaired.
+fn add_failed_reads(condition: &mut Condition, failed_reads: &[FailedDrive]) {
+    for read in failed_reads {
+        let lasts = read.is_late || read.is_forbidden;
+        match condition.failed_drives.iter_mut().find(|known| known.id == read.id) {
+            Some(known) if lasts || !(known.is_retired || known.is_incomplete) => {
+                known.file.clone_from(&read.file);
+                known.is_late = read.is_late;
+                known.is_forbidden = read.is_forbidden;
+            }
+            None if lasts => condition.failed_drives.push(read.clone()),
+            Some(_) | None => {}
         }
     }
 }

@@ -72,7 +72,7 @@ pub(crate) enum ReadPurpose {
 pub(crate) enum Unread {
     /// What lies in its slot is not what was written, or an operator has given it up.
     Rotten,
-    /// The drive reported an error. This says nothing about the bytes.
+    /// The drive reported an error or is late, or the file is forbidden. This says nothing about the bytes.
     Failed,
     /// The system did not let it happen now. This says nothing about the bytes.
     Refused,
@@ -258,7 +258,12 @@ impl Chunks {
             Ok(body) => body,
             Err(DiskError::Refused) if Mutant::RefusedIsRot.is_planted() => return Err(Unread::Rotten),
             Err(DiskError::Refused) => return Err(Unread::Refused),
-            Err(_) => {
+            // An order to give up does not count: its remedy loses nothing.
+            Err(DiskError::Forbidden) => {
+                self.space.note_unreadable(slot);
+                return Err(Unread::Failed);
+            }
+            Err(DiskError::Unreadable | DiskError::NoSpace) => {
                 let is_given_up = self.space.note_unreadable(slot) || Mutant::ErrorIsRot.is_planted();
                 return Err(if is_given_up { Unread::Rotten } else { Unread::Failed });
             }

@@ -272,6 +272,11 @@ impl Drives {
         self.space_of(file).on_file_unallocated(file);
     }
 
+    /// See `Space::on_file_forbidden`.
+    pub fn on_file_forbidden(&mut self, file: FileId) {
+        self.space_of(file).on_file_forbidden(file);
+    }
+
     /// See `Space::on_file_closed`.
     pub fn on_file_closed(&mut self, file: FileId) {
         self.space_of(file).on_file_closed(file);

@@ -332,6 +332,13 @@ impl Space {
 
     /// The file could not be opened: a copy has left it with holes, and the disk has no room for them.
     pub fn on_file_unallocated(&mut self, file: FileId) {
+        self.on_file_forbidden(file);
+        // The last measurement may be older than that.
+        self.room.free_bytes = self.room.free_bytes.min(self.reserve());
+    }
+
+    /// The file could not be opened. It is avoided like one with holes, and tried again with those.
+    pub fn on_file_forbidden(&mut self, file: FileId) {
         if self.upkeep.listing.take_if(|listed| *listed == file).is_none() {
             self.is_preparing = false;
         }
@@ -339,8 +346,6 @@ impl Space {
         if self.unallocated.insert(file) {
             self.unallocated_blocks += u64::from(self.files[&file].free_blocks);
         }
-        // The last measurement may be older than that.
-        self.room.free_bytes = self.room.free_bytes.min(self.reserve());
     }
 
     /// There may be room for their holes now.
