@@ -46,6 +46,6 @@ pub use recovery::repair;
 pub use run::{Listeners, run, run_beside, run_with};
 pub use setup::beginning::is_new;
 pub use setup::obstacles::{obstacles, of_machine as machine_obstacles, of_other_cores};
-pub use setup::volumes::unmounted_volume;
+pub use setup::volumes::{MountState, mount_states, unmounted_volume};
 pub use stop::StopHandle;
 pub use units;

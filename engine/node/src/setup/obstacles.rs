@@ -41,7 +41,17 @@ pub fn of_machine(config: &NodeConfig, cores: u16, bytes: u64) -> Vec<Finding> {
         findings.extend(capacity.check_peers(cores, sizes.connections_max));
     }
     findings.extend(of_drives(config));
+    findings.extend([&config.data].into_iter().chain(&config.drives).filter_map(|path| of_network(path)));
     findings
+}
+
+fn of_network(path: &Path) -> Option<Finding> {
+    let kind = volumes::network_filesystem(path)?;
+    Some(warning(format!(
+        "{}: is on a network filesystem ({kind}), so the node stalls with its server, a sync may not reach a disk, and \
+         nodes that share the server lose their copies together: use ext4 or xfs on a disk of this machine",
+        path.display()
+    )))
 }
 
 /// Adding cores cannot be undone. So a limit that may keep them from starting is more than a warning then.
