@@ -283,7 +283,7 @@ fn refusal_line(refusal: Refusal, text: &str) -> String {
 }
 
 /// Makes text from the network safe for a terminal: one line, no control characters.
-fn plain(text: &str) -> String {
+pub(crate) fn plain(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(TEXT_CHARACTERS_MAX).collect()
 }
 

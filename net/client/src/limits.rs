@@ -61,6 +61,18 @@ pub const CONNECT_FIRST_US_MAX: u64 = 1_000_000;
 pub const CONNECT_SLOW_US_MAX: u64 = 12_000_000;
 /// See `CONNECT_SLOW_US_MAX`.
 pub const CONNECT_SLOW_EVERY: u32 = 5;
+/// The next address of a name is tried after this time, beside those that have not answered yet.
+pub(crate) const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
+/// Once an address of a name has refused the client, the others get this long, and more on a slow line.
+pub(crate) const OTHER_ADDRESSES_WAIT: Duration = Duration::from_secs(2);
+/// Addresses that are tried at a time.
+pub(crate) const ADDRESSES_AT_ONCE_MAX: usize = 32;
+/// Another cluster has this long to say whether it knows a receiver.
+pub(crate) const OTHER_CLUSTER_DEADLINE: Duration = Duration::from_secs(10);
+/// A sender whose receivers no cluster knows looks for them again after this time.
+pub(crate) const CHOOSE_AGAIN: Duration = Duration::from_secs(2);
+/// A process warns of the same stranger again after this time.
+pub(crate) const STRANGER_WARNS_AGAIN: Duration = Duration::from_secs(600);
 /// A sender repeats the `Begin` of an image that had no news for this long.
 pub const ASK_AFTER_US: u64 = 6_000_000;
 /// Images that a sender has under way at first.

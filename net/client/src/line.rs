@@ -8,10 +8,9 @@
 //! ```
 //!
 //! Invariants: at most one link is open; its number is larger than all before; once a node of one cluster has answered, no other
-//! cluster is accepted.
+//! cluster is accepted, except after `move_to`.
 //!
-//! A node of another cluster is skipped while other nodes may belong to the right one. When none is left, the session
-//! ends: its cluster was re-created, or the addresses are wrong.
+//! A node that refuses the cluster or the key is skipped. `refusers` decides when that ends the session.
 //!
 //! The addresses that the cluster names for its nodes may be out of this client's reach: see `reach`. A client that needs no
 //! certain node returns to its first address (`failback`), and stays if the status there says that the node is fit.
@@ -22,6 +21,7 @@
 mod failback;
 mod pace;
 mod reach;
+mod refusers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +34,8 @@ use proto::ring::serving_core;
 use self::failback::Failback;
 use self::pace::Pace;
 use self::reach::Reach;
+use self::refusers::Refusers;
+pub(crate) use self::refusers::may_be_foreign;
 use crate::backoff::Backoff;
 use crate::health::is_fit;
 use crate::limits::{
@@ -116,10 +118,10 @@ pub(crate) struct Line {
     older_since: Option<u64>, // from then on, nodes sent only older guides
     state: State,
     link_last: u64,
-    spots: BTreeMap<String, Spot>,    // at most one for each given node and contact
-    failed: BTreeSet<String>,         // could not be connected to since a node of the cluster last answered
-    stranger: Option<SessionFailure>, // a node of another cluster, since then
-    cursor: Option<String>,           // where the search for the next address begins
+    spots: BTreeMap<String, Spot>, // at most one for each given node and contact
+    failed: BTreeSet<String>,      // could not be connected to since a node of the cluster last answered
+    refusers: Refusers,            // among those
+    cursor: Option<String>,        // where the search for the next address begins
     backoff: Backoff,
     pace: Pace,
     moved_at: u64,                           // the last pulse or progress
@@ -146,7 +148,7 @@ impl Line {
             link_last: 0,
             spots: BTreeMap::new(),
             failed: BTreeSet::new(),
-            stranger: None,
+            refusers: Refusers::default(),
             cursor: None,
             backoff: Backoff::new(options.seed),
             pace: Pace::new(),
@@ -181,11 +183,15 @@ impl Line {
 
     /// The last problem with each address.
     pub(crate) fn troubles(&self) -> Troubles {
+        let mut troubles = self.troubles.clone();
+        if self.is_outage() {
+            self.refusers.addresses().for_each(|address| troubles.count_as_down(address));
+        }
         if self.reach.is_confined() && self.reach.has_way(&self.failed) {
             // That the other nodes cannot be reached from here does not mean that they are down.
-            return self.troubles.clone().judge(&Guide::default());
+            return troubles.judge(&Guide::default());
         }
-        self.troubles.clone().judge(&self.guide)
+        troubles.judge(&self.guide)
     }
 
     /// When an answer is overdue that was asked for at `since_us` and takes up to `local_us` on a local network. It may be queued
@@ -333,6 +339,22 @@ impl Line {
         self.state = State::Down { retry_at: now_us + wait_us };
     }
 
+    /// Closes the link, forgets what its cluster has said, and accepts only `cluster` from now on. All its addresses must
+    /// have come from the user.
+    pub(crate) fn move_to<E>(&mut self, now_us: u64, cluster: ClusterId, actions: &mut Vec<Action<E>>) {
+        self.close(actions);
+        let options = SessionOptions {
+            nodes: std::mem::take(&mut self.nodes),
+            cluster,
+            routing: self.routing,
+            seed: self.backoff.wait_us(1) ^ now_us,
+            session_key: 0,
+            is_repeated: false,
+            deadline_us: None,
+        };
+        *self = Line { link_last: self.link_last, ..Line::new(&options, self.needs_home) };
+    }
+
     /// Ends the line for good.
     pub(crate) fn stop<E>(&mut self, actions: &mut Vec<Action<E>>) {
         self.close(actions);
@@ -355,6 +377,7 @@ impl Line {
                 self.note("no answer to the attempt to connect");
                 self.pace.on_unanswered();
                 self.leave(now_us, actions);
+                self.refusers.forget(&address);
                 self.on_failed(address)
             }
             State::Up(up) => match up.asked_at {
@@ -465,7 +488,7 @@ impl Line {
         let missed = std::mem::take(&mut self.failed);
         self.reach.on_answer(now_us, &address);
         self.failback.on_connected(now_us, &address, welcome.node);
-        self.stranger = None;
+        self.refusers = Refusers::default();
         self.cursor = Some(address.clone());
         self.troubles.on_reached(&address);
         self.take_guide(now_us, welcome.guide.clone());
@@ -525,6 +548,7 @@ impl Line {
             ConnectFailure::Unreachable { text } => {
                 self.troubles.note(Trouble { address: address.clone(), refusal: None, text });
                 self.fall(now_us);
+                self.refusers.forget(&address);
                 self.on_failed(address)
             }
             ConnectFailure::Refused { refusal, text } => self.on_wrong_node(now_us, address, refusal, text),
@@ -537,12 +561,8 @@ impl Line {
         self.troubles.note(Trouble { address: address.clone(), refusal: Some(refusal), text: text.clone() });
         self.fall(now_us);
         match refusal {
-            Refusal::WrongCluster => {
-                self.stranger = Some(SessionFailure::WrongCluster { address: address.clone(), text });
-                self.on_failed(address)
-            }
-            Refusal::NotPermitted => {
-                self.stranger = Some(SessionFailure::Refused { address: address.clone(), refusal, text });
+            Refusal::WrongCluster | Refusal::NotPermitted => {
+                self.refusers.note(&address, refusal, text);
                 self.on_failed(address)
             }
             Refusal::VersionUnsupported if !self.answered => {
@@ -550,22 +570,26 @@ impl Line {
             }
             _ => {
                 self.failed.remove(&address);
+                self.refusers.forget(&address);
                 LineEvent::Nothing
             }
         }
     }
 
-    /// A node could not be reached, or belongs to another cluster. Ends the session if no node is left that may belong
-    /// to the right one, and a wrong one answered.
+    /// A node could not be reached, or has refused this client. A refusal ends the session once all nodes were tried,
+    /// unless its cluster may only be down.
     fn on_failed(&mut self, address: String) -> LineEvent {
         self.reach.on_failed(&address);
         self.failed.insert(address);
-        match &self.stranger {
-            Some(stranger) if self.candidates().iter().all(|other| self.failed.contains(other)) => {
-                LineEvent::Fatal(stranger.clone())
-            }
-            _ => LineEvent::Nothing,
+        if self.is_outage() || !self.candidates().iter().all(|other| self.failed.contains(other)) {
+            return LineEvent::Nothing;
         }
+        self.refusers.failure().map_or(LineEvent::Nothing, LineEvent::Fatal)
+    }
+
+    /// Whether the refusals may all come from strangers, while this client's own cluster is down.
+    fn is_outage(&self) -> bool {
+        self.cluster != ClusterId::UNKNOWN && !self.refusers.are_final(self.reach.given())
     }
 
     fn on_reply<E>(

@@ -118,6 +118,30 @@ pub enum Question {
     Timeline,
 }
 
+impl Question {
+    /// The receiver that a cluster must know to answer it.
+    pub(crate) fn receiver(&self) -> Option<&String> {
+        match self {
+            Question::Drop(InboxDrop { name, .. })
+            | Question::DropSeen(InboxDrop { name, .. }, _)
+            | Question::ChangeInbox(InboxChange { name, .. })
+            | Question::Work(InboxChange { name, .. }, _)
+            | Question::ChangeHistory(HistoryChange { name, .. })
+            | Question::Postpone(Postponement { name, .. })
+            | Question::Search(Search { name, .. })
+            | Question::Waiting(name, ..)
+            | Question::Watch(name, ..)
+            | Question::Peek(name, ..)
+            | Question::PeekHistory(name, ..)
+            | Question::Preview(name, ..)
+            | Question::PreviewHistory(name, ..)
+            | Question::Slip(_, name, _) => Some(name),
+            Question::Query(query) if !query.name.is_empty() => Some(&query.name),
+            _ => None,
+        }
+    }
+}
+
 /// The answer to a question.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
@@ -313,6 +337,12 @@ impl RequestSession {
     /// The last problem with each node.
     pub fn troubles(&self) -> Troubles {
         self.line.troubles()
+    }
+
+    /// All questions go to this cluster from now on.
+    pub(crate) fn move_to(&mut self, now_us: u64, cluster: ClusterId, actions: &mut Actions) {
+        self.line.move_to(now_us, cluster, actions);
+        self.on_down(now_us);
     }
 
     /// Nobody waits for these any more: they are neither repeated nor reported.

@@ -50,6 +50,11 @@ impl Troubles {
         }
     }
 
+    /// A stranger answers at this address, so its refusal says nothing about the client's own cluster.
+    pub(crate) fn count_as_down(&mut self, address: &str) {
+        self.list.iter_mut().filter(|trouble| trouble.address == address).for_each(|trouble| trouble.refusal = None);
+    }
+
     /// The node did what was asked.
     pub(crate) fn forget(&mut self, address: &str) {
         self.list.retain(|trouble| trouble.address != address);

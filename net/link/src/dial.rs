@@ -1,5 +1,6 @@
 //! Opens a link: resolves the address, connects, sends the hello and reads the answer, each with its own time limit.
 
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::os::fd::OwnedFd;
@@ -92,17 +93,34 @@ pub(crate) struct Opened {
 
 /// Connects to `address` ("host:port"). If somebody is expected there, the connection is encrypted. Each address that it resolves
 /// to gets `patience` for connecting, and as much again for encrypting.
+///
+/// A name may stand for a whole cluster. Each call begins at a random address, so a caller that tries again gets past
+/// one that is silent or belongs to another cluster.
 pub async fn connect(address: &str, patience: Duration, expected: Option<&Expected>) -> Result<Connection, DialError> {
-    connect_with(address, patience, expected, Packets::Large).await
+    connect_from(RandomState::new().hash_one(()) as usize, address, patience, expected, Packets::Large).await
 }
 
+/// As `connect`, in the resolver's order.
 pub(crate) async fn connect_with(
     address: &str,
     patience: Duration,
     expected: Option<&Expected>,
     packets: Packets,
 ) -> Result<Connection, DialError> {
-    let resolved = resolve(address).await.map_err(|error| DialError::Resolve { address: address.to_owned(), error })?;
+    connect_from(0, address, patience, expected, packets).await
+}
+
+async fn connect_from(
+    turn: usize,
+    address: &str,
+    patience: Duration,
+    expected: Option<&Expected>,
+    packets: Packets,
+) -> Result<Connection, DialError> {
+    let mut resolved =
+        resolve(address).await.map_err(|error| DialError::Resolve { address: address.to_owned(), error })?;
+    let first = turn.checked_rem(resolved.len()).unwrap_or(0);
+    resolved.rotate_left(first);
     let mut failed = None;
     for address in resolved {
         match connect_to(address, patience, expected, packets).await {

@@ -1,6 +1,10 @@
 //! How a watcher reaches its cluster.
 
+use std::sync::{Mutex, PoisonError};
+
+use client::session::SessionFailure;
 use client::{ClientError, Options, Sender};
+use proto::ids::ClusterId;
 
 /// Connects a watcher, at its start and after each outage. [`Options`] is one; write your own to name the sender or limit its rate.
 pub trait Connector: Sync {
@@ -24,5 +28,33 @@ pub trait Connector: Sync {
 impl Connector for Options {
     fn options(&self) -> Options {
         self.clone()
+    }
+}
+
+/// The cluster that has admitted the watcher last. Each outage takes a new sender, which must not go to a stranger.
+#[derive(Default)]
+pub(crate) struct OwnCluster(Mutex<Option<ClusterId>>);
+
+impl OwnCluster {
+    pub fn get(&self) -> Option<ClusterId> {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn set(&self, cluster: ClusterId) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(cluster);
+    }
+
+    /// A sender to this cluster. It is to another one only if that has taken all addresses.
+    pub fn sender(&self, connector: &dyn Connector, receivers: &[String]) -> Result<Sender, ClientError> {
+        if let Some(cluster) = self.get() {
+            let sender = connector.sender()?;
+            match sender.return_to(cluster) {
+                Err(ClientError::Session(SessionFailure::WrongCluster { .. })) => {}
+                returned => return returned.map(|()| sender),
+            }
+        }
+        let sender = connector.sender()?;
+        sender.choose_cluster(receivers)?;
+        Ok(sender)
     }
 }

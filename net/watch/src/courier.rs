@@ -23,7 +23,7 @@ use proto::routes::is_unrouted;
 use proto::timelines::Past;
 
 use crate::claims::Claims;
-use crate::connector::Connector;
+use crate::connector::{Connector, OwnCluster};
 use crate::destination::Lookup;
 use crate::error::Error;
 use crate::event::Event;
@@ -133,11 +133,11 @@ impl<'a> Courier<'a> {
     }
 
     /// Works until `stop` is set. Whoever sets it, or adds to the backlog, unparks this thread.
-    pub fn run(mut self, removal: Option<&Removal>, stop: &AtomicBool, was_admitted: &AtomicBool) -> Result<(), Error> {
+    pub fn run(mut self, removal: Option<&Removal>, stop: &AtomicBool, own: &OwnCluster) -> Result<(), Error> {
         thread::scope(|scope| {
             self.removers = removal.map(|removal| start_removers(scope, self.shared, removal));
             // Also after a panic, or the scope would wait for them for ever.
-            let outcome = catch_unwind(AssertUnwindSafe(|| self.keep_connected(stop, was_admitted)));
+            let outcome = catch_unwind(AssertUnwindSafe(|| self.keep_connected(stop, own)));
             self.removers = None;
             outcome.unwrap_or_else(|panic| resume_unwind(panic))
         })?;
@@ -145,20 +145,20 @@ impl<'a> Courier<'a> {
         Ok(self.journal.commit()?)
     }
 
-    fn keep_connected(&mut self, stop: &AtomicBool, was_admitted: &AtomicBool) -> Result<(), Error> {
+    fn keep_connected(&mut self, stop: &AtomicBool, own: &OwnCluster) -> Result<(), Error> {
         while !stop.load(Ordering::Relaxed) {
             if let Some(pause) = self.hold.as_ref().and_then(|hold| hold.until.checked_duration_since(Instant::now())) {
                 thread::park_timeout(pause);
                 continue;
             }
             self.look_at_cluster();
-            match self.connect() {
+            match self.connect(own) {
                 Ok((sender, lookup)) => {
-                    was_admitted.store(true, Ordering::Relaxed);
+                    own.set(sender.cluster());
                     self.work(&sender, lookup, stop)?;
                 }
                 // Once the settings have worked, only the key file can be wrong, and that may be replaced.
-                Err(failure) if failure.is_misconfiguration() && !was_admitted.load(Ordering::Relaxed) => {
+                Err(failure) if failure.is_misconfiguration() && own.get().is_none() => {
                     return Err(failure);
                 }
                 Err(failure) => {
@@ -172,8 +172,8 @@ impl<'a> Courier<'a> {
         Ok(())
     }
 
-    fn connect(&mut self) -> Result<(Sender, Lookup<'a>), Error> {
-        let sender = self.connector.sender()?;
+    fn connect(&mut self, own: &OwnCluster) -> Result<(Sender, Lookup<'a>), Error> {
+        let sender = own.sender(self.connector, &self.settings.to)?;
         self.connections = sender.connections();
         let mut lookup = Lookup::new(self.connector.options(), &self.settings.to, sender.cluster())?;
         self.look_up(&mut lookup)?;

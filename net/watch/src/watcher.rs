@@ -15,7 +15,7 @@ use client::KeySource;
 use proto::checksum::crc64;
 
 use crate::claims::{Claim, Claims};
-use crate::connector::Connector;
+use crate::connector::{Connector, OwnCluster};
 use crate::courier::Courier;
 use crate::error::Error;
 use crate::event::{Event, Events};
@@ -50,9 +50,9 @@ pub fn run(
         return Err(Error::Setting("--idempotency-key", "leave it out; the journal prevents duplicates".to_owned()));
     }
     let mut changes = 0;
-    let was_admitted = AtomicBool::new(false);
+    let cluster = OwnCluster::default();
     while !stop.load(Ordering::Relaxed) {
-        changes = watch(connector, settings, Events(&on_event), stop, &was_admitted, changes)?;
+        changes = watch(connector, settings, Events(&on_event), stop, &cluster, changes)?;
     }
     Ok(())
 }
@@ -63,7 +63,7 @@ fn watch(
     settings: &Settings,
     events: Events<'_>,
     stop: &AtomicBool,
-    was_admitted: &AtomicBool,
+    cluster: &OwnCluster,
     mut changes: u64,
 ) -> Result<u64, Error> {
     let root = root_of(&settings.folder)?;
@@ -95,7 +95,7 @@ fn watch(
     events.emit(Event::Ready);
     let outcome = thread::scope(|scope| {
         let courier = scope.spawn(|| {
-            Courier::new(settings, connector, &shared, journal, claims).run(removal.as_ref(), &is_ending, was_admitted)
+            Courier::new(settings, connector, &shared, journal, claims).run(removal.as_ref(), &is_ending, cluster)
         });
         let scanned = catch_unwind(AssertUnwindSafe(|| {
             while !stop.load(Ordering::Relaxed) && !courier.is_finished() && !folder.has_moved() {

@@ -64,6 +64,7 @@ mod snapshots;
 mod spread;
 mod stalls;
 mod storage;
+mod strays;
 mod target_site;
 mod targets;
 mod tasks;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use admin::access::archives;
 use admin::access::connect::{self, Watch};
 use archive::{Archive, Error, Intent, Location};
-use client::{ClientError, Worker};
+use client::{Client, ClientError, Options, Worker};
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 use workers::archiver::jobs::{Archiver, Settings};
@@ -70,7 +70,8 @@ fn archive_pool(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Res
     check_mounted(&location)?;
     let stop = Arc::<AtomicBool>::default();
     // The pool comes first, so that a mistyped name creates no archive.
-    let workers = open_workers(arguments, pool, &stop)?;
+    let mut options = connect::options(&arguments.nodes)?;
+    let workers = open_workers(arguments, &mut options, pool, &stop)?;
     let archive = Arc::new(open_archive(arguments, address, &progress, &mut reporter)?);
     if archive.is_new() {
         note!("helio: {location} was empty, and is a new archive");
@@ -78,7 +79,7 @@ fn archive_pool(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Res
     signals::on_stop(stop.clone(), Second::Exits)?;
     let upkeep = Upkeep::start(archive.clone(), progress.clone());
     let settings = Settings {
-        options: connect::options(&arguments.nodes)?,
+        options: options.clone(),
         follow: arguments.follow,
         outage_max: Duration::from_secs(arguments.nodes.timeout),
     };
@@ -99,7 +100,7 @@ fn archive_pool(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Res
     if stop.load(Ordering::Acquire) {
         return Err(Failure::new(Cause::Interrupted, format!("interrupted; images may still wait for {pool}")));
     }
-    match connect::client(&arguments.nodes)?.inbox(pool)?.pool.map_or(0, |status| status.failed) {
+    match Client::new(options)?.inbox(pool)?.pool.map_or(0, |status| status.failed) {
         0 => Ok(()),
         failed => Err(Failure::new(
             Cause::Damaged,
@@ -111,8 +112,13 @@ fn archive_pool(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Res
     }
 }
 
-fn open_workers(arguments: &ArchiveArguments, pool: &str, stop: &Arc<AtomicBool>) -> Result<Vec<Worker>, Failure> {
-    let options = connect::options(&arguments.nodes)?;
+/// Afterwards, `options` name the cluster of the first worker.
+fn open_workers(
+    arguments: &ArchiveArguments,
+    options: &mut Options,
+    pool: &str,
+    stop: &Arc<AtomicBool>,
+) -> Result<Vec<Worker>, Failure> {
     let _watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
     let mut workers: Vec<Worker> = Vec::new();
     while workers.len() < usize::from(arguments.jobs) {
@@ -123,10 +129,11 @@ fn open_workers(arguments: &ArchiveArguments, pool: &str, stop: &Arc<AtomicBool>
             }
             worker => worker?.with_stop(stop.clone()),
         };
+        options.cluster = worker.place().0;
         let worker = workers.first().into_iter().fold(worker, Worker::beside);
         workers.push(if arguments.follow { worker.with_endless_retries() } else { worker });
     }
-    if let Ok(status) = connect::client(&arguments.nodes)?.inbox(pool)
+    if let Ok(status) = Client::new(options.clone())?.inbox(pool)
         && (status.rules.drops_oldest == Some(true) || status.rules.keep_ms > Some(0))
     {
         note!(

@@ -62,7 +62,7 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         let bar = tally.bar.clone();
         let watch = Watch::start(&arguments.nodes, move |text| bar.suspend(|| note!("{text}")))?;
         let (writers, keeps_details) = (Writers::default(), Cell::new(None));
-        let sender = match arguments.connect(options).map_err(Failure::from) {
+        let sender = match arguments.connect_for_receivers(options).map_err(Failure::from) {
             Ok(sender) => sender,
             // With a key, each image has a result of its own, whatever happens.
             Err(failure) if arguments.idempotency_key.is_some() => {

@@ -49,7 +49,11 @@ pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
     while workers.len() < usize::from(arguments.jobs) {
         match open(arguments, &options, workers.first()) {
             Err(error @ ClientError::TimedOut { .. }) if arguments.follow => note!("helio: {error}; trying again"),
-            worker => workers.push(worker?),
+            worker => {
+                let worker = worker?;
+                options.cluster = worker.place().0;
+                workers.push(worker);
+            }
         }
     }
     drop(watch);
@@ -74,7 +78,7 @@ pub fn run(arguments: &WorkArguments) -> Result<(), Failure> {
     if stop.load(Ordering::Acquire) {
         return Err(Failure::new(Cause::Interrupted, format!("interrupted; images may still wait for {name}")));
     }
-    if let Some(pool) = connect::client(&arguments.nodes)?.inbox(name)?.pool.filter(|pool| pool.failed > 0) {
+    if let Some(pool) = Client::new(options)?.inbox(name)?.pool.filter(|pool| pool.failed > 0) {
         note!("helio: {} failed: see `helio peek {name} --failed`", counted(pool.failed, "image"));
     }
     Ok(())
@@ -94,7 +98,7 @@ fn open(arguments: &WorkArguments, options: &Options, first: Option<&Worker>) ->
     }
     if first.is_none() && !arguments.outputs_to.is_empty() {
         // A mistyped name would fail one image after another.
-        let mut client = Client::new(options.clone())?;
+        let mut client = Client::new(Options { cluster: worker.place().0, ..options.clone() })?;
         for name in arguments.outputs_to.iter().filter(|name| !is_remote(name)) {
             client.inbox(name)?;
         }

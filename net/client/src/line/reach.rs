@@ -41,6 +41,11 @@ impl Reach {
         Reach { given: given.to_vec(), state: State::Untried, dialled_at: 0, handshake_us: None }
     }
 
+    /// The addresses that came from the user.
+    pub(super) fn given(&self) -> &[String] {
+        &self.given
+    }
+
     pub(super) fn is_confined(&self) -> bool {
         matches!(self.state, State::Confined { .. })
     }

@@ -4,8 +4,8 @@ use proto::client::{ClientReply, NodeStatus};
 use proto::ids::{InboxId, LogIndex, RequestId};
 
 use crate::request::{Question, RequestEvent, RequestInput, RequestSession};
-use crate::scripted::{Links, compare, number, options, refusal};
-use crate::session::{Action, Key, LinkInput, Routing};
+use crate::scripted::{CLUSTER, Links, compare, number, options, refusal};
+use crate::session::{Action, Key, LinkInput, Routing, SessionOptions};
 
 fn check(lines: &str, expected: &str) {
     check_with(RequestSession::new(options(&["a", "b"], Routing::Any)), lines, expected);
@@ -194,6 +194,66 @@ fn wrong_cluster_ends_the_session_when_no_other_node_is_left() {
          ! 1 given up
          ! failed WrongCluster
          ! 2 refused NotReady",
+    );
+}
+
+#[test]
+fn stranger_beside_nodes_that_are_down_is_an_outage_until_it_has_all_addresses() {
+    let session = || RequestSession::new(SessionOptions { cluster: CLUSTER, ..options(&["a", "b"], Routing::Any) });
+    for (refusal, failure) in [("WrongCluster", "WrongCluster"), ("NotPermitted", "Refused")] {
+        let outage = format!("0 start\n 0 ask 1 status\n 1 refuse {refusal}\n 2 fail\n 100 tick");
+        let tried = "connect a for any\n connect b for any\n connect b for any";
+        check_with(
+            session(),
+            &format!("{outage}\n 101 up 2\n 102 status 1"),
+            &format!("{tried}\n status q1\n ! 1 Status"),
+        );
+        check_with(
+            session(),
+            &format!("{outage}\n 101 refuse WrongCluster"),
+            &format!("{tried}\n ! 1 given up\n ! failed {failure}"),
+        );
+    }
+}
+
+#[test]
+fn stranger_that_has_gone_counts_for_nothing() {
+    check_with(
+        RequestSession::new(SessionOptions { cluster: CLUSTER, ..options(&["a", "b"], Routing::Any) }),
+        "0 start
+         1 refuse WrongCluster
+         2 fail
+         100 tick
+         101 fail
+         102 fail
+         900 tick
+         901 fail
+         902 refuse WrongCluster",
+        "connect a for any
+         connect b for any
+         connect b for any
+         connect a for any
+         connect a for any
+         connect b for any",
+    );
+}
+
+#[test]
+fn rebuilt_cluster_need_not_answer_where_the_former_one_named_nodes() {
+    check_with(
+        RequestSession::new(options(&["a"], Routing::Any)),
+        "0 start
+         0 up 1
+         1 drop
+         2 fail
+         3 fail
+         100 tick
+         101 refuse WrongCluster",
+        "connect a for any
+         connect b for any
+         connect a for any
+         connect c for any
+         close",
     );
 }
 

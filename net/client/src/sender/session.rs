@@ -262,6 +262,24 @@ impl SenderSession {
         self.line.cluster()
     }
 
+    /// Whether its session is open, and nothing is under way.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.session().is_some() && self.keys.is_empty() && self.openings.count() == 0
+    }
+
+    /// Leaves its session, and opens one in that cluster. It must be idle.
+    pub(crate) fn move_to(&mut self, now_us: u64, cluster: ClusterId, actions: &mut Actions) {
+        assert!(self.is_idle(), "{} images are unfinished in phase {:?}", self.keys.len(), self.phase);
+        actions.extend(self.end().map(|(link, request)| Action::Send { link, request }));
+        self.line.move_to(now_us, cluster, actions);
+        self.phase = Phase::Opening;
+        self.next_sequence = Sequence(1);
+        self.repeated = None;
+        self.enabled = Version::FIRST;
+        self.progressed_at = now_us;
+        self.open(now_us, None, self.key);
+    }
+
     /// See `Sender::halt_at_passing_refusal`.
     pub(crate) fn make_strict(&mut self) {
         self.is_strict = true;

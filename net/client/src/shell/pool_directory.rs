@@ -42,8 +42,14 @@ pub struct PoolDirectory {
 impl PoolDirectory {
     /// Opens the pool and the directory, or creates that. A directory that belongs to another inbox is refused.
     pub fn open(options: Options, name: &str, directory: &Path, naming: Naming) -> Result<PoolDirectory, ClientError> {
-        let worker = Worker::open(options.clone(), name)?;
+        let mut worker = Worker::open(options.clone(), name)?;
         let mut store = Store::open(directory, name, &options.seals)?;
+        if let Some(owner) = store.owner().filter(|owner| owner.cluster != worker.place().0)
+            && options.leaves_a_choice()
+        {
+            let own = Options { cluster: owner.cluster, ..options };
+            worker = Worker::open(own, name).map_err(|error| store.explain(error))?;
+        }
         let ((cluster, inbox), path) = (worker.place(), directory.to_owned());
         match store.owner() {
             Some(owner) if owner.cluster != cluster => {

@@ -11,6 +11,8 @@ use std::time::Instant;
 use crate::shared::cluster_name::ClusterName;
 use axum::http::{HeaderMap, StatusCode, header};
 use client::credentials::TOKEN_BYTES;
+use client::session::SessionFailure;
+use client::shell::Affinity;
 use client::{AsyncClient, AsyncSender, ClientError, KeyError, KeySource, Options, read_key_file};
 use headers::authorization::Bearer;
 use headers::{Authorization, HeaderMapExt};
@@ -45,7 +47,8 @@ type Used = (Arc<Caller>, Instant);
 
 /// What all keys share.
 struct Common {
-    options: Options,                     // with the gateway's own key
+    options: Options, // with the gateway's own key
+    affinity: Option<Arc<Affinity>>,
     limit: Mutex<Option<(Instant, u64)>>, // the largest image, and when the cluster told it
     sizes: Sizes,
     pace: Arc<Pace>,
@@ -96,6 +99,7 @@ impl Callers {
         let options = Options { deadline: Some(PATIENCE), ..options };
         let scale = sizes.connection_scale();
         let common = Arc::new(Common {
+            affinity: Affinity::begin(&options),
             options,
             limit: Mutex::default(),
             sizes,
@@ -212,7 +216,9 @@ impl Caller {
     }
 
     fn options(&self, key: &Option<KeySource>) -> Options {
-        Options { key: key.clone(), ..self.common.options.clone() }
+        let Common { options, affinity, .. } = &*self.common;
+        let cluster = affinity.as_ref().map_or(options.cluster, |affinity| affinity.cluster());
+        Options { key: key.clone(), cluster, ..options.clone() }
     }
 
     /// Whose share a client uses that waits for this inbox.
@@ -223,7 +229,7 @@ impl Caller {
     /// For queries that are answered at once. It counts as busy until it is dropped.
     pub fn client(&self) -> Result<AsyncClient, Problem> {
         let key = self.key();
-        Ok(lock(&self.queries).client(&self.common.options, key)?)
+        Ok(lock(&self.queries).client(key, |key| self.options(key))?)
     }
 
     /// The state of one of the nodes. This also checks the key.
@@ -250,7 +256,7 @@ impl Caller {
     /// For requests that wait at a node.
     pub fn waiting_client(&self) -> Result<AsyncClient, Problem> {
         let key = self.key();
-        Ok(lock(&self.waits).client(&self.common.options, key)?)
+        Ok(lock(&self.waits).client(key, |key| self.options(key))?)
     }
 
     /// Waits for images after a place, some seconds at most.
@@ -373,7 +379,13 @@ impl Caller {
     }
 
     async fn connect(&self, name: &str, key: Option<KeySource>) -> Result<Known, Problem> {
-        let sender = Arc::new(AsyncSender::connect(self.options(&key), name).await?);
+        let sender = Arc::new(match AsyncSender::connect(self.options(&key), name).await {
+            // The cluster was rebuilt, and a gateway follows that.
+            Err(ClientError::Session(SessionFailure::WrongCluster { .. })) if self.common.affinity.is_some() => {
+                AsyncSender::connect(self.options(&key), name).await?
+            }
+            sender => sender?,
+        });
         self.on_admitted();
         Ok(Known { sender, name: name.to_owned(), key, used: Instant::now() })
     }

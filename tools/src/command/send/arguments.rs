@@ -180,6 +180,13 @@ impl SendArguments {
         }
     }
 
+    /// As `connect`, at the cluster that knows the receivers.
+    pub fn connect_for_receivers(&self, options: Options) -> Result<Sender, ClientError> {
+        let sender = self.connect(options)?;
+        sender.choose_cluster(&self.to)?;
+        Ok(sender)
+    }
+
     /// The sender that they describe.
     pub fn connect(&self, mut options: Options) -> Result<Sender, ClientError> {
         options.seals.pinned.clone_from(&self.receiver_key);

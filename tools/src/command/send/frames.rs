@@ -42,7 +42,8 @@ pub fn run(arguments: &SendArguments, given: Details, options: Options) -> Resul
     check_file_name(&name_of(arguments, u64::MAX, Format::Jpeg))
         .map_err(|reason| Failure::new(Cause::Usage, format!("--name, with the number of a frame: {reason}")))?;
     let watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
-    let sender = arguments.connect(options).map_err(Failure::from).inspect_err(|failure| advise(failure.cause))?;
+    let sender =
+        arguments.connect_for_receivers(options).map_err(Failure::from).inspect_err(|failure| advise(failure.cause))?;
     watch.follow(&sender);
     let keeps_details = arguments.sends_details(&given, &sender, |text| note!("helio: {text}"))?;
     let stop = signals::on_stop(Arc::default(), Second::Exits)?;

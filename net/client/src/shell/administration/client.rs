@@ -1,5 +1,7 @@
 //! Calls that ask one question each.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use client_macros::blocking;
@@ -16,6 +18,7 @@ use crate::credentials::KeySource;
 use crate::error::ClientError;
 use crate::limits::POLL_PAUSE;
 use crate::request::{Answer, Question, RequestSession};
+use crate::shell::administration::choice::other_cluster;
 use crate::shell::administration::one_node::report_of;
 #[cfg(feature = "tokio")]
 use crate::shell::transport::multiplexer::Multiplexer;
@@ -72,6 +75,7 @@ pub struct Client(pub(in crate::shell) AsyncClient);
 #[derive(Debug)]
 pub struct AsyncClient {
     route: Route,
+    choice: Option<Arc<Choice>>,
     pub(in crate::shell) runtime: Runtime,
     pub(in crate::shell) deadline: Option<Duration>,
     cluster: ClusterId,
@@ -81,18 +85,35 @@ pub struct AsyncClient {
     pub(super) connections: u64,           // that were made so far
 }
 
+/// A connection may take another cluster until its first success.
+#[derive(Debug)]
+struct Choice {
+    options: Options,
+    is_made: AtomicBool,
+    has_missed: AtomicBool, // its cluster did not know a receiver
+}
+
+impl Choice {
+    fn of(options: &Options) -> Option<Arc<Choice>> {
+        options
+            .leaves_a_choice()
+            .then(|| Arc::new(Choice { options: options.clone(), is_made: false.into(), has_missed: false.into() }))
+    }
+}
+
 #[derive(Debug)]
 enum Route {
     Own(Box<Requests<()>>),
     #[cfg(feature = "tokio")]
-    Shared(std::sync::Arc<Multiplexer>),
+    Shared(Arc<Multiplexer>),
 }
 
 /// One connection for many [`AsyncClient`]s, whose calls run side by side. It closes when it and they are dropped.
 #[cfg(feature = "tokio")]
 #[derive(Debug)]
 pub struct SharedConnection {
-    multiplexer: std::sync::Arc<Multiplexer>,
+    multiplexer: Arc<Multiplexer>,
+    choice: Option<Arc<Choice>>,
     deadline: Option<Duration>,
 }
 
@@ -100,7 +121,11 @@ pub struct SharedConnection {
 impl SharedConnection {
     /// Spawns its task, which connects with the first call. Panics outside a runtime.
     pub fn new(options: Options) -> Result<SharedConnection, ClientError> {
-        Ok(SharedConnection { deadline: options.deadline, multiplexer: Multiplexer::start(options)?.into() })
+        Ok(SharedConnection {
+            deadline: options.deadline,
+            choice: Choice::of(&options),
+            multiplexer: Multiplexer::start(options)?.into(),
+        })
     }
 
     /// It costs next to nothing.
@@ -108,6 +133,7 @@ impl SharedConnection {
         let known = self.multiplexer.known();
         AsyncClient {
             route: Route::Shared(self.multiplexer.clone()),
+            choice: self.choice.clone(),
             runtime: Runtime::Tokio,
             deadline: self.deadline,
             cluster: known.cluster,
@@ -120,7 +146,7 @@ impl SharedConnection {
 
     /// How many of its clients exist.
     pub fn clients(&self) -> usize {
-        std::sync::Arc::strong_count(&self.multiplexer) - 1
+        Arc::strong_count(&self.multiplexer) - 1
     }
 
     /// When a call last succeeded, so the cluster admitted its key.
@@ -165,11 +191,13 @@ impl AsyncClient {
 
     fn with(runtime: Runtime, options: Options, adjust: fn(&mut RequestSession)) -> Result<AsyncClient, ClientError> {
         let Options { deadline, cluster, .. } = options;
+        let choice = Choice::of(&options);
         let mut requests = Requests::new(runtime, options)?;
         adjust(&mut requests.session);
         let route = Route::Own(Box::new(requests));
         Ok(AsyncClient {
             route,
+            choice,
             runtime,
             deadline,
             cluster,
@@ -216,6 +244,13 @@ impl AsyncClient {
 
     /// The state of one of the nodes.
     pub async fn status(&mut self) -> Result<NodeStatus, ClientError> {
+        let status = self.ask_status().await?;
+        self.stay();
+        Ok(status)
+    }
+
+    /// For other calls that need a version. The user has had no success yet, so it binds the client to no cluster.
+    pub(in crate::shell) async fn ask_status(&mut self) -> Result<NodeStatus, ClientError> {
         let Answer::Status(status) = self.ask("asking for the status", Question::Status).await? else { unmatched() };
         Ok(*status)
     }
@@ -292,7 +327,7 @@ impl AsyncClient {
     pub async fn search(&mut self, search: &Search) -> Result<Found, ClientError> {
         // An older node would close the connection without a word.
         if self.enabled < Version::SEARCH {
-            let status = self.status().await?;
+            let status = self.ask_status().await?;
             self.enabled = self.enabled.max(status.enabled);
             if status.version < Version::SEARCH {
                 let text = format!("searching needs a newer version: upgrade {}", status.node);
@@ -473,7 +508,71 @@ impl AsyncClient {
         }
     }
 
+    /// See `Requests::knows_all`. A shared connection is not asked.
+    pub(in crate::shell) async fn knows_all(&mut self, receivers: &[String]) -> Result<bool, ClientError> {
+        match &mut self.route {
+            Route::Own(requests) => requests.knows_all(receivers, self.deadline).await,
+            #[cfg(feature = "tokio")]
+            Route::Shared(_) => Ok(true),
+        }
+    }
+
     async fn request(&mut self, question: Question) -> Result<Reply, ClientError> {
+        match self.choice.clone().filter(|choice| !choice.is_made.load(Ordering::Acquire)) {
+            Some(choice) => Box::pin(self.request_first(&choice, question)).await,
+            None => self.request_here(question).await,
+        }
+    }
+
+    /// Before the first success: if the cluster does not know the receiver, the client moves to one that does.
+    async fn request_first(&mut self, choice: &Choice, question: Question) -> Result<Reply, ClientError> {
+        // Any cluster would register a name, and programs register theirs at each start.
+        let first = match &question {
+            Question::Register(name, _) => Question::Drop(InboxRequest::LookUp(name).into()),
+            other => other.clone(),
+        };
+        let mut reply = self.request_here(first.clone()).await?;
+        let has_moved = self.move_if_unknown(choice, &first, &reply).await;
+        if has_moved || first != question && !reply.is_timeout() {
+            reply = self.request_here(question.clone()).await?;
+        }
+        if reply.is_answer() && question != Question::Status {
+            self.stay();
+        }
+        Ok(reply)
+    }
+
+    /// Returns whether the question is worth another try.
+    async fn move_if_unknown(&mut self, choice: &Choice, question: &Question, reply: &Reply) -> bool {
+        let had_missed = choice.has_missed.fetch_or(reply.is_unknown_receiver(), Ordering::AcqRel);
+        // The cluster that did not know it may have been stopped since.
+        let is_in_doubt = reply.is_unknown_receiver() || reply.is_timeout() && had_missed;
+        let Some(receiver) = question.receiver().filter(|_| is_in_doubt).map(std::slice::from_ref) else {
+            return false;
+        };
+        let Some(cluster) = other_cluster(self.runtime, &choice.options, reply.cluster, receiver).await else {
+            return false;
+        };
+        // Another client of a shared connection may have had a success meanwhile.
+        if !choice.is_made.swap(true, Ordering::AcqRel) {
+            match &mut self.route {
+                Route::Own(requests) => requests.move_to(cluster),
+                #[cfg(feature = "tokio")]
+                Route::Shared(multiplexer) => multiplexer.move_to(cluster),
+            }
+        }
+        self.enabled = Version::FIRST;
+        true
+    }
+
+    /// The client keeps its present cluster for ever.
+    fn stay(&mut self) {
+        if let Some(choice) = self.choice.take() {
+            choice.is_made.store(true, Ordering::Release);
+        }
+    }
+
+    async fn request_here(&mut self, question: Question) -> Result<Reply, ClientError> {
         let reply = match &mut self.route {
             // Boxed, so that the many calls that wait on a shared connection stay small.
             Route::Own(requests) => Box::pin(requests.ask(question)).await,

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use async_lock::Mutex;
+use proto::ids::ClusterId;
 use proto::versions::Version;
 
 use crate::error::ClientError;
@@ -16,7 +17,7 @@ use crate::troubles::Troubles;
 #[derive(Debug)]
 pub(in crate::shell) struct Enabling {
     options: Options,
-    known: Mutex<Option<(Version, Instant)>>,
+    known: Mutex<Option<(Version, ClusterId, Instant)>>,
 }
 
 impl Enabling {
@@ -25,20 +26,20 @@ impl Enabling {
     }
 
     /// The enabled version. While the cluster may be about to enable another, it waits for that, up to the options' deadline.
-    pub async fn ask(&self, runtime: Runtime) -> Result<Version, ClientError> {
+    pub async fn ask(&self, runtime: Runtime, cluster: ClusterId) -> Result<Version, ClientError> {
         let mut known = self.known.lock().await;
-        if let Some((version, _)) = known.filter(|(_, at)| at.elapsed() < ENABLED_KNOWN) {
+        if let Some((version, ..)) = known.filter(|(_, of, at)| *of == cluster && at.elapsed() < ENABLED_KNOWN) {
             return Ok(version);
         }
-        let version = AsyncClient::on(runtime, self.options.clone())?.ask_enabled().await?;
-        Ok(known.insert((version, Instant::now())).0)
+        let version = AsyncClient::on(runtime, Options { cluster, ..self.options.clone() })?.ask_enabled().await?;
+        Ok(known.insert((version, cluster, Instant::now())).0)
     }
 }
 
 impl AsyncClient {
     /// As `ask_enabled`, for questions that a node also answers after its cluster has lost its leader.
     pub(in crate::shell) async fn ask_enabled_if_led(&mut self) -> Result<Version, ClientError> {
-        let status = self.status().await?;
+        let status = self.ask_status().await?;
         let is_forming = status.ring.members().is_empty();
         if status.is_enabling && (is_forming || status.leader.0 > 0) {
             return self.ask_enabled().await;
@@ -50,7 +51,7 @@ impl AsyncClient {
     pub(in crate::shell) async fn ask_enabled(&mut self) -> Result<Version, ClientError> {
         let began = Instant::now();
         loop {
-            let status = self.status().await?;
+            let status = self.ask_status().await?;
             if !status.is_enabling {
                 self.enabled = self.enabled.max(status.enabled);
                 return Ok(self.enabled);

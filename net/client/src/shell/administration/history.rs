@@ -334,7 +334,7 @@ impl AsyncClient {
 
     async fn ask_for_timelines(&mut self, question: Question) -> Result<Option<Timelines>, ClientError> {
         // An older node would close the connection without a word. None runs once the version is enabled.
-        if self.enabled < Version::TIMELINES && self.status().await?.version < Version::TIMELINES {
+        if self.enabled < Version::TIMELINES && self.ask_status().await?.version < Version::TIMELINES {
             return Ok(None);
         }
         let Answer::Timelines(timelines) = self.ask("asking for the timelines", question).await? else { unmatched() };

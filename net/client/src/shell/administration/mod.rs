@@ -3,6 +3,7 @@
 //! | file | has |
 //! |---|---|
 //! | `client` | the type; registering, lists and status |
+//! | `choice` | which cluster a new client takes, if its addresses lead to several |
 //! | `pools`, `postponing` | an inbox's rules, single images of a pool, and limits that begin later |
 //! | `history`, `replay`, `replay_plan`, `reading` | finding, erasing and sending again; the audit trail; timelines; reading an image that stays |
 //! | `family`, `erasure`, `erasure_steps` | all that was made of an image; erasing many images |
@@ -11,6 +12,7 @@
 //! | `taking_back` | gives one core the bytes of images that the cluster misses |
 //! | `probe` | the load of commit measurements |
 
+pub(crate) mod choice;
 pub mod client;
 pub(crate) mod enabling;
 pub(crate) mod erasure;

@@ -13,7 +13,7 @@ use proto::versions::Version;
 use crate::credentials::KeySource;
 use crate::error::ClientError;
 use crate::session::ConnectFailure;
-use crate::shell::transport::connection::Connection;
+use crate::shell::transport::connection::{Connection, Dial};
 use crate::shell::transport::runtime::Runtime;
 
 /// All that a node says about itself. [`crate::health`] judges it.
@@ -129,7 +129,7 @@ impl<'a> Call<'a> {
         cluster: ClusterId,
         timeout: Duration,
     ) -> Result<Call<'a>, ClientError> {
-        match Connection::open_in_steps(runtime, address, key, (target, cluster), timeout, || {}).await {
+        match Dial::new(runtime, key.cloned(), target, cluster, timeout).open(address, |_| {}).await {
             Ok((connection, welcome)) => Ok(Call {
                 address,
                 connection,

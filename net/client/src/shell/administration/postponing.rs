@@ -105,7 +105,7 @@ impl AsyncClient {
     /// The postponed changes of the cluster, and of the inboxes that the key may read. A cluster that is not upgraded has none.
     pub async fn postponed_limits(&mut self) -> Result<Vec<PostponedLimits>, ClientError> {
         let mut all = Vec::new();
-        if self.enabled < Version::EVIDENCE && self.status().await?.enabled < Version::EVIDENCE {
+        if self.enabled < Version::EVIDENCE && self.ask_status().await?.enabled < Version::EVIDENCE {
             return Ok(all);
         }
         let mut first = ALL_INBOXES;

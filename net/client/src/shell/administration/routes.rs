@@ -101,7 +101,7 @@ impl AsyncClient {
     }
 
     async fn route_page(&mut self, first: &str, is_fresh: bool) -> Result<RoutePage, ClientError> {
-        if self.enabled < Version::ROUTES && self.status().await?.enabled < Version::ROUTES {
+        if self.enabled < Version::ROUTES && self.ask_status().await?.enabled < Version::ROUTES {
             return Ok(RoutePage::default());
         }
         let Answer::Routes(page) = self.ask("listing routes", Question::Routes(first.to_owned(), is_fresh)).await?

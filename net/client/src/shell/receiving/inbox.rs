@@ -19,6 +19,7 @@ use crate::error::ClientError;
 use crate::inbox::{InboxEvent, InboxInput, InboxSession};
 use crate::limits::{FLUSH_REOPEN_AFTER, STASH_FRAMES_MAX};
 use crate::session::{Action, BodyFacts, LinkId, LinkInput, SessionFailure};
+use crate::shell::administration::choice::other_cluster;
 use crate::shell::transport::options::Options;
 use crate::shell::transport::runtime::Runtime;
 use crate::shell::transport::wire::{Told, Wire};
@@ -186,9 +187,28 @@ impl AsyncInbox {
         name: &str,
         expected: Option<InboxId>,
     ) -> Result<AsyncInbox, ClientError> {
+        let mut inbox = AsyncInbox::unopened(runtime, &options, name, expected)?;
+        let opened = inbox.wait_opened(&options).await;
+        if matches!(opened, Err(ClientError::Session(SessionFailure::UnknownReceiver { .. })))
+            && options.leaves_a_choice()
+            && let Some(cluster) = Box::pin(other_cluster(runtime, &options, inbox.cluster, &[name.to_owned()])).await
+        {
+            let options = Options { cluster, ..options };
+            inbox = AsyncInbox::unopened(runtime, &options, name, expected)?;
+            return inbox.wait_opened(&options).await.map(|()| inbox);
+        }
+        opened.map(|()| inbox)
+    }
+
+    fn unopened(
+        runtime: Runtime,
+        options: &Options,
+        name: &str,
+        expected: Option<InboxId>,
+    ) -> Result<AsyncInbox, ClientError> {
         let session = InboxSession::new(options.session()?, name, expected)
             .map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
-        let mut inbox = AsyncInbox {
+        Ok(AsyncInbox {
             wire: Wire::new(runtime, options.key.clone()),
             session,
             name: name.to_owned(),
@@ -202,17 +222,20 @@ impl AsyncInbox {
             writing: None,
             memory: MemorySink::default(),
             is_slow: false,
-        };
+        })
+    }
+
+    async fn wait_opened(&mut self, options: &Options) -> Result<(), ClientError> {
         let until = options.deadline.and_then(|deadline| Instant::now().checked_add(deadline));
-        inbox.run(InboxInput::Start)?;
-        while inbox.opened.is_none() {
+        self.run(InboxInput::Start)?;
+        while self.opened.is_none() {
             if until.is_some_and(|until| Instant::now() >= until) {
-                let (seconds, troubles) = (options.deadline_seconds(), inbox.session.troubles());
+                let (seconds, troubles) = (options.deadline_seconds(), self.session.troubles());
                 return Err(ClientError::TimedOut { what: "opening the inbox", seconds, troubles });
             }
-            inbox.wait_aside(until).await?;
+            self.wait_aside(until).await?;
         }
-        Ok(inbox)
+        Ok(())
     }
 
     /// Which inbox.

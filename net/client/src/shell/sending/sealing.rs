@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use proto::checksum::session_key;
 use proto::description::Description;
 use proto::error::Refusal;
-use proto::ids::Fingerprint;
+use proto::ids::{ClusterId, Fingerprint};
 use proto::reasons::Reason;
 use proto::seals::number_of;
 use tempfile::{SpooledData, SpooledTempFile};
@@ -45,7 +45,8 @@ pub(super) struct Outgoing {
 #[derive(Debug)]
 pub(super) struct Sealing {
     options: Options,
-    secret: Option<u128>, // of the sender's session, if another process may send its images again
+    cluster: Mutex<ClusterId>, // of the sender
+    secret: Option<u128>,      // of the sender's session, if another process may send its images again
     repeats: Repeats,
     runtime: Runtime,
     client: async_lock::Mutex<Option<AsyncClient>>,
@@ -58,7 +59,16 @@ impl Sealing {
         let repeats = Repeats::new(&options.seals);
         // A question gets its answer from any node, so it needs no session of its own kind.
         let options = Options { idempotency_key: None, ..options.clone() };
-        Sealing { options, secret, repeats, runtime, client: async_lock::Mutex::default(), known: Mutex::default() }
+        let cluster = Mutex::new(options.cluster);
+        Sealing {
+            options,
+            cluster,
+            secret,
+            repeats,
+            runtime,
+            client: async_lock::Mutex::default(),
+            known: Mutex::default(),
+        }
     }
 
     /// Makes an image ready to be sent: sealed if its receivers have keys. `secret` is that of its own idempotency key.
@@ -154,6 +164,30 @@ impl Sealing {
         self.known().clear();
     }
 
+    /// Only this cluster is asked from now on.
+    pub fn follow(&self, cluster: ClusterId) {
+        if std::mem::replace(&mut *self.cluster.lock().unwrap_or_else(PoisonError::into_inner), cluster) != cluster {
+            self.forget();
+        }
+    }
+
+    /// Whether the cluster knows all these receivers. It asks on the connection that their keys will need.
+    pub async fn knows_all(&self, receivers: &[String]) -> Result<bool, ClientError> {
+        let mut kept = self.client.lock().await;
+        let mut client = self.client_from(kept.take())?;
+        let knows_all = client.knows_all(receivers).await?;
+        *kept = Some(client);
+        Ok(knows_all)
+    }
+
+    fn client_from(&self, kept: Option<AsyncClient>) -> Result<AsyncClient, ClientError> {
+        let cluster = *self.cluster.lock().unwrap_or_else(PoisonError::into_inner);
+        match kept {
+            Some(client) if client.cluster() == cluster => Ok(client),
+            _ => AsyncClient::on(self.runtime, Options { cluster, ..self.options.clone() }),
+        }
+    }
+
     fn known(&self) -> MutexGuard<'_, BTreeMap<Vec<String>, Seals>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -178,10 +212,7 @@ impl Sealing {
         if let Some(known) = self.known().get(receivers) {
             return Ok(Arc::clone(known));
         }
-        let mut client = match kept.take() {
-            Some(client) => client,
-            None => AsyncClient::on(self.runtime, self.options.clone())?,
-        };
+        let mut client = self.client_from(kept.take())?;
         let seals = client.seals(receivers).await.map_err(|error| match error {
             ClientError::Refused { refusal, text } => SendError::Refused { refusal, text },
             error => error.into(),

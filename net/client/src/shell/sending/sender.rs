@@ -3,6 +3,7 @@
 //! Its user reads an image once for its checksum (`start`). The driver reads it again: 1 MiB of memory for each sender, however large
 //! the images, and on a slow line as much as the credit.
 
+mod choosing;
 mod driver;
 mod pending;
 mod shared;
@@ -24,6 +25,7 @@ use proto::timelines::Past;
 use proto::tracks::track_secret;
 use proto::versions::Version;
 
+use self::choosing::Choosing;
 use self::driver::{Command, Driver, Upload};
 pub use self::pending::{PendingImage, Receipt};
 use self::shared::Shared;
@@ -35,6 +37,7 @@ use crate::shell::administration::pools::TEXT_OF_NO_POOLS;
 pub use crate::shell::sending::identity::{OpenKey, PendingKey, PendingTrack, Track, TrackState};
 use crate::shell::sending::image::{Identity, Image};
 use crate::shell::sending::sealing::{Outgoing, Sealing};
+use crate::shell::transport::affinity::Affinity;
 use crate::shell::transport::options::Options;
 use crate::shell::transport::runtime::Runtime;
 use crate::shell::transport::wire::{Commander, Wire};
@@ -60,7 +63,7 @@ pub struct Sender(AsyncSender);
 pub struct AsyncSender {
     runtime: Runtime,
     name: String,
-    session: SessionId,
+    choosing: Choosing,
     commander: Commander<Command>,
     shared: Arc<Shared>,
     key_last: AtomicU64,
@@ -99,11 +102,12 @@ impl AsyncSender {
         let mut wire = Wire::new(runtime, options.key.clone());
         let commander = wire.commander().map_err(ClientError::Resources)?;
         let shared = Arc::new(Shared::default());
+        shared.lock().is_bound = !options.leaves_a_choice();
         let driver = Driver::new(wire, session, shared.clone(), options.deadline_seconds());
-        let mut sender = AsyncSender {
+        let sender = AsyncSender {
             runtime,
             name: sender.to_owned(),
-            session: SessionId(0),
+            choosing: Choosing::new(&options),
             commander,
             shared,
             key_last: AtomicU64::new(0),
@@ -111,18 +115,22 @@ impl AsyncSender {
             enabling: Enabling::new(&options),
             thread: runtime.spawn("heliograph-sender", driver.run()).map_err(ClientError::Resources)?,
         };
-        sender.session = sender.shared.wait_opened(runtime, options.deadline).await?;
-        Ok(sender)
+        let opened = sender.shared.wait_opened(runtime, options.deadline).await;
+        if let Err(ClientError::Session(failure)) = &opened {
+            Affinity::of(&options).inspect(|affinity| affinity.on_failure(options.cluster, failure));
+        }
+        opened.map(|()| sender)
     }
 
     /// The session's id.
     pub fn session(&self) -> SessionId {
-        self.session
+        self.shared.lock().session
     }
 
     /// The cluster that all its receipts are from. Put it into `Options::cluster` before you ask about them.
+    /// The sender stays with it from now on: see `choose_cluster`.
     pub fn cluster(&self) -> ClusterId {
-        self.shared.lock().cluster
+        self.shared.bind()
     }
 
     /// What all its receipts rest on. A cluster that was restored may have lost some: see `Client::check_past`.
@@ -152,6 +160,7 @@ impl AsyncSender {
         if !image.identities.is_empty() {
             return Err(invalid("an image has at most one idempotency key, track or input"));
         }
+        let _choosing = self.choose_for(&image.receivers).await?;
         let key = match (identity, image.previous) {
             (Some(Identity::Key(key)), Some(previous)) if image.fingerprint.is_some() => {
                 let id = ImageId { sequence: Sequence(previous.sequence.0.saturating_add(1)), ..previous };
@@ -171,7 +180,7 @@ impl AsyncSender {
                     Keyed { image: track.image, secret: track_secret(&self.name, track.name), is_recall: false };
                 return self.hand_over(image, Numbering::Track(keyed)).await;
             }
-            (Some(Identity::Key(key)), None) => self.open_key(&key).await?.await?,
+            (Some(Identity::Key(key)), None) => self.open(session_key(&self.name, &key)).await?.await?,
             (Some(Identity::OpenKey(key)), None) => key,
         };
         match self.recall(key, &image).await? {
@@ -211,11 +220,13 @@ impl AsyncSender {
 
     /// Opens an idempotency key for `Image::under`. That takes a commit, so open keys some images ahead.
     pub async fn open_key(&self, idempotency_key: &str) -> Result<PendingKey, SendError> {
+        self.shared.bind();
         self.open(session_key(&self.name, idempotency_key)).await
     }
 
     /// Opens a track, or asks about one. That takes a commit.
     pub async fn open_track(&self, name: u128) -> Result<PendingTrack, SendError> {
+        self.shared.bind();
         if !self.has_enabled(Version::TRACKS).await? {
             let text = "this needs a newer version on all nodes: upgrade those that `helio status` names".to_owned();
             return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text });
@@ -289,7 +300,9 @@ impl AsyncSender {
 
     /// It asks for the receivers' keys again once an image was refused for them.
     fn sealing(&self) -> &Arc<Sealing> {
-        if std::mem::take(&mut self.shared.lock().was_wrong_seal) {
+        let mut state = self.shared.lock();
+        self.sealing.follow(state.cluster);
+        if std::mem::take(&mut state.was_wrong_seal) {
             self.sealing.forget();
         }
         &self.sealing
@@ -299,7 +312,8 @@ impl AsyncSender {
         if self.shared.lock().enabled >= version {
             return Ok(true);
         }
-        let enabled = Box::pin(self.enabling.ask(self.runtime)).await?;
+        let cluster = self.shared.lock().cluster;
+        let enabled = Box::pin(self.enabling.ask(self.runtime, cluster)).await?;
         // The session learns it before any thread submits an image that needs it.
         self.commander.send(Command::Enabled(enabled));
         self.shared.change(|state| state.enabled = state.enabled.max(enabled));

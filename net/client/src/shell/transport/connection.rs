@@ -7,7 +7,9 @@
 //! backlog. What has arrived of a body when the connection ends can be continued on the next one (`Cut`).
 
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use futures_lite::future::block_on;
@@ -18,12 +20,14 @@ use proto::ids::ClusterId;
 use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use rustix::event::PollFlags;
 
-use crate::credentials::KeySource;
+use crate::credentials::{Credentials, KeySource};
 use crate::limits::{
     BODY_COPIED_BYTES_MAX, READ_BUFFER_BYTES, READ_BUFFER_BYTES_FIRST, WRITE_BUFFER_BYTES, WRITE_STALL_US_MAX,
     WRITE_WAIT_US_MAX,
 };
 use crate::session::{ConnectFailure, Welcome};
+use crate::shell::transport::addresses::{Attempts, Miss, Report, Reporter, in_order, verdict};
+use crate::shell::transport::options::random_u64;
 use crate::shell::transport::own_node::OwnNode;
 use crate::shell::transport::runtime::Runtime;
 use crate::shell::transport::socket::Socket;
@@ -58,6 +62,103 @@ struct Begun {
     body: Vec<u8>, // its capacity is its full length, so that a read ends with the frame
 }
 
+type Opened = (Connection, Welcome);
+
+/// How to open a connection.
+#[derive(Clone, Debug)]
+pub(in crate::shell) struct Dial {
+    runtime: Runtime,
+    key: Option<KeySource>,
+    target: Target,
+    cluster: ClusterId,
+    timeout: Duration, // of each step
+    /// Which address of a name is tried first. By default, all connections of a process begin at the same one.
+    pub turn: u64,
+}
+
+/// What happens while a connection is opened.
+pub(in crate::shell) enum DialEvent {
+    /// A round trip is done, and it was not the last.
+    Step,
+    /// This address has refused the client for this reason, as another cluster would.
+    Stranger(String, String),
+}
+
+impl Dial {
+    pub fn new(
+        runtime: Runtime,
+        key: Option<KeySource>,
+        target: Target,
+        cluster: ClusterId,
+        timeout: Duration,
+    ) -> Dial {
+        static TURN: LazyLock<u64> = LazyLock::new(random_u64);
+        Dial { runtime, key, target, cluster, timeout, turn: *TURN }
+    }
+
+    /// Opens a connection to "host:port", at any address of that host.
+    pub async fn open(&self, address: &str, tell: impl Fn(DialEvent) + Sync) -> Result<Opened, ConnectFailure> {
+        let credentials = self.credentials().await.map_err(|miss| miss.failure)?;
+        let alone = |miss: Miss| {
+            if miss.is_stranger {
+                tell(DialEvent::Stranger(address.to_owned(), miss.text().to_owned()));
+            }
+            miss.failure
+        };
+        let needs_tls = credentials.as_ref().is_some_and(|credentials| credentials.certificate().is_some());
+        if !needs_tls && let Some(stream) = OwnNode::dial(address) {
+            let stream = self.runtime.adopt(stream.into()).map_err(|error| Miss::unreachable(error).failure)?;
+            return Connection::greet(Socket::as_it_is(stream), self, credentials.as_deref()).await.map_err(alone);
+        }
+        let found = self.runtime.resolve(address).await.map_err(|error| Miss::unreachable(error).failure)?;
+        let addresses = in_order(found, self.turn);
+        if let [only] = addresses[..] {
+            return self.open_at(only, credentials.as_deref(), |_| tell(DialEvent::Step)).await.map_err(alone);
+        }
+        let attempt = |address, reporter: Reporter<Opened>| {
+            let dial = self.clone();
+            let credentials = credentials.clone();
+            async move { dial.open_at(address, credentials.as_deref(), |step| reporter.tell(Report::Step(step))).await }
+        };
+        let mut misses = Vec::new();
+        let attempts = Attempts::new(self.runtime);
+        let opened = Box::pin(attempts.first(&addresses, attempt, || tell(DialEvent::Step), &mut misses)).await;
+        for (address, miss) in misses.iter().filter(|(_, miss)| miss.is_stranger) {
+            tell(DialEvent::Stranger(address.to_string(), miss.text().to_owned()));
+        }
+        opened.ok_or_else(|| verdict(&addresses, &misses, self.cluster != ClusterId::UNKNOWN))
+    }
+
+    /// Reads the key file, which may have been replaced since the last connection.
+    pub async fn credentials(&self) -> Result<Option<Arc<Credentials>>, Miss> {
+        let Some(key) = self.key.clone() else { return Ok(None) };
+        let is_file = matches!(key, KeySource::File(_));
+        let load = move || key.load().map_err(|error| Miss::unreachable(format!("{key}: {error}")));
+        Ok(Some(self.runtime.offload(is_file, load).await?.into()))
+    }
+
+    /// Calls `on_step` with the number of each round trip but the last.
+    pub async fn open_at(
+        &self,
+        address: SocketAddr,
+        credentials: Option<&Credentials>,
+        on_step: impl Fn(u32),
+    ) -> Result<Opened, Miss> {
+        let stream = self.runtime.dial(address, self.timeout).await.map_err(Miss::unreachable)?;
+        on_step(1);
+        let mut socket = Socket::new(stream).map_err(Miss::unreachable)?;
+        if let Some(credentials) = credentials {
+            let failed = |error: io::Error| Miss {
+                is_stranger: error.kind() == ErrorKind::InvalidData,
+                ..Miss::unreachable(error)
+            };
+            socket.encrypt(credentials, self.timeout).await.map_err(failed)?;
+            on_step(2);
+        }
+        Connection::greet(socket, self, credentials).await
+    }
+}
+
 impl std::fmt::Debug for Connection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Connection").finish_non_exhaustive()
@@ -66,6 +167,7 @@ impl std::fmt::Debug for Connection {
 
 impl Connection {
     /// Connects, says hello and reads the answer; each of the two may take `timeout`. With a key file, the connection is encrypted.
+    /// All addresses of a name are tried.
     pub fn open(
         address: &str,
         key: Option<&KeySource>,
@@ -73,60 +175,31 @@ impl Connection {
         cluster: ClusterId,
         timeout: Duration,
     ) -> Result<(Connection, Welcome), ConnectFailure> {
-        block_on(Connection::open_in_steps(Runtime::Threads, address, key, (target, cluster), timeout, || {}))
+        block_on(Dial::new(Runtime::Threads, key.cloned(), target, cluster, timeout).open(address, |_| {}))
     }
 
-    /// As `open`, and calls `on_step` after each round trip but the last.
-    pub(in crate::shell) async fn open_in_steps(
-        runtime: Runtime,
-        address: &str,
-        key: Option<&KeySource>,
-        (target, cluster): (Target, ClusterId),
-        timeout: Duration,
-        on_step: impl Fn(),
-    ) -> Result<(Connection, Welcome), ConnectFailure> {
-        let unreachable = |error: io::Error| ConnectFailure::Unreachable { text: error.to_string() };
-        let unusable = |error| match key {
-            Some(key) => ConnectFailure::Unreachable { text: format!("{key}: {error}") },
-            None => unreachable!("only a key can fail"),
-        };
-        let source = key.cloned();
-        let loaded =
-            runtime.offload(matches!(key, Some(KeySource::File(_))), move || source.as_ref().map(KeySource::load));
-        let credentials = loaded.await.transpose().map_err(unusable)?;
-        let needs_tls = credentials.as_ref().is_some_and(|credentials| credentials.certificate().is_some());
-        let socket = if !needs_tls && let Some(stream) = OwnNode::dial(address) {
-            Socket::as_it_is(runtime.adopt(stream.into()).map_err(unreachable)?)
-        } else {
-            let stream = runtime.dial(address, timeout).await.map_err(unreachable)?;
-            on_step();
-            let mut socket = Socket::new(stream).map_err(unreachable)?;
-            if let Some(credentials) = &credentials {
-                socket.encrypt(credentials, timeout).await.map_err(unreachable)?;
-                on_step();
-            }
-            socket
-        };
+    /// Says hello, and reads the answer.
+    async fn greet(socket: Socket, dial: &Dial, credentials: Option<&Credentials>) -> Result<Opened, Miss> {
         let mut connection = Connection::over(socket);
         let hello = ClientRequest::Hello {
             version_min: PROTOCOL_VERSION_MIN,
             version_max: PROTOCOL_VERSION_MAX,
-            cluster,
-            target,
+            cluster: dial.cluster,
+            target: dial.target.clone(),
             credentials: credentials.map_or_else(Vec::new, |credentials| credentials.token().to_vec()),
         };
-        connection.queue(&hello, &[]).and_then(|()| connection.push()).map_err(unreachable)?;
-        let reply = connection.next(&mut Vec::new(), Some(timeout)).await.map_err(unreachable)?;
+        connection.queue(&hello, &[]).and_then(|()| connection.push()).map_err(Miss::unreachable)?;
+        let reply = connection.next(&mut Vec::new(), Some(dial.timeout)).await.map_err(Miss::unreachable)?;
         let Some(reply) = reply else {
-            return Err(ConnectFailure::Unreachable { text: "connected, but no answer to the handshake".to_owned() });
+            return Err(Miss::unreachable("connected, but no answer to the handshake"));
         };
         if let ClientReply::Welcome { restored, .. } = reply {
             connection.restored = restored;
         }
         match Welcome::from_reply(reply).map_err(|other| *other) {
             Ok(welcome) => Ok((connection, welcome)),
-            Err(ClientReply::Failure { refusal, text, .. }) => Err(ConnectFailure::Refused { refusal, text }),
-            Err(_) => Err(ConnectFailure::Unreachable { text: "unexpected answer to the handshake".to_owned() }),
+            Err(ClientReply::Failure { refusal, text, .. }) => Err(Miss::refused(refusal, text)),
+            Err(_) => Err(Miss::unreachable("unexpected answer to the handshake")),
         }
     }
 

@@ -40,6 +40,7 @@ pub(in crate::shell) struct Known {
 #[derive(Debug)]
 enum Command {
     Ask(Box<Question>, oneshot::Sender<Reply>),
+    MoveTo(ClusterId),
     Stop,
 }
 
@@ -54,6 +55,11 @@ impl Multiplexer {
 
     pub fn known(&self) -> Known {
         *self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// All later requests go to this cluster.
+    pub fn move_to(&self, cluster: ClusterId) {
+        self.commander.send(Command::MoveTo(cluster));
     }
 
     pub async fn ask(&self, question: Question) -> Result<Reply, ClientError> {
@@ -91,8 +97,9 @@ async fn drive(mut requests: Requests<Command>, known: Arc<Mutex<Known>>) {
         for count in 1.. {
             match requests.on_told(told) {
                 Some(Command::Ask(question, tell)) => _ = waiting.insert(requests.begin(*question), tell),
+                Some(Command::MoveTo(cluster)) if cluster != requests.session.cluster() => requests.move_to(cluster),
                 Some(Command::Stop) => return,
-                None => {}
+                Some(Command::MoveTo(_)) | None => {}
             }
             told = if count < COMMANDS_MAX { requests.wire.listen_now() } else { None };
             if told.is_none() {

@@ -15,10 +15,12 @@ use crate::session::{Routing, SessionOptions};
 /// Where and how to connect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Nodes to begin with, "host:port". The others are learned from the ring. With `Routing::Home`, senders and
+    /// Nodes to begin with, "host:port". A name stands for all its addresses, and is looked up for each connection.
+    /// The other nodes are learned from the ring. With `Routing::Home`, senders and
     /// workers begin at a random one, on this machine if there is any.
     pub nodes: Vec<String>,
-    /// The cluster expected, or `ClusterId::UNKNOWN` to take the first that answers.
+    /// The cluster expected. With `ClusterId::UNKNOWN`, a client takes the first that knows its key and its receiver,
+    /// and stays with it after its first success.
     pub cluster: ClusterId,
     /// Which node to prefer for sending.
     pub routing: Routing,
@@ -89,6 +91,12 @@ impl Options {
             choices.extend(all);
         }
         self.nodes.rotate_left(choices[random_u64() as usize % choices.len()]);
+    }
+
+    /// Whether its addresses may lead to several clusters, of which it has not named one.
+    pub(crate) fn leaves_a_choice(&self) -> bool {
+        let is_one_node = matches!(&self.nodes[..], [only] if only.parse::<SocketAddr>().is_ok());
+        self.cluster == ClusterId::UNKNOWN && !is_one_node
     }
 
     /// The same for a pure session.

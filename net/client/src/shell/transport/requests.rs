@@ -1,15 +1,19 @@
 //! Drives a `RequestSession`: within the calls of its one client, or as a task that many clients share.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::client::ClientReply;
+use proto::error::Refusal;
 use proto::ids::ClusterId;
-use proto::inboxes::PlacedImage;
+use proto::inboxes::{InboxRequest, PlacedImage};
+use proto::limits::RECEIVERS_MAX;
 use proto::versions::Version;
 
 use crate::error::ClientError;
 use crate::request::{Answer, Question, RequestEvent, RequestInput, RequestSession};
 use crate::session::{Action, Key, LinkInput, SessionFailure};
+use crate::shell::transport::affinity::Affinity;
 use crate::shell::transport::options::Options;
 use crate::shell::transport::runtime::Runtime;
 use crate::shell::transport::wire::{Told, Wire};
@@ -28,7 +32,14 @@ pub(in crate::shell) struct Reply {
 }
 
 impl Reply {
-    #[cfg(feature = "tokio")]
+    pub fn is_unknown_receiver(&self) -> bool {
+        matches!(self.event, RequestEvent::Refused { refusal: Refusal::UnknownReceiver, .. })
+    }
+
+    pub fn is_timeout(&self) -> bool {
+        matches!(self.event, RequestEvent::GaveUp { .. })
+    }
+
     pub fn is_answer(&self) -> bool {
         matches!(self.event, RequestEvent::Answered { .. })
     }
@@ -53,6 +64,8 @@ pub(in crate::shell) struct Requests<C> {
     pub replies: Vec<(Key, Reply)>,
     pub failure: Option<SessionFailure>,
     key_last: Key,
+    affinity: Option<Arc<Affinity>>,
+    naming: Option<Key>, // the last question that names a receiver
     actions: Vec<Action<RequestEvent>>,
     node: Version,
     enabled: Version,
@@ -63,6 +76,8 @@ impl<C: Send + 'static> Requests<C> {
     pub fn new(runtime: Runtime, options: Options) -> Result<Requests<C>, ClientError> {
         Ok(Requests {
             session: RequestSession::new(options.session()?),
+            affinity: Affinity::of(&options),
+            naming: None,
             wire: Wire::new(runtime, options.key),
             replies: Vec::new(),
             failure: None,
@@ -104,14 +119,40 @@ impl<C: Send + 'static> Requests<C> {
         }
     }
 
+    /// Whether the cluster knows all these receivers. Another refusal is an error, unless one of them is unknown.
+    pub async fn knows_all(&mut self, receivers: &[String], deadline: Option<Duration>) -> Result<bool, ClientError> {
+        let question = |name: &String| Question::Drop(InboxRequest::LookUp(name).into());
+        let questions: Vec<Question> = receivers.iter().take(RECEIVERS_MAX).map(question).collect();
+        let replies = self.ask_all(questions).await;
+        if replies.iter().any(Reply::is_unknown_receiver) {
+            return Ok(false);
+        }
+        for reply in replies {
+            reply.into_answer("asking for the receivers", deadline)?;
+        }
+        Ok(true)
+    }
+
     /// Its reply appears in `replies` under the returned key.
     pub fn begin(&mut self, question: Question) -> Key {
         self.key_last.0 += 1;
+        if question.receiver().is_some() {
+            self.naming = Some(self.key_last);
+        }
         self.step(RequestInput::Ask { key: self.key_last, question });
         if self.key_last == Key(1) {
             self.step(RequestInput::Start);
         }
         self.key_last
+    }
+
+    /// All requests go to this cluster from now on.
+    pub fn move_to(&mut self, cluster: ClusterId) {
+        if self.failure.is_none() {
+            self.session.move_to(self.wire.now_us(), cluster, &mut self.actions);
+            self.enabled = Version::FIRST;
+            self.step(RequestInput::Tick);
+        }
     }
 
     /// Handles what `Wire::listen` returned, unless it is a command.
@@ -147,6 +188,9 @@ impl<C: Send + 'static> Requests<C> {
         for action in &self.actions {
             if let Action::Event(RequestEvent::Failed(failure)) = action {
                 self.failure = Some(failure.clone());
+                self.affinity.iter().for_each(|affinity| affinity.on_failure(self.session.cluster(), failure));
+            } else if matches!(action, Action::Event(RequestEvent::Answered { key, .. }) if Some(*key) == self.naming) {
+                self.affinity.iter().for_each(|affinity| affinity.on_known_receiver(self.session.cluster()));
             }
         }
         let restored = self.wire.restored;

@@ -1,7 +1,7 @@
 //! How a driver waits: by blocking its thread, or on tokio. Everything above this file is the same for both.
 
 use std::io;
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -101,24 +101,22 @@ impl Runtime {
         }
     }
 
-    /// Tries each address of a host for `timeout`.
-    pub async fn dial(self, address: &str, timeout: Duration) -> io::Result<Tcp> {
-        let host = address.to_owned();
-        let needs_lookup = address.parse::<std::net::SocketAddr>().is_err();
-        let mut dialled = Err(io::Error::new(io::ErrorKind::NotFound, "the host has no address"));
-        for address in self.offload(needs_lookup, move || host.to_socket_addrs()).await? {
-            dialled = match self {
-                Runtime::Threads => TcpStream::connect_timeout(&address, timeout).map(Tcp::Std),
-                #[cfg(feature = "tokio")]
-                Runtime::Tokio => {
-                    let connecting = tokio::time::timeout(timeout, tokio::net::TcpStream::connect(address));
-                    connecting.await.map_err(io::Error::from).and_then(|stream| stream.map(Tcp::Tokio))
-                }
-            };
-            if dialled.is_ok() {
-                break;
+    /// The addresses of "host:port". Each call looks a name up again.
+    pub async fn resolve(self, address: &str) -> io::Result<Vec<SocketAddr>> {
+        if let Ok(address) = address.parse() {
+            return Ok(vec![address]);
+        }
+        let name = address.to_owned();
+        self.offload(true, move || Ok(name.to_socket_addrs()?.collect())).await
+    }
+
+    pub async fn dial(self, address: SocketAddr, timeout: Duration) -> io::Result<Tcp> {
+        match self {
+            Runtime::Threads => TcpStream::connect_timeout(&address, timeout).map(Tcp::Std),
+            #[cfg(feature = "tokio")]
+            Runtime::Tokio => {
+                tokio::time::timeout(timeout, tokio::net::TcpStream::connect(address)).await?.map(Tcp::Tokio)
             }
         }
-        dialled
     }
 }

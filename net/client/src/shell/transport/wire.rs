@@ -21,8 +21,10 @@ use proto::limits::PROTOCOL_VERSION_KEPT;
 use crate::credentials::KeySource;
 use crate::limits::{CONNECT_SLOW_US_MAX, PROGRESS_GAP_US};
 use crate::session::{Action, BodyFacts, ConnectFailure, LinkId, LinkInput, Welcome};
-use crate::shell::transport::connection::{Connection, Cut};
+use crate::shell::transport::connection::{Connection, Cut, Dial, DialEvent};
+use crate::shell::transport::options::random_u64;
 use crate::shell::transport::runtime::Runtime;
+use crate::shell::transport::strangers;
 
 /// So that no clock mistake can make a driver sleep for ever.
 const LISTEN_MAX: Duration = Duration::from_secs(1);
@@ -37,7 +39,9 @@ pub(crate) enum Told<C> {
 
 /// A message from another thread.
 enum Mail<C> {
-    Step(LinkId),
+    Dialing(LinkId, DialEvent),
+    /// A node has welcomed the client at this address.
+    Reached(String),
     Dialed(LinkId, Result<Box<(Connection, Welcome)>, ConnectFailure>),
     Command(C),
 }
@@ -57,7 +61,9 @@ pub(crate) struct Wire<C> {
     cut: Option<Cut>,          // of the last connection
     progress_at: Instant,      // when the session may hear again that bytes move
     body_bytes: u64,
-    rate: Option<u64>, // bytes a second that it sends at most
+    rate: Option<u64>,                  // bytes a second that it sends at most
+    turn: Option<u64>,                  // of the last `Dial`
+    stranger: Option<(String, String)>, // the last one since the last connection, and what it said
 }
 
 impl<C: Send + 'static> Wire<C> {
@@ -84,6 +90,8 @@ impl<C: Send + 'static> Wire<C> {
             progress_at: started,
             body_bytes: 0,
             rate: None,
+            turn: None,
+            stranger: None,
         }
     }
 
@@ -202,16 +210,23 @@ impl<C: Send + 'static> Wire<C> {
     fn connect(&mut self, link: LinkId, address: String, target: Target, cluster: ClusterId) {
         self.hang_up();
         self.dialing = Some(link);
-        let (mailer, key) = (self.mailer.clone(), self.key.clone());
-        let runtime = self.runtime;
-        let dial = async move {
-            let timeout = Duration::from_micros(CONNECT_SLOW_US_MAX);
-            let on_step = || _ = mailer.post(Mail::Step(link));
-            let opened =
-                Connection::open_in_steps(runtime, &address, key.as_ref(), (target, cluster), timeout, on_step).await;
+        let goes_back = matches!(target, Target::Core(_)); // To the node that keeps a part of a chunk.
+        let timeout = Duration::from_micros(CONNECT_SLOW_US_MAX);
+        let mut dial = Dial::new(self.runtime, self.key.clone(), target, cluster, timeout);
+        if let Some(last) = self.turn {
+            // A node may welcome clients that it cannot serve, so the next attempt begins anywhere.
+            dial.turn = if goes_back { last } else { random_u64() };
+        }
+        self.turn = Some(dial.turn);
+        let mailer = self.mailer.clone();
+        let work = async move {
+            let opened = dial.open(&address, |event| _ = mailer.post(Mail::Dialing(link, event))).await;
+            if opened.is_ok() {
+                mailer.post(Mail::Reached(address));
+            }
             mailer.post(Mail::Dialed(link, opened.map(Box::new)));
         };
-        if let Err(error) = runtime.spawn("heliograph-dial", dial) {
+        if let Err(error) = self.runtime.spawn("heliograph-dial", work) {
             let failure = ConnectFailure::Unreachable { text: format!("cannot start a thread: {error}") };
             self.broken = Some(LinkInput::ConnectFailed { link, failure });
         }
@@ -250,11 +265,22 @@ impl<C: Send + 'static> Wire<C> {
         }
     }
 
-    /// `None` for a link that was closed while it was dialled.
+    /// `None` if it does not concern the session, as for a link that was closed while it was dialled.
     fn on_mail(&mut self, mail: Mail<C>) -> Option<Told<C>> {
         let (link, opened) = match mail {
             Mail::Command(command) => return Some(Told::Command(command)),
-            Mail::Step(link) => return Some(Told::Link(LinkInput::Progress { link })),
+            Mail::Dialing(link, DialEvent::Step) => return Some(Told::Link(LinkInput::Progress { link })),
+            Mail::Dialing(_, DialEvent::Stranger(address, why)) => {
+                self.stranger = Some((address, why));
+                return None;
+            }
+            Mail::Reached(reached) => {
+                // If the same address admits the client now, its key file was replaced.
+                if let Some((address, why)) = self.stranger.take().filter(|(address, _)| *address != reached) {
+                    strangers::warn(&address, &why);
+                }
+                return None;
+            }
             Mail::Dialed(link, opened) => (self.dialing.take_if(|dialing| *dialing == link)?, opened),
         };
         Some(Told::Link(match opened.map(|opened| *opened) {

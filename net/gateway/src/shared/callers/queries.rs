@@ -20,8 +20,12 @@ impl Queries {
         Queries { connections: Vec::new(), key: None, spare: spare.clone(), connections_max, load }
     }
 
-    /// A client on the least busy connection. `key` replaces that of the options.
-    pub fn client(&mut self, options: &Options, key: Option<KeySource>) -> Result<AsyncClient, ClientError> {
+    /// A client on the least busy connection. A new one gets the `options` for that key.
+    pub fn client(
+        &mut self,
+        key: Option<KeySource>,
+        options: impl FnOnce(&Option<KeySource>) -> Options,
+    ) -> Result<AsyncClient, ClientError> {
         let is_same = self.key == key;
         self.key = key;
         self.connections.retain(|(connection, _)| is_same && !connection.has_ended());
@@ -33,7 +37,7 @@ impl Queries {
         if let (Some(best), None) = (best, &permit) {
             return Ok(best.client());
         }
-        let connection = SharedConnection::new(Options { key: self.key.clone(), ..options.clone() })?;
+        let connection = SharedConnection::new(options(&self.key))?;
         let client = connection.client();
         self.connections.push((connection, permit));
         Ok(client)

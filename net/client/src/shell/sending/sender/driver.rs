@@ -10,7 +10,7 @@ use futures_channel::oneshot;
 use proto::checksum::crc32;
 use proto::client::{ChunkHead, ClientRequest};
 use proto::error::Refusal;
-use proto::ids::{ImageId, Sequence, SessionId};
+use proto::ids::{ClusterId, ImageId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::timelines::Past;
 use proto::versions::Version;
@@ -35,6 +35,7 @@ pub(super) enum Command {
     CountRefusal(Refusal),
     LimitRate(u64),
     MakeStrict,
+    MoveTo(ClusterId, oneshot::Sender<()>),
     Stop,
 }
 
@@ -181,6 +182,10 @@ impl Driver {
             }
             Told::Command(Command::LimitRate(bytes_per_second)) => self.wire.limit_rate(bytes_per_second),
             Told::Command(Command::MakeStrict) => self.session.make_strict(),
+            Told::Command(Command::MoveTo(cluster, tell)) => {
+                self.move_to(cluster).await;
+                let _ = tell.send(()); // Fails only if nobody waits any more.
+            }
             Told::Command(Command::Enabled(version)) => self.step(SenderInput::Enabled(version)).await,
             Told::Command(Command::Stop) => {
                 if let Some((link, request)) = self.session.end() {
@@ -191,6 +196,20 @@ impl Driver {
             }
         }
         true
+    }
+
+    async fn move_to(&mut self, cluster: ClusterId) {
+        {
+            let mut state = self.shared.lock();
+            if state.is_bound || !self.session.is_idle() {
+                return;
+            }
+            state.cluster = cluster;
+            state.is_bound = true;
+            state.is_open = false;
+        }
+        self.session.move_to(self.wire.now_us(), cluster, &mut self.actions);
+        self.step(SenderInput::Tick).await;
     }
 
     fn end_turn(&mut self) {
@@ -254,9 +273,13 @@ impl Driver {
             }
             SenderEvent::SessionOpened { session } => {
                 tracing::debug!(%session, "session opened");
-                self.shared.lock().cluster = self.session.cluster();
-                let told = (Some(session), self.session.image_bytes_max(), self.session.enabled());
-                self.shared.change(|state| (state.opened, state.image_bytes_max, state.enabled) = told);
+                self.shared.change(|state| {
+                    state.is_open = true;
+                    state.session = session;
+                    state.cluster = self.session.cluster();
+                    state.image_bytes_max = self.session.image_bytes_max();
+                    state.enabled = self.session.enabled();
+                });
             }
             SenderEvent::KeyOpened { key, session, next, accepted } => {
                 let next = ImageId { session, sequence: next };
@@ -306,6 +329,9 @@ impl Driver {
             }
             return;
         };
+        if !matches!(outcome, Err(SendError::Refused { .. } | SendError::Unconfirmed { begun: false, .. })) {
+            self.shared.bind();
+        }
         self.shared.free_room();
         if let (Some(repeat), Ok(_) | Err(SendError::Refused { .. })) = (image.image.repeat.take(), &outcome) {
             let is_accepted = outcome.is_ok();

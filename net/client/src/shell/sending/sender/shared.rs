@@ -24,8 +24,11 @@ pub(super) struct Shared {
 
 #[derive(Debug, Default)]
 pub(super) struct SharedState {
-    pub opened: Option<SessionId>,
+    pub is_open: bool,
+    pub session: SessionId, // that was opened last
     pub cluster: ClusterId,
+    /// It never moves to another cluster: this one may have accepted an image, or the user has learned an id of it.
+    pub is_bound: bool,
     under_way: usize, // <= SHELL_IMAGES_MAX
     pub troubles: Troubles,
     pub image_bytes_max: u64, // since it was opened
@@ -47,13 +50,20 @@ impl Shared {
         self.changed.notify(usize::MAX);
     }
 
-    pub async fn wait_opened(&self, runtime: Runtime, deadline: Option<Duration>) -> Result<SessionId, ClientError> {
+    /// The sender stays with this cluster from now on.
+    pub fn bind(&self) -> ClusterId {
+        let mut state = self.lock();
+        state.is_bound = true;
+        state.cluster
+    }
+
+    pub async fn wait_opened(&self, runtime: Runtime, deadline: Option<Duration>) -> Result<(), ClientError> {
         let began = Instant::now();
         let deadline = deadline.unwrap_or(Duration::MAX);
         loop {
             let changed = self.changed.listen();
-            if let Some(session) = self.lock().opened {
-                return Ok(session);
+            if self.lock().is_open {
+                return Ok(());
             }
             self.lock().check()?;
             let Some(left) = deadline.checked_sub(began.elapsed()) else {
