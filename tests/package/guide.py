@@ -327,7 +327,15 @@ def python_worker(own: Machine, node: Machine) -> None:
     node.run("systemctl stop heliograph-python@detect")
     assert "helio" not in node.run("systemctl --failed")
     own.run(f"helio inbox review --out hashes; grep {digest} hashes/*2-cat.png")
+    worker_with_a_disk(node)
     own.run("helio unregister detect review --yes")
+
+
+def worker_with_a_disk(node: Machine) -> None:
+    """The service mounts it. tests/release/systemd has real disks, which are late or unplugged."""
+    SERVICES.write(node, "/etc/systemd/system/heliograph-python@detect.service.d/disks.conf")
+    node.run("""echo 'tmpfs /mnt/photos tmpfs nofail 0 0' >>/etc/fstab; systemctl daemon-reload
+        systemctl start heliograph-python@detect; mountpoint /mnt/photos; systemctl stop heliograph-python@detect""")
 
 
 def archiver(own: Machine, node: Machine) -> None:

@@ -157,6 +157,10 @@ enum Command {
     #[command(hide = true)]
     #[cfg(feature = "engine")]
     Thumbnail(command::thumbnail::ThumbnailArguments),
+    /// Mount the disks of a service, and wait for them
+    #[command(hide = true)]
+    #[cfg(feature = "engine")]
+    MountDisks(command::mount_disks::MountDisksArguments),
     /// End the commands of a worker that was killed
     #[command(hide = true)]
     #[command(after_help = "\
@@ -176,7 +180,7 @@ Example:
 
 /// The commands that a build without the engine lacks.
 #[cfg(any(test, not(feature = "engine")))]
-const ENGINE_COMMANDS: [&str; 13] = [
+const ENGINE_COMMANDS: [&str; 14] = [
     "node",
     "gateway",
     "keys",
@@ -190,6 +194,7 @@ const ENGINE_COMMANDS: [&str; 13] = [
     "doctor",
     "demo",
     "thumbnail",
+    "mount-disks",
 ];
 
 #[derive(Subcommand, Debug)]
@@ -284,6 +289,8 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Completions(arguments) => command::completions::run(&arguments, Arguments::command()),
         #[cfg(feature = "engine")]
         Command::Thumbnail(arguments) => command::thumbnail::run(&arguments),
+        #[cfg(feature = "engine")]
+        Command::MountDisks(arguments) => command::mount_disks::run(&arguments),
         Command::Guard => {
             workers::subprocess::guard::run();
             Ok(())
@@ -317,7 +324,7 @@ mod tests {
         let variants = include_str!("main.rs").split("enum Command {").nth(1).unwrap().split("\n}").next().unwrap();
         let gated = variants.split("#[cfg(feature = \"engine\")]").skip(1);
         let names: Vec<String> = gated.map(|rest| rest.split('(').next().unwrap().trim().to_lowercase()).collect();
-        assert_eq!(names, ENGINE_COMMANDS);
+        assert_eq!(names, ENGINE_COMMANDS.map(|name| name.replace('-', "")));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 #![deny(clippy::print_stdout, clippy::print_stderr, reason = "a server logs")]
 
+pub mod disks;
 pub mod gateways;
 mod metrics;
 pub mod port;

@@ -30,6 +30,8 @@ pub mod manual;
 #[cfg(feature = "engine")]
 pub mod migrate;
 #[cfg(feature = "engine")]
+pub mod mount_disks;
+#[cfg(feature = "engine")]
 pub mod node;
 pub mod peek;
 pub mod register;
