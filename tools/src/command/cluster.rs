@@ -34,6 +34,15 @@ use self::arguments::ClusterSetArguments;
 /// Between two looks at how far a drain is.
 const DRAIN_LOOK: Duration = Duration::from_millis(500);
 
+/// What may still name a removed node. The cluster can see none of it.
+const AFTER_REMOVAL: &str = "\
+If its machine is retired, see to these (docs/replacing-machines.md):
+  - Run `systemctl disable --now heliograph` there before you delete its data, or it may form a second cluster.
+  - Take its address out of the cluster's DNS name, load balancers, and Prometheus's targets.
+  - Give new addresses to clients that list addresses, and to links. Python and TypeScript learn none by themselves.
+  - Change `join` in each node.toml that names it.
+  - Check that the other nodes' certificates have the names that clients use, and revoke this node's key.";
+
 /// Runs the subcommand.
 pub fn run(command: &ClusterCommand) -> Result<(), Failure> {
     match command {
@@ -201,6 +210,7 @@ fn remove(nodes: &Nodes, node: NodeId, lose: bool) -> Result<(), Failure> {
         let status = client.status()?;
         let Some(member) = status.ring.member(node) else {
             say!("node {node} is removed");
+            note!("{AFTER_REMOVAL}");
             return Ok(());
         };
         // The node that answers may not have applied the change yet.
