@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use archive::{Archive, Error, Fate, Fates, ObjectName, Row};
 use client::{Client, ClientError, Job, Options, Query, RawBatch, Worker};
+use proto::activity::REST_MS;
 use proto::batches::BATCH_BYTES_MAX;
 use proto::error::Refusal;
 use proto::finding::FoundImage;
@@ -23,6 +24,8 @@ const LOOK: Duration = Duration::from_secs(1);
 const LOOK_FOR_END: Duration = Duration::from_millis(50);
 /// Each batch costs an index file and four requests. So after a small one, images gather in the pool for this long.
 const GATHERING: Duration = Duration::from_secs(2);
+// After a longer pause, the leader would count no worker.
+const _: () = assert!(GATHERING.as_millis() + LOOK_FOR_END.as_millis() < REST_MS as u128);
 const SMALL_IMAGES: usize = 16;
 const SMALL_BYTES: u64 = 4 << 20;
 /// Batches are sized to take about this long, so that on a thin line images leave the pool steadily, and a stop is
