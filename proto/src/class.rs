@@ -126,6 +126,9 @@ impl ClientRequest {
             Self::Histories { request, .. } => (Some(request), Query(Applied), Right::Any),
             Self::Routes { request, is_fresh, .. } => (Some(request), query(*is_fresh, Applied), Right::Any),
             Self::Audit { request, .. } => (Some(request), Query(CommittedIfLed), Right::Audit),
+            // The node leaves out the pools that the key may not read.
+            Self::Activity { request, name, .. } if name.is_empty() => (Some(request), Leader, Right::Any),
+            Self::Activity { request, name, .. } => (Some(request), Leader, Right::Read(name)),
             Self::Timelines { request, is_whole } => (Some(request), query(*is_whole, Applied), Right::Any),
             Self::ChangeRoute { request, .. } => (Some(request), Leader, Right::Administer),
             Self::Forward { request, forwarding } => (Some(request), Leader, Right::Forward(forwarding)),

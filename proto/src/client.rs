@@ -480,6 +480,16 @@ pub enum ClientRequest {
         /// How many.
         times: u16,
     },
+    /// Asks the leader how fast pools and their workers are. Needs `Version::ACTIVITY`.
+    #[wire(kind = 0x012f)]
+    Activity {
+        /// Comes back in the answer.
+        request: RequestId,
+        /// The pool. If it is empty, the answer has all that the key may read, without their workers.
+        name: String,
+        /// Without a name: where the page begins.
+        first: InboxId,
+    },
 }
 
 /// See `ClientRequest::Begin`.
@@ -899,6 +909,14 @@ pub enum ClientReply {
         /// On the first page of stranded ones: the copies that the core still tries to repair.
         unconfirmed: u64,
     },
+    /// To `Activity`.
+    #[wire(kind = 0x0228)]
+    Activity {
+        /// Of the request.
+        request: RequestId,
+        /// The pools.
+        page: crate::activity::ActivityPage,
+    },
 }
 
 impl ClientReply {
@@ -954,6 +972,7 @@ impl ClientReply {
             | ClientReply::Timelines { .. }
             | ClientReply::Audit { .. }
             | ClientReply::Missing { .. }
+            | ClientReply::Activity { .. }
             | ClientReply::Previewed { .. }
             | ClientReply::Postponed { .. }
             | ClientReply::Guide(_)

@@ -4,6 +4,7 @@
 //! turn the flatbuffers meta of a frame into a message or an error, whatever the bytes are. The body of a frame (image
 //! bytes) is never touched here: it stays where it was received.
 
+pub mod activity;
 pub mod audit;
 pub mod batches;
 pub mod capacity;

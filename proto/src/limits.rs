@@ -135,7 +135,7 @@ pub const LANE_CREDIT_BYTES: u64 = 16 << 20;
 /// The oldest protocol version that this build speaks. It never rises: clients that were built with it keep working.
 pub const PROTOCOL_VERSION_MIN: u16 = 7;
 /// The newest protocol version that this build speaks.
-pub const PROTOCOL_VERSION_MAX: u16 = 12;
+pub const PROTOCOL_VERSION_MAX: u16 = 13;
 /// The first version that continues a body which was cut off (`frame::Kept`).
 pub const PROTOCOL_VERSION_KEPT: u16 = 8;
 

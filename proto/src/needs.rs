@@ -100,6 +100,7 @@ impl LeaderRequest {
             | LeaderRequest::Lost(_)
             | LeaderRequest::Copied(..)
             | LeaderRequest::Yielding(_)
+            | LeaderRequest::Activity { .. }
             | LeaderRequest::SignIn(_) => false,
         }
     }
@@ -118,6 +119,7 @@ impl LeaderRequest {
             LeaderRequest::Batch { .. } => Version::BATCHES,
             LeaderRequest::Yielding(_) => Version::YIELDING,
             LeaderRequest::RepairRate { .. } => Version::REPAIR_RATE,
+            LeaderRequest::Activity { .. } => Version::ACTIVITY,
             LeaderRequest::Postpone(_) => Version::EVIDENCE,
             LeaderRequest::Intent(intent) if intent.input.is_some() => Version::POOLS,
             LeaderRequest::Intent(intent) => intent.description.details().needs().max(needs_of_order(intent.after)),

@@ -10,6 +10,7 @@
 
 use wire_derive::Wire;
 
+use crate::activity::ActivityPage;
 use crate::batches::Leases;
 use crate::capacity::Capacity;
 use crate::chain::Comparison;
@@ -631,6 +632,13 @@ pub enum LeaderRequest {
         /// 0 for no minimum.
         bytes_per_second: u64,
     },
+    /// See `ClientRequest::Activity`. It makes no record.
+    Activity {
+        /// The pool, or empty for all.
+        name: String,
+        /// Without a name: where the page begins.
+        first: InboxId,
+    },
 }
 
 impl LeaderRequest {
@@ -702,6 +710,8 @@ pub enum LeaderAnswer {
     Forwarded(#[wire(name = forwarded)] Forwarded),
     /// See `ClientReply::Leased`.
     Leased(#[wire(name = leases)] Leases),
+    /// To `Activity`.
+    Activity(#[wire(name = page)] ActivityPage),
 }
 
 /// A raft message, field by field (raft 0.7 `eraftpb::Message`), never protobuf.

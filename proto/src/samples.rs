@@ -3,6 +3,7 @@
 //! Compiled for tests and with the feature `samples`. The values keep every rule of `check`, and differ in every field,
 //! so that a codec that mixes up two fields does not survive its round trip.
 
+mod activity;
 mod audit;
 mod copies;
 mod health;
@@ -392,6 +393,7 @@ pub fn client_requests() -> Vec<ClientRequest> {
     .chain(history::later_requests(REQUEST))
     .chain(audit::requests(REQUEST))
     .chain(copies::requests(REQUEST))
+    .chain([ClientRequest::Activity { request: REQUEST, name: "detect".into(), first: INBOX }])
     .collect()
 }
 
@@ -548,6 +550,7 @@ pub fn client_replies() -> Vec<ClientReply> {
         vec![audit::reply(REQUEST)],
         copies::replies(REQUEST),
         vec![
+            ClientReply::Activity { request: REQUEST, page: activity::page() },
             ClientReply::Routes { request: REQUEST, page: routes::page() },
             ClientReply::Leased { request: REQUEST, leases: pools::leases(waiting_image()) },
         ],
@@ -953,6 +956,7 @@ pub fn leader_requests() -> Vec<LeaderRequest> {
         LeaderRequest::Yielding(copies()),
         runs::request(),
         LeaderRequest::RepairRate { bytes_per_second: 9 << 20 },
+        LeaderRequest::Activity { name: "detect".into(), first: INBOX },
     ]
 }
 
@@ -975,6 +979,7 @@ pub fn leader_answers() -> Vec<LeaderAnswer> {
         LeaderAnswer::Refused { refusal: Refusal::OutOfWindow, text: "1024 above".to_owned() },
         LeaderAnswer::Dropped(inbox_dropped()),
         LeaderAnswer::InboxChanged(pools::changed(INBOX, waiting_image())),
+        LeaderAnswer::Activity(activity::page()),
     ]
 }
 

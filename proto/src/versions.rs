@@ -76,6 +76,8 @@ impl Version {
     pub const ARCHIVE_AUDIT: Version = Version(12);
     /// Receivers can tell a withdrawn verdict from an erased image.
     pub const WITHDRAWALS: Version = Version(12);
+    /// The leader tells how fast pools and their workers are.
+    pub const ACTIVITY: Version = Version(13);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -17,7 +17,7 @@ const OTHER_KINDS_OF_7: [RangeInclusive<u16>; 5] =
 const RECORDS_OF_7: RangeInclusive<u8> = 1..=24;
 
 /// Every later kind of frame, and what protocol 7 gets instead.
-const LATER_KINDS: [(Kind, &str); 51] = [
+const LATER_KINDS: [(Kind, &str); 53] = [
     (Kind::RequestChangeInbox, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSlip, "nothing: a client sends it only once version 8 is enabled"),
     (Kind::RequestSearch, "nothing: a client sends it only to a node of version 8"),
@@ -40,6 +40,7 @@ const LATER_KINDS: [(Kind, &str); 51] = [
     (Kind::RequestTakeBack, "nothing: a client sends it only to a node of version 11"),
     (Kind::RequestRepairRate, "nothing: a client sends it only once version 11 is enabled"),
     (Kind::RequestCountRefusals, "nothing: a client sends it only to a node of version 11"),
+    (Kind::RequestActivity, "nothing: a client sends it only once version 13 is enabled"),
     (Kind::ReplyInboxChanged, "nothing: it answers `ChangeInbox`"),
     (Kind::ReplySlip, "nothing: it answers `Slip`"),
     (Kind::ReplyFound, "nothing: it answers `Search`"),
@@ -53,6 +54,7 @@ const LATER_KINDS: [(Kind, &str); 51] = [
     (Kind::ReplyTimelines, "nothing: it answers `Timelines`"),
     (Kind::ReplyAudit, "nothing: it answers `Audit`"),
     (Kind::ReplyMissing, "nothing: it answers `Missing`"),
+    (Kind::ReplyActivity, "nothing: it answers `Activity`"),
     (Kind::LinkKept, "nothing: bodies are sent whole again"),
     (Kind::PeerLag, "nothing: it is sent only once version 8 is enabled"),
     (Kind::PeerReceiving, "nothing: it is sent only once version 8 is enabled"),
@@ -116,6 +118,7 @@ fn every_reply_reaches_protocol_7_in_a_frame_and_with_codes_that_it_knows() {
                 | ClientReply::Timelines { .. }
                 | ClientReply::Audit { .. }
                 | ClientReply::Missing { .. }
+                | ClientReply::Activity { .. }
         ) {
             continue; // Protocol 7 cannot ask for it.
         }

@@ -102,6 +102,8 @@ enum Command {
     Inbox(command::inbox::InboxArguments),
     /// Run a command for each image of a pool
     Work(command::work::WorkArguments),
+    /// Show how fast a pool is, and which of its workers is slow
+    Workers(command::workers::WorkersArguments),
     /// Keep the images of a pool for years, in a bucket or folder
     #[cfg(feature = "engine")]
     Archive(command::archive::ArchiveArguments),
@@ -268,6 +270,7 @@ fn run(command: Command, log: Option<&str>) -> Result<(), Failure> {
         Command::Work(arguments) => command::work::run(&arguments),
         #[cfg(feature = "engine")]
         Command::Archive(arguments) => command::archive::run(&arguments),
+        Command::Workers(arguments) => command::workers::run(&arguments),
         Command::Retry(arguments) => command::retry::run(&arguments),
         Command::Status(arguments) => command::status::run(&arguments),
         #[cfg(feature = "engine")]

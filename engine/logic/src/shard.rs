@@ -481,6 +481,9 @@ impl Stages {
             ClientRequest::RepairRate { request, bytes_per_second } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::RepairRate { bytes_per_second });
             }
+            ClientRequest::Activity { request, name, first } => {
+                self.clients.ask(cx, conn, request, LeaderRequest::Activity { name, first });
+            }
             ClientRequest::Postpone { request, postponement } => {
                 self.clients.ask(cx, conn, request, LeaderRequest::Postpone(postponement));
             }

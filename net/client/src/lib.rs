@@ -75,6 +75,7 @@ pub mod worker;
 
 pub use credentials::{Credentials, KeyError, KeySource, read_key_file, warn_if_public};
 pub use error::{ClientError, SendError};
+pub use proto::activity::{PoolActivity, WorkerActivity};
 pub use proto::audit::{AuditEvent, AuditPage, Author};
 pub use proto::description::{Description, Details, DetailsError};
 pub use proto::finding::{Fate, Findings, FoundImage, Query, Whereabouts};

@@ -16,7 +16,7 @@ macro_rules! replies_of {
     (questions) => {
         ClientReply::Registered { .. } | ClientReply::Status { .. } | ClientReply::ProbeDone { .. } | ClientReply::Inboxes { .. } | ClientReply::Waiting { .. } | ClientReply::Peeked { .. } | ClientReply::Dropped { .. } | ClientReply::Grants { .. } | ClientReply::Seals { .. } | ClientReply::Slip { .. } | ClientReply::Found { .. } | ClientReply::Previewed { .. } | ClientReply::Postponed { .. } | ClientReply::Links { .. } | ClientReply::Received { .. } | ClientReply::InboxChanged { .. }
             | ClientReply::Findings { .. } | ClientReply::Histories { .. } | ClientReply::Forwarded { .. } | ClientReply::Routes { .. } | ClientReply::Leased { .. }
-            | ClientReply::Timelines { .. } | ClientReply::Audit { .. } | ClientReply::Missing { .. }
+            | ClientReply::Timelines { .. } | ClientReply::Audit { .. } | ClientReply::Missing { .. } | ClientReply::Activity { .. }
     };
     ($($group:ident),+) => {
         $(replies_of!($group))|+

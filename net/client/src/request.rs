@@ -9,6 +9,7 @@ mod request_test;
 
 use std::collections::BTreeMap;
 
+use proto::activity::ActivityPage;
 use proto::audit::AuditPage;
 use proto::batches::Leases;
 use proto::check::CheckError;
@@ -116,6 +117,8 @@ pub enum Question {
     Timelines,
     /// Only the newest one that the node knows.
     Timeline,
+    /// See `ClientRequest::Activity`.
+    Activity(String, InboxId),
 }
 
 impl Question {
@@ -195,6 +198,8 @@ pub enum Answer {
     Audit(AuditPage),
     /// To `Timelines` and `Timeline`.
     Timelines(Timelines),
+    /// To `Activity`.
+    Activity(ActivityPage),
 }
 
 /// An input of a request session.
@@ -437,6 +442,7 @@ impl RequestSession {
                 self.on_answer(request, answer, actions);
             }
             ClientReply::Missing { .. } => {} // Only `TakingBack` asks, on a connection of its own.
+            ClientReply::Activity { request, page } => self.on_answer(request, Answer::Activity(page), actions),
             ClientReply::Audit { request, page } => self.on_answer(request, Answer::Audit(page), actions),
             ClientReply::Timelines { request, timelines, applied } => {
                 self.on_answer(request, Answer::Timelines(Timelines::new(timelines, applied)), actions);
@@ -504,6 +510,7 @@ impl RequestSession {
                     | (Question::Preview(..) | Question::PreviewHistory(..), Answer::Previewed(_))
                     | (Question::Postponed(_), Answer::Postponed(_))
                     | (Question::Audit(_), Answer::Audit(_))
+                    | (Question::Activity(..), Answer::Activity(_))
             )
         };
         if !self.open.get(&request).is_some_and(fits) {
@@ -624,6 +631,9 @@ impl RequestSession {
                 Question::Drop(drop) => ClientRequest::Drop { request, drop: drop.clone(), witness: 0 },
                 Question::DropSeen(drop, witness) => {
                     ClientRequest::Drop { request, drop: drop.clone(), witness: *witness }
+                }
+                Question::Activity(name, first) => {
+                    ClientRequest::Activity { request, name: name.clone(), first: *first }
                 }
                 Question::Audit(after) => ClientRequest::Audit { request, after: *after },
                 Question::Timelines => ClientRequest::Timelines { request, is_whole: true },

@@ -39,7 +39,8 @@ export async function gallery([name = ""], draw, signal, query, rights) {
   const key = selection.state.is_sealed && !hasKey(name) ? keyForm(name, redraw) : undefined;
   const undone = undoing(selection);
   const start = selection.isReviewable ? el("a", { class: "start", href: selection.reviewAt(0) }, "Start reviewing") : undefined;
-  draw(el("div", { class: "title" }, el("h1", {}, name), totals, undone.element, start), key, filterForm(selection), bar, news, roll.element);
+  const workers = selection.state.pool ? el("a", { href: `#/inboxes/${encodeURIComponent(name)}/workers` }, "Workers") : undefined;
+  draw(el("div", { class: "title" }, el("h1", {}, name), totals, workers, undone.element, start), key, filterForm(selection), bar, news, roll.element);
 
   /** @type {number | undefined} Where the next step jumps. */
   let goal = Math.max(0, Math.trunc(Number(query.get("at")))) || 0;

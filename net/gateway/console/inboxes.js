@@ -1,7 +1,7 @@
 // The inboxes that the key may read, and what waits in them.
 
 import { ask, bytes, count, el, json, warn } from "./parts.js";
-import { age, every, refill, table } from "./widgets.js";
+import { age, counted, every, refill, table } from "./widgets.js";
 
 const EVERY_MS = 3000;
 
@@ -38,7 +38,7 @@ export function inboxTable(inboxes) {
       inbox.oldest_ms ? age(inbox.oldest_ms) : "–",
       failed ? el("a", { class: "bad", href: `${address}?state=failed` }, count(failed)) : inbox.pool ? "0" : "–",
       el("span", { class: inbox.expired ? "bad" : undefined }, count(inbox.expired)),
-      inbox.receivers === undefined ? "?" : count(inbox.receivers),
+      inbox.receivers === undefined ? "?" : inbox.pool ? el("a", { href: `${address}/workers` }, counted(inbox.receivers, "worker")) : count(inbox.receivers),
     ];
   };
   return table(["Receiver", "Kind"], ["Images", "Size", "Oldest", "Failed", "Expired", "Connected"], inboxes.map(row));

@@ -12,12 +12,14 @@ import { send } from "./send.js";
 import { redeem, signIn, signOut } from "./sign-in.js";
 import { viewer } from "./viewer.js";
 import { sentence } from "./widgets.js";
+import { workers } from "./workers.js";
 
 const PAGES = [
   [/^$/, cluster],
   [/^inboxes$/, inboxes],
   [/^inboxes\/([^/]+)$/, gallery],
   [/^inboxes\/([^/]+)\/(\d+)$/, viewer],
+  [/^inboxes\/([^/]+)\/workers$/, workers],
   [/^routes$/, routes],
   [/^send$/, send],
 ];

@@ -18,6 +18,7 @@ mod search;
 mod send;
 mod send_bundle;
 mod watch;
+mod workers;
 
 use std::sync::Arc;
 
@@ -30,6 +31,7 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
     send::routes()
         .merge(inboxes::routes())
         .merge(pools::routes())
+        .merge(workers::routes())
         .merge(results::routes())
         .merge(result_bundle::routes())
         .merge(send_bundle::routes())

@@ -44,6 +44,7 @@ impl ClientRequest {
             ClientRequest::PreviewHistory { name, .. } => client_name("name", name),
             ClientRequest::Preview { name, change, .. } => client_name("name", name).and(change.check()),
             ClientRequest::RepairRate { .. } | ClientRequest::CountRefusals { .. } => Ok(()),
+            ClientRequest::Activity { name, .. } => super::pools::pool_or_all(name),
             ClientRequest::Postpone { request: _, postponement } => postponement.check(),
             ClientRequest::Histories { .. } | ClientRequest::Postponed { .. } | ClientRequest::SignIn { .. } => Ok(()),
             ClientRequest::Restrict { request: _, grant: wanted } => grant(wanted),
@@ -191,6 +192,7 @@ impl ClientReply {
             }
             ClientReply::Slip { request: _, slip } => slip.iter().try_for_each(crate::slips::Slip::check),
             ClientReply::Findings { request: _, findings } => findings.check(),
+            ClientReply::Activity { page, .. } => page.check(),
             ClientReply::Audit { page, .. } => page.check(),
             ClientReply::Missing { objects, .. } => {
                 length("objects", objects.len(), 0, MISSING_PAGE)?;

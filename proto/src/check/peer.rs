@@ -190,6 +190,7 @@ impl LeaderRequest {
             LeaderRequest::EndSession { session, key: _ } => at_least_one("session", session.0),
             LeaderRequest::ChangeInbox(change, worker) => change.check_with(worker.as_deref()),
             LeaderRequest::RepairRate { .. } => Ok(()),
+            LeaderRequest::Activity { name, first: _ } => super::pools::pool_or_all(name),
             LeaderRequest::Postpone(postponement) => postponement.check(),
             LeaderRequest::ChangeHistory(change) => change.check(),
             LeaderRequest::ChangeRoute(change) => change.route.check(),
@@ -263,6 +264,7 @@ impl LeaderAnswer {
                 holders(all, 0, HOLDERS_MAX)
             }
             LeaderAnswer::Acked { upto } => acknowledgements(upto, 0),
+            LeaderAnswer::Activity(page) => page.check(),
             LeaderAnswer::Leased(leases) => leases.check(),
             LeaderAnswer::InboxChanged(changed) => changed.check(),
             LeaderAnswer::Dropped(dropped) => dropped.left.check(),

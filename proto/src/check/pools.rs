@@ -1,6 +1,7 @@
 //! The rules for changes of an inbox, and for what is said about a pool.
 
 use super::{CheckError, at_least_one, client_name, inbox, length, range, seal};
+use crate::activity::{ACTIVITY_PAGE, ActivityPage, POOL_WORKERS_MAX};
 use crate::batches::{BATCH_MAX, Leases};
 use crate::pools::{
     InboxAction, InboxChange, InboxChanged, LEASE_WAIT_MS_MAX, PLACES_MAX, PoolPlace, REASON_BYTES_MAX, Work,
@@ -99,6 +100,21 @@ impl Work {
         range("attempts", self.attempts.into(), 0, ATTEMPTS_MAX.into())?;
         length("reason", self.reason.len(), 0, REASON_BYTES_MAX)
     }
+}
+
+impl ActivityPage {
+    pub(super) fn check(&self) -> Result<(), CheckError> {
+        length("pools", self.pools.len(), 0, ACTIVITY_PAGE)?;
+        self.pools.iter().try_for_each(|pool| {
+            client_name("name", &pool.name)?;
+            length("workers", pool.workers.len(), 0, POOL_WORKERS_MAX + 1)?;
+            pool.workers.iter().try_for_each(|worker| worker_name(&worker.name))
+        })
+    }
+}
+
+pub(super) fn pool_or_all(name: &str) -> Result<(), CheckError> {
+    if name.is_empty() { Ok(()) } else { client_name("name", name) }
 }
 
 pub(super) fn worker_name(name: &str) -> Result<(), CheckError> {

@@ -5972,6 +5972,137 @@ impl ::core::fmt::Debug for RepairRate<'_> {
       ds.finish()
   }
 }
+pub enum ActivityOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Activity<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Activity<'a> {
+  type Inner = Activity<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Activity<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 6;
+  pub const VT_FIRST: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Activity { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ActivityArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Activity<'bldr>> {
+    let mut builder = ActivityBuilder::new(_fbb);
+    builder.add_first(args.first);
+    builder.add_request(args.request);
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Activity::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Activity::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn first(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Activity::VT_FIRST, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Activity<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("first", Self::VT_FIRST, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ActivityArgs<'a> {
+    pub request: u64,
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub first: u64,
+}
+impl<'a> Default for ActivityArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ActivityArgs {
+      request: 0,
+      name: None, // required field
+      first: 0,
+    }
+  }
+}
+
+pub struct ActivityBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ActivityBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Activity::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Activity::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_first(&mut self, first: u64) {
+    self.fbb_.push_slot::<u64>(Activity::VT_FIRST, first, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ActivityBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ActivityBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Activity<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Activity::VT_NAME,"name");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Activity<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Activity");
+      ds.field("request", &self.request());
+      ds.field("name", &self.name());
+      ds.field("first", &self.first());
+      ds.finish()
+  }
+}
 }  // pub mod request
 
 #[allow(unused_imports, dead_code)]
@@ -14109,6 +14240,120 @@ impl ::core::fmt::Debug for Missing<'_> {
       ds.field("request", &self.request());
       ds.field("objects", &self.objects());
       ds.field("unconfirmed", &self.unconfirmed());
+      ds.finish()
+  }
+}
+pub enum ActivityOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Activity<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Activity<'a> {
+  type Inner = Activity<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Activity<'a> {
+  pub const VT_REQUEST: ::flatbuffers::VOffsetT = 4;
+  pub const VT_PAGE: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Activity { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ActivityArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Activity<'bldr>> {
+    let mut builder = ActivityBuilder::new(_fbb);
+    builder.add_request(args.request);
+    if let Some(x) = args.page { builder.add_page(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn request(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Activity::VT_REQUEST, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn page(&self) -> super::ids::ActivityPage<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::ActivityPage>>(Activity::VT_PAGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Activity<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("request", Self::VT_REQUEST, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::ActivityPage>>("page", Self::VT_PAGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ActivityArgs<'a> {
+    pub request: u64,
+    pub page: Option<::flatbuffers::WIPOffset<super::ids::ActivityPage<'a>>>,
+}
+impl<'a> Default for ActivityArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ActivityArgs {
+      request: 0,
+      page: None, // required field
+    }
+  }
+}
+
+pub struct ActivityBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ActivityBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_request(&mut self, request: u64) {
+    self.fbb_.push_slot::<u64>(Activity::VT_REQUEST, request, 0);
+  }
+  #[inline]
+  pub fn add_page(&mut self, page: ::flatbuffers::WIPOffset<super::ids::ActivityPage<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::ActivityPage>>(Activity::VT_PAGE, page);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ActivityBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ActivityBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Activity<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Activity::VT_PAGE,"page");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Activity<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Activity");
+      ds.field("request", &self.request());
+      ds.field("page", &self.page());
       ds.finish()
   }
 }

@@ -13707,5 +13707,603 @@ impl ::core::fmt::Debug for AuditPage<'_> {
       ds.finish()
   }
 }
+pub enum WorkerActivityOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+/// See src/activity.rs.
+pub struct WorkerActivity<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for WorkerActivity<'a> {
+  type Inner = WorkerActivity<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> WorkerActivity<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_SPAN_MS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_FINISHED: ::flatbuffers::VOffsetT = 8;
+  pub const VT_FAILURES: ::flatbuffers::VOffsetT = 10;
+  pub const VT_FAILURES_TOTAL: ::flatbuffers::VOffsetT = 12;
+  pub const VT_JOB_US: ::flatbuffers::VOffsetT = 14;
+  pub const VT_LEASED: ::flatbuffers::VOffsetT = 16;
+  pub const VT_RUNNING_MS: ::flatbuffers::VOffsetT = 18;
+  pub const VT_SILENT_MS: ::flatbuffers::VOffsetT = 20;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    WorkerActivity { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args WorkerActivityArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<WorkerActivity<'bldr>> {
+    let mut builder = WorkerActivityBuilder::new(_fbb);
+    builder.add_silent_ms(args.silent_ms);
+    builder.add_running_ms(args.running_ms);
+    builder.add_leased(args.leased);
+    builder.add_job_us(args.job_us);
+    builder.add_failures_total(args.failures_total);
+    builder.add_failures(args.failures);
+    builder.add_finished(args.finished);
+    builder.add_span_ms(args.span_ms);
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> Option<&'a str> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(WorkerActivity::VT_NAME, None)}
+  }
+  #[inline]
+  pub fn span_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(WorkerActivity::VT_SPAN_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn finished(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(WorkerActivity::VT_FINISHED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn failures(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(WorkerActivity::VT_FAILURES, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn failures_total(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(WorkerActivity::VT_FAILURES_TOTAL, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn job_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(WorkerActivity::VT_JOB_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn leased(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(WorkerActivity::VT_LEASED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn running_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(WorkerActivity::VT_RUNNING_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn silent_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(WorkerActivity::VT_SILENT_MS, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for WorkerActivity<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, false)?
+     .visit_field::<u64>("span_ms", Self::VT_SPAN_MS, false)?
+     .visit_field::<u64>("finished", Self::VT_FINISHED, false)?
+     .visit_field::<u64>("failures", Self::VT_FAILURES, false)?
+     .visit_field::<u64>("failures_total", Self::VT_FAILURES_TOTAL, false)?
+     .visit_field::<u64>("job_us", Self::VT_JOB_US, false)?
+     .visit_field::<u64>("leased", Self::VT_LEASED, false)?
+     .visit_field::<u64>("running_ms", Self::VT_RUNNING_MS, false)?
+     .visit_field::<u64>("silent_ms", Self::VT_SILENT_MS, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct WorkerActivityArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub span_ms: u64,
+    pub finished: u64,
+    pub failures: u64,
+    pub failures_total: u64,
+    pub job_us: u64,
+    pub leased: u64,
+    pub running_ms: u64,
+    pub silent_ms: u64,
+}
+impl<'a> Default for WorkerActivityArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    WorkerActivityArgs {
+      name: None,
+      span_ms: 0,
+      finished: 0,
+      failures: 0,
+      failures_total: 0,
+      job_us: 0,
+      leased: 0,
+      running_ms: 0,
+      silent_ms: 0,
+    }
+  }
+}
+
+pub struct WorkerActivityBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> WorkerActivityBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(WorkerActivity::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_span_ms(&mut self, span_ms: u64) {
+    self.fbb_.push_slot::<u64>(WorkerActivity::VT_SPAN_MS, span_ms, 0);
+  }
+  #[inline]
+  pub fn add_finished(&mut self, finished: u64) {
+    self.fbb_.push_slot::<u64>(WorkerActivity::VT_FINISHED, finished, 0);
+  }
+  #[inline]
+  pub fn add_failures(&mut self, failures: u64) {
+    self.fbb_.push_slot::<u64>(WorkerActivity::VT_FAILURES, failures, 0);
+  }
+  #[inline]
+  pub fn add_failures_total(&mut self, failures_total: u64) {
+    self.fbb_.push_slot::<u64>(WorkerActivity::VT_FAILURES_TOTAL, failures_total, 0);
+  }
+  #[inline]
+  pub fn add_job_us(&mut self, job_us: u64) {
+    self.fbb_.push_slot::<u64>(WorkerActivity::VT_JOB_US, job_us, 0);
+  }
+  #[inline]
+  pub fn add_leased(&mut self, leased: u64) {
+    self.fbb_.push_slot::<u64>(WorkerActivity::VT_LEASED, leased, 0);
+  }
+  #[inline]
+  pub fn add_running_ms(&mut self, running_ms: u64) {
+    self.fbb_.push_slot::<u64>(WorkerActivity::VT_RUNNING_MS, running_ms, 0);
+  }
+  #[inline]
+  pub fn add_silent_ms(&mut self, silent_ms: u64) {
+    self.fbb_.push_slot::<u64>(WorkerActivity::VT_SILENT_MS, silent_ms, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> WorkerActivityBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    WorkerActivityBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<WorkerActivity<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for WorkerActivity<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("WorkerActivity");
+      ds.field("name", &self.name());
+      ds.field("span_ms", &self.span_ms());
+      ds.field("finished", &self.finished());
+      ds.field("failures", &self.failures());
+      ds.field("failures_total", &self.failures_total());
+      ds.field("job_us", &self.job_us());
+      ds.field("leased", &self.leased());
+      ds.field("running_ms", &self.running_ms());
+      ds.field("silent_ms", &self.silent_ms());
+      ds.finish()
+  }
+}
+pub enum PoolActivityOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct PoolActivity<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for PoolActivity<'a> {
+  type Inner = PoolActivity<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> PoolActivity<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 6;
+  pub const VT_SPAN_MS: ::flatbuffers::VOffsetT = 8;
+  pub const VT_ARRIVED: ::flatbuffers::VOffsetT = 10;
+  pub const VT_FINISHED: ::flatbuffers::VOffsetT = 12;
+  pub const VT_JOBS_TOTAL: ::flatbuffers::VOffsetT = 14;
+  pub const VT_JOB_MS_TOTAL: ::flatbuffers::VOffsetT = 16;
+  pub const VT_FAILURES_TOTAL: ::flatbuffers::VOffsetT = 18;
+  pub const VT_SLOWEST_JOB_US: ::flatbuffers::VOffsetT = 20;
+  pub const VT_WORKERS: ::flatbuffers::VOffsetT = 22;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    PoolActivity { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args PoolActivityArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<PoolActivity<'bldr>> {
+    let mut builder = PoolActivityBuilder::new(_fbb);
+    builder.add_slowest_job_us(args.slowest_job_us);
+    builder.add_failures_total(args.failures_total);
+    builder.add_job_ms_total(args.job_ms_total);
+    builder.add_jobs_total(args.jobs_total);
+    builder.add_finished(args.finished);
+    builder.add_arrived(args.arrived);
+    builder.add_span_ms(args.span_ms);
+    builder.add_inbox(args.inbox);
+    if let Some(x) = args.workers { builder.add_workers(x); }
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(PoolActivity::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolActivity::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn span_ms(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolActivity::VT_SPAN_MS, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn arrived(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolActivity::VT_ARRIVED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn finished(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolActivity::VT_FINISHED, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn jobs_total(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolActivity::VT_JOBS_TOTAL, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn job_ms_total(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolActivity::VT_JOB_MS_TOTAL, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn failures_total(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolActivity::VT_FAILURES_TOTAL, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn slowest_job_us(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(PoolActivity::VT_SLOWEST_JOB_US, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn workers(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<WorkerActivity<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<WorkerActivity>>>>(PoolActivity::VT_WORKERS, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for PoolActivity<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<u64>("span_ms", Self::VT_SPAN_MS, false)?
+     .visit_field::<u64>("arrived", Self::VT_ARRIVED, false)?
+     .visit_field::<u64>("finished", Self::VT_FINISHED, false)?
+     .visit_field::<u64>("jobs_total", Self::VT_JOBS_TOTAL, false)?
+     .visit_field::<u64>("job_ms_total", Self::VT_JOB_MS_TOTAL, false)?
+     .visit_field::<u64>("failures_total", Self::VT_FAILURES_TOTAL, false)?
+     .visit_field::<u64>("slowest_job_us", Self::VT_SLOWEST_JOB_US, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<WorkerActivity>>>>("workers", Self::VT_WORKERS, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct PoolActivityArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub inbox: u64,
+    pub span_ms: u64,
+    pub arrived: u64,
+    pub finished: u64,
+    pub jobs_total: u64,
+    pub job_ms_total: u64,
+    pub failures_total: u64,
+    pub slowest_job_us: u64,
+    pub workers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<WorkerActivity<'a>>>>>,
+}
+impl<'a> Default for PoolActivityArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    PoolActivityArgs {
+      name: None, // required field
+      inbox: 0,
+      span_ms: 0,
+      arrived: 0,
+      finished: 0,
+      jobs_total: 0,
+      job_ms_total: 0,
+      failures_total: 0,
+      slowest_job_us: 0,
+      workers: None, // required field
+    }
+  }
+}
+
+pub struct PoolActivityBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PoolActivityBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(PoolActivity::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(PoolActivity::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_span_ms(&mut self, span_ms: u64) {
+    self.fbb_.push_slot::<u64>(PoolActivity::VT_SPAN_MS, span_ms, 0);
+  }
+  #[inline]
+  pub fn add_arrived(&mut self, arrived: u64) {
+    self.fbb_.push_slot::<u64>(PoolActivity::VT_ARRIVED, arrived, 0);
+  }
+  #[inline]
+  pub fn add_finished(&mut self, finished: u64) {
+    self.fbb_.push_slot::<u64>(PoolActivity::VT_FINISHED, finished, 0);
+  }
+  #[inline]
+  pub fn add_jobs_total(&mut self, jobs_total: u64) {
+    self.fbb_.push_slot::<u64>(PoolActivity::VT_JOBS_TOTAL, jobs_total, 0);
+  }
+  #[inline]
+  pub fn add_job_ms_total(&mut self, job_ms_total: u64) {
+    self.fbb_.push_slot::<u64>(PoolActivity::VT_JOB_MS_TOTAL, job_ms_total, 0);
+  }
+  #[inline]
+  pub fn add_failures_total(&mut self, failures_total: u64) {
+    self.fbb_.push_slot::<u64>(PoolActivity::VT_FAILURES_TOTAL, failures_total, 0);
+  }
+  #[inline]
+  pub fn add_slowest_job_us(&mut self, slowest_job_us: u64) {
+    self.fbb_.push_slot::<u64>(PoolActivity::VT_SLOWEST_JOB_US, slowest_job_us, 0);
+  }
+  #[inline]
+  pub fn add_workers(&mut self, workers: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<WorkerActivity<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(PoolActivity::VT_WORKERS, workers);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PoolActivityBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    PoolActivityBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<PoolActivity<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, PoolActivity::VT_NAME,"name");
+    self.fbb_.required(o, PoolActivity::VT_WORKERS,"workers");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for PoolActivity<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("PoolActivity");
+      ds.field("name", &self.name());
+      ds.field("inbox", &self.inbox());
+      ds.field("span_ms", &self.span_ms());
+      ds.field("arrived", &self.arrived());
+      ds.field("finished", &self.finished());
+      ds.field("jobs_total", &self.jobs_total());
+      ds.field("job_ms_total", &self.job_ms_total());
+      ds.field("failures_total", &self.failures_total());
+      ds.field("slowest_job_us", &self.slowest_job_us());
+      ds.field("workers", &self.workers());
+      ds.finish()
+  }
+}
+pub enum ActivityPageOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ActivityPage<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ActivityPage<'a> {
+  type Inner = ActivityPage<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ActivityPage<'a> {
+  pub const VT_POOLS: ::flatbuffers::VOffsetT = 4;
+  pub const VT_NEXT: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ActivityPage { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ActivityPageArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<ActivityPage<'bldr>> {
+    let mut builder = ActivityPageBuilder::new(_fbb);
+    builder.add_next(args.next);
+    if let Some(x) = args.pools { builder.add_pools(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn pools(&self) -> ::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<PoolActivity<'a>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<PoolActivity>>>>(ActivityPage::VT_POOLS, None).unwrap()}
+  }
+  #[inline]
+  pub fn next(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(ActivityPage::VT_NEXT, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ActivityPage<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<PoolActivity>>>>("pools", Self::VT_POOLS, true)?
+     .visit_field::<u64>("next", Self::VT_NEXT, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ActivityPageArgs<'a> {
+    pub pools: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<PoolActivity<'a>>>>>,
+    pub next: u64,
+}
+impl<'a> Default for ActivityPageArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ActivityPageArgs {
+      pools: None, // required field
+      next: 0,
+    }
+  }
+}
+
+pub struct ActivityPageBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ActivityPageBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_pools(&mut self, pools: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<PoolActivity<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(ActivityPage::VT_POOLS, pools);
+  }
+  #[inline]
+  pub fn add_next(&mut self, next: u64) {
+    self.fbb_.push_slot::<u64>(ActivityPage::VT_NEXT, next, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ActivityPageBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ActivityPageBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ActivityPage<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, ActivityPage::VT_POOLS,"pools");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ActivityPage<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ActivityPage");
+      ds.field("pools", &self.pools());
+      ds.field("next", &self.next());
+      ds.finish()
+  }
+}
 }  // pub mod ids
 

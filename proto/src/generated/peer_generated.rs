@@ -726,10 +726,10 @@ pub mod ask {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_REQUEST: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_REQUEST: u8 = 23;
+pub const ENUM_MAX_LEADER_REQUEST: u8 = 24;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 24] = [
+pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 25] = [
   LeaderRequest::NONE,
   LeaderRequest::Register,
   LeaderRequest::OpenSession,
@@ -754,6 +754,7 @@ pub const ENUM_VALUES_LEADER_REQUEST: [LeaderRequest; 24] = [
   LeaderRequest::Yielding,
   LeaderRequest::Batch,
   LeaderRequest::RepairRate,
+  LeaderRequest::Activity,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -785,9 +786,10 @@ impl LeaderRequest {
   pub const Yielding: Self = Self(21);
   pub const Batch: Self = Self(22);
   pub const RepairRate: Self = Self(23);
+  pub const Activity: Self = Self(24);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 23;
+  pub const ENUM_MAX: u8 = 24;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Register,
@@ -813,6 +815,7 @@ impl LeaderRequest {
     Self::Yielding,
     Self::Batch,
     Self::RepairRate,
+    Self::Activity,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -841,6 +844,7 @@ impl LeaderRequest {
       Self::Yielding => Some("Yielding"),
       Self::Batch => Some("Batch"),
       Self::RepairRate => Some("RepairRate"),
+      Self::Activity => Some("Activity"),
       _ => None,
     }
   }
@@ -4101,6 +4105,120 @@ impl ::core::fmt::Debug for RepairRate<'_> {
       ds.finish()
   }
 }
+pub enum ActivityOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Activity<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Activity<'a> {
+  type Inner = Activity<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Activity<'a> {
+  pub const VT_NAME: ::flatbuffers::VOffsetT = 4;
+  pub const VT_FIRST: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Activity { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ActivityArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Activity<'bldr>> {
+    let mut builder = ActivityBuilder::new(_fbb);
+    builder.add_first(args.first);
+    if let Some(x) = args.name { builder.add_name(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn name(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Activity::VT_NAME, None).unwrap()}
+  }
+  #[inline]
+  pub fn first(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(Activity::VT_FIRST, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Activity<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("name", Self::VT_NAME, true)?
+     .visit_field::<u64>("first", Self::VT_FIRST, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ActivityArgs<'a> {
+    pub name: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub first: u64,
+}
+impl<'a> Default for ActivityArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ActivityArgs {
+      name: None, // required field
+      first: 0,
+    }
+  }
+}
+
+pub struct ActivityBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ActivityBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_name(&mut self, name: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Activity::VT_NAME, name);
+  }
+  #[inline]
+  pub fn add_first(&mut self, first: u64) {
+    self.fbb_.push_slot::<u64>(Activity::VT_FIRST, first, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ActivityBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ActivityBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Activity<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Activity::VT_NAME,"name");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Activity<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Activity");
+      ds.field("name", &self.name());
+      ds.field("first", &self.first());
+      ds.finish()
+  }
+}
 }  // pub mod ask
 
 #[allow(unused_imports, dead_code)]
@@ -4111,10 +4229,10 @@ pub mod answer {
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_LEADER_ANSWER: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_LEADER_ANSWER: u8 = 11;
+pub const ENUM_MAX_LEADER_ANSWER: u8 = 12;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 12] = [
+pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 13] = [
   LeaderAnswer::NONE,
   LeaderAnswer::Registered,
   LeaderAnswer::SessionOpened,
@@ -4127,6 +4245,7 @@ pub const ENUM_VALUES_LEADER_ANSWER: [LeaderAnswer; 12] = [
   LeaderAnswer::InboxChanged,
   LeaderAnswer::Forwarded,
   LeaderAnswer::Leased,
+  LeaderAnswer::Activity,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -4146,9 +4265,10 @@ impl LeaderAnswer {
   pub const InboxChanged: Self = Self(9);
   pub const Forwarded: Self = Self(10);
   pub const Leased: Self = Self(11);
+  pub const Activity: Self = Self(12);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 11;
+  pub const ENUM_MAX: u8 = 12;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Registered,
@@ -4162,6 +4282,7 @@ impl LeaderAnswer {
     Self::InboxChanged,
     Self::Forwarded,
     Self::Leased,
+    Self::Activity,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -4178,6 +4299,7 @@ impl LeaderAnswer {
       Self::InboxChanged => Some("InboxChanged"),
       Self::Forwarded => Some("Forwarded"),
       Self::Leased => Some("Leased"),
+      Self::Activity => Some("Activity"),
       _ => None,
     }
   }
@@ -5415,6 +5537,103 @@ impl ::core::fmt::Debug for Forwarded<'_> {
       ds.finish()
   }
 }
+pub enum ActivityOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct Activity<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for Activity<'a> {
+  type Inner = Activity<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> Activity<'a> {
+  pub const VT_PAGE: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    Activity { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ActivityArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<Activity<'bldr>> {
+    let mut builder = ActivityBuilder::new(_fbb);
+    if let Some(x) = args.page { builder.add_page(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn page(&self) -> super::ids::ActivityPage<'a> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<super::ids::ActivityPage>>(Activity::VT_PAGE, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for Activity<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::ActivityPage>>("page", Self::VT_PAGE, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ActivityArgs<'a> {
+    pub page: Option<::flatbuffers::WIPOffset<super::ids::ActivityPage<'a>>>,
+}
+impl<'a> Default for ActivityArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ActivityArgs {
+      page: None, // required field
+    }
+  }
+}
+
+pub struct ActivityBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ActivityBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_page(&mut self, page: ::flatbuffers::WIPOffset<super::ids::ActivityPage<'b >>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<super::ids::ActivityPage>>(Activity::VT_PAGE, page);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ActivityBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ActivityBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<Activity<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, Activity::VT_PAGE,"page");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for Activity<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("Activity");
+      ds.field("page", &self.page());
+      ds.finish()
+  }
+}
 }  // pub mod answer
 
 #[allow(unused_imports, dead_code)]
@@ -6299,6 +6518,20 @@ impl<'a> Request<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_activity(&self) -> Option<super::ask::Activity<'a>> {
+    if self.body_type() == super::ask::LeaderRequest::Activity {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::ask::Activity::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Request<'_> {
@@ -6335,6 +6568,7 @@ impl ::flatbuffers::Verifiable for Request<'_> {
           super::ask::LeaderRequest::Yielding => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Yielding>>("super::ask::LeaderRequest::Yielding", pos),
           super::ask::LeaderRequest::Batch => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Batch>>("super::ask::LeaderRequest::Batch", pos),
           super::ask::LeaderRequest::RepairRate => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::RepairRate>>("super::ask::LeaderRequest::RepairRate", pos),
+          super::ask::LeaderRequest::Activity => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::ask::Activity>>("super::ask::LeaderRequest::Activity", pos),
           _ => Ok(()),
         }
      })?
@@ -6587,6 +6821,13 @@ impl ::core::fmt::Debug for Request<'_> {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
           }
         },
+        super::ask::LeaderRequest::Activity => {
+          if let Some(x) = self.body_as_activity() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
         _ => {
           let x: Option<()> = None;
           ds.field("body", &x)
@@ -6809,6 +7050,20 @@ impl<'a> Answer<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_activity(&self) -> Option<super::answer::Activity<'a>> {
+    if self.body_type() == super::answer::LeaderAnswer::Activity {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { super::answer::Activity::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for Answer<'_> {
@@ -6831,6 +7086,7 @@ impl ::flatbuffers::Verifiable for Answer<'_> {
           super::answer::LeaderAnswer::InboxChanged => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::InboxChanged>>("super::answer::LeaderAnswer::InboxChanged", pos),
           super::answer::LeaderAnswer::Forwarded => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Forwarded>>("super::answer::LeaderAnswer::Forwarded", pos),
           super::answer::LeaderAnswer::Leased => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Leased>>("super::answer::LeaderAnswer::Leased", pos),
+          super::answer::LeaderAnswer::Activity => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<super::answer::Activity>>("super::answer::LeaderAnswer::Activity", pos),
           _ => Ok(()),
         }
      })?
@@ -6965,6 +7221,13 @@ impl ::core::fmt::Debug for Answer<'_> {
         },
         super::answer::LeaderAnswer::Leased => {
           if let Some(x) = self.body_as_leased() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        super::answer::LeaderAnswer::Activity => {
+          if let Some(x) = self.body_as_activity() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

@@ -8,3 +8,4 @@ mod pages;
 mod probes;
 mod site;
 mod waits;
+mod workers;

@@ -37,6 +37,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
             ("GET /v1/inboxes/gallery/search", 200),
             ("GET /v1/inboxes/gallery/history", 200),
             ("GET /v1/inboxes/gallery/history/1", 200),
+            ("GET /v1/pools/detect/workers", 200),
             ("GET /v1/inboxes/secret/1", 403),
             ("GET /v1/audit", 403),
             ("POST /v1/inboxes/gallery/ack", 403),

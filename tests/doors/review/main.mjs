@@ -14,9 +14,10 @@ import * as recalling from "./recalling.mjs";
 import { routes } from "./routing.mjs";
 import { faults, finish, helio, start, until } from "./site.mjs";
 import { tutorial } from "./tutorial.mjs";
+import { workers } from "./working.mjs";
 
 const { keys, trouble, demo } = operating;
-const PARTS = { keys, ...deciding, ...labelling, ...recalling, ...correcting, routes, tutorial: () => following, ...looking, trouble, demo };
+const PARTS = { keys, ...deciding, ...labelling, ...recalling, ...correcting, routes, workers, tutorial: () => following, ...looking, trouble, demo };
 const wanted = process.argv.slice(6);
 assert(wanted.every((name) => name in PARTS), `the parts are ${Object.keys(PARTS).join(", ")}`);
 

@@ -134,6 +134,7 @@ fn answer_to(question: &LeaderRequest) -> IsAnswer {
         | LeaderRequest::Postpone(_)
         | LeaderRequest::ChangeHistory(_)
         | LeaderRequest::ChangeRoute(_) => |answer| matches!(answer, LeaderAnswer::InboxChanged(_)),
+        LeaderRequest::Activity { .. } => |answer| matches!(answer, LeaderAnswer::Activity(_)),
         LeaderRequest::Drop(..) => |answer| matches!(answer, LeaderAnswer::Dropped(_)),
     }
 }

@@ -7,6 +7,7 @@
 //! `scenario` is a whole run. `shrink` reduces a failing run. `mutants` are wrong decisions that must be caught.
 //! `census` tells which kinds of records and requests occur.
 
+mod activity;
 mod ageing;
 mod audit;
 mod backlog;

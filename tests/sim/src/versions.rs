@@ -33,6 +33,7 @@ impl Programs {
         let older = [Version::GATE, Version::FIRST, Version::HISTORY, Version::FIRST][plan.seed as usize % 4];
         let older = if plan.seed % 8 == 6 { Version::TIMELINES } else { older };
         let older = if plan.seed % 16 == 12 { Version::LAST_COPIES } else { older };
+        let older = if plan.seed % 32 == 20 { Version::ARCHIVE_AUDIT } else { older };
         Programs { older, random: plan.is_mixed.then(|| Random::new(plan.seed ^ 0x0001_de57)), next: None }
     }
 

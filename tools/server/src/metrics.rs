@@ -4,6 +4,7 @@
 mod gauges;
 mod health;
 mod inboxes;
+mod pools;
 mod routes;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use terminal::moment::now_ms;
 
 use self::gauges::{gauge, signed};
 use self::inboxes::Inboxes;
+use self::pools::Pools;
 use self::routes::Routes;
 
 /// How long the node may take to answer.
@@ -46,6 +48,7 @@ pub fn of_node(options: &Options, inboxes_max: usize) -> Result<String, ClientEr
         Options { nodes: vec![address.clone()], routing: Routing::Fixed, deadline: Some(PATIENCE), ..options.clone() };
     let mut client = (inboxes_max > 0).then(|| Client::new(fixed).ok()).flatten();
     let inboxes = client.as_mut().and_then(|client| Inboxes::ask(client, inboxes_max, PATIENCE));
+    let pools = client.as_mut().zip(inboxes.as_ref()).and_then(|(client, all)| Pools::ask(client, &status, &all.shown));
     let routes = client.and_then(|mut client| client.routes().ok()).map(|all| Routes::new(&all, inboxes_max, now_ms()));
     let histories = history::at_node(options, address, status.enabled, PATIENCE);
     Ok(Reading {
@@ -56,6 +59,7 @@ pub fn of_node(options: &Options, inboxes_max: usize) -> Result<String, ClientEr
         is_partial: survey.is_partial,
         key_until_ms,
         inboxes,
+        pools,
         routes,
         histories,
     }
@@ -72,6 +76,7 @@ struct Reading {
     is_partial: bool, // no other node was asked
     key_until_ms: Option<u64>,
     inboxes: Option<Inboxes>,
+    pools: Option<Pools>,
     routes: Option<Routes>,
     histories: Option<Histories>,
 }
@@ -105,6 +110,7 @@ impl Collector for Reading {
         parts(&mut page, &self.status)?;
         drives(&mut page, &self.status.drives)?;
         self.inboxes.iter().try_for_each(|inboxes| inboxes.encode(&mut page))?;
+        self.pools.iter().try_for_each(|pools| pools.encode(&mut page))?;
         self.routes.iter().try_for_each(|routes| routes.encode(&mut page))?;
         self.histories.iter().try_for_each(|all| retained(&mut page, all, self.inboxes.as_ref()))?;
         let help = "When the node's key expires, since 1970.";
@@ -246,6 +252,7 @@ mod tests {
             is_partial: true,
             key_until_ms: Some(7000),
             inboxes: None,
+            pools: None,
             routes: None,
             histories: Some(histories),
         }

@@ -7,7 +7,7 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 5] = [
     (
         "For senders, receivers and workers",
-        &["send", "inbox", "work", "archive", "list", "peek", "find", "where", "replay", "retry"],
+        &["send", "inbox", "work", "workers", "archive", "list", "peek", "find", "where", "replay", "retry"],
     ),
     (
         "For administrators",

@@ -50,3 +50,4 @@ pub mod thumbnail;
 pub mod trace;
 pub mod whereabouts;
 pub mod work;
+pub mod workers;

@@ -67,7 +67,7 @@ pub use self::sessions::{Sessions, content_of, earlier_content_of, with_input};
 use self::shared::Moment;
 pub use self::shared::{Freed, Outcome};
 pub use self::trail::Trail;
-pub use self::transactions::{Standing, Wanting, id_of_returned, text_of_pool};
+pub use self::transactions::{Standing, Wanting, id_of_returned, text_of_no_pool, text_of_pool};
 pub(crate) use self::views::Fetched;
 pub use self::views::{Addressed, Reader, Remembered, Scan};
 #[cfg(test)]

@@ -408,6 +408,13 @@ impl Clients {
                 cx.reply(conn, ClientReply::Forwarded { request, forwarded })
             }
             Answer::Other(LeaderAnswer::Leased(leases)) => cx.reply(conn, ClientReply::Leased { request, leases }),
+            Answer::Other(LeaderAnswer::Activity(mut page)) => {
+                // A node lists all pools for its metrics.
+                if let Some(grant) = self.grant(conn).filter(|_| !self.is_node(conn)) {
+                    page.pools.retain(|pool| grant.may_read(&pool.name));
+                }
+                cx.reply(conn, ClientReply::Activity { request, page });
+            }
             Answer::Committed(index) => cx.reply(conn, ClientReply::ProbeDone { request, index }),
             Answer::Other(LeaderAnswer::Dropped(mut dropped)) => {
                 if let Some(grant) = self.grant(conn) {

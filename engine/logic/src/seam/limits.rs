@@ -384,6 +384,10 @@ pub const IDLE_WORKERS_MAX: usize = 16_384;
 pub const IDLE_LAPSE_US: u64 = 2 * REQUEST_RETRY_US;
 /// A worker that finishes an image and asks for the next waits so long, and for the next tick, before the first is recorded alone.
 pub const DONE_WAIT_US: u64 = 20_000;
+/// Named workers of all pools whose jobs the leader times apart. Further ones count with those that have no name.
+pub const TIMED_WORKERS_MAX: usize = 16_384;
+/// Leased images whose jobs the leader times. Further ones count only for the rate of their pool.
+pub const TIMED_JOBS_MAX: usize = 65_536;
 /// Inboxes with limits that the leader looks at per tick.
 pub const TIDY_LOOKS_MAX: usize = 256;
 /// For so long the leader believes that a receiver is connected.

@@ -419,6 +419,7 @@ impl Connection {
             | ClientRequest::Routes { .. }
             | ClientRequest::Timelines { .. }
             | ClientRequest::Audit { .. }
+            | ClientRequest::Activity { .. }
             | ClientRequest::Missing { .. }
             | ClientRequest::TakeBack { .. }
             | ClientRequest::RepairRate { .. }

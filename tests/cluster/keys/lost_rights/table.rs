@@ -158,6 +158,7 @@ fn sending() -> Vec<Route> {
 fn pools() -> Vec<Route> {
     vec![
         route(Reading, "PUT /v1/pools/{name}").sent_as("PUT {pool}"),
+        route(Reading, "GET /v1/pools/{name}/workers").sent_as("GET {pool}/workers"),
         route(Reading, "GET /v1/pools/{name}/batch/bytes").sent_as("GET {pool}/batch/bytes?{pool id}&places=1"),
         route(Reading, "PUT /v1/pools/{name}/leases/{lease}").sent_as("PUT {pool}/leases/0000000000000001"),
         route(Reading, "POST /v1/pools/{name}/leases/{lease}/renew")

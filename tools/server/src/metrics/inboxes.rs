@@ -14,7 +14,7 @@ use super::gauges::{gauge, signed};
 
 #[derive(Debug)]
 pub struct Inboxes {
-    shown: Vec<InboxStatus>,
+    pub shown: Vec<InboxStatus>,
     hidden: u64,
     now_ms: u64,
 }

@@ -51,7 +51,7 @@ pub struct WorkArguments {
     /// Keep working until interrupted, through any outage.
     #[arg(long)]
     pub follow: bool,
-    /// This worker's name in the reasons of failed attempts [default: HOST:PID]
+    /// This worker's name in `helio workers` and in the reasons of failed attempts [default: HOST:PID]
     #[arg(long = "name", value_name = "WORKER", value_parser = parse_name)]
     pub worker: Option<String>,
     /// Send standard output to these receivers or routes.

@@ -25,6 +25,7 @@ use proto::terms::SignInStep;
 use proto::versions::Version;
 
 use crate::group::consensus::{Desk, LogRoom, ProposeError, Request, group_address};
+use crate::group::leader::activity::Activity;
 use crate::group::leader::answers::{Acceptances, Asker, answer, refuse, refuse_all};
 use crate::group::leader::fence::Fence;
 use crate::group::leader::full_there::FullThere;
@@ -60,6 +61,7 @@ pub(crate) struct Admission {
     pub(super) full_there: FullThere,
     pub(super) trimming: Trimming,
     pub(super) workers: Workers,
+    pub(super) activity: Activity,
     pub(super) tidying: Tidying,
     pub(super) yielders: Yielders,
     pub(super) fence: Fence,
@@ -155,6 +157,7 @@ impl LeaderDesk<'_> {
             LeaderRequest::Drop(drop, _) => self.on_inbox_request(asker, &drop),
             LeaderRequest::ChangeInbox(change, worker) if is_repeat => self.repeat_inbox_change(asker, change, worker),
             LeaderRequest::ChangeInbox(change, worker) => self.change_inbox(asker, change, worker),
+            LeaderRequest::Activity { name, first } => self.tell_activity(asker, &name, first),
             LeaderRequest::ChangeHistory(change) => self.change_history(asker, change),
             LeaderRequest::Forward(forwarding) => {
                 if let Err((refusal, text)) = self.forward_images(asker, forwarding) {
@@ -491,7 +494,7 @@ impl LeaderDesk<'_> {
         let found = self.state.inboxes().inbox_of(name).and_then(|(found, _)| self.state.inbox_status(found));
         let (left, is_news) = match (InboxRequest::from(sent), found) {
             (InboxRequest::LookUp(_), Some(mut left)) => {
-                let idle = || self.admission.workers.counts().get(&left.inbox).copied().unwrap_or(0);
+                let idle = || self.admission.idle_workers().get(&left.inbox).copied().unwrap_or(0);
                 left.receivers = left.pool.map_or(0, |_| self.state.leases().busy_workers(left.inbox) + idle());
                 (left, false)
             }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::activity::ActivityPage;
 use proto::error::Refusal;
 use proto::history::HistoryAction;
 use proto::ids::{InboxId, InboxSeq, NodeId};
@@ -18,7 +19,7 @@ use super::admission::{Admission, LeaderDesk};
 use super::answers::{Asker, answer, refuse};
 use super::rules::TEXT_OF_RESTORED;
 use crate::group::leader::workers::Idle;
-use crate::group::state::{Outcome, State};
+use crate::group::state::{Outcome, State, text_of_no_pool};
 use crate::seam::io::{Effect, Now};
 use crate::seam::limits::{DONE_WAIT_US, IDLE_LAPSE_US};
 use crate::seam::mutant::Mutant;
@@ -47,6 +48,9 @@ impl LeaderDesk<'_> {
         }
         if let Some((refusal, text)) = state.fault_of_inbox_change(&change) {
             return refuse(self.out, asker, refusal, &text);
+        }
+        if matches!(change.body, InboxAction::Lease { place: InboxSeq(0), .. }) {
+            self.admission.activity.on_asked(inbox, worker.as_deref());
         }
         let workers = &self.admission.workers;
         if let Some(worker) = &mut worker {
@@ -126,10 +130,25 @@ impl LeaderDesk<'_> {
         if self.state.leases().end_of(inbox, lease).is_some() || Mutant::RepeatLeases.is_planted() {
             self.change_inbox(asker, change, worker);
         } else if self.admission.workers.keep_waiting(inbox, lease, asker, self.now.mono_us) {
+            self.admission.activity.on_asked(inbox, worker.as_deref());
             worker.iter().for_each(|worker| self.hear(&change, worker, asker.0.node, false));
         } else if !self.admission.workers.is_proposed(inbox, lease) {
             refuse(self.out, asker, Refusal::NoLeader, "the leader does not know this request; ask again");
         }
+    }
+
+    /// Answers with one pool and its workers, or without a name, with a page of pools.
+    pub(super) fn tell_activity(&mut self, asker: Asker, name: &str, first: InboxId) {
+        let (state, activity) = (self.state, &self.admission.activity);
+        let page = match state.inboxes().id_of(name) {
+            _ if name.is_empty() => activity.page_from(state, first),
+            Some(inbox) if state.inboxes().is_pool(inbox) => {
+                ActivityPage { pools: vec![activity.of_pool(state, inbox)], next: InboxId(0) }
+            }
+            Some(_) => return refuse(self.out, asker, Refusal::BadRequest, &text_of_no_pool(name)),
+            None => return refuse(self.out, asker, Refusal::UnknownReceiver, &state.text_of_no_inbox(name)),
+        };
+        answer(self.out, asker, LeaderAnswer::Activity(page));
     }
 
     /// An idle worker asks again soon, and a busy one renews after a quarter of its lease.
@@ -177,6 +196,7 @@ impl Admission {
             }
         }
         self.workers.roster.on_tick(now.mono_us);
+        self.activity.on_tick(state, self.log_ms);
         self.trim(state, now);
         self.workers.forget_promises(self.log_ms);
         self.workers.counts().into_keys().for_each(|inbox| self.serve(out, state, inbox));
@@ -193,6 +213,7 @@ impl Admission {
         (record, outcome): (&RecordBody, &Outcome),
         now: Now,
     ) {
+        self.activity.on_record(state, record, outcome);
         if let (RecordBody::ChangeHistory(change), Outcome::History(changed, ..)) = (record, outcome)
             && let HistoryAction::Trim { bytes } = change.body
         {
@@ -228,9 +249,11 @@ impl Admission {
         self.tidying.on_receiving(state, inboxes, now.mono_us);
     }
 
-    /// How many workers wait for each pool.
+    /// How many workers of each pool wait for an image, or pause between two batches.
     pub fn idle_workers(&self) -> BTreeMap<InboxId, u64> {
-        self.workers.counts()
+        let mut counts = self.workers.counts();
+        self.activity.resting().for_each(|inbox| *counts.entry(inbox).or_default() += 1);
+        counts
     }
 
     fn trim(&mut self, state: &State, now: Now) {

@@ -10,6 +10,7 @@
 //! | `runs`, `answers` | images of a batch that need not wait; one answer for many |
 //! | `inboxes`, `tidying` | judges changes of inboxes; when leases end and limits delete images |
 //! | `workers`, `roster` | workers that wait for an image; how well each does |
+//! | `activity`, `stopwatch`, `last_minute` | how fast pools are; the job time of one worker; sums over a minute |
 //! | `forwarding`, `trimming` | judges forwards; when history is trimmed, and gives way to new images |
 //! | `full_there` | clients of other clusters for whom no new images are accepted |
 //! | `copying`, `yielders` | which nodes are gone, and who gets new copies; holders that want to be replaced |
@@ -18,6 +19,7 @@
 //! | `slowness` | which nodes are slow, and when they have recovered |
 //! | `voting` | who should vote, and the next step towards that |
 
+mod activity;
 pub mod admission;
 pub mod answers;
 mod copying;
@@ -26,11 +28,13 @@ mod forwarding;
 mod full_there;
 mod inboxes;
 pub mod joining;
+mod last_minute;
 mod other_copies;
 mod roster;
 mod rules;
 mod runs;
 mod slowness;
+mod stopwatch;
 mod tidying;
 mod trimming;
 mod undecided;
@@ -95,6 +99,7 @@ impl Duties {
             let (since_us, since_ms) = (now.mono_us, self.log_time_ms(state, now));
             self.leading = Some(Leading { since_us, since_ms, former_from: Some(LogIndex(0)), ..Leading::default() });
             self.admission.fence.begin(state.applied());
+            self.admission.activity.begin(state);
         } else if !is_serving && self.leading.take().is_some() && !Mutant::AnswerByIndex.is_planted() {
             self.admission = Admission::default();
         }

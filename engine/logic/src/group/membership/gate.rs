@@ -109,6 +109,7 @@ impl Gate {
                 | LeaderRequest::Batch { .. }
                 | LeaderRequest::Postpone(_)
                 | LeaderRequest::RepairRate { .. }
+                | LeaderRequest::Activity { .. }
                 | LeaderRequest::ChangeHistory(_)
                 | LeaderRequest::Forward(_)
                 | LeaderRequest::ChangeRoute(_)

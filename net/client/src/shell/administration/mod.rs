@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `client` | the type; registering, lists and status |
 //! | `choice` | which cluster a new client takes, if its addresses lead to several |
-//! | `pools`, `postponing` | an inbox's rules, single images of a pool, and limits that begin later |
+//! | `pools`, `postponing` | an inbox's rules, a pool's single images and workers, and limits that begin later |
 //! | `history`, `replay`, `replay_plan`, `reading` | finding, erasing and sending again; the audit trail; timelines; reading an image that stays |
 //! | `family`, `erasure`, `erasure_steps` | all that was made of an image; erasing many images |
 //! | `keys`, `links`, `routes` | keys, other clusters, and routes |

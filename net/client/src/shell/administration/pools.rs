@@ -1,6 +1,7 @@
-//! The calls of a `Client` that change an inbox: its rules, and single images of a pool.
+//! The calls of a `Client` about the rules of an inbox, and about the single images and the workers of a pool.
 
 use client_macros::blocking;
+use proto::activity::{ActivityPage, PoolActivity};
 use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::InboxStatus;
@@ -82,6 +83,36 @@ impl AsyncClient {
     ) -> Result<Taken, ClientError> {
         let answer = self.ask_to_change(name, inbox, body.clone(), Some(worker)).await?;
         Ok(Taken::of(&body, answer).unwrap_or_else(|| unmatched()))
+    }
+
+    /// A pool's rates and its workers. A new leader measures anew. It needs protocol 13.
+    pub async fn pool_activity(&mut self, name: &str) -> Result<PoolActivity, ClientError> {
+        check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
+        // The node leaves the pool out if the key has lost its right meanwhile.
+        self.ask_activity(name, InboxId(0)).await?.pools.pop().ok_or_else(|| ClientError::Refused {
+            refusal: Refusal::NotPermitted,
+            text: format!("this key may not read {name:?} any more"),
+        })
+    }
+
+    /// The same without workers, for each pool that the key may read and that had images or workers under this leader.
+    pub async fn pool_activities(&mut self) -> Result<Vec<PoolActivity>, ClientError> {
+        let (mut all, mut first) = (Vec::new(), InboxId(0));
+        loop {
+            let page = self.ask_activity("", first).await?;
+            all.extend(page.pools);
+            if page.next <= first {
+                return Ok(all);
+            }
+            first = page.next;
+        }
+    }
+
+    async fn ask_activity(&mut self, name: &str, first: InboxId) -> Result<ActivityPage, ClientError> {
+        self.require(Version::ACTIVITY, "the list of a pool's workers").await?;
+        let question = Question::Activity(name.to_owned(), first);
+        let Answer::Activity(page) = self.ask("asking for the pool's workers", question).await? else { unmatched() };
+        Ok(page)
     }
 
     async fn ask_to_change(

@@ -106,6 +106,11 @@ impl Leases {
         leases_from(first, count).filter_map(move |lease| self.of_lease((inbox, lease)))
     }
 
+    /// All leased images, by pool and lease.
+    pub fn leased(&self) -> impl Iterator<Item = &OutItem> {
+        self.held.iter().map(|(&(inbox, _), &place)| self.at((inbox, place)))
+    }
+
     /// How many workers have images of a pool: one for each single lease, and one for all batches of a name.
     pub fn busy_workers(&self, inbox: InboxId) -> u64 {
         let places = self.held.range((inbox, 0)..=(inbox, u64::MAX)).map(|(_, &place)| place);

@@ -193,7 +193,8 @@ impl State {
     }
 }
 
-pub(super) fn text_of_no_pool(name: &str) -> String {
+/// Why an ordered inbox refuses what only a pool can do.
+pub fn text_of_no_pool(name: &str) -> String {
     format!(
         "{name:?} is an ordered inbox, not a pool: a name becomes a pool when it is first registered, with `helio register NAME --pool`"
     )

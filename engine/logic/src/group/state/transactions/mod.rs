@@ -19,7 +19,7 @@ mod removing;
 mod undoing;
 
 pub use self::accepting::Standing;
-pub use self::configuring::text_of_pool;
+pub use self::configuring::{text_of_no_pool, text_of_pool};
 pub use self::copying::Wanting;
 #[cfg(test)]
 pub(crate) use self::history_changes::tests::Site;
