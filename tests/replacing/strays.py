@@ -55,6 +55,7 @@ def post(network, sender):
 def new_commands_take_the_cluster_that_knows_key_and_receiver(network):
     start_both(network, f"{STRAY},{REAL}")
     register(network, REAL)
+    network.run(f"helio register unrelated --nodes {STRAY}")
     network.run(f"helio keys client camera --send-to gallery --nodes {REAL}")
     for flags in ("", "--key camera.pem", "--idempotency-key $RANDOM-$$"):
         said = [network.run(f"helio send a.jpg --to gallery {flags}").stderr for _ in range(2 * ROUNDS)]
@@ -65,6 +66,7 @@ def new_commands_take_the_cluster_that_knows_key_and_receiver(network):
         "peek gallery",
         "retry line --all",
         "where gallery 1",
+        "workers line",
         "replay gallery --to line",
         "drop gallery 1 --yes",
         "erase gallery 2 --yes",
@@ -85,6 +87,28 @@ def new_commands_take_the_cluster_that_knows_key_and_receiver(network):
     unknown = network.attempt("helio send a.jpg --to nobody")
     assert unknown.returncode == 3 and "unknown receiver" in unknown.stderr and "several clusters" in unknown.stderr, unknown
     assert WARNING in network.run("helio unregister line --yes").stderr
+
+
+def commands_without_a_receiver_skip_an_empty_cluster(network):
+    start_both(network, f"{STRAY},{REAL}")
+    register(network, REAL)
+    network.run(f"export HELIO_NODES={REAL}; helio keys client camera; helio send a.jpg --to gallery --label a=b")
+    for command, answer in (
+        ("list", "gallery"),
+        ("keys list", "camera"),
+        ("keys revoke --file camera.pem", "revoked"),
+        ("erase --everywhere --label a=b --yes", "1 image erased"),
+        ("register new", "new"),
+        ("audit", "gallery"),
+    ):
+        said = network.run(f"helio {command}")
+        assert answer in said.stdout and WARNING in said.stderr, said
+    assert "revoked" in network.attempt(f"helio send a.jpg --to gallery --key camera.pem --nodes {REAL}").stderr
+    equal(count(network, REAL, "gallery"), 0)
+    equal(network.lines(f"helio list --json --nodes {STRAY}"), [])
+    network.run(f"helio register trial --nodes {STRAY}")
+    assert "several clusters" in network.run("helio list").stderr
+    assert WARNING in network.run("helio workers line").stderr
 
 
 def clients_stay_through_an_outage(network, nodes):
@@ -185,6 +209,7 @@ def every_address_of_a_name_is_tried(network):
 
 PARTS = [
     new_commands_take_the_cluster_that_knows_key_and_receiver,
+    commands_without_a_receiver_skip_an_empty_cluster,
     clients_with_a_list_stay,
     clients_with_a_name_stay,
     every_address_of_a_name_is_tried,

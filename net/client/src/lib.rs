@@ -84,6 +84,8 @@ pub use proto::reasons::Reason;
 pub use proto::routes::{Route, RouteRule, RouteSender, RouteStatus};
 pub use proto::rules::Rules;
 pub use session::Routing;
+#[doc(hidden)]
+pub use shell::administration::choice::choose_cluster;
 pub use shell::administration::erasure::{Erasure, Reach, order_of};
 pub use shell::administration::history::inbox_address_id;
 pub use shell::administration::keys::{KnownKey, SignInKey};

@@ -140,6 +140,7 @@ impl Question {
             | Question::PreviewHistory(name, ..)
             | Question::Slip(_, name, _) => Some(name),
             Question::Query(query) if !query.name.is_empty() => Some(&query.name),
+            Question::Activity(name, _) if !name.is_empty() => Some(name),
             _ => None,
         }
     }

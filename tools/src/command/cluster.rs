@@ -274,7 +274,7 @@ fn check_successor(status: &NodeStatus, node: NodeId) -> Result<(), Failure> {
 
 fn upgraded(nodes: &Nodes) -> Result<(), Failure> {
     let _watch = Watch::start(nodes, |text| note!("{text}"))?;
-    let options = connect::options(nodes)?;
+    let options = connect::settled(nodes)?;
     // Older nodes do not know the request.
     let options = Options { nodes: survey::nodes_with(&options, Version::GATE)?, routing: Routing::Fixed, ..options };
     Client::new(options)?.change_cluster(ClusterChange::Require(Version::OWN))?;

@@ -34,7 +34,7 @@ pub struct ConsoleArguments {
 
 /// Prints the link, and runs until stopped unless the console is elsewhere.
 pub fn run(arguments: &ConsoleArguments) -> Result<(), Failure> {
-    let options = connect::options(&arguments.nodes)?;
+    let options = connect::settled(&arguments.nodes)?;
     let signer = with_present_key(options.clone())?;
     let code = SignInKey::random();
     if let Some(url) = &arguments.url {

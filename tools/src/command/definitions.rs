@@ -138,7 +138,7 @@ fn apply(arguments: &ApplyArguments) -> Result<(), Failure> {
         let unknown = || Failure::new(Cause::Usage, format!("--access: {} has no link '{name}'", path.display()));
         wanted.links.get_mut(name).ok_or_else(unknown)?.access = Some(access.clone());
     }
-    let options = connect::options(&arguments.nodes)?;
+    let options = connect::settled(&arguments.nodes)?;
     let (watch, mut client) = connect::watched(&arguments.nodes)?;
     let present = Present::read(&mut client, arguments.nodes.timeout)?;
     let far_sides = FarSides::ask(&wanted, &present)?;

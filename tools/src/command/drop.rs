@@ -281,7 +281,7 @@ fn drop_one(client: &mut Client, arguments: &DropArguments, pool: &InboxStatus) 
 
 /// Removes names, one after the other.
 pub fn run_unregister(arguments: &UnregisterArguments) -> Result<(), Failure> {
-    let (_watch, mut client) = connect::watched(&arguments.nodes)?;
+    let (_watch, mut client) = connect::watched_for(&arguments.nodes, arguments.names.first())?;
     check_routes(&mut client, &arguments.names)?;
     for name in &arguments.names {
         let inbox = client.inbox(name)?;

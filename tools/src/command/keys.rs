@@ -121,7 +121,7 @@ fn tell(path: &Path) {
 
 /// The options of an administrator, and its own key.
 fn administrator(nodes: &Nodes) -> Result<(Options, Credentials), Failure> {
-    let options = connect::options(nodes)?;
+    let options = connect::settled(nodes)?;
     let Some(key) = &options.key else {
         let text =
             "these commands need an administrator's key: name it in HELIO_KEY. `helio keys init` makes the first one";

@@ -90,7 +90,7 @@ pub fn run(arguments: &RegisterArguments) -> Result<(), Failure> {
             return Err(Failure::new(Cause::Usage, text));
         }
     }
-    let (watch, mut client) = connect::watched(&arguments.nodes)?;
+    let (watch, mut client) = connect::watched_for(&arguments.nodes, arguments.names.first())?;
     for name in &arguments.names {
         register(&mut client, arguments, name)?;
         watch.on_news();

@@ -183,12 +183,23 @@ pub fn seal_keys(path: &std::path::Path) -> Result<seal::Keys, Failure> {
     seal::Keys::parse(&text).map_err(|error| Failure::new(Cause::File, format!("{}: {error}", path.display())))
 }
 
+/// As `options`, after a look at all addresses: an empty, stray cluster would erase nothing, and revoke keys in vain.
+pub fn settled(nodes: &Nodes) -> Result<Options, Failure> {
+    Ok(client::choose_cluster(options(nodes)?, None))
+}
+
 /// A client of the cluster.
 pub fn client(nodes: &Nodes) -> Result<Client, Failure> {
-    Ok(Client::new(options(nodes)?)?)
+    Ok(Client::new(settled(nodes)?)?)
 }
 
 /// A client, and a `Watch` for what it does.
 pub fn watched(nodes: &Nodes) -> Result<(Watch, Client), Failure> {
-    Ok((Watch::start(nodes, |text| note!("{text}"))?, client(nodes)?))
+    watched_for(nodes, None)
+}
+
+/// The same, for a command about `receiver` whose first question does not name it.
+pub fn watched_for(nodes: &Nodes, receiver: Option<&String>) -> Result<(Watch, Client), Failure> {
+    let client = Client::new(client::choose_cluster(options(nodes)?, receiver.map(String::as_str)))?;
+    Ok((Watch::start(nodes, |text| note!("{text}"))?, client))
 }

@@ -281,7 +281,7 @@ impl Survey {
             let each: Vec<String> = self.clusters.iter().map(|(id, address)| format!("{address}: {id}")).collect();
             let text = format!(
                 "these nodes belong to different clusters [{}]. If one lost its data and began anew, stop it, move its new data \
-                 directory away, and start it with --rejoin and --join",
+                 directory away, and start it with --rejoin and --join. If it was removed, stop it for good",
                 each.join(", ")
             );
             return Err(Failure::new(Cause::Refused, text));

@@ -2,16 +2,22 @@
 //!
 //! A retired machine that boots again may form an empty cluster with the same keys. A client that has had no success
 //! yet therefore looks at its other addresses when a cluster does not know its receiver. A node that does not know
-//! its key refuses the handshake, so the session skips that one by itself.
+//! its key refuses the handshake, so the session skips that one by itself. A command may name no receiver, so it
+//! looks before it begins.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use futures_lite::future::block_on;
 use proto::client::Target;
 use proto::ids::ClusterId;
 
-use crate::limits::{ADDRESSES_AT_ONCE_MAX, CONNECT_US_MAX, OTHER_CLUSTER_DEADLINE};
+use crate::limits::{
+    ADDRESSES_AT_ONCE_MAX, CONNECT_US_MAX, NEXT_ADDRESS_AFTER, OTHER_ADDRESSES_WAIT, OTHER_CLUSTER_DEADLINE,
+};
+use crate::shell::client::Client;
 use crate::shell::transport::addresses::{Attempts, Report};
 use crate::shell::transport::affinity::Affinity;
 use crate::shell::transport::connection::Dial;
@@ -20,6 +26,58 @@ use crate::shell::transport::requests::Requests;
 use crate::shell::transport::runtime::Runtime;
 use crate::shell::transport::strangers;
 
+type Clusters = BTreeMap<ClusterId, Vec<String>>;
+
+/// For how long addresses may answer.
+#[derive(Clone, Copy, PartialEq)]
+enum Wait {
+    ForAll,
+    /// Nothing is wrong so far, so a machine that is off must cost little.
+    Briefly,
+}
+
+/// How likely it is that a cluster is meant.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fit {
+    Empty,
+    /// It has receivers, or does not tell.
+    Used,
+    KnowsReceiver,
+}
+
+/// If the addresses lead to several clusters, it warns. The result names the one that fits best, if there is one.
+pub fn choose_cluster(options: Options, receiver: Option<&str>) -> Options {
+    if !options.leaves_a_choice() {
+        return options;
+    }
+    let clusters = block_on(clusters_at(Runtime::Threads, &options, Wait::Briefly));
+    if clusters.len() < 2 {
+        return options;
+    }
+    let rated = |(&cluster, nodes): (_, &Vec<String>)| (fit_of(only_at(&options, cluster, nodes), receiver), cluster);
+    let mut fits = Vec::from_iter(clusters.iter().map(rated));
+    fits.sort_by_key(|&(fit, _)| Reverse(fit));
+    let (best, cluster) = fits[0];
+    if fits[1].0 == best {
+        warn_of_several(&clusters);
+        return options;
+    }
+    let wanted = receiver.filter(|_| best == Fit::KnowsReceiver).unwrap_or("any receiver");
+    for (_, other) in &fits[1..] {
+        strangers::warn(&clusters[other].join(", "), &format!("it does not know {wanted}, but cluster {cluster} does"));
+    }
+    Options { cluster, ..options }
+}
+
+fn fit_of(options: Options, receiver: Option<&str>) -> Fit {
+    let Ok(mut client) = Client::new(options) else { return Fit::Used };
+    match client.inboxes("", "") {
+        Ok(page) if page.inboxes.is_empty() => Fit::Empty,
+        Ok(_) if receiver.is_some_and(|name| client.inbox(name).is_ok()) => Fit::KnowsReceiver,
+        _ => Fit::Used,
+    }
+}
+
 /// Another cluster than `first` that knows the key and all these receivers. If there is one, it warns of `first`.
 pub(in crate::shell) async fn other_cluster(
     runtime: Runtime,
@@ -27,13 +85,13 @@ pub(in crate::shell) async fn other_cluster(
     first: ClusterId,
     receivers: &[String],
 ) -> Option<ClusterId> {
-    let mut clusters = clusters_at(runtime, options).await;
+    let mut clusters = clusters_at(runtime, options, Wait::ForAll).await;
     let found = clusters.clone();
     let skipped = clusters.remove(&first).unwrap_or_else(|| vec![format!("a node of cluster {first}")]);
     for (cluster, nodes) in clusters {
-        let deadline = options.deadline.unwrap_or(Duration::MAX).min(OTHER_CLUSTER_DEADLINE);
-        let there = Options { nodes, cluster, deadline: Some(deadline), ..options.clone() };
-        if Requests::<()>::new(runtime, there).ok()?.knows_all(receivers, Some(deadline)).await.unwrap_or(false) {
+        let there = only_at(options, cluster, &nodes);
+        let deadline = there.deadline;
+        if Requests::<()>::new(runtime, there).ok()?.knows_all(receivers, deadline).await.unwrap_or(false) {
             let why = format!("it does not know {}, but cluster {cluster} does", receivers.join(" or "));
             strangers::warn(&skipped.join(", "), &why);
             Affinity::of(options).inspect(|affinity| affinity.on_known_receiver(cluster));
@@ -41,21 +99,30 @@ pub(in crate::shell) async fn other_cluster(
         }
     }
     if found.len() > 1 {
-        let each = found.iter().map(|(cluster, nodes)| format!("{}: {cluster}", nodes.join(" ")));
-        strangers::warn_of_several(&each.collect::<Vec<_>>().join(", "));
+        warn_of_several(&found);
     }
     None
 }
 
+fn only_at(options: &Options, cluster: ClusterId, nodes: &[String]) -> Options {
+    let deadline = options.deadline.unwrap_or(Duration::MAX).min(OTHER_CLUSTER_DEADLINE);
+    Options { nodes: nodes.to_vec(), cluster, deadline: Some(deadline), ..options.clone() }
+}
+
+fn warn_of_several(clusters: &Clusters) {
+    let each = clusters.iter().map(|(cluster, nodes)| format!("{}: {cluster}", nodes.join(" ")));
+    strangers::warn_of_several(&each.collect::<Vec<_>>().join(", "));
+}
+
 /// The clusters that admit the key, each with its addresses. Nothing is asked if there is only one address.
-async fn clusters_at(runtime: Runtime, options: &Options) -> BTreeMap<ClusterId, Vec<String>> {
+async fn clusters_at(runtime: Runtime, options: &Options, wait: Wait) -> Clusters {
     let mut addresses: BTreeSet<SocketAddr> = BTreeSet::new();
     for node in &options.nodes {
         addresses.extend(runtime.resolve(node).await.unwrap_or_default());
     }
     let timeout = options.deadline.unwrap_or(Duration::MAX).min(Duration::from_micros(CONNECT_US_MAX));
     let dial = Dial::new(runtime, options.key.clone(), Target::Any, ClusterId::UNKNOWN, timeout);
-    let mut clusters: BTreeMap<ClusterId, Vec<String>> = BTreeMap::new();
+    let mut clusters = Clusters::new();
     let Ok(credentials) = dial.credentials().await else { return clusters };
     if addresses.len() < 2 {
         return clusters;
@@ -69,11 +136,18 @@ async fn clusters_at(runtime: Runtime, options: &Options) -> BTreeMap<ClusterId,
                 Ok(dial.open_at(address, credentials.as_deref(), |_| {}).await?.1.cluster)
             });
         }
-        // Connecting, encrypting and greeting may each take the whole time.
-        let until = Instant::now() + 3 * timeout;
+        let began = Instant::now();
+        let mut until = match wait {
+            // Connecting, encrypting and greeting may each take the whole time.
+            Wait::ForAll => began + 3 * timeout,
+            Wait::Briefly => began + timeout.min(OTHER_ADDRESSES_WAIT),
+        };
         for _ in some {
             if let Some(Report::Ended(address, Ok(cluster))) = attempts.next(until).await {
                 clusters.entry(cluster).or_default().push(address.to_string());
+                if wait == Wait::Briefly {
+                    until = until.min(Instant::now() + began.elapsed() + NEXT_ADDRESS_AFTER);
+                }
             }
         }
     }

@@ -24,8 +24,8 @@ pub(in crate::shell) fn warn(address: &str, why: &str) {
 pub(in crate::shell) fn warn_of_several(clusters: &str) {
     if is_news(clusters) {
         tracing::warn!(
-            "this client's addresses lead to several clusters [{clusters}], and none knows all its receivers. It uses the \
-             first that answered. Stop the stray nodes, or name the right cluster's id"
+            "this client's addresses lead to several clusters [{clusters}]. Unless only one knows its receivers, it \
+             uses the first that answers. Stop the stray nodes, or name the right cluster's id"
         );
     }
 }
