@@ -16,6 +16,8 @@ FORGOTTEN = "forgotten"
 UNKNOWN_KEY = "unknown_key"
 #: The name is not registered.
 UNKNOWN_RECEIVER = "unknown_receiver"
+#: This gateway does not answer to the host name. Another one may.
+UNKNOWN_HOST = "unknown_host"
 
 
 def reason_of(failure: HeliographError) -> str | None:
@@ -27,6 +29,8 @@ def reason_of(failure: HeliographError) -> str | None:
         return NO_SUCH_ROUTE
     if text.startswith(("this resource does not know", "Invalid URL: Cannot parse", 'the query parameter "at_most"')):
         return NOT_UNDERSTOOD
+    if failure.status == 403 and text.startswith("requests for the host"):
+        return UNKNOWN_HOST
     if failure.status == 409 and "the sending session has expired" in text:
         return FORGOTTEN
     if not isinstance(failure, ForeignError):

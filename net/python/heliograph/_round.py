@@ -5,7 +5,7 @@ It goes on to the next, without a pause, only if the request has certainly had n
 - The gateway is a stranger. If all are, the cluster was rebuilt, and the round begins again without the former id.
   A gateway that does not answer may still be the client's, so that is an outage.
 - The client has no cluster yet, and this one does not know its key or receiver.
-- No connection came about, and the name has further IP addresses.
+- No connection came about, or the gateway refuses the host name, and the name has further IP addresses.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from __future__ import annotations
 from ._errors import ForeignError, HeliographError, StrangerError
 from ._gateways import Gateway, Gateways
 from ._lookup import RETRY_SECONDS
-from ._reasons import UNKNOWN_KEY, is_unknown, reason_of
+from ._reasons import UNKNOWN_HOST, UNKNOWN_KEY, is_unknown, reason_of
 from ._runtime import Runtime
 
 #: How long a request waits for a lookup, if the client has other addresses to try.
@@ -40,13 +40,16 @@ class Round:
         self._outage: HeliographError | None = None
         #: Of a gateway that may be unused. It does not make a rebuilt cluster an outage.
         self._absence: HeliographError | None = None
+        self._misnamed: str | None = None
 
     def on_success(self) -> None:
         self._stay()
         if self._refusal:
             refuser, refusal = self._refusal
-            text = f"the client's addresses lead to different clusters. It uses {self._last}, since {refuser} says"
-            self._gateways.affinity.on_stranger(f"{text}: {refusal}")
+            text = f"the client's addresses lead to different clusters. It uses {self._last}"
+            self._gateways.affinity.on_stranger(f"{text}. Stop the node at {refuser}, which says: {refusal}")
+        elif self._misnamed:
+            self._gateways.affinity.on_stranger(self._misnamed)
 
     def on_failure(self, failure: HeliographError, is_unconnected: bool) -> None:
         """Raises the failure if it ends the attempt."""
@@ -58,6 +61,9 @@ class Round:
             # A cluster that knows the key has more to say.
             if not self._refusal or reason_of(self._refusal[1]) == UNKNOWN_KEY:
                 self._refusal = gateway, failure
+        elif reason_of(failure) == UNKNOWN_HOST:
+            self._misnamed = f"the client skips {gateway}, which says: {failure}"
+            self._outage = self._outage or failure
         elif self._refusal:
             if not (isinstance(failure, ForeignError) and failure.status < 500):
                 if 0 < failure.status < 500:

@@ -12,10 +12,13 @@ export const NOT_UNDERSTOOD = "not_understood";
 export const UNKNOWN_KEY = "unknown_key";
 /** The name is not registered. */
 const UNKNOWN_RECEIVER = "unknown_receiver";
+/** This gateway does not answer to the host name. Another one may. */
+export const UNKNOWN_HOST = "unknown_host";
 
 const TEXTS: readonly [RegExp, string][] = [
   [/^there is nothing here/, NO_SUCH_ROUTE],
   [/^(this resource does not know|Invalid URL: Cannot parse|the query parameter "at_most")/, NOT_UNDERSTOOD],
+  [/^requests for the host/, UNKNOWN_HOST],
   [/the image cannot be routed/, UNROUTED],
 ];
 

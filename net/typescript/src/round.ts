@@ -5,12 +5,12 @@
 // - The gateway is a stranger. If all are, the cluster was rebuilt, and the round begins again without the former id.
 //   A gateway that does not answer may still be the client's, so that is an outage.
 // - The client has no cluster yet, and this one does not know its key or receiver.
-// - No connection came about, and the name has further IP addresses.
+// - No connection came about, or the gateway refuses the host name, and the name has further IP addresses.
 
 import { ForeignError, HeliographError, StrangerError, UnconnectedError } from "./errors.js";
 import type { Gateway, Gateways } from "./gateways.js";
 import { RETRY_MS } from "./lookup.js";
-import { UNKNOWN_KEY, codeOf, isUnknown } from "./refusals.js";
+import { UNKNOWN_HOST, UNKNOWN_KEY, codeOf, isUnknown } from "./refusals.js";
 
 /** The resolver may keep naming new addresses. */
 const VISITS_MAX = 4096;
@@ -32,6 +32,7 @@ export class Round {
   #outage: HeliographError | undefined;
   /** Of a gateway that may be unused. It does not make a rebuilt cluster an outage. */
   #absence: HeliographError | undefined;
+  #misnamed: string | undefined;
 
   constructor(gateways: Gateways, start: Gateway) {
     this.cluster = gateways.hasChoice ? gateways.affinity.cluster : undefined;
@@ -42,10 +43,13 @@ export class Round {
 
   onSuccess(): void {
     this.#stay();
-    if (!this.#refusal) return;
-    const { gateway, failure } = this.#refusal;
-    const text = `the client's addresses lead to different clusters. It uses ${this.#last}, since ${gateway} says`;
-    this.#gateways.affinity.onStranger(`${text}: ${failure.message}`);
+    if (this.#refusal) {
+      const { gateway, failure } = this.#refusal;
+      const text = `the client's addresses lead to different clusters. It uses ${this.#last}`;
+      this.#gateways.affinity.onStranger(`${text}. Stop the node at ${gateway}, which says: ${failure.message}`);
+    } else if (this.#misnamed) {
+      this.#gateways.affinity.onStranger(this.#misnamed);
+    }
   }
 
   /** Throws the failure if it ends the attempt. */
@@ -58,6 +62,9 @@ export class Round {
       this.refusers.add(gateway.cluster);
       // A cluster that knows the key has more to say.
       if (!this.#refusal || codeOf(this.#refusal.failure) === UNKNOWN_KEY) this.#refusal = { gateway, failure };
+    } else if (codeOf(failure) === UNKNOWN_HOST) {
+      this.#misnamed = `the client skips ${gateway}, which says: ${failure.message}`;
+      this.#outage ??= failure;
     } else if (this.#refusal) {
       const isRefused = failure.status > 0 && failure.status < 500;
       if (isRefused && failure instanceof ForeignError) return;

@@ -37,6 +37,8 @@ KINDS = ["python", "asyncio", "typescript"]
 NAME = "node.heliograph"
 URL = f"http://{NAME}:{PORT}"
 FLAGS = f"--http={{host}}:{PORT} --http-names={NAME} --segment-bytes=4M --image-bytes-max=1M"
+#: Of a gateway of `own` that does not allow the name.
+NAMELESS_PORT = PORT + 2
 #: Of a client that is expected to give up.
 SHORT_PATIENCE = 2
 #: A silent address costs 4 s. Without probes it would cost 35.
@@ -296,6 +298,20 @@ def each_address_of_a_name_is_tried(stage):
     stage.is_all_at_home()
 
 
+def gateway_that_refuses_the_name_is_skipped(stage):
+    machines = stage.machines(None, None)
+    stage.point(*machines)
+    client = stage.client([URL])
+    for good, misnamed in machines, machines[::-1], machines:
+        good.serve(stage.own)
+        misnamed.serve((own.hosts[0], NAMELESS_PORT))
+        client.sends()
+    assert client.has_said("the client skips")
+    good.serve((own.hosts[0], NAMELESS_PORT))
+    assert "--http-names" in client.fails(403)["error"]
+    stage.is_all_at_home()
+
+
 def name_is_looked_up_again(stage):
     old, new, newer, newest = stage.machines(*[stage.own] * 4)
     stage.point(old)
@@ -397,6 +413,7 @@ PARTS = {
     unknown_receiver_is_still_refused: False,
     workers_and_spools_wait_for_their_cluster: True,
     each_address_of_a_name_is_tried: False,
+    gateway_that_refuses_the_name_is_skipped: False,
     name_is_looked_up_again: False,
     failing_resolver_keeps_the_addresses: False,
     unused_version_of_ip_is_no_outage: False,
@@ -422,10 +439,10 @@ def sibling(cluster, folder, hosts=()):
         other.kill()
 
 
-def start_gateway(stack, cluster):
-    gateway = cluster.spawn("gateway", "gateway", f"--http={cluster.hosts[0]}:{PORT + 1}", f"--http-names={NAME}")
+def start_gateway(stack, cluster, port=PORT + 1, name=NAME):
+    gateway = cluster.spawn(f"gateway-{port}", "gateway", f"--http={cluster.hosts[0]}:{port}", f"--http-names={name}")
     stack.callback(gateway.kill)
-    until("a gateway", lambda: cluster.is_ready(port=PORT + 1))
+    until("a gateway", lambda: cluster.is_ready(port=port))
 
 
 def perform(folder, part, kind, port):
@@ -459,6 +476,7 @@ with workspace("addresses") as work:
         twin.run("definitions", "apply", work / "definitions.toml")
         for cluster in own, twin, empty:
             start_gateway(running, cluster)
+        start_gateway(running, own, NAMELESS_PORT, "other.heliograph")
         with ThreadPoolExecutor(6) as threads:
             for number, cell in enumerate(cells):
                 threads.submit(perform, work / f"part-{number}", *cell)

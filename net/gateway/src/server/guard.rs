@@ -114,7 +114,8 @@ impl Guard {
         let is_upstream = !name.is_empty() && !name.contains('.') && (is_old || self.has_keys);
         if !is_upstream && !self.knows(&name) && !self.domains.contains(host) {
             return refused(format!(
-                "requests for the host {host:?} are refused: allow it with --http-names, or use the address"
+                "requests for the host {host:?} are refused: allow it with --http-names, or use the address. With keys, put \
+                 it into this node's certificate: `helio keys node --hosts`"
             ));
         }
         let Some(origin) = text(headers, "origin") else { return Ok(Asker::Own) };
