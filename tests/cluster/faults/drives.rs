@@ -137,7 +137,9 @@ impl Site {
     fn wait_stranded(&mut self) -> Result<(), Problem> {
         let condition = self.wait("images are stranded", |it, repairs| it.stranded > 0 && it.stranded == repairs)?;
         assert_eq!(Path::new(&condition.failed_drives[0].path), self.path());
-        self.wait("a file is named", |it, _| it.failed_drives.iter().any(|drive| !drive.file.is_empty()))?;
+        // If even its free space cannot be read, the whole drive is retired.
+        let is_explained = |it: &Condition, _| it.failed_drives.iter().any(|it| it.is_retired || !it.file.is_empty());
+        self.wait("a file is named", is_explained)?;
         wait_troubles(&mut self.cluster, "reads fail", &["stranded", "failed_drive"])
     }
 

@@ -26,6 +26,8 @@ use crate::{Problem, ensure, problem};
 const PREFERENCE: u64 = 1_000;
 /// The rules for forgotten connections all have this one.
 const FORGOTTEN_PREFERENCE: &str = "999";
+/// The rule that keeps the router from sending ICMP has this one.
+const ICMP_PREFERENCE: &str = "998";
 /// Nodes of one network: each has a rule for each other one.
 pub const NODES_MAX: u64 = 50;
 
@@ -108,8 +110,10 @@ impl Network {
         self.at_both_ends(number, |device| format!("tc qdisc del dev {device} root"))
     }
 
-    /// All ports take jumbo frames, and pass each packet by itself.
+    /// All ports take jumbo frames, and pass each packet by itself. Like a switch, the router tells nobody that one was
+    /// too large: the kernels would then agree on smaller ones without the nodes.
     pub fn use_jumbo_frames(&self) -> Result<(), Problem> {
+        run("ip", &["rule", "add", "preference", ICMP_PREFERENCE, "iif", "lo", "ipproto", "1", "blackhole"])?;
         let set = |device: &str| format!("ip link set {device} mtu 9000 gso_max_segs 1");
         (1..=self.holders.len() as u64).try_for_each(|number| self.at_both_ends(number, set))
     }
@@ -197,6 +201,7 @@ impl Drop for Network {
     fn drop(&mut self) {
         // Rules and links disappear with this process's network, but another `Network` may be made in it before.
         let _ = self.heal();
+        let _ = run("ip", &["rule", "del", "preference", ICMP_PREFERENCE]);
         for number in 1..=self.holders.len() {
             let _ = run("ip", &["link", "del", &format!("helio{number}")]);
         }
