@@ -175,9 +175,10 @@ fn probe_direct(base: &Path, is_made: bool) -> Option<Finding> {
             "cannot be written by this user, it is read-only".to_owned(),
             "mount it for writing; for a systemd service, name it in `ReadWritePaths=`",
         ),
-        Some(libc::EACCES | libc::EPERM) => {
-            ("cannot be written by this user".to_owned(), "change its owner (`chown -R`), or name another directory")
-        }
+        Some(libc::EACCES | libc::EPERM) => (
+            "cannot be written by this user".to_owned(),
+            "if its disk is mounted, change its owner (`chown -R`), or name another directory",
+        ),
         _ if is_no_space(&error) => ("is full".to_owned(), "free some space or name another directory"),
         _ => (format!("a test file cannot be written: {error}"), "check the disk, or name another directory"),
     };

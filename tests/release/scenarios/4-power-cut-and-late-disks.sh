@@ -3,6 +3,7 @@
 send_in_background() {
     local before
     before=$(find sent -type f | wc -l)
+    # shellcheck disable=SC2329 # `within` calls it.
     has_sent_some() { [ "$(find sent -type f | wc -l)" -ge $((before + 5)) ]; }
     while true; do send_image 300000; done &>/dev/null &
     within 120 has_sent_some
