@@ -59,7 +59,7 @@ function figures(pool) {
 function row(worker) {
   return [
     worker.name === null ? el("i", {}, "others") : el("bdi", {}, worker.name),
-    el("span", { class: worker.state === "absent" ? "bad" : undefined }, worker.state),
+    el("span", { class: worker.state === "absent" ? "word bad" : "word" }, worker.state),
     rate(worker.per_second),
     time(worker.job_ms),
     el("span", { class: worker.failures ? "bad" : undefined }, count(worker.failures)),

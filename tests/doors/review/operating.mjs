@@ -98,7 +98,7 @@ export async function trouble() {
   await until(async () => assert.equal(await page.locator("figure").getByText(/peak \d/).count(), 3));
   await page.click("#to-inboxes");
   const row = (name) => page.locator("tr", { has: page.getByText(name, { exact: true }) }).locator("td").allTextContents();
-  await until(async () => assert.match(`${await row("detect")};${await row("followed")}`, /^pool, 12,.*,\d+ s,12,0,2;ordered, 0,0 B,–,–,0,1$/));
+  await until(async () => assert.match(`${await row("detect")};${await row("followed")}`, /^pool, 12,.*,\d+ s,12,0,2 workers;ordered, 0,0 B,–,–,0,1$/));
   assert.equal((await row("stuck"))[1], "full 12");
   assert.match(await helio("list", "stuck"), / full; /);
   await inspect(page, "inboxes");
