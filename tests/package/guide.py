@@ -174,6 +174,7 @@ def watching(alone: Machine) -> None:
     follow_block(alone, "heliograph-send@camera")
     alone.run("cp cat.png /srv/camera/second.png")
     alone.until("cmp cat.png /srv/archive/second.png && helio list detect --json | grep -E '\"images\": ?0'")
+    assert "job time" in follow(alone, "helio workers detect")
     alone.until("grep 'accepted_total.* 1$' /var/lib/heliograph-send/camera/journal/metrics.prom")
     alone.run("systemctl stop heliograph-{send@camera,inbox@archive,work@detect}; helio unregister archive detect")
     assert "helio" not in alone.run("systemctl --failed")
@@ -351,7 +352,7 @@ def archiver(own: Machine, node: Machine) -> None:
         node.until(f"grep 'images_total.* {serial}$' /var/lib/heliograph-archive/records/metrics.prom")
         node.run(f"helio find --archive /srv/records --label serial={serial} --out found; cmp cat.png found/*{serial}-cat.png")
         follow(node, "helio erase --archive", "/srv/records --archive-only --label serial=1 --yes")
-    assert "1 image intact" in node.run("helio archive --verify /srv/records")
+    assert "1 image intact" in follow(node, "helio archive --verify", "/srv/records")
     assert json.loads(follow(node, "helio find --latest --json", "--archive /srv/records"))["labels"] == {"serial": "2"}
     refill = filled("helio archive records --to /srv/records --refill", f"--nodes {node.address}:7400 --key /etc/heliograph/records.pem")
     assert "already there: 1; erased: 1" in node.run(f"runuser -u heliograph-archive -- {refill}")
