@@ -12,6 +12,7 @@ write_from_manual /etc/fstab configuration.md LABEL=b
 write_from_manual /etc/heliograph/node.toml configuration.md 'drives = ["/mnt'
 write_from_manual /etc/systemd/system/heliograph.service.d/drives.conf configuration.md ReadWritePaths=
 follow configuration.md 'install -d'
+inside sync # Or the new directory would go with the disk.
 unplug c
 
 inside systemctl enable --quiet --now --no-block heliograph

@@ -17,7 +17,9 @@ prepare_clients() {
     append /etc/heliograph/inbox/photos.conf NAME=saved FOLDER=/srv/saved OPTIONS=--keep-paths
     append /etc/heliograph/archive/photos.conf POOL=records TO=/mnt/photos/records
     append /etc/heliograph/work/photos.conf POOL=detect 'COMMAND=install -D {} /mnt/photos/worked/photo.jpg'
-    append /etc/heliograph/python/photos.conf VENV=/usr SCRIPT=/opt/worker.py
+    mkdir -p /opt/venv/bin
+    ln -s /usr/bin/python3 /opt/venv/bin/python
+    append /etc/heliograph/python/photos.conf VENV=/opt/venv SCRIPT=/opt/worker.py
     append /opt/worker.py 'import os, signal' 'os.makedirs("/mnt/photos/worked/python", exist_ok=True)' 'signal.pause()'
 }
 have_worked() {
