@@ -311,6 +311,7 @@ fn scrub_passes_a_forbidden_file_whose_chunks_stay_even_if_they_are_given_up() {
     let slots = Vec::from_iter((0..200).map(|at| slot(at + 1, 1 + at / 100, (at % 100) as u32)));
     let mut core = Core::with_scrub(&slots, 1_000_000);
     core.claim(&slots);
+    core.note(CoreNote::Applied(vec![ClaimChange::Upto(LogIndex(9))]));
     let mut reads_of_last = 0;
     for tick in 0..400 {
         core.ticks(1);

@@ -246,14 +246,17 @@ fn rebuilt_cluster_need_not_answer_where_the_former_one_named_nodes() {
          0 up 1
          1 drop
          2 fail
-         3 fail
          100 tick
-         101 refuse WrongCluster",
+         101 refuse WrongCluster
+         900 tick
+         901 refuse WrongCluster
+         902 fail",
         "connect a for any
-         connect b for any
-         connect a for any
          connect c for any
-         close",
+         connect a for any
+         connect a for any
+         connect b for any
+         ! failed WrongCluster",
     );
 }
 
