@@ -1,7 +1,7 @@
 //! `bench images`: how fast images are accepted and delivered, what each of them costs, and whether all arrived as they should.
 
 mod counts;
-mod turns;
+pub mod turns;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -153,15 +153,24 @@ struct Step {
     load: Load,
 }
 
+impl ImagesArguments {
+    /// Whether `turns` measures this.
+    pub fn has_turns(&self) -> bool {
+        self.light_sender || !self.beside.is_empty()
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if self.rate.is_some_and(|rate| rate.is_nan() || rate <= 0.0) {
+            return Err("--rate must be above 0; leave it out to send as fast as possible".to_owned());
+        }
+        Ok(())
+    }
+}
+
 /// Measures and prints.
 pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
-    if arguments.rate.is_some_and(|rate| rate.is_nan() || rate <= 0.0) {
-        return Err("--rate must be above 0; leave it out to send as fast as possible".to_owned());
-    }
+    arguments.check()?;
     let contents = Arc::new(pictures(arguments)?);
-    if arguments.light_sender || !arguments.beside.is_empty() {
-        return turns::run(arguments, &contents);
-    }
     let (mut started, options) = subject(arguments)?;
     let shape = match &started {
         Some(started) => started.shape,

@@ -191,6 +191,7 @@ fn main() -> ExitCode {
         Command::Placement(arguments) => placement::run(&arguments),
         Command::Nodes(arguments) => nodes::run(&arguments),
         Command::Commit(arguments) => commit::run(&arguments),
+        Command::Images(arguments) if arguments.has_turns() => images::turns::run(&arguments),
         Command::Images(arguments) => images::run(&arguments),
         Command::Scaling(arguments) => scaling::run(&arguments),
         Command::Failover(arguments) => failover::run(&arguments),

@@ -12,7 +12,7 @@ use client::{Client, Options};
 use serde_json::{Value, json};
 
 use super::counts::Counts;
-use super::{ImagesArguments, plan, start};
+use super::{ImagesArguments, pictures, plan, start};
 use crate::failure::failed;
 use crate::leader::{self, Role};
 use crate::names::{Kind, Names};
@@ -57,7 +57,9 @@ struct Step {
 }
 
 /// Measures and prints.
-pub(super) fn run(arguments: &ImagesArguments, contents: &Arc<Vec<Arc<Vec<u8>>>>) -> Result<(), String> {
+pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
+    arguments.check()?;
+    let contents = &Arc::new(pictures(arguments)?);
     let programs = node::builds(arguments.helio.as_deref(), arguments.beside.iter().map(PathBuf::as_path))?;
     let builds = programs.into_iter().map(|program| Build::start(arguments, program));
     let builds: Vec<Build> = builds.collect::<Result<_, _>>()?;

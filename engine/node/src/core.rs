@@ -181,6 +181,10 @@ pub(crate) struct Core {
 }
 
 impl Core {
+    pub(crate) fn group_files(&self) -> &GroupFiles {
+        self.group.as_ref().expect("only core 0 has a log, and only its logic asks for it")
+    }
+
     /// Runs an operation of logic. A panic in it ends the node, since logic waits for its completion.
     pub(crate) fn operate(self: &Rc<Core>, what: &'static str, operation: impl Future<Output = ()> + 'static) {
         self.operations.spawn(what, self.ending.clone().unless_it_panics(self.me.core, what, Box::pin(operation)));

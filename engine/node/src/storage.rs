@@ -21,7 +21,7 @@ use proto::limits::SECTOR_BYTES;
 
 use crate::core::buffers::{BufferUse, Use};
 use crate::core::new_files::NewFile;
-use crate::core::{Core, GroupFiles, SmallWrite};
+use crate::core::{Core, SmallWrite};
 use crate::limits::{IDENTITY_RETRY, NEW_FILE_RETRY, SPACE_INTERVAL_US};
 
 type Sector = Box<[u8; SECTOR_BYTES]>;
@@ -150,7 +150,7 @@ pub(crate) fn log_flush(core: &Rc<Core>, ticket: Ticket, drop_from: Option<Segme
     let own = core.clone();
     core.operate("log flush", async move {
         let _write = own.writes.begin(DriveId(0));
-        match group(&own).log.flush_and_drop(writes, drop_from).await {
+        match own.group_files().log.flush_and_drop(writes, drop_from).await {
             Ok(()) => own.inputs.push(Input::LogFlushed { ticket }),
             Err(error) => fatal(&own, "make the log durable", &error),
         }
@@ -161,7 +161,7 @@ pub(crate) fn log_flush(core: &Rc<Core>, ticket: Ticket, drop_from: Option<Segme
 pub(crate) fn segment_prepare(core: &Rc<Core>, segment: SegmentId, header: Sector) {
     let own = core.clone();
     core.operate("segment preparation", async move {
-        match group(&own).log.prepare(segment, header).await {
+        match own.group_files().log.prepare(segment, header).await {
             Ok(result) => own.inputs.push(Input::SegmentPrepared { segment, result }),
             Err(error) => fatal(&own, "create a log segment", &error),
         }
@@ -172,7 +172,7 @@ pub(crate) fn segment_prepare(core: &Rc<Core>, segment: SegmentId, header: Secto
 pub(crate) fn segments_retire(core: &Rc<Core>, end: SegmentId) {
     let own = core.clone();
     core.operate("segment retirement", async move {
-        if let Err(error) = group(&own).log.retire(end).await {
+        if let Err(error) = own.group_files().log.retire(end).await {
             fatal(&own, "recycle log segments", &error);
         }
     });
@@ -181,7 +181,7 @@ pub(crate) fn segments_retire(core: &Rc<Core>, end: SegmentId) {
 /// Carries out the writes of small files on core 0, one after the other, so that an earlier vote never replaces a later one.
 pub(crate) async fn write_small_files(core: Rc<Core>, files: SmallFiles) {
     loop {
-        let write = group(&core).small_writes.next().await;
+        let write = core.group_files().small_writes.next().await;
         let _write = core.writes.begin(DriveId(0));
         let (written, done) = match write {
             SmallWrite::Vote(ticket, sector) => (files.write_vote(sector).await, Input::VoteWritten { ticket }),
@@ -209,7 +209,7 @@ fn is_shortage(error: &io::Error) -> bool {
 
 async fn write_later(core: Rc<Core>, write: SmallWrite) {
     sleep(IDENTITY_RETRY).await;
-    group(&core).small_writes.push(write);
+    core.group_files().small_writes.push(write);
 }
 
 /// Writes this core's newest bookmark, one at a time.
@@ -249,10 +249,6 @@ pub(crate) async fn watch_space(core: Rc<Core>, drive: DriveId) {
 /// A write to a chunk file has failed.
 fn failed_in(core: &Core, file: FileId, what: &str, error: &io::Error) {
     drives::fail(core, drive_of(file), &format!("cannot {what}: {}: {error}", core.chunks.path(file).display()));
-}
-
-pub(crate) fn group(core: &Core) -> &GroupFiles {
-    core.group.as_ref().expect("only core 0 has a log, and only its logic asks for it")
 }
 
 pub(crate) fn fatal(core: &Core, what: &str, error: &io::Error) {

@@ -1,6 +1,7 @@
 // The cluster of a client: the one where it first succeeded. A gateway of any other cluster is a stranger.
 //
-// A machine that comes back empty may form a cluster of its own, with the same keys. Only the cluster's id tells them apart.
+// A machine that comes back empty may form a cluster of its own, with the same keys. Only the cluster's id tells them
+// apart.
 
 import { Reminder, warn } from "./log.js";
 

@@ -1,4 +1,5 @@
-// The addresses of a client, and the one that it asks. In Node.js, each IP address of a host name is a gateway of its own.
+// The addresses of a client, and the one that it asks. In Node.js, each IP address of a host name is a gateway of its
+// own.
 
 import { Affinity } from "./affinity.js";
 import { Failback } from "./failback.js";

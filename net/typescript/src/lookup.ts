@@ -1,4 +1,5 @@
-// The IP addresses of a host name, in Node.js. One lookup runs at a time, and requests go on with the last addresses meanwhile.
+// The IP addresses of a host name, in Node.js. One lookup runs at a time, and requests go on with the last addresses
+// meanwhile.
 
 import { resolveName } from "./node.js";
 import { pause } from "./time.js";

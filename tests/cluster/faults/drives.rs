@@ -1,4 +1,5 @@
-//! Drives that fail reads, fail writes or hang, and files that are forbidden, with each remedy; and a scrub that is interrupted again and again.
+//! Drives that fail reads, fail writes or hang, and files that are forbidden, with each remedy; and a scrub that is
+//! interrupted again and again.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{FileExt, PermissionsExt};

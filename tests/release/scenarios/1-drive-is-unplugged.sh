@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# The node goes on without a drive, and the manual puts the drive back. Each of the two filesystems fails in its own way.
+# The node goes on without a drive, and the manual puts the drive back. Each of the two filesystems fails in its own
+# way.
 for label in b c; do
     before=$(inside systemctl show --property MainPID heliograph)
     unplug "$label"

@@ -1,10 +1,11 @@
 //! The reads that one core has under way on one drive, so that it can stop waiting for those that never end.
 //!
-//! A read is *late* when neither it nor an earlier one has ended for `DRIVE_HANGS_US`. So a long queue on a slow drive is waited for,
-//! but a read that others keep overtaking is not. Time is counted in ticks, so that a pause of the process is not blamed on the drive.
+//! A read is *late* when neither it nor an earlier one has ended for `DRIVE_HANGS_US`. So a long queue on a slow drive
+//! is waited for, but a read that others keep overtaking is not. Time is counted in ticks, so that a pause of the
+//! process is not blamed on the drive.
 //!
-//! Logic hears that a late read has failed, which says nothing about the bytes. The kernel keeps its buffer until it ends, and its
-//! result is dropped then: the place may have been given to another chunk.
+//! Logic hears that a late read has failed, which says nothing about the bytes. The kernel keeps its buffer until it
+//! ends, and its result is dropped then: the place may have been given to another chunk.
 
 use std::collections::BTreeMap;
 

@@ -14,7 +14,7 @@ use crate::core::{Core, MeshItem, SmallWrite, SnapshotChange};
 use crate::error::NodeError;
 use crate::peers::route;
 use crate::relaying;
-use crate::storage::{self, drives, group};
+use crate::storage::{self, drives};
 
 /// Carries out and removes all of `effects`. If one of them is fatal, none is carried out: the others could confirm
 /// something that depends on what failed.
@@ -87,18 +87,20 @@ fn carry_out_one(core: &Rc<Core>, effect: Effect, reads: &mut Vec<ChunkRead>) {
         }
         Effect::SegmentsRetire { end } => storage::segments_retire(core, end),
         Effect::SnapshotWrite { ticket, file, offset, bytes } => {
-            group(core).snapshot_changes.push(SnapshotChange::Write { ticket, file, offset, bytes });
+            core.group_files().snapshot_changes.push(SnapshotChange::Write { ticket, file, offset, bytes });
         }
         Effect::SnapshotFinish { ticket, file } => {
-            group(core).snapshot_changes.push(SnapshotChange::Finish { ticket, file });
+            core.group_files().snapshot_changes.push(SnapshotChange::Finish { ticket, file });
         }
-        Effect::SnapshotRemove { file } => group(core).snapshot_changes.push(SnapshotChange::Remove { file }),
-        Effect::Ballast { bytes } => group(core).snapshot_changes.push(SnapshotChange::Ballast { bytes }),
+        Effect::SnapshotRemove { file } => core.group_files().snapshot_changes.push(SnapshotChange::Remove { file }),
+        Effect::Ballast { bytes } => core.group_files().snapshot_changes.push(SnapshotChange::Ballast { bytes }),
         Effect::SnapshotRead { ticket, file, offset, length } => {
             storage::reads::snapshot(core, ticket, file, offset, length);
         }
-        Effect::VoteWrite { ticket, sector } => group(core).small_writes.push(SmallWrite::Vote(ticket, sector)),
-        Effect::IdentityWrite { ticket, bytes } => group(core).small_writes.push(SmallWrite::Identity(ticket, bytes)),
+        Effect::VoteWrite { ticket, sector } => core.group_files().small_writes.push(SmallWrite::Vote(ticket, sector)),
+        Effect::IdentityWrite { ticket, bytes } => {
+            core.group_files().small_writes.push(SmallWrite::Identity(ticket, bytes))
+        }
         Effect::Terms { terms } => core.shares.on_terms(terms),
         // Core 0 knows them from the start, and connections may come before the first view.
         Effect::Revoked { keys } if core.me.core == CoreId(0) => {

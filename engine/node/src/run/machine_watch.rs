@@ -14,7 +14,6 @@ use proto::condition::FAULTS_MAX;
 use crate::core::Core;
 use crate::core::read_faults::ReadFaults;
 use crate::limits::SPACE_INTERVAL_US;
-use crate::storage::group;
 
 /// Tells logic of every change, for the status. `key` is the node's key file.
 pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
@@ -64,11 +63,12 @@ pub(super) async fn watch(core: Rc<Core>, key: Option<PathBuf>) {
 
 /// The files of the log and the snapshots.
 fn changing(core: &Core) -> BTreeSet<PathBuf> {
-    let files = group(core);
+    let files = core.group_files();
     files.log.paths().into_iter().chain(files.snapshot_paths.borrow().iter().cloned()).collect()
 }
 
-/// Finds those of the log's and snapshots' files that the node may not read, and forgets all files that it may use again. Blocking.
+/// Finds those of the log's and snapshots' files that the node may not read, and forgets all files that it may use
+/// again. Blocking.
 fn check_permissions(faults: &ReadFaults, own: &BTreeSet<PathBuf>) {
     // Chunk files are written again and again.
     let is_refused = |path: &PathBuf| disk::reading::is_refused(path, !own.contains(path));

@@ -1,4 +1,5 @@
-//! Carries out the reads of logic: of chunks, the log and snapshots. Each gets an answer, even if the drive never gives one.
+//! Carries out the reads of logic: of chunks, the log and snapshots. Each gets an answer, even if the drive never gives
+//! one.
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -15,7 +16,6 @@ use crate::core::Core;
 use crate::core::buffers::Filled;
 use crate::core::reads::{ChunkRead, ReadId, Subject};
 use crate::limits::{DRIVE_HANGS_US, READ_RUN_BLOCKS, SUM_PIECE_BYTES};
-use crate::storage::group;
 
 /// Reads chunks. Small ones that follow each other on disk share a request.
 pub(crate) fn chunks(core: &Rc<Core>, reads: &[ChunkRead]) {
@@ -49,7 +49,7 @@ pub(crate) fn log(core: &Rc<Core>, ticket: Ticket, segment: SegmentId, offset: u
     let Some(id) = begin(core, DriveId(0), Subject::Log { ticket, segment }) else { return };
     let own = core.clone();
     core.operate("log read", async move {
-        let result = group(&own).log.read(segment, offset, length).await;
+        let result = own.group_files().log.read(segment, offset, length).await;
         if end(&own, DriveId(0), id).is_some() {
             own.inputs.push(Input::LogRead { ticket, result });
         }
@@ -61,7 +61,7 @@ pub(crate) fn snapshot(core: &Rc<Core>, ticket: Ticket, file: SnapshotFile, offs
     let Some(id) = begin(core, DriveId(0), Subject::Snapshot { ticket, file }) else { return };
     let own = core.clone();
     core.operate("snapshot read", async move {
-        let result = group(&own).snapshots.read(file, offset, length).await;
+        let result = own.group_files().snapshots.read(file, offset, length).await;
         if end(&own, DriveId(0), id).is_some() {
             own.inputs.push(Input::SnapshotRead { ticket, result });
         }

@@ -9,14 +9,14 @@ use disk::DataDirView;
 use logic::seam::io::Input;
 
 use crate::core::{Core, SnapshotChange};
-use crate::storage::{fatal, group};
+use crate::storage::fatal;
 
 /// Carries out the changes, for as long as the core lives.
 pub(crate) async fn carry_out(core: Rc<Core>) {
-    let files = &group(&core).snapshots;
-    let paths = &group(&core).snapshot_paths;
+    let files = &core.group_files().snapshots;
+    let paths = &core.group_files().snapshot_paths;
     loop {
-        let done = match group(&core).snapshot_changes.next().await {
+        let done = match core.group_files().snapshot_changes.next().await {
             SnapshotChange::Write { ticket, file, offset, bytes } => {
                 let result = files.write(file, offset, bytes).await;
                 result.map(|result| Some(Input::SnapshotWritten { ticket, result }))

@@ -17,7 +17,7 @@ use proto::ids::ClusterId;
 use crate::limits::{
     ADDRESSES_AT_ONCE_MAX, CONNECT_US_MAX, NEXT_ADDRESS_AFTER, OTHER_ADDRESSES_WAIT, OTHER_CLUSTER_DEADLINE,
 };
-use crate::shell::client::Client;
+use crate::request::{Answer, Question};
 use crate::shell::transport::addresses::{Attempts, Report};
 use crate::shell::transport::affinity::Affinity;
 use crate::shell::transport::connection::Dial;
@@ -54,7 +54,8 @@ pub fn choose_cluster(options: Options, receiver: Option<&str>) -> Options {
     if clusters.len() < 2 {
         return options;
     }
-    let rated = |(&cluster, nodes): (_, &Vec<String>)| (fit_of(only_at(&options, cluster, nodes), receiver), cluster);
+    let rated =
+        |(&cluster, nodes): (_, &Vec<String>)| (block_on(fit_of(only_at(&options, cluster, nodes), receiver)), cluster);
     let mut fits = Vec::from_iter(clusters.iter().map(rated));
     fits.sort_by_key(|&(fit, _)| Reverse(fit));
     let (best, cluster) = fits[0];
@@ -69,11 +70,15 @@ pub fn choose_cluster(options: Options, receiver: Option<&str>) -> Options {
     Options { cluster, ..options }
 }
 
-fn fit_of(options: Options, receiver: Option<&str>) -> Fit {
-    let Ok(mut client) = Client::new(options) else { return Fit::Used };
-    match client.inboxes("", "") {
-        Ok(page) if page.inboxes.is_empty() => Fit::Empty,
-        Ok(_) if receiver.is_some_and(|name| client.inbox(name).is_ok()) => Fit::KnowsReceiver,
+async fn fit_of(options: Options, receiver: Option<&str>) -> Fit {
+    let deadline = options.deadline;
+    let Ok(mut requests) = Requests::<()>::new(Runtime::Threads, options) else { return Fit::Used };
+    let listed = requests.ask(Question::Inboxes(String::new(), String::new())).await;
+    if matches!(listed.into_answer("listing inboxes", deadline), Ok(Answer::Inboxes(page)) if page.inboxes.is_empty()) {
+        return Fit::Empty;
+    }
+    match receiver {
+        Some(name) if requests.knows_all(&[name.to_owned()], deadline).await.unwrap_or(false) => Fit::KnowsReceiver,
         _ => Fit::Used,
     }
 }

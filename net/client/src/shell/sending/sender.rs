@@ -25,7 +25,6 @@ use proto::timelines::Past;
 use proto::tracks::track_secret;
 use proto::versions::Version;
 
-use self::choosing::Choosing;
 use self::driver::{Command, Driver, Upload};
 pub use self::pending::{PendingImage, Receipt};
 use self::shared::Shared;
@@ -63,7 +62,8 @@ pub struct Sender(AsyncSender);
 pub struct AsyncSender {
     runtime: Runtime,
     name: String,
-    choosing: Choosing,
+    options: Options,
+    looked_at: async_lock::Mutex<Option<Instant>>, // when it last looked for its receivers in vain
     commander: Commander<Command>,
     shared: Arc<Shared>,
     key_last: AtomicU64,
@@ -107,7 +107,8 @@ impl AsyncSender {
         let sender = AsyncSender {
             runtime,
             name: sender.to_owned(),
-            choosing: Choosing::new(&options),
+            options: options.clone(),
+            looked_at: async_lock::Mutex::default(),
             commander,
             shared,
             key_last: AtomicU64::new(0),

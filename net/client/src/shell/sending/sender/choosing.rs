@@ -4,7 +4,7 @@
 
 use std::time::Instant;
 
-use async_lock::{Mutex, MutexGuard};
+use async_lock::MutexGuard;
 use client_macros::blocking;
 use futures_channel::oneshot;
 use proto::ids::ClusterId;
@@ -14,22 +14,9 @@ use super::{AsyncSender, Sender};
 use crate::error::ClientError;
 use crate::limits::CHOOSE_AGAIN;
 use crate::shell::administration::choice::other_cluster;
-use crate::shell::transport::options::Options;
 
-/// When a sender last looked for its receivers in vain. Whoever holds it knows that the sender does not move.
+/// Of `looked_at`. Whoever holds it knows that the sender does not move.
 type Guard<'a> = MutexGuard<'a, Option<Instant>>;
-
-#[derive(Debug)]
-pub(super) struct Choosing {
-    options: Options,
-    looked_at: Mutex<Option<Instant>>,
-}
-
-impl Choosing {
-    pub fn new(options: &Options) -> Choosing {
-        Choosing { options: options.clone(), looked_at: Mutex::default() }
-    }
-}
 
 #[blocking(Sender)]
 impl AsyncSender {
@@ -55,7 +42,7 @@ impl AsyncSender {
         if self.shared.lock().is_bound || receivers.is_empty() {
             return Ok(None);
         }
-        let mut looked_at = self.choosing.looked_at.lock().await;
+        let mut looked_at = self.looked_at.lock().await;
         if !self.shared.lock().is_bound && looked_at.is_none_or(|at| at.elapsed() >= CHOOSE_AGAIN) {
             Box::pin(self.look_for(receivers, looked_at.is_some())).await?;
             *looked_at = Some(Instant::now());
@@ -77,7 +64,7 @@ impl AsyncSender {
             Err(_) => return Ok(()),
         };
         let first = self.shared.lock().cluster;
-        match other_cluster(self.runtime, &self.choosing.options, first, receivers).await {
+        match other_cluster(self.runtime, &self.options, first, receivers).await {
             Some(cluster) => self.move_to(cluster).await,
             None => outcome,
         }
@@ -88,6 +75,6 @@ impl AsyncSender {
         let (tell, handled) = oneshot::channel();
         self.command(Command::MoveTo(cluster, tell))?;
         handled.await.map_err(|_| self.shared.end_error())?;
-        self.shared.wait_opened(self.runtime, self.choosing.options.deadline).await
+        self.shared.wait_opened(self.runtime, self.options.deadline).await
     }
 }
