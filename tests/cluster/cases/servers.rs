@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use client::Routing;
 use cluster::{Cluster, Ledger, Setup};
-use proto::ring::serving_core;
+use proto::ring::first_serving_core;
 
 use crate::setup::{PATIENCE, helio, receive_and_check, register, send, shaped};
 
@@ -58,8 +58,10 @@ fn images_are_spread_over_added_drives_and_a_lost_drive_is_filled_from_other_nod
     cluster.stop(1).unwrap();
     start(&mut cluster, 1, &["b", "c"], &[]);
     cluster.wait_ready(PATIENCE).unwrap();
-    let core = usize::from(serving_core("gallery", cluster.cores(1)).0);
-    cluster.until_status(1, "each drive has a file", |status| status.cores[core].chunk_files >= 3);
+    // Any data core may serve this sender.
+    let data_cores = usize::from(first_serving_core(cluster.cores(1)).0)..usize::from(cluster.cores(1));
+    let has_files = |core: &proto::client::CoreStatus| core.chunk_files >= 3;
+    cluster.until_status(1, "each drive has a file", |status| status.cores[data_cores.clone()].iter().all(has_files));
     let mut send_one = |image| send(&sender, &mut ledger, &format!("image-{image}"), &["gallery"], IMAGE_BYTES);
     let receipts: Vec<_> = (0..12).map(&mut send_one).collect();
     wait_stored(&mut cluster, |images| images == [5, 4, 4]);
@@ -72,8 +74,8 @@ fn images_are_spread_over_added_drives_and_a_lost_drive_is_filled_from_other_nod
         .iter()
         .map(|receipt| helio("", &["trace", &receipt.image.to_string(), "--data", &data, "--json"]));
     let traces: String = traces.map(|ran| ran.ok().stdout).collect();
-    let files = [format!("/b/core-{core}/0001"), format!("/c/core-{core}/0002")];
-    assert!(files.iter().all(|file| traces.contains(file)), "{traces}");
+    let files = |core| [format!("/b/core-{core}/0001"), format!("/c/core-{core}/0002")];
+    assert!(data_cores.map(files).any(|files| files.iter().all(|file| traces.contains(file))), "{traces}");
     refused(&cluster, &["c"], "is not in `drives`");
     refused(&cluster, &["b", "c", "b"], "name each drive once");
     fs::remove_dir_all(drive(&cluster, "b")).unwrap();

@@ -44,6 +44,7 @@ cp -p cat.png card
 await test -e sent/cat.png
 helio work detect --result-to gallery -- sh -c 'ls -l / | sort >/dev/null && timeout 60 cp -p "$@" seen.png && cat seen.png' sh {}
 helio retry detect --all
+helio workers detect
 helio send cat.png --to vault
 helio send "$TOOLS/images" --include '*.jpg' --to gallery
 

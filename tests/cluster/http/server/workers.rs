@@ -93,7 +93,8 @@ fn slow_worker_is_named_at_every_node_and_after_a_change_of_leader() {
     let has_figures = |pool: &Value| figure(pool, "slow", "finished") >= 2.0 && figure(pool, "quick", "finished") > 9.0;
     let check = |pool: &Value| {
         assert_eq!(pool["workers"][0]["name"], "slow", "{pool}");
-        assert!((2000.0..4000.0).contains(&figure(pool, "slow", "job_ms")), "{pool}");
+        // The leader sees a job through its records, so it may find a few milliseconds less.
+        assert!((1900.0..4000.0).contains(&figure(pool, "slow", "job_ms")), "{pool}");
         assert!(figure(pool, "quick", "job_ms") < 1000.0, "{pool}");
         assert!((0.05..=0.5).contains(&figure(pool, "slow", "per_second")), "{pool}");
         assert!(figure(pool, "quick", "per_second") > figure(pool, "slow", "per_second"), "{pool}");
@@ -112,7 +113,7 @@ fn slow_worker_is_named_at_every_node_and_after_a_change_of_leader() {
         let said = site.helio(&["workers", "detect"]).ok().stdout;
         assert!(said.contains(" images/s in, ") && said.lines().nth(2).unwrap().starts_with("slow "), "{said}");
         let least = [("jobs_total", 12.0), ("job_seconds_total", 4.0), ("job_failures_total", 1.0)];
-        for (name, least) in least.into_iter().chain([("slowest_job_seconds", 2.0)]) {
+        for (name, least) in least.into_iter().chain([("slowest_job_seconds", 1.9)]) {
             let found = metric(&site, name);
             assert!(found.len() == 1 && found[0] >= least, "{name}: {found:?}");
         }
