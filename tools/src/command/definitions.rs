@@ -139,7 +139,8 @@ fn apply(arguments: &ApplyArguments) -> Result<(), Failure> {
         wanted.links.get_mut(name).ok_or_else(unknown)?.access = Some(access.clone());
     }
     let options = connect::settled(&arguments.nodes)?;
-    let (watch, mut client) = connect::watched(&arguments.nodes)?;
+    let watch = connect::Watch::start(&arguments.nodes, |text| note!("{text}"))?;
+    let mut client = client::Client::new(options.clone())?;
     let present = Present::read(&mut client, arguments.nodes.timeout)?;
     let far_sides = FarSides::ask(&wanted, &present)?;
     let plan = Plan::new(&wanted, &present, &far_sides, arguments.prune)?;
