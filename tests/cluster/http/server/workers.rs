@@ -96,7 +96,10 @@ fn slow_worker_is_named_at_every_node_and_after_a_change_of_leader() {
         // The leader sees a job through its records, so it may find a few milliseconds less.
         assert!((1900.0..4000.0).contains(&figure(pool, "slow", "job_ms")), "{pool}");
         assert!(figure(pool, "quick", "job_ms") < 1000.0, "{pool}");
-        assert!((0.05..=0.5).contains(&figure(pool, "slow", "per_second")), "{pool}");
+        // Its first job may have begun before the span.
+        let jobs_max = 1.0 + figure(pool, "slow", "span_ms") / 1900.0;
+        let rate_max = 1000.0 * jobs_max / figure(pool, "slow", "span_ms");
+        assert!((0.05..=rate_max).contains(&figure(pool, "slow", "per_second")), "{pool}");
         assert!(figure(pool, "quick", "per_second") > figure(pool, "slow", "per_second"), "{pool}");
         assert_eq!(figure(pool, "slow", "failures") + figure(pool, "broken", "finished"), 0.0, "{pool}");
         for rate in ["in_per_second", "out_per_second"] {
