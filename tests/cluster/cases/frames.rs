@@ -129,3 +129,45 @@ fn recording_whose_photo_was_sent_in_two_parts_is_refused() {
     send(&ground, "--to archive --idempotency-key new", &photo).ok();
     assert_eq!(received(&ground, "archive"), [photo]);
 }
+
+fn part(kind: &str, body: &[u8]) -> Vec<u8> {
+    [format!("--shot\r\nContent-Type: {kind}\r\n\r\n").as_bytes(), body, b"\r\n"].concat()
+}
+
+#[test]
+fn parts_are_never_joined_and_the_first_is_like_any_other() {
+    let ground = Ground::new(&[]);
+    let cut = frame("top and bottom");
+    let parts = [
+        part("audio/basic", b"\x01\x02"),
+        part("image/jpeg", &frame("a")),
+        part("image/jpeg", &cut[..cut.len() - 8]),
+        part("image/jpeg", &cut[cut.len() - 8..]),
+        part("image/jpeg", &frame("b")),
+    ];
+    let ran = send(&ground, "--to archive", &parts.concat());
+    assert!(ran.code == 10 && ran.stderr.contains("frame-000000002.jpg: is cut"), "{ran:?}");
+    assert_eq!(received(&ground, "archive"), [frame("a"), frame("b")]);
+}
+
+#[test]
+fn steady_trailer_gets_one_warning_and_no_fault_waits_for_the_cluster() {
+    let mut ground = Ground::new(&[]);
+    let trailed = [&frame("a")[..], b"cam1\x01\x02\x03\0"].concat();
+    for stream in [trailed.repeat(20), part("image/jpeg", &trailed).repeat(20)] {
+        let ran = send(&ground, "--to archive", &stream).ok();
+        assert!(ran.stderr.lines().count() == 1 && ran.stderr.contains("appends 8 bytes"), "{ran:?}");
+        assert_eq!(received(&ground, "archive"), vec![frame("a"); 20]);
+    }
+    assert_eq!(send(&ground, "--to archive", &[trailed.repeat(3), vec![1; 99], trailed.clone()].concat()).code, 10);
+    assert_eq!(received(&ground, "archive").len(), 4);
+
+    // The inbox takes one frame. The trailers are read although later frames have no result yet.
+    ground.helio("register archive --max-images 1").ok();
+    let (mut sender, mut camera) = live(&ground, "--frames --to archive --timeout never");
+    let noisy = [part("image/jpeg", &frame("b")), part("audio/basic", b"\x01")].concat();
+    camera.write_all(&[noisy.repeat(3), part("image/jpeg", &trailed).repeat(3)].concat()).unwrap();
+    ground.until_said("appends 8 bytes");
+    sender.kill().unwrap();
+    sender.wait().unwrap();
+}

@@ -6,6 +6,7 @@
 //! It follows the lengths of segments, so a thumbnail inside one never ends a picture. Like libjpeg, it passes over
 //! stray bytes, markers without a length, and lengths below 2.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 
 use memchr::{memchr2, memmem};
@@ -13,6 +14,8 @@ use memchr::{memchr2, memmem};
 use crate::announced::Announced;
 use crate::reading::{Input, Outcome, PNG_START};
 
+const PROGRESSIVE: u8 = 0xc2;
+const HUFFMAN_TABLES: u8 = 0xc4;
 const SCAN: u8 = 0xda;
 const RESTART_INTERVAL: u8 = 0xdd;
 
@@ -24,6 +27,7 @@ pub struct Walk {
     is_in_scan: bool,
     has_pixels: bool,
     has_restarts: bool,
+    is_progressive: bool,
     is_nested: bool,
 }
 
@@ -37,6 +41,7 @@ impl Default for Walk {
             is_in_scan: false,
             has_pixels: false,
             has_restarts: false,
+            is_progressive: false,
             is_nested: false,
         }
     }
@@ -67,6 +72,7 @@ impl Walk {
                     self.is_in_scan = code == SCAN;
                     self.has_pixels |= self.is_in_scan;
                     self.has_restarts |= code == RESTART_INTERVAL;
+                    self.is_progressive |= code == PROGRESSIVE;
                 }
                 // Fill, an escaped FF, and markers without a length.
                 [0xff, 0xff | 0 | 1 | 0xd0..=0xd7] => self.at += 1,
@@ -86,20 +92,18 @@ impl Walk {
         input.decided(next.map(|_| true))?;
         self.announced.add(start, &input.bytes[start..end.min(input.bytes.len())]);
         let is_followed = begins_segment(next?) && !self.is_in_scan;
-        // Metadata may end in anything: some cameras pad it with FF D8, and spread a preview over several segments.
-        if is_followed && input.bytes[start + 1] >= 0xe0 && !input.bytes[start + 4..end].starts_with(b"JFIF") {
-            return Some(false);
-        }
         let mut passed = start;
         for at in memmem::find_iter(&input.bytes[start..=end], b"\xff\xd8").map(|at| start + at) {
-            if at < passed || self.announced.thumbnails.contains(&at) {
+            let inside = Input { bytes: &input.bytes[at..end], is_ended: false };
+            // A cut thumbnail may seem whole, since it ends with that of the next frame.
+            if at < passed && begins_picture(inside) != Some(true) {
                 continue;
             }
             let mut nested = Walk { is_nested: true, ..Walk::default() };
-            match nested.is_whole(Input { bytes: &input.bytes[at..end], is_ended: false }) {
-                Some(true) => passed = at + nested.at,
+            match nested.is_whole(inside) {
+                Some(true) => passed = passed.max(at + nested.at),
                 Some(false) => {}
-                None if is_followed && (nested.is_in_scan || at + nested.segment.end != end) => {}
+                None if is_followed && !input.decided(self.leads_into(input, at, &nested))? => {}
                 None if input.decided(begins_picture(input.after(at)))? => return Some(true),
                 None => {}
             }
@@ -107,10 +111,37 @@ impl Walk {
         let last = |word: &[u8]| memmem::rfind(&input.bytes[start..end], word);
         Some(!is_followed && last(PNG_START) > last(b"IEND"))
     }
+
+    /// Whether the segment after the last one belongs to the unfinished picture that begins inside that, at `at`.
+    ///
+    /// Metadata may end in anything: some cameras pad it with FF D8, and spread a preview over several segments.
+    fn leads_into(&self, input: Input<'_>, at: usize, nested: &Walk) -> Option<bool> {
+        let Range { start, end } = self.segment;
+        let code = input.bytes[end + 1];
+        let is_metadata = input.bytes[start + 1] >= 0xe0;
+        Some(match (at + nested.segment.end).cmp(&end) {
+            // Only a progressive picture has segments between its scans.
+            _ if nested.is_in_scan => {
+                let is_thumbnail = self.announced.thumbnails.contains(&at);
+                nested.is_progressive && !is_thumbnail && matches!(code, HUFFMAN_TABLES | SCAN)
+            }
+            Ordering::Less => false,
+            // The frames of a camera begin alike.
+            Ordering::Equal if at + 2 == end && is_metadata => kind_of(input, end)? == kind_of(input, 2)?,
+            Ordering::Equal => true,
+            // It belongs to that picture's thumbnail.
+            Ordering::Greater => input.has(at + nested.segment.start + 4, b"Exif")? && code != input.bytes[start + 1],
+        })
+    }
 }
 
 pub fn begins_segment(marker: [u8; 2]) -> bool {
     matches!(marker, [0xff, 0xc0..=0xcf | 0xda..=0xfe])
+}
+
+/// The marker of the segment at `at`, and the start of its data, which names what it holds.
+fn kind_of(input: Input<'_>, at: usize) -> Option<([u8; 2], [u8; 4])> {
+    Some((input.array(at)?, input.array(at + 4)?))
 }
 
 /// With its marker.

@@ -4,22 +4,29 @@
 //! |---|---|
 //! | `jpeg`, `png` | where one picture ends |
 //! | `announced`, `photo` | the further pictures that belong to a JPEG |
-//! | `multipart` | the text between a network camera's frames |
+//! | `boundaries`, `multipart` | where a part of a network camera's stream ends; the text between its frames |
+//! | `trailers` | what a camera appends to every frame |
 //! | `reading` | looking at bytes that may not have come yet |
 //!
 //! In all of them, `None` from a step means that it needs more bytes.
 
 mod announced;
+mod boundaries;
 mod jpeg;
 mod multipart;
 mod photo;
 mod png;
 mod reading;
+mod trailers;
 
-pub use self::reading::FRAME_BYTES_MAX;
-use crate::multipart::Multipart;
+use base64::prelude::{BASE64_STANDARD, Engine};
+
+pub use self::reading::{FRAME_BYTES_MAX, Run, Skip};
+pub use self::trailers::TRAILER_GROWTH_BYTES_MAX;
+use crate::multipart::{Multipart, preamble_bytes};
 use crate::photo::Photo;
 use crate::reading::{Input, JPEG_END, JPEG_START, PADDING, PNG_START};
+use crate::trailers::Trailers;
 
 /// A longer run of skipped bytes is reported in parts.
 const RUN_BYTES_MAX: u64 = 16 << 20;
@@ -45,24 +52,6 @@ pub enum Piece {
     Skipped(Run),
 }
 
-/// Bytes that are in no frame. Padding and the headers of parts do not count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Run {
-    pub offset: u64,
-    pub bytes: u64,
-    pub kind: Skip,
-}
-
-/// What skipped bytes begin with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Skip {
-    /// A repeated end marker, or a part with text.
-    Harmless,
-    Broken,
-    /// It may be a picture in another format, or the rest of one.
-    Unknown,
-}
-
 /// Holds one unfinished frame, and the next one if that might belong to it. The pieces do not depend on how the bytes
 /// were divided among calls of `push`.
 #[derive(Default)]
@@ -76,6 +65,7 @@ pub struct Splitter {
     multipart: Multipart,
     run: Option<Run>,
     wreck: Wreck,
+    trailers: Trailers,
 }
 
 enum Frame {
@@ -129,19 +119,20 @@ impl Splitter {
 
     /// One step between frames.
     fn pass_gap(&mut self) -> Option<Option<Piece>> {
-        let input = Input { bytes: &self.buffer[self.start..], is_ended: self.is_ended };
+        let arrived = Input { bytes: &self.buffer[self.start..], is_ended: self.is_ended };
+        let input = self.multipart.boundaries.part(arrived, self.offset);
         let Some(byte) = input.bytes.first() else {
-            return self.run.take_if(|_| self.is_ended).map(|run| Some(Piece::Skipped(run)));
+            return if input.is_ended { self.end_part() } else { None };
         };
         // Amid other bytes, two are too few to tell a JPEG.
-        let start = if self.run.is_some() { JPEG_START } else { &JPEG_START[..2] };
+        let start = if self.run.is_some() || self.trailers.is_steady() { JPEG_START } else { &JPEG_START[..2] };
         if input.has(0, start)? && !self.wreck.thumbnails.contains(&self.offset) {
             self.frame = Some(Frame::Jpeg(Box::default()));
         } else if input.has(0, PNG_START)? {
             self.frame = Some(Frame::Png(png::Walk::default()));
         } else if let Some(run) = self.run {
-            if self.multipart.is_at_boundary(input)? {
-                return Some(self.run.take().map(Piece::Skipped));
+            if self.multipart.begins_part(input)? {
+                return Some(self.take_run());
             }
             if run.bytes >= RUN_BYTES_MAX {
                 self.begin_run(run.kind, 1);
@@ -149,44 +140,77 @@ impl Splitter {
             }
             self.advance(1);
         } else if self.has_begun && input.has(0, JPEG_END)? {
-            self.begin_run(Skip::Harmless, JPEG_END.len());
-            return Some(self.run.take().map(Piece::Skipped));
+            let run = Run { offset: self.offset, bytes: JPEG_END.len() as u64, kind: Skip::Harmless };
+            self.advance(JPEG_END.len());
+            self.trailers.on_end_marker(self.offset);
+            return Some(Some(Piece::Skipped(run)));
+        } else if let length @ 1.. = self.multipart.pass_header(input)? {
+            self.advance(length);
         } else if PADDING.contains(byte) {
             self.advance(1);
+        } else if self.multipart.content().is_base64
+            && let Some(frame) = decoded_frame(input)?
+        {
+            self.advance(input.bytes.len());
+            return Some(Some(frame));
+        } else if !self.has_begun
+            && self.multipart.boundaries.is_empty()
+            && let length @ 1.. = preamble_bytes(input)?
+        {
+            self.begin_run(Skip::Harmless, length);
+            return Some(self.take_run());
         } else if let length @ 1.. = self.multipart.pass_line(input)? {
+            self.trailers.on_other();
             self.advance(length);
-        } else if self.multipart.take_text_part() {
+        } else if self.multipart.content().is_text && !self.multipart.boundaries.is_empty() {
             self.begin_run(Skip::Harmless, 1);
         } else {
+            self.trailers.on_unknown(input)?;
             self.begin_run(Skip::Unknown, 1);
-            return Some((!self.has_begun).then_some(Piece::Foreign));
+            return Some((!self.has_begun && self.multipart.boundaries.is_empty()).then_some(Piece::Foreign));
         }
         Some(None)
     }
 
+    /// One step at the end of a part, or of the stream.
+    fn end_part(&mut self) -> Option<Option<Piece>> {
+        if self.run.is_some() {
+            return Some(self.take_run());
+        }
+        let length = self.multipart.pass_delimiter()?;
+        self.advance(length);
+        self.wreck = Wreck::default();
+        self.trailers.on_other();
+        Some(None)
+    }
+
     fn pass_frame(&mut self) -> Option<Option<Piece>> {
-        let input = Input { bytes: &self.buffer[self.start..], is_ended: self.is_ended };
+        let arrived = Input { bytes: &self.buffer[self.start..], is_ended: self.is_ended };
+        let input = self.multipart.boundaries.part(arrived, self.offset);
         let (format, outcome) = match self.frame.as_mut()? {
             Frame::Jpeg(photo) => (Format::Jpeg, photo.pass(input)?),
             Frame::Png(walk) => (Format::Png, walk.pass(input)?),
         };
-        if let (Some(Frame::Jpeg(photo)), Ok(length), Some(_)) = (&self.frame, outcome, self.run)
+        if let (Some(Frame::Jpeg(photo)), Ok(length), Some(run)) = (&self.frame, outcome, self.run)
+            && !self.trailers.is_usual(run)
             && (photo.announced().is_secondary()
                 || self.wreck.has_announced(input, length)?
                 || is_embedded(input, length)?)
         {
             self.frame = None;
+            self.trailers.on_other();
             self.advance(length);
             return Some(None);
         }
         let frame = self.frame.take();
-        if let Some(run) = self.run.take() {
-            return Some(Some(Piece::Skipped(run))); // The frame is read again.
+        if self.run.is_some() {
+            return Some(self.take_run()); // The frame is read again.
         }
-        self.multipart.on_frame();
+        self.multipart.on_body();
         match (outcome, frame) {
             (Ok(length), _) => {
                 self.wreck = Wreck::default();
+                self.trailers.on_frame(self.offset + length as u64);
                 return Some(Some(Piece::Frame(format, self.take_bytes(length))));
             }
             (Err(sound), Some(Frame::Jpeg(photo))) => {
@@ -200,7 +224,12 @@ impl Splitter {
         Some(Some(Piece::Broken(format)))
     }
 
+    fn take_run(&mut self) -> Option<Piece> {
+        self.run.take().map(|run| Piece::Skipped(self.trailers.judge(run)))
+    }
+
     fn begin_run(&mut self, kind: Skip, bytes: usize) {
+        self.multipart.on_body();
         self.run = Some(Run { offset: self.offset, bytes: 0, kind });
         self.advance(bytes);
     }
@@ -224,6 +253,20 @@ impl Splitter {
         frame.shrink_to_fit();
         frame
     }
+}
+
+/// The frame of a part in base64, if that has exactly one.
+fn decoded_frame(part: Input<'_>) -> Option<Option<Piece>> {
+    if !part.is_ended {
+        return None;
+    }
+    let letters = Vec::from_iter(part.bytes.iter().copied().filter(|byte| !byte.is_ascii_whitespace()));
+    let Ok(buffer) = BASE64_STANDARD.decode(letters) else { return Some(None) };
+    let mut splitter = Splitter { buffer, is_ended: true, ..Splitter::default() };
+    Some(match (splitter.take_piece(), splitter.take_piece()) {
+        (frame @ Some(Piece::Frame(..)), None) => frame,
+        _ => None,
+    })
 }
 
 /// Whether the header of another JPEG, or Photoshop's part of it, goes on after a picture of this length.

@@ -1,62 +1,179 @@
-//! The boundaries and headers of `multipart/x-mixed-replace`, as network cameras send it.
+//! The text around the frames of a multipart stream (RFC 2046), and what network cameras make of it.
 //!
-//! Cameras leave out `Content-Length`, or get it wrong. So a frame ends where its own structure says.
+//! Cameras leave out `Content-Length`, or get it wrong. So within its part, a frame ends where its own structure says.
 
-use crate::reading::Input;
+use memchr::{memchr2, memchr2_iter, memmem};
 
+use crate::boundaries::Boundaries;
+use crate::reading::{Input, JPEG_START, PNG_START};
+
+/// Of a header, and of all text before the first boundary.
+const TEXT_BYTES_MAX: usize = 64 << 10;
 const LINE_BYTES_MAX: usize = 4096;
 
 #[derive(Default)]
 pub struct Multipart {
-    boundary: Vec<u8>, // the first one
-    is_in_head: bool,
-    is_text: bool, // by the last header
+    pub boundaries: Boundaries,
+    place: Place,
+    content: Content,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Place {
+    /// At the end of a boundary or header, before its line break.
+    Headers,
+    /// Past the empty line, where some cameras put further headers.
+    AfterHeaders,
+    #[default]
+    Body,
+}
+
+/// What the headers say about a part's body.
+#[derive(Default)]
+pub struct Content {
+    /// Such as a camera's events, or what precedes the first and follows the last boundary.
+    pub is_text: bool,
+    pub is_base64: bool,
 }
 
 impl Multipart {
-    /// The length of a boundary or header at the start, or 0.
-    pub fn pass_line(&mut self, input: Input<'_>) -> Option<usize> {
-        let line = line_of(input)?;
-        let text = String::from_utf8_lossy(line).to_ascii_lowercase();
-        let is_name = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-        let is_header = text.split_once(':').is_some_and(|(name, _)| is_name(name));
-        // The stream may end in the middle of a line.
-        let is_last = line.len() == input.bytes.len() && input.is_ended && !self.boundary.is_empty();
-        if let Some(kind) = text.strip_prefix("content-type:") {
-            self.is_text = ["text/", "/xml", "/json"].iter().any(|word| kind.contains(word));
-        } else if text.starts_with("http/") || text.starts_with("content-") || self.is_in_head && (is_header || is_last)
-        {
-            // It says nothing that is needed.
-        } else if text.starts_with("--") || self.is_at_boundary(input)? || input.has(line.len(), b"\r\nContent-")? {
-            self.is_text = false;
-            if self.boundary.is_empty() {
-                self.boundary = line.to_vec();
-            }
-        } else {
+    /// The length of the delimiter at the end of a part; `None` at the end of the stream.
+    pub fn pass_delimiter(&mut self) -> Option<usize> {
+        let delimiter = self.boundaries.take_delimiter()?;
+        self.place = Place::Headers;
+        self.content = Content { is_text: delimiter.is_last, is_base64: false };
+        Some(delimiter.bytes)
+    }
+
+    /// The length of a line break with the next header, or 0. Its bytes may be in any encoding.
+    pub fn pass_header(&mut self, input: Input<'_>) -> Option<usize> {
+        if self.place != Place::Headers {
             return Some(0);
         }
-        self.is_in_head = true;
+        let line_break = input.line_break()?;
+        let line = if line_break > 0 { header_line(input.after(line_break))? } else { &[] };
+        if !is_header(line) {
+            self.place = Place::AfterHeaders;
+            return Some(0);
+        }
+        self.on_header(line);
+        Some(line_break + line.len())
+    }
+
+    /// The length of a new boundary or a stray header at the start, or 0.
+    pub fn pass_line(&mut self, input: Input<'_>) -> Option<usize> {
+        if input.has_word(0, b"content-")? || input.has_word(0, b"http/")? {
+            let line = header_line(input)?;
+            self.on_header(line);
+            self.place = Place::Headers;
+            return Some(line.len());
+        }
+        let line = text_line(input)?;
+        let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
+        let has_name = line.iter().find(|byte| !is_name(byte)) == Some(&b':');
+        // The stream may end in the middle of a line.
+        let is_cut = line.len() == input.bytes.len() && !self.boundaries.has_next() && !self.boundaries.is_empty();
+        if self.place != Place::Body && (has_name || is_cut) {
+            return Some(line.len());
+        }
+        if !(line.starts_with(b"--") || self.boundaries.is_at(input)? || input.has(line.len(), b"\r\nContent-")?) {
+            return Some(0);
+        }
+        self.boundaries.learn(line.trim_ascii_end());
+        self.place = Place::Headers;
+        self.content = Content::default();
         Some(line.len())
     }
 
-    pub fn is_at_boundary(&self, input: Input<'_>) -> Option<bool> {
-        Some(!self.boundary.is_empty() && input.has(0, &self.boundary)?)
+    /// Whether a part begins here, amid skipped bytes, where `boundaries` has found no delimiter.
+    pub fn begins_part(&self, input: Input<'_>) -> Option<bool> {
+        if self.boundaries.is_at(input)? {
+            return Some(true);
+        }
+        if !input.has(0, b"\n--")? {
+            return Some(false);
+        }
+        let rest = input.after(1 + text_line(input.after(1))?.len());
+        rest.has_word(rest.line_break()?, b"content-")
     }
 
-    /// Whether the part that begins has text, such as a camera's events.
-    pub fn take_text_part(&mut self) -> bool {
-        std::mem::take(&mut self.is_text) && !self.boundary.is_empty()
+    pub fn content(&self) -> &Content {
+        &self.content
     }
 
-    pub fn on_frame(&mut self) {
-        self.is_in_head = false;
-        self.is_text = false;
+    /// The body begins, with a frame or with other bytes.
+    pub fn on_body(&mut self) {
+        self.place = Place::Body;
+        self.content = Content::default();
+    }
+
+    fn on_header(&mut self, line: &[u8]) {
+        let lower = line.to_ascii_lowercase();
+        let has = |word: &str| memmem::find(&lower, word.as_bytes());
+        if lower.starts_with(b"content-type") {
+            self.content.is_text = ["text/", "/xml", "/json", "multipart/"].into_iter().any(|word| has(word).is_some());
+        } else if lower.starts_with(b"content-transfer-encoding") {
+            self.content.is_base64 = has("base64").is_some();
+        }
+        if let (true, Some(at)) = (self.content.is_text, has("boundary=")) {
+            let value =
+                line[at + "boundary=".len()..].split(|byte| b"\";".contains(byte)).find(|text| !text.is_empty());
+            if let Some(value) = value {
+                self.boundaries.learn(&[b"--", value.trim_ascii_end()].concat());
+            }
+        }
     }
 }
 
-/// Up to the first byte that no text in UTF-8 has.
-fn line_of(input: Input<'_>) -> Option<&[u8]> {
-    let is_text = |byte: &&u8| matches!(byte, b'\t' | b' '..0xf8);
-    let length = input.bytes.iter().take(LINE_BYTES_MAX).take_while(is_text).count();
-    (length < input.bytes.len() || input.is_ended).then(|| &input.bytes[..length])
+/// The length of the text at the start, if a first boundary follows it; otherwise 0.
+///
+/// That text may have lines of dashes, too. The boundary is the last one before a `Content-` header or a frame.
+pub fn preamble_bytes(input: Input<'_>) -> Option<usize> {
+    let mut candidates = Vec::new();
+    let mut at = 0;
+    while at < TEXT_BYTES_MAX && !input.has_word(at, b"content-")? {
+        let line = header_line(input.after(at))?;
+        let line_break = input.after(at + line.len()).line_break()?;
+        if line_break == 0 || line.contains(&0) {
+            break;
+        }
+        let next = at + line.len() + line_break;
+        if line.starts_with(b"--") {
+            let following = header_line(input.after(next))?;
+            if following.is_empty() || is_header(following) {
+                candidates.push((at, line.trim_ascii_end()));
+            }
+        }
+        at = next;
+    }
+    let Some((_, boundary)) = candidates.last() else { return Some(0) };
+    Some(candidates.iter().find(|(_, line)| line == boundary).map_or(0, |(at, _)| *at))
+}
+
+/// Also the continuation of one.
+fn is_header(line: &[u8]) -> bool {
+    let after_name = line.iter().find(|byte| **byte == b':' || **byte < b' ');
+    matches!(line.first(), Some(b' ' | b'\t')) || after_name == Some(&b':')
+}
+
+/// Up to a line break or a frame.
+fn header_line(input: Input<'_>) -> Option<&[u8]> {
+    let text = &input.bytes[..input.bytes.len().min(TEXT_BYTES_MAX)];
+    let line = &text[..memchr2(b'\r', b'\n', text).unwrap_or(text.len())];
+    for at in memchr2_iter(JPEG_START[0], PNG_START[0], line) {
+        if input.has(at, JPEG_START)? || input.has(at, PNG_START)? {
+            return Some(&line[..at]);
+        }
+    }
+    (line.len() < input.bytes.len() || input.is_ended).then_some(line)
+}
+
+/// Up to a frame, or the first byte that no text in UTF-8 has.
+fn text_line(input: Input<'_>) -> Option<&[u8]> {
+    for (at, byte) in input.bytes.iter().enumerate() {
+        if at == LINE_BYTES_MAX || !matches!(byte, b'\t' | b' '..0xf8) || input.has(at, PNG_START)? {
+            return Some(&input.bytes[..at]);
+        }
+    }
+    input.is_ended.then_some(input.bytes)
 }

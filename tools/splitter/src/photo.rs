@@ -1,7 +1,7 @@
 //! A JPEG with the further pictures that it announces, such as a gain map or a second view.
 //!
-//! An editor may have removed those. So the next picture belongs to it only if it has the announced length, says so
-//! itself, or follows one that did.
+//! An editor may have removed those. So the next picture belongs to it only if it has the announced length, or says
+//! so itself. Otherwise it may be the next frame.
 
 use crate::announced::{Announced, Further};
 use crate::jpeg::Walk;
@@ -53,7 +53,7 @@ impl Photo {
         let is_padded = length < wanted.length
             && picture.decided(other.map_or(Some(true), |byte| byte.map(|_| false)))?
             && !picture.has(wanted.length - 1, JPEG_START)?;
-        let belongs = length == wanted.length || is_padded || self.taken > 0 || self.next.announced.is_secondary();
+        let belongs = length == wanted.length || is_padded || self.next.announced.is_secondary();
         if belongs {
             self.end = self.at + if is_padded { wanted.length } else { length };
         }

@@ -1,4 +1,4 @@
-//! Looks at bytes that may not have come yet.
+//! Looks at bytes that may not have come yet, and names those that are skipped.
 
 /// A frame that has not ended after so many bytes ends the command.
 pub const FRAME_BYTES_MAX: usize = 256 << 20;
@@ -10,6 +10,28 @@ pub const PADDING: &[u8] = b"\0\xff\r\n\t ";
 
 /// The length of a whole picture. Of a broken one, how many bytes are certainly its own.
 pub type Outcome = Result<usize, usize>;
+
+/// Bytes that are in no frame. Padding and the headers of parts do not count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Run {
+    pub offset: u64,
+    pub bytes: u64,
+    pub kind: Skip,
+}
+
+/// What skipped bytes begin with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Skip {
+    /// A repeated end marker, or a part with text.
+    Harmless,
+    Broken,
+    /// It may be a picture in another format, or the rest of one.
+    Unknown,
+    /// A few bytes after a frame. They are `Unknown`, unless the next frame has a `Trailer`.
+    MaybeTrailer,
+    /// What the camera appends to every frame.
+    Trailer,
+}
 
 /// The stream from some point on, as far as it has come.
 #[derive(Clone, Copy)]
@@ -30,6 +52,18 @@ impl<'a> Input<'a> {
     pub fn has(self, at: usize, wanted: &[u8]) -> Option<bool> {
         let rest = self.after(at).bytes;
         if rest.starts_with(wanted) { Some(true) } else { self.decided((!wanted.starts_with(rest)).then_some(false)) }
+    }
+
+    /// As `has`, in any case of letters.
+    pub fn has_word(self, at: usize, word: &[u8]) -> Option<bool> {
+        let rest = self.after(at).bytes;
+        let is_same = rest.iter().zip(word).all(|(one, other)| one.eq_ignore_ascii_case(other));
+        self.decided((!is_same || rest.len() >= word.len()).then_some(is_same))
+    }
+
+    /// The length of the line break at the start, or 0.
+    pub fn line_break(self) -> Option<usize> {
+        Some(if self.has(0, b"\r\n")? { 2 } else { usize::from(self.has(0, b"\n")?) })
     }
 
     /// What needs more bytes is false once the stream has ended.

@@ -1,5 +1,6 @@
 //! Streams of made-up pictures, in random reads. `HELIO_SEED` chooses other ones.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use proto::checksum::crc32;
 
 use super::{Format, PNG_START, Piece, Run, Skip, Splitter};
@@ -13,6 +14,12 @@ impl Maker {
     fn below(&mut self, end: usize) -> usize {
         self.state = self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.state >> 33) as usize % end
+    }
+
+    /// One of the texts between `|`.
+    fn one_of(&mut self, texts: &'static [u8]) -> &'static [u8] {
+        let all = Vec::from_iter(texts.split(|byte| *byte == b'|'));
+        all[self.below(all.len())]
     }
 
     /// What libjpeg passes over between two segments.
@@ -46,6 +53,16 @@ impl Maker {
         parts.push(b"\xff\xd9".to_vec());
         parts.retain(|part| !part.is_empty());
         parts.iter().fold(b"\xff\xd8".to_vec(), |all, part| [&all, self.oddity(), part].concat())
+    }
+
+    /// It has a second scan.
+    fn progressive(&mut self) -> Vec<u8> {
+        let mut jpeg = self.jpeg(&[]);
+        let find = |marker: &[u8]| memchr::memmem::find(&jpeg, marker).unwrap();
+        let size_at = find(b"\xff\xc0");
+        let scan_at = find(b"\xff\xc4");
+        jpeg[size_at + 1] = 0xc2;
+        [&jpeg[..jpeg.len() - 2], &jpeg[scan_at..]].concat()
     }
 
     fn with_thumbnail(&mut self) -> Vec<u8> {
@@ -117,6 +134,15 @@ fn is_loss(piece: &Piece) -> bool {
     !matches!(piece, Piece::Frame(..) | Piece::Skipped(Run { kind: Skip::Harmless, .. }))
 }
 
+fn seeds() -> std::ops::Range<u64> {
+    let first = std::env::var("HELIO_SEED").map_or(0, |seed| seed.parse().unwrap());
+    first..first + 1000
+}
+
+fn kinds(pieces: &[Piece]) -> Vec<Skip> {
+    pieces.iter().filter_map(|piece| if let Piece::Skipped(run) = piece { Some(run.kind) } else { None }).collect()
+}
+
 #[test]
 fn each_picture_arrives_once_and_unchanged() {
     const JOINTS: [[&[u8]; 2]; 7] = [
@@ -128,8 +154,7 @@ fn each_picture_arrives_once_and_unchanged() {
         [b"bare\r\nContent-type: image/jpeg\r\n\r\n", b"\r\n"],
         [b"--b\r\nContent-Type: text/xml\r\n\r\n<motion/>\r\n--b\r\n\r\n", b"\r\n"],
     ];
-    let first = std::env::var("HELIO_SEED").map_or(0, |seed| seed.parse().unwrap());
-    for seed in first..first + 1000 {
+    for seed in seeds() {
         let mut maker = Maker { state: seed, has_oddities: true };
         let pictures = Vec::from_iter((0..8).map(|_| maker.any()));
         let [before, after] = JOINTS[maker.below(JOINTS.len())];
@@ -150,13 +175,6 @@ fn frame_that_is_cut_anywhere_is_reported_and_costs_no_other() {
             assert_eq!(maker.split(&cut[..end]), expected);
             let stream = [&cut[..end], &whole.concat()].concat();
             let pieces = maker.split(&stream);
-            // If the length of the cut Exif leads just to a segment of a later frame, libjpeg sees one picture, too.
-            let exif_end = 22 + usize::from(u16::from_be_bytes([stream[22], stream[23]]));
-            let next = stream.get(exif_end..).and_then(<[u8]>::first_chunk);
-            if (22..exif_end).contains(&end) && next.copied().is_some_and(super::jpeg::begins_segment) {
-                assert_eq!(frames(&pieces).concat(), stream);
-                continue;
-            }
             assert!(pieces[..2] == expected && frames(&pieces) == whole, "{format:?} of {end} bytes");
         }
     }
@@ -192,4 +210,157 @@ fn frame_goes_with_its_last_byte_and_an_oversized_chunk_is_not_awaited() {
     splitter.push(&[PNG_START, b"\x7f\0\0\0IDAT"].concat());
     assert_eq!(splitter.take_piece(), Some(Piece::Broken(Format::Png)));
     assert_eq!(maker.split(b"GIF89a\0")[0], Piece::Foreign);
+}
+
+#[test]
+fn cut_frame_takes_no_bytes_of_the_next_one_wherever_its_last_segment_leads() {
+    for seed in seeds().take(20) {
+        let mut maker = Maker { state: seed, has_oddities: false };
+        let with_jfif = [maker.with_thumbnail(), maker.with_thumbnail(), maker.jpeg(&[]), maker.progressive()];
+        // Many cameras begin with Exif, or with their tables.
+        let without = with_jfif.clone().map(|jpeg| [&jpeg[..2], &jpeg[20..]].concat());
+        for [cut, others @ ..] in [with_jfif, without] {
+            for (end, next) in (4..cut.len()).flat_map(|end| others.iter().map(move |next| (end, next))) {
+                let stream = [&cut[..end], next].concat();
+                let pieces = maker.split(&stream);
+                let is_joined = frames(&pieces).iter().any(|frame| frame.len() > end && stream.starts_with(frame));
+                // Metadata that lacks its last two bytes, and a frame that begins otherwise: byte for byte, that is
+                // a sound picture whose metadata is padded with FF D8.
+                let is_padding = stream[4..6] == (end as u16 - 2).to_be_bytes() && next[3] != cut[3];
+                assert!(!is_joined || is_padding, "seed {seed}, {end} bytes");
+            }
+        }
+    }
+}
+
+#[test]
+fn frame_is_not_taken_for_a_picture_that_an_editor_has_removed() {
+    let mut maker = Maker { state: 4, has_oddities: false };
+    let second = maker.jpeg(&[]);
+    let xmp = format!("http://ns.adobe.com/xap/1.0/\0Item:Length='{}' Item:Length='9999'", second.len());
+    let photo = [maker.jpeg(&segment(0xe1, xmp.as_bytes())), second].concat();
+    let next = maker.jpeg(&[]);
+    assert_eq!(frames(&maker.split(&[&photo[..], &next].concat())), [&photo, &next]);
+}
+
+#[test]
+fn whatever_rfc_2046_allows_is_taken() {
+    const PREAMBLES: &[u8] =
+        b"|\r\n|This is MIME.\r\n|Gr\xfc\xdfe\r\n---\r\n\r\nmore\r\n|a: b\r\n|-- note --\r\n\r\ntext\r\n";
+    const HEADERS: &[u8] = b"|Content-Type: image/jpeg\r\n|X-Place: K\xf6ln \xfc\xff\r\ncontent-length: 1\r\n|\
+        X-$!~: \x1b$B\x83\x4a\0\r\n|Content-Type:\r\n\timage/jpeg;\r\n name=\"a\"\r\n|X-\xc4 : 1\r\n";
+    for seed in seeds() {
+        let mut maker = Maker { state: seed, has_oddities: true };
+        let boundary = maker.one_of(b"--shot|--a b'()+_,-./:=?|------|--=_1");
+        let mut stream = maker.one_of(PREAMBLES).to_vec();
+        let mut pictures = Vec::new();
+        for _ in 0..6 {
+            stream.extend([boundary, maker.one_of(b"| \t"), b"\r\n"].concat());
+            // Within a line, a boundary is ordinary text.
+            let quoting = maker.jpeg(&segment(0xfe, &[b"see ", boundary, b"\r\n\r\n"].concat()));
+            let picture = if maker.below(4) == 0 { quoting } else { maker.any() };
+            let part = match maker.below(8) {
+                0 => {
+                    let lines =
+                        BASE64_STANDARD.encode(&picture).into_bytes().chunks(76).collect::<Vec<_>>().join(&b'\n');
+                    [b"Content-Transfer-Encoding: BASE64\r\n\r\n", &lines[..]].concat()
+                }
+                1 => {
+                    let head = b"Content-Type: multipart/mixed;\r\n boundary=\"inner\"\r\n\r\nhello\r\n--inner\r\n\r\n";
+                    [head, &picture[..], b"\r\n--inner--\r\nbye"].concat()
+                }
+                2 => [b"\r\n\r\n", boundary, b"\r\nX-Long: ", &[b'x'; 5000], b"\r\n\r\n", &picture].concat(),
+                _ => [maker.one_of(HEADERS), b"\r\n", &picture].concat(),
+            };
+            stream.extend([&part[..], b"\r\n"].concat());
+            pictures.push(picture);
+        }
+        stream.extend([boundary, maker.one_of(b"|--|--\r\n|-- \r\nThe end.\r\n\x01")].concat());
+        let pieces = maker.split(&stream);
+        assert!(frames(&pieces) == pictures && !pieces.iter().any(is_loss), "seed {seed}");
+    }
+}
+
+#[test]
+fn damaged_or_foreign_part_costs_no_other_and_joins_none() {
+    const JOINTS: &[u8] =
+        b"\r\n--shot\r\n\r\n|\n--shot\nContent-Type: image/jpeg\n\n|--shot\r\nContent-Length: 5\r\n\r\n|\
+        \r\nframe\r\nContent-Type: image/jpeg\r\n\r\n";
+    for seed in seeds() {
+        let mut maker = Maker { state: seed, has_oddities: false };
+        let joint = maker.one_of(JOINTS);
+        let mut stream = Vec::new();
+        let mut pictures = Vec::new();
+        let mut losses = 0;
+        for _ in 0..8 {
+            let picture = maker.jpeg(&[]);
+            let cut = 3 + maker.below(picture.len() - 3);
+            let part = match maker.below(6) {
+                0 => &picture[..cut],
+                1 => &picture[cut.min(100)..],
+                2 => maker.one_of(b"<event>door</event>|\x01\x02 sound"),
+                _ => &picture[..],
+            };
+            stream.extend([joint, part].concat());
+            if part == picture {
+                pictures.push(picture);
+            } else {
+                losses += 1;
+            }
+        }
+        let pieces = maker.split(&[&stream, joint].concat());
+        assert!(frames(&pieces) == pictures && !pieces.contains(&Piece::Foreign), "seed {seed}");
+        let reported = kinds(&pieces).iter().filter(|kind| matches!(kind, Skip::Broken | Skip::Unknown)).count();
+        assert!(reported >= losses, "seed {seed}");
+    }
+}
+
+#[test]
+fn frame_of_a_part_does_not_wait_for_the_next_boundary_which_may_be_new() {
+    let mut maker = Maker { state: 5, has_oddities: false };
+    let mut splitter = Splitter::default();
+    for number in 0..20 {
+        let frame = maker.jpeg(&[]);
+        splitter.push(
+            &[format!("\r\n--shot{}\r\nContent-Type: image/jpeg\r\n\r\n", number / 2).as_bytes(), &frame].concat(),
+        );
+        assert_eq!(splitter.take_piece(), Some(Piece::Frame(Format::Jpeg, frame)));
+    }
+}
+
+#[test]
+fn boundaries_inside_a_part_do_not_displace_that_of_the_stream() {
+    let mut maker = Maker { state: 7, has_oddities: false };
+    let frame = maker.jpeg(&[]);
+    let (top, bottom) = frame.split_at(frame.len() - 8);
+    let joint = b"\r\n--shot\r\n\r\n";
+    let others = b"--1\r\n--2\r\n--3\r\n--4\r\n--5\r\n\r\n";
+    let stream = [joint, &frame[..], joint, others, top, joint, bottom].concat();
+    assert_eq!(frames(&maker.split(&stream)), [&frame]);
+}
+
+#[test]
+fn steady_trailer_is_told_from_a_loss() {
+    for seed in seeds() {
+        let mut maker = Maker { state: seed, has_oddities: false };
+        let joint = maker.one_of(b"|\r\n--shot\r\nContent-Type: image/jpeg\r\n\r\n");
+        let pictures = Vec::from_iter((0..8).map(|_| maker.jpeg(&[])));
+        let mut stream = Vec::new();
+        for (number, picture) in pictures.iter().enumerate() {
+            // Once it is steady, it may even look like a marker.
+            let start = maker.one_of(if number < 3 { b"c|\0\0c|\xffc" } else { b"c|\xff\xd8\0|\xff\xe1" });
+            let trailer = [start, format!("am{}", number * 37).as_bytes()].concat();
+            stream.extend([joint, picture, &trailer].concat());
+        }
+        let pieces = maker.split(&stream);
+        assert!(frames(&pieces) == pictures, "seed {seed}");
+        assert_eq!(kinds(&pieces), [&[Skip::MaybeTrailer][..], &[Skip::Trailer; 7]].concat(), "seed {seed}");
+    }
+    let mut maker = Maker { state: 6, has_oddities: false };
+    let frame = maker.jpeg(&[]);
+    for other in [&b"GIF89a"[..], b"BM\x46\0\0\0\0\0\0\0\x36", &[1; 5000]] {
+        assert_eq!(kinds(&maker.split(&[&frame, other].concat().repeat(3))), [Skip::Unknown; 3]);
+    }
+    let seldom = [&frame[..], b"x", &frame].concat().repeat(3);
+    assert_eq!(kinds(&maker.split(&seldom)), [Skip::MaybeTrailer; 3]);
 }

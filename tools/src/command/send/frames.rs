@@ -15,7 +15,7 @@ use proto::name::check_file_name;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use sources::image::Subject;
-use splitter::{FRAME_BYTES_MAX, Format, Piece, Run, Skip, Splitter};
+use splitter::{FRAME_BYTES_MAX, Format, Piece, Run, Skip, Splitter, TRAILER_GROWTH_BYTES_MAX};
 use terminal::exit::{Cause, Failure, send_failure};
 use terminal::table::counted;
 
@@ -25,6 +25,8 @@ use crate::process::signals::{self, Second};
 
 /// The frames under way have at most so many bytes, unless it is only one.
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
+/// So many faults wait for the results of earlier frames.
+const REPORTS_MAX: usize = 4096;
 const READ_BYTES: usize = 64 << 10;
 /// How often results and signals are checked while no bytes come.
 const LOOK: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
@@ -54,12 +56,15 @@ pub fn run(arguments: &SendArguments, given: Details, options: Options) -> Resul
         watch,
         tally: Tally::new(arguments),
         in_flight: VecDeque::new(),
+        maybe_trailer: None,
+        has_trailers: false,
         frames: 0,
         harmless_bytes: 0,
         unknown_bytes: 0,
         halted_by: None,
     };
     let read = stream.read_all(&stop);
+    stream.give_up_trailer();
     while stream.settle_oldest() {}
     stream.halted_by.into_iter().for_each(advise);
     if stream.harmless_bytes > 0 {
@@ -81,6 +86,9 @@ struct Stream<'a> {
     watch: Watch,
     tally: Tally<'a>,
     in_flight: VecDeque<Flight>,
+    /// With the number of the frame that it follows.
+    maybe_trailer: Option<(Run, u64)>,
+    has_trailers: bool,
     frames: u64, // so far, with the broken ones
     harmless_bytes: u64,
     unknown_bytes: u64,
@@ -92,6 +100,14 @@ struct Flight {
     description: Description,
     bytes: usize,
     pending: PendingImage,
+    /// Those that follow it in the stream. Results are printed in that order, and reading does not wait for them.
+    faults: Vec<Fault>,
+}
+
+/// What was not sent.
+enum Fault {
+    Broken { name: String },
+    Skipped(Run),
 }
 
 impl Stream<'_> {
@@ -123,6 +139,7 @@ impl Stream<'_> {
         }
         splitter.end();
         std::iter::from_fn(|| splitter.take_piece()).try_for_each(|piece| self.on_piece(piece))?;
+        self.give_up_trailer();
         if self.frames == 0 {
             return Err(Failure::new(Cause::File, format!("standard input has no frame; {REMEDY}")));
         }
@@ -139,14 +156,14 @@ impl Stream<'_> {
     }
 
     fn on_piece(&mut self, piece: Piece) -> Result<(), Failure> {
+        if !matches!(piece, Piece::Skipped(_)) && self.maybe_trailer.is_some_and(|(_, frame)| frame < self.frames) {
+            self.give_up_trailer();
+        }
         match piece {
             Piece::Frame(format, bytes) => return self.begin(format, bytes),
             Piece::Broken(format) => {
                 self.frames += 1;
-                let name = name_of(self.arguments, self.frames, format);
-                while self.settle_oldest() {} // Results are printed in the order of the stream.
-                let text = "is cut or damaged; nothing is sent up to the next whole frame";
-                self.tally.failed(&subject_of(&name), &Failure::new(Cause::File, text));
+                self.on_fault(Fault::Broken { name: name_of(self.arguments, self.frames, format) });
             }
             Piece::Foreign => return Err(no_frames()),
             Piece::Skipped(run) => self.on_skipped(run),
@@ -155,14 +172,56 @@ impl Stream<'_> {
     }
 
     fn on_skipped(&mut self, run: Run) {
-        let subject = subject_of("standard input");
-        let skipped = format!("skipped {}", counted(run.bytes, "byte"));
         match run.kind {
             Skip::Harmless => self.harmless_bytes += run.bytes,
-            Skip::Broken => self.tally.warn(&subject, &format!("{skipped} from byte {} on", run.offset)),
+            Skip::Broken => self.on_fault(Fault::Skipped(run)),
             Skip::Unknown => {
                 self.unknown_bytes += run.bytes;
-                while self.settle_oldest() {}
+                self.on_fault(Fault::Skipped(run));
+            }
+            Skip::MaybeTrailer => {
+                self.give_up_trailer();
+                self.maybe_trailer = Some((run, self.frames));
+            }
+            Skip::Trailer => {
+                self.maybe_trailer.take_if(|(first, _)| first.bytes.abs_diff(run.bytes) <= TRAILER_GROWTH_BYTES_MAX);
+                if !std::mem::replace(&mut self.has_trailers, true) {
+                    let bytes = counted(run.bytes, "byte");
+                    note!("helio: the camera appends {bytes} to each frame; they are left out of the images");
+                }
+            }
+        }
+    }
+
+    /// The next frame had no trailer, so these bytes were none either.
+    fn give_up_trailer(&mut self) {
+        if let Some((run, _)) = self.maybe_trailer.take() {
+            self.on_skipped(Run { kind: Skip::Unknown, ..run });
+        }
+    }
+
+    fn on_fault(&mut self, fault: Fault) {
+        while self.in_flight.iter().map(|flight| flight.faults.len()).sum::<usize>() >= REPORTS_MAX {
+            self.settle_oldest();
+        }
+        match self.in_flight.back_mut() {
+            Some(flight) => flight.faults.push(fault),
+            None => self.report_fault(fault),
+        }
+    }
+
+    fn report_fault(&mut self, fault: Fault) {
+        match fault {
+            Fault::Broken { name } => {
+                let text = "is cut or damaged; nothing is sent up to the next whole frame";
+                self.tally.failed(&subject_of(&name), &Failure::new(Cause::File, text));
+            }
+            Fault::Skipped(run) => {
+                let subject = subject_of("standard input");
+                let skipped = format!("skipped {}", counted(run.bytes, "byte"));
+                if run.kind == Skip::Broken {
+                    return self.tally.warn(&subject, &format!("{skipped} from byte {} on", run.offset));
+                }
                 let text = format!("byte {} begins no JPEG or PNG: {skipped}", run.offset);
                 self.tally.passed_over(&subject, &Failure::new(Cause::File, text));
             }
@@ -189,7 +248,7 @@ impl Stream<'_> {
             image = image.idempotency_key(format!("{key}/frame/{}", self.frames));
         }
         match self.sender.start(image) {
-            Ok(pending) => self.in_flight.push_back(Flight { description, bytes, pending }),
+            Ok(pending) => self.in_flight.push_back(Flight { description, bytes, pending, faults: Vec::new() }),
             Err(error) => {
                 while self.settle_oldest() {}
                 self.report(&description, Err(error));
@@ -208,6 +267,7 @@ impl Stream<'_> {
         while let Some(outcome) = self.in_flight.front().and_then(|flight| flight.pending.outcome()) {
             let flight = self.in_flight.pop_front().expect("it has an outcome");
             self.report(&flight.description, outcome);
+            self.report_faults(flight.faults);
         }
         if self.in_flight.is_empty() {
             self.watch.on_news(); // A quiet camera is no reason to check the cluster.
@@ -219,7 +279,12 @@ impl Stream<'_> {
         let Some(flight) = self.in_flight.pop_front() else { return false };
         let outcome = flight.pending.wait_with(|_, _| self.watch.on_news());
         self.report(&flight.description, outcome);
+        self.report_faults(flight.faults);
         true
+    }
+
+    fn report_faults(&mut self, faults: Vec<Fault>) {
+        faults.into_iter().for_each(|fault| self.report_fault(fault));
     }
 
     fn report(&mut self, description: &Description, outcome: Result<Receipt, SendError>) {

@@ -1,0 +1,82 @@
+//! Tells the few bytes that some cameras append to every frame, such as a counter, from bytes that were lost.
+
+use crate::reading::{Input, Run, Skip};
+
+const TRAILER_BYTES_MAX: u64 = 4096;
+/// Two trailers may differ by so much, since numbers in a text grow longer.
+pub const TRAILER_GROWTH_BYTES_MAX: u64 = 8;
+/// How GIF, WebP, TIFF, PGM and PPM begin. Such a picture is no trailer.
+const OTHER_FORMATS: [&[u8]; 6] = [b"GIF8", b"RIFF", b"II*\0", b"MM\0*", b"P5\n", b"P6\n"];
+const BMP_HEAD_BYTES: usize = 10;
+
+#[derive(Default)]
+pub struct Trailers {
+    frame_end: Option<u64>, // while a trailer may begin there
+    /// The lengths of what followed the last frame, and the one before it.
+    last: Option<u64>,
+    before: Option<u64>,
+    steady_bytes: Option<u64>,
+}
+
+impl Trailers {
+    pub fn on_frame(&mut self, end: u64) {
+        self.before = self.last.take();
+        self.frame_end = Some(end);
+    }
+
+    /// A repeated end marker, which is reported by itself.
+    pub fn on_end_marker(&mut self, end: u64) {
+        self.frame_end = self.frame_end.and(Some(end));
+    }
+
+    /// What follows is no trailer.
+    pub fn on_other(&mut self) {
+        self.frame_end = None;
+    }
+
+    /// Unknown bytes begin here.
+    pub fn on_unknown(&mut self, input: Input<'_>) -> Option<()> {
+        if self.frame_end.is_some() && begins_picture(input)? {
+            self.on_other();
+        }
+        Some(())
+    }
+
+    pub fn is_steady(&self) -> bool {
+        self.steady_bytes.is_some()
+    }
+
+    /// Whether the run is about as long as the camera's trailers.
+    pub fn is_usual(&self, run: Run) -> bool {
+        let Some(bytes) = self.length_of(run) else { return false };
+        self.steady_bytes.is_some_and(|steady| bytes <= steady + TRAILER_GROWTH_BYTES_MAX)
+            || self.before.is_some_and(|before| before.abs_diff(bytes) <= TRAILER_GROWTH_BYTES_MAX)
+    }
+
+    /// A run that has ended. If it is a trailer, it includes the padding with which that begins.
+    pub fn judge(&mut self, run: Run) -> Run {
+        let Some(bytes) = self.length_of(run) else {
+            self.on_other();
+            return run;
+        };
+        let kind = if self.is_usual(run) { Skip::Trailer } else { Skip::MaybeTrailer };
+        if kind == Skip::Trailer {
+            self.steady_bytes = self.steady_bytes.max(Some(bytes));
+        }
+        self.last = Some(bytes);
+        self.on_other();
+        Run { offset: run.offset + run.bytes - bytes, bytes, kind }
+    }
+
+    fn length_of(&self, run: Run) -> Option<u64> {
+        let bytes = run.offset + run.bytes - self.frame_end?;
+        (run.kind == Skip::Unknown && bytes <= TRAILER_BYTES_MAX).then_some(bytes)
+    }
+}
+
+fn begins_picture(input: Input<'_>) -> Option<bool> {
+    if input.has(0, b"BM")? {
+        return input.decided(input.array::<BMP_HEAD_BYTES>(0).map(|head| head.ends_with(&[0; 4])));
+    }
+    OTHER_FORMATS.iter().try_fold(false, |begins, start| Some(begins || input.has(0, start)?))
+}
