@@ -38,6 +38,7 @@ pub use crate::console::signing_in::ConsoleToken;
 pub use crate::console::thumbnails::Decoder;
 pub use crate::s3::{S3Secret, S3SecretError};
 pub use crate::server::Plain;
+use crate::server::basic;
 use crate::server::can_stop;
 use crate::server::guard::{self, Guard};
 pub use crate::server::https::{CertificateError, Certificates};
@@ -323,6 +324,7 @@ fn routes(apis: OpenApiRouter<Arc<Door>>, door: Arc<Door>, guard: Arc<Guard>, re
         })
         // `send` counts by itself, against the cluster's limit.
         .layer(DefaultBodyLimit::disable())
+        .layer(middleware::from_fn_with_state(door.options.key.is_some(), basic::admit))
         .layer(middleware::from_fn_with_state(readiness, identity::check))
         .layer(middleware::from_fn_with_state(guard, guard::check))
         .layer(SetResponseHeaderLayer::overriding(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")))

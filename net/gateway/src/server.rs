@@ -5,6 +5,7 @@
 //! ```
 //! Every wait for the client is a read or a write on the socket, and `line` bounds those. No route needs a timeout of its own for a client.
 
+pub mod basic;
 pub mod can_stop;
 mod crowd;
 pub mod guard;

@@ -1,6 +1,7 @@
 //! The server under all routes: HTTPS, silent and slow clients, crowds, probes and pages of other sites.
 
 mod alerts;
+mod basic;
 mod crowds;
 mod https;
 mod load;

@@ -153,7 +153,8 @@ fn completed(mut document: Value) -> Value {
     components["securitySchemes"]["token"] = json!({
         "type": "http",
         "scheme": "bearer",
-        "description": "The token of a client's key file, for clusters with keys.",
+        "description": "The token of a client's key file, for clusters with keys. An upload that comes from no \
+                        browser may give it as the password of Basic authentication instead.",
     });
     components["headers"]["Note"] = json!({
         "description": "Something in the request was changed or ignored. There is one header for each such thing.",

@@ -1,0 +1,36 @@
+//! A camera uploads with its token as a password, and no web page can make use of that.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use cluster::keyring::token_in;
+
+use super::site::Site;
+
+#[test]
+fn only_uploads_that_come_from_no_browser_take_a_password() {
+    let site = Site::start(1, |_| Vec::new());
+    let basic = |password: &str| format!("Basic {}", BASE64_STANDARD.encode(format!("anyone:{password}")));
+    let right = basic(&token_in(site.file("camera.pem")).unwrap());
+    // The status, and whether a password is asked for.
+    let ask = |line: &str, headers: &[(&str, &str)], body: &[u8]| {
+        let answer = cluster::http::ask(site.doors[0], line, headers, body).unwrap();
+        assert!(answer.status != 401 || answer.head.contains("www-authenticate: Bearer"), "{}", answer.head);
+        (answer.status, answer.head.contains("www-authenticate: Basic"))
+    };
+    let upload = "POST /v1/images?from=camera&to=gallery";
+    assert_eq!(ask(upload, &[], b"cat"), (401, true));
+    assert_eq!(ask(upload, &[("Authorization", &basic("wrong"))], b"cat"), (401, true));
+    assert_eq!(ask(upload, &[("Authorization", &basic(""))], b"cat"), (401, true));
+    assert_eq!(ask(upload, &[("Authorization", &right)], b"cat"), (201, false));
+    let resumable = [("Authorization", &right[..]), ("Tus-Resumable", "1.0.0"), ("Upload-Length", "3")];
+    assert_eq!(ask("POST /v1/uploads?from=camera&to=gallery", &resumable, b""), (201, false));
+
+    let own = format!("http://{}", site.doors[0]);
+    for browser in [("Origin", &own[..]), ("Sec-Fetch-Site", "same-origin"), ("Sec-Fetch-Site", "cross-site")] {
+        assert_eq!(ask(upload, &[browser], b"cat"), (401, false), "{browser:?}");
+        assert_eq!(ask(upload, &[browser, ("Authorization", &right)], b"cat"), (401, false), "{browser:?}");
+    }
+    for line in ["GET /v1/inboxes/gallery", "GET /v1/inboxes/gallery/1", "PUT /v1/inboxes/other", "GET /metrics"] {
+        assert_eq!(ask(line, &[("Authorization", &right)], b""), (401, false), "{line}");
+    }
+    assert_eq!(site.helio(&["find", "gallery", "--json"]).ok().stdout.lines().count(), 1);
+}
