@@ -13,18 +13,25 @@ import { titleOf } from "./selection.js";
  */
 
 /**
- * Nothing unless there is something else to see: an image that was only sent on has the same bytes as its input.
+ * The image at a place with its input and results, as far as the cluster has them and the key may see them.
  * @param {import("./selection.js").Selection} selection
  * @param {number} place
+ * @param {AbortSignal} signal
+ * @returns {Promise<Located | undefined>}
+ */
+export async function locate({ name, state }, place, signal) {
+  const query = new URLSearchParams({ name, place: `${place}`, inbox: state.inbox, seen: "1" });
+  return (await json(`v1/where?${query}`, { signal })).images[0];
+}
+
+/**
+ * Nothing unless there is something else to see: an image that was only sent on has the same bytes as its input.
+ * @param {Located} own
  * @param {AbortSignal} signal
  * @param {(direction: 1 | -1) => void} onSwipe
  * @returns {Promise<Counterpart | undefined>}
  */
-export async function counterpartOf({ name, state }, place, signal, onSwipe) {
-  const query = new URLSearchParams({ name, place: `${place}`, inbox: state.inbox, seen: "1" });
-  /** @type {Located | undefined} */
-  const own = (await json(`v1/where?${query}`, { signal })).images[0];
-  if (!own) return undefined;
+export async function counterpartOf(own, signal, onSwipe) {
   const others = own.related.filter(({ checksum, receivers }) => checksum !== own.checksum && receivers.some(({ href }) => href));
   // A worker's result comes after its further outputs.
   const other = others.find(({ record }) => record === own.input) ?? others.filter(({ record }) => own.results.includes(record)).at(-1);

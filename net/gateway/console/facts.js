@@ -8,8 +8,33 @@ const LINEAGE = ["input", "output", "output_of"];
 
 /** @typedef {import("./selection.js").Image} Image */
 
-/** @param {Image} image */
+/** @param {import("./selection.js").Details} image */
 export const labelsOf = (image) => Object.entries(image.labels ?? {}).filter(([key]) => !LINEAGE.includes(key));
+
+/**
+ * Says who has given which labels, where a person's name stands near those of a model.
+ * @param {Image} image
+ * @param {import("./counterpart.js").Located} [located]
+ * @returns {string[]} Sentences.
+ */
+export function authorsOf(image, located) {
+  const input = located?.related.find(({ record }) => record === located.input);
+  const results = located?.related.filter(({ record }) => located.results.includes(record)) ?? [];
+  const labels = labelsOf(image);
+  const inherited = labels.filter(([key, value]) => input?.labels?.[key] === value);
+  const finisher = stageOf(image) === "received" ? handlerOf(image)?.[1] : undefined;
+  const sentences = [];
+  if (finisher && labels.length) sentences.push(`The image arrived with these labels, before ${finisher} saw it.`);
+  if (inherited.length) sentences.push(`It had ${listed(inherited)} before ${image.from} sent it on.`);
+  for (const result of results.filter(({ labels: own }) => !own?.output)) {
+    const given = labelsOf(result).filter(([key, value]) => image.labels?.[key] !== value);
+    sentences.push(`${result.from} sent it on with ${given.length ? listed(given) : "no new label"}.`);
+  }
+  return sentences;
+}
+
+/** @param {string[][]} labels */
+const listed = (labels) => labels.map((label) => label.join("=")).join(", ");
 
 /**
  * @param {Image} image

@@ -99,7 +99,7 @@ export async function gallery([name = ""], draw, signal, query, rights) {
         matches.update();
         undone.update();
         bar.classList.toggle("idle", roll.isEmpty);
-        refill(news, ...(roll.isEmpty ? sentence(whyEmpty(selection)) : []));
+        refill(news, ...(roll.isEmpty ? [...sentence(whyEmpty(selection)), ...matches.inHistory] : []));
         note();
         isHurried = nap.signal.aborted;
       }
@@ -152,7 +152,8 @@ function totalsOf({ name, isHistory, history, state: { waiting, bytes: size, poo
 
 /** @param {Selection} selection */
 function whyEmpty({ name, isHistory, history, retains, state }) {
-  if (isHistory ? history?.retained.images : state.waiting) return "No image fits this filter.";
+  if (isHistory && history?.retained.images) return "No image fits this filter.";
+  if (!isHistory && state.waiting) return "No image fits this filter among those that wait.";
   if (!isHistory) return "No image waits here. New ones appear by themselves.";
   if (retains) return "The history is empty. Images appear here when they are received.";
   return `This inbox keeps no history. To keep one, run \`helio register ${name}${state.pool ? " --pool" : ""} --retain-for 1d\``;

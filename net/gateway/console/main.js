@@ -11,7 +11,7 @@ import { routes } from "./routes.js";
 import { send } from "./send.js";
 import { redeem, signIn, signOut } from "./sign-in.js";
 import { viewer } from "./viewer.js";
-import { sentence } from "./widgets.js";
+import { decideOnceForEachGesture, sentence } from "./widgets.js";
 import { workers } from "./workers.js";
 
 const PAGES = [
@@ -110,4 +110,5 @@ history.scrollRestoration = "manual";
 document.getElementById("sign-out").addEventListener("click", () => (shown.abort(), signOut().then(onSignedOut)));
 addEventListener("storage", ({ key, oldValue }) => key === "token" && (oldValue ? onSignedOut() : show(false)));
 addEventListener("hashchange", () => show(true));
+decideOnceForEachGesture();
 show(false);

@@ -1,4 +1,4 @@
-// "12 matches": how many images a gallery's filter admits.
+// "12 matches": how many images a gallery's filter admits, or would admit in the history.
 
 import { count, el, pause } from "./parts.js";
 import { REST } from "./position.js";
@@ -7,6 +7,8 @@ import { refill } from "./widgets.js";
 export class Matches {
   /** @type {HTMLElement} */
   element = el("b", { class: "matches" });
+  /** @type {{ text: string, href: string } | undefined} Those in the history, if no waiting image matches. */
+  #retained;
   /** What the inbox was like when it was counted. */
   #counted = "";
   #isCounting = false;
@@ -15,6 +17,12 @@ export class Matches {
   constructor(selection) {
     this.selection = selection;
     if (selection.total === undefined) refill(this.element, "Counting …");
+  }
+
+  /** @returns {(Node | string)[]} A sentence that leads to the matches in the history, if there are only those. */
+  get inHistory() {
+    const retained = this.#retained;
+    return retained ? [" The history has ", el("a", { href: retained.href }, retained.text), "."] : [];
   }
 
   /** Counts in the background, if a filter is set and the inbox has changed. After a failure, the next call tries again. */
@@ -28,8 +36,20 @@ export class Matches {
 
   async #count() {
     const began = Date.now();
-    const found = await this.selection.countBeside(0, 1);
-    refill(this.element, `${count(found.count)}${found.hasMore ? "+" : ""} ${found.count === 1 && !found.hasMore ? "match" : "matches"}`);
+    const { selection } = this;
+    const found = await selection.countBeside(0, 1);
+    refill(this.element, matchesOf(found));
+    const history = selection.withState("received");
+    const mayHaveLeft = !found.count && !selection.isHistory && history.total === undefined
+      && selection.history?.retained.images;
+    const retained = mayHaveLeft ? await history.countBeside(0, 1) : undefined;
+    this.#retained = retained?.count ? { text: matchesOf(retained), href: history.galleryAt(0) } : undefined;
     await pause(REST * (Date.now() - began), this.selection.signal);
   }
+}
+
+/** @param {{ count: number, hasMore: boolean }} found */
+function matchesOf(found) {
+  const noun = found.count === 1 && !found.hasMore ? "match" : "matches";
+  return `${count(found.count)}${found.hasMore ? "+" : ""} ${noun}`;
 }

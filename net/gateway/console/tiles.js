@@ -101,13 +101,16 @@ export class Tiles {
  */
 function captionOf(image) {
   const labels = Object.entries(image.labels ?? {}).filter(([key]) => key !== "input").map((label) => el("bdi", {}, label.join("=")));
+  // The tile also names who has finished the image, and that person has not given these.
+  const isFinished = stageOf(image) === "received" && handlerOf(image);
+  const heading = labels.length && isFinished ? el("span", { class: "quiet" }, "Arrived with") : undefined;
   const sender = image.origin && image.origin !== image.from ? `${image.origin} via ${image.from}` : image.from;
   const lines = [image.path?.replace(/[^/]*$/, ""), `${sender}, ${bytes(image.bytes)}`].filter(Boolean);
   return [
     el("bdi", { class: "name" }, titleOf(image)),
     el("time", { class: "quiet", datetime: new Date(image.accepted_ms).toISOString() }, shortTime(image.accepted_ms)),
     ...lines.map((line) => el("bdi", { class: "quiet", title: line }, line)),
-    el("span", { class: "labels" }, ...labels),
+    el("span", { class: "labels" }, heading, ...labels),
   ];
 }
 

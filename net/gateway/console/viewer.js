@@ -2,9 +2,9 @@
 //
 // Looking takes nothing. A reviewer holds the image that is shown, and gets only images that nobody else holds.
 
-import { counterpartOf } from "./counterpart.js";
+import { counterpartOf, locate } from "./counterpart.js";
 import { mayOverrule } from "./decisions.js";
-import { factsOf, labelsOf, termsOf } from "./facts.js";
+import { authorsOf, factsOf, labelsOf, termsOf } from "./facts.js";
 import { Hold, Taken, holdNext, isFree, whoWasFirst } from "./hold.js";
 import { Pane } from "./pane.js";
 import { el, say, warn } from "./parts.js";
@@ -34,6 +34,7 @@ const HOLD_MINUTES_MAX = 10;
  * @property {Hold} [hold] While reviewing.
  * @property {boolean} [isSettled] The user has decided it, or knows who has.
  * @property {Image} [inside] Once it is seen.
+ * @property {import("./counterpart.js").Located} [located]
  * @property {Pane} [beside] With its input or result.
  * @property {number} [formerPlace] If it was put back: the review goes on from there.
  */
@@ -74,6 +75,7 @@ class View {
   #title = el("bdi");
   #details = el("dl", { class: "details" });
   #labels = el("dl", { class: "label-list", "aria-label": "Labels", tabindex: 0 });
+  #authors = el("div", { class: "authors quiet" });
   #back = el("a", { "aria-keyshortcuts": "Escape" });
   #pane = new Pane((direction) => this.#step(direction));
   #role = el("p");
@@ -115,7 +117,8 @@ class View {
         tool("−", "Zoom out", "-", () => this.#zoom(0.5)), tool("+", "Zoom in", "+", () => this.#zoom(2)),
         tool("←", "Previous", "ArrowLeft", () => this.#step(-1)), tool("→", "Next", "ArrowRight", () => this.#step(1))),
       this.#panes,
-      el("div", { class: "side" }, el("h1", {}, this.#title), this.#labels, this.panel.element, this.#replaying, this.undoing.element, this.#details,
+      el("div", { class: "side" }, el("h1", {}, this.#title), this.#labels, this.panel.element, this.#authors,
+        this.#replaying, this.undoing.element, this.#details,
         el("button", { type: "button", class: "plain", click: () => this.#save() }, "Save a copy")));
   }
 
@@ -256,7 +259,10 @@ class View {
 
   /** @param {Shown} shown */
   async #loadCounterpart(shown) {
-    const other = await counterpartOf(this.selection, shown.place, shown.loading.signal, (direction) => this.#step(direction));
+    shown.located = await locate(this.selection, shown.place, shown.loading.signal);
+    if (!shown.located || shown !== this.shown) return;
+    this.#describe();
+    const other = await counterpartOf(shown.located, shown.loading.signal, (direction) => this.#step(direction));
     if (!other || shown !== this.shown) return;
     shown.beside = other.pane;
     refill(this.#role, other.isInput ? "Result" : "Input");
@@ -269,11 +275,12 @@ class View {
   }
 
   #describe() {
-    const { place, image, inside } = this.shown;
+    const { place, image, inside, located } = this.shown;
     const known = image && { ...image, ...inside, work: image.work };
     refill(this.#title, known ? titleOf(known) : `image ${place}`);
     document.title = `${this.#title.textContent} · Heliograph`;
     refill(this.#labels, ...termsOf(known ? labelsOf(known) : []));
+    refill(this.#authors, ...(known ? authorsOf(known, located) : []).map((text) => el("p", {}, el("bdi", {}, text))));
     refill(this.#details, ...termsOf(known ? factsOf(known) : []));
     this.#following.setAttribute("aria-pressed", `${this.#isFollowing}`);
     this.#reviewing.setAttribute("aria-pressed", `${this.#isReviewing}`);

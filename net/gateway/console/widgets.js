@@ -4,6 +4,11 @@ import { count, el, pause, warn } from "./parts.js";
 
 const AGAIN_MS = 2000;
 const AGAIN_MS_MAX = 30_000;
+/** What decides about images, or takes a decision back. */
+const DECIDING = ".review button, .undo button, dialog .danger";
+/** Not every browser counts taps. */
+const DOUBLE_TAP_MS = 400;
+const DOUBLE_TAP_PIXELS = 32;
 export const NOT_READY = "Nothing was decided: the image is still loading, is followed, or is held by somebody else.";
 
 /** @typedef {(...content: (Node | undefined)[]) => void} Draw Replaces what a page shows. */
@@ -125,6 +130,25 @@ export function press(root, event) {
   if (!(control instanceof HTMLElement) || control.closest("[hidden]") || (event.repeat && control.closest(".review, .undo, [aria-pressed]"))) return;
   event.preventDefault();
   trigger(control);
+}
+
+/** A double click or a held Enter decides once: by then, the same button may stand for an unseen image. */
+export function decideOnceForEachGesture() {
+  let last = { timeStamp: -Infinity, clientX: 0, clientY: 0 };
+  let isDoubleTap = false;
+  const ignore = (/** @type {Event} */ event) => {
+    if (!(event.target instanceof Element && event.target.closest(DECIDING))) return;
+    event.preventDefault();
+    event.stopPropagation();
+  };
+  addEventListener("pointerdown", ({ pointerType, timeStamp, clientX, clientY }) => {
+    const isNear = Math.hypot(clientX - last.clientX, clientY - last.clientY) < DOUBLE_TAP_PIXELS;
+    isDoubleTap = pointerType === "touch" && isNear && timeStamp - last.timeStamp < DOUBLE_TAP_MS;
+    last = { timeStamp, clientX, clientY };
+  }, { capture: true });
+  // A click that a key makes has the count 0.
+  addEventListener("click", (event) => event.detail > (isDoubleTap ? 0 : 1) && ignore(event), { capture: true });
+  addEventListener("keydown", (event) => event.repeat && event.key === "Enter" && ignore(event), { capture: true });
 }
 
 /** @param {HTMLElement} control */

@@ -142,3 +142,48 @@ export async function auditor() {
   assert.deepEqual(changes, []);
   await page.context().close();
 }
+
+/** Double clicks and a held Enter decide one image each. History tells the model's label from the reviewer's. */
+export async function gestures() {
+  await helio("register", "sorting", "--pool");
+  await helio("register", "sorted");
+  await send(numbered(6), "--to=sorting", "--from=model", "--label=verdict=ok", "--label=line=3");
+  const { file } = await key("paula", "--receive=sorting", "--send-to=sorted", "--read=sorted");
+  const page = await signedIn(file, `${site()}/#/inboxes/sorting/0?review&to=sorted&key=verdict%3Dcrack`);
+  await press(page, "Shift", "1.jpg");
+  const verdict = page.locator("[aria-keyshortcuts='1']");
+  // The second half of each gesture comes when the next image is ready.
+  for (const clickCount of [1, 2, 3]) {
+    await verdict.hover();
+    await page.mouse.down({ clickCount });
+    await page.mouse.up({ clickCount });
+    await press(page, "Shift", "2.jpg");
+  }
+  for (let repeats = 0; repeats < 3; repeats++) {
+    await verdict.focus();
+    await page.keyboard.down("Enter");
+    await viewing(page, "3.jpg");
+    await page.locator(".label-keys button:enabled").waitFor();
+  }
+  await page.keyboard.up("Enter");
+  await press(page, "d", "4.jpg");
+  assert.deepEqual((await lines("find", "sorted")).map(({ name }) => name), ["1.jpg", "2.jpg"]);
+
+  await page.goto(`${site()}/#/inboxes/sorting?path=1.jpg`);
+  await page.getByText("The history has 1 match.").waitFor();
+  await inspect(page, "gallery-only-history", { isBrief: true });
+  await page.getByRole("link", { name: "1 match" }).click();
+  const card = page.locator(".pictures li", { hasText: "Finished by paula" });
+  await card.getByText("Arrived with").waitFor();
+  // On a phone, the open filter fills the first screen.
+  await page.setViewportSize({ width: 390, height: 800 });
+  await card.scrollIntoViewIfNeeded();
+  await inspect(page, "gallery-finished", { isBrief: true });
+  await page.click(".pictures a");
+  await page.getByText("The image arrived with these labels, before paula saw it.").waitFor();
+  await page.getByText("paula sent it on with verdict=crack.").waitFor();
+  await inspect(page, "viewer-authors", { isBrief: true });
+  await page.goto(`${site()}/#/inboxes/sorted/1`);
+  await page.getByText("It had line=3 before paula sent it on.").waitFor();
+  await page.context().close();
+}
