@@ -204,7 +204,8 @@ def page_about_cameras_works(studio):
     """Runs all its blocks in order. A clip stands in for the camera, and the addresses are this cluster's."""
     studio.run(*f"{FFMPEG} {PATTERN} -t 2 clip.avi".split())
     studio.environment["HELIO_KEY"] = str(studio.cluster.folder / "heliograph-keys/admin.pem")
-    page = (ROOT / "docs/cameras.md").read_text().replace("rtsp://camera.example/stream", "clip.avi")
+    page = (ROOT / "docs/cameras.md").read_text()
+    page = re.sub(r"-timeout \d+ ", "", page).replace("rtsp://camera.example/stream", "clip.avi")
     page = page.replace("http://camera.example/video.mjpg", network_camera(studio)[0])
     for number, host in enumerate(studio.cluster.hosts, 1):
         page = page.replace(f"//10.0.0.{number}:", f"//{host}:")
@@ -219,6 +220,34 @@ def page_about_cameras_works(studio):
         equal(cv2.imread(str(file)).shape, (240, 320, 3))
         sidecar = json.loads(Path(f"{file}.json").read_text())
         assert sidecar["modified"] and sidecar["accepted"] and sidecar["content_type"] == "image/jpeg", sidecar
+
+
+@test
+def pipes_of_the_page_end_when_their_camera_hangs(studio):
+    """Each camera accepts. The one for RTSP then says nothing, and the one for HTTP stops inside its second frame."""
+    page = (ROOT / "docs/cameras.md").read_text()
+    frame = cv2.imencode(".jpg", PIXELS)[1].tobytes()
+    part = b"--shot\r\nContent-Type: image/jpeg\r\n\r\n" + frame + b"\r\n"
+    head = b"HTTP/1.0 200 OK\r\nContent-Type: multipart/x-mixed-replace; boundary=shot\r\n\r\n"
+    cameras = [
+        ("ffmpeg", r"-timeout \d+", "-timeout 1000000", b""),
+        ("curl", r"--speed-time \d+", "--speed-time 1", head + part + part[:-100]),
+    ]
+    for program, timeout, shorter, answer in cameras:
+        command = re.search(rf"^{program} [^|]*camera\.example[^|]*", page, re.M)[0]
+        command, count = re.subn(timeout, shorter, command)
+        equal(count, 1)
+        with socket.create_server(("127.0.0.1", 0)) as camera:
+            camera.settimeout(TIMEOUT)
+            command = command.replace("camera.example", f"127.0.0.1:{camera.getsockname()[1]}")
+            script = f"{command} | helio send - --frames --timeout never --to {studio.name}; echo ${{PIPESTATUS[@]}}"
+            pipe = studio.spawn("bash", "-c", script, stderr=subprocess.STDOUT)
+            with camera.accept()[0] as connection:
+                connection.recv(4096)
+                connection.sendall(answer)
+                output, _ = pipe.communicate(timeout=TIMEOUT)
+        assert "0" not in output.splitlines()[-1].split(), output
+    equal(studio.arrived(), [frame])
 
 
 @test
