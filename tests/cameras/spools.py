@@ -151,6 +151,22 @@ def senders_that_take_turns_are_bundled_each_in_order(studio):
 
 
 @test
+def refused_frames_of_one_sender_wait_for_those_of_another(studio):
+    key = studio.cluster.folder / "tester.pem"
+    studio.lines[0].state = "cut"
+    with studio.sending(patience=0) as stream:
+        for number in range(200):
+            stream.send(b"%d" % number, sender="first", to=studio.name)
+            stream.send(b"%d" % number, sender="second", to=f"{studio.name}-absent")
+    with Heliograph(studio.cluster.urls, key_file=key).sending(spool=studio.spool):
+        pass
+    equal(studio.arrived(), [b"%d" % number for number in range(200)])
+    equal([frame.read() for frame in spool.refused(studio.spool)], [b"%d" % number for number in range(200)])
+    # Each frame of a bundle needs a key of its own, and frames that go one by one share a key.
+    assert len({image["image"].split(".")[0] for image in studio.cluster.find(studio.name)}) > 32
+
+
+@test
 def oversized_file_is_refused_unread(studio):
     with open(studio.folder / "huge", "w+b") as file, studio.sending() as stream:
         file.truncate(1 << 40)

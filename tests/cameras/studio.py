@@ -4,39 +4,13 @@ import contextlib
 import os
 import secrets
 import signal
-import socket
 import subprocess
 import sys
 from pathlib import Path
 
 from harness.checks import TIMEOUT
-from harness.relay import Relay
+from harness.relay import Line
 from heliograph import Heliograph
-
-
-class Line(Relay):
-    """Passes connections on to a gateway. While `cut` it swallows all bytes, and while `deaf` the answers."""
-
-    state = "open"
-
-    def mend(self):
-        broken, self._sockets = self._sockets, []
-        for end in broken:
-            hang_up(end)
-        self.state = "open"
-
-    def _copy(self, source, target, direction):
-        with contextlib.suppress(OSError):
-            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := source.recv(1 << 16):
-                if self.state == "open" or (self.state == "deaf" and direction == "up"):
-                    target.sendall(data)
-        hang_up(target)
-
-
-def hang_up(end):
-    with contextlib.suppress(OSError):
-        end.shutdown(socket.SHUT_RDWR)
 
 
 class Studio(contextlib.ExitStack):

@@ -14,15 +14,15 @@ import shlex
 import shutil
 import threading
 import time
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Iterator
-from itertools import islice, takewhile
+from itertools import takewhile
 from pathlib import Path
 from typing import IO
 
 from . import _folders
 from ._errors import SpoolFullError
-from ._spool_format import LOCK, PARTIAL, REFUSED, RESEND, WAITING, Head, Name, Note, names_in, prefix_of, read_frame, read_sender, write_note
+from ._spool_format import LOCK, PARTIAL, REFUSED, RESEND, WAITING, Head, Name, Note, names_in, prefix_of, read_frame, read_head, write_note
 from ._spool_lock import SpoolLock
 
 #: Each waiting frame takes some memory.
@@ -35,12 +35,12 @@ _FREE_BYTES_MIN = 1 << 20
 class Frame:
     """One that waits."""
 
-    __slots__ = ("is_in_doubt", "name", "sender", "size")
+    __slots__ = ("has_left", "is_in_doubt", "name", "size")
 
     def __init__(self, name: Name, size: int) -> None:
         self.name = name
         self.size = size
-        self.sender: str | None = None
+        self.has_left = False
         #: A request under its present ticket may have been accepted.
         self.is_in_doubt = bool(name.key)
 
@@ -52,7 +52,7 @@ class SpoolFolder:
         self.path = path
         self.command = f"`python3 -m heliograph.spool {shlex.quote(str(path))}`"
         self._bytes_max = bytes_max
-        # Locks are taken in this order. `add` never takes the first, so it waits for no sync.
+        # Locks are taken in this order. `add` never takes the first, and waits for no other sync.
         self._moving = threading.RLock()  # guards the files of frames: Windows cannot rename one that is open
         self._adding = threading.Lock()  # guards the partial file, the queue and its bytes
         location = _folders.check(path)
@@ -62,7 +62,9 @@ class SpoolFolder:
         try:
             _folders.remember(path, location)
             (path / PARTIAL).unlink(missing_ok=True)
-            self._queue = deque(self._frames_in(WAITING))
+            self._queue = OrderedDict.fromkeys(self._frames_in(WAITING))
+            #: The newest part of the queue, which the sending thread has not yet sorted by sender.
+            self.unsorted = deque(self._queue)
             self._waiting_bytes = sum(frame.size for frame in self._queue)
             self._last_number = max((name.number for part in (WAITING, REFUSED) for name in names_in(path / part)), default=0)
             self._synced_upto = 0
@@ -75,19 +77,22 @@ class SpoolFolder:
     def __len__(self) -> int:
         return len(self._queue)
 
-    def add(self, nonce: str, head: Head, data: bytes) -> None:
-        """On return the frame survives a kill. It survives a power cut after the next `tend`."""
+    def add(self, nonce: str, head: Head, data: bytes, *, syncs: bool = False) -> None:
+        """On return the frame survives a kill. It survives a power cut with `syncs`, or after the next `tend`."""
         prefix = prefix_of(head, data)
         size = _on_disk(len(prefix) + len(data))
         partial = self.path / PARTIAL
         self.lock.check_held()  # After a fork, the next lock may be taken for ever.
         with self._adding:
             self.lock.check()
-            self._check_room(size)
+            self.check_room(size)
             try:
                 with open(partial, "wb") as file:
                     file.write(prefix)
                     file.write(data)
+                    if syncs:
+                        file.flush()
+                        os.fsync(file.fileno())
                 self._enqueue(partial, nonce, size)
             except OSError as error:
                 with contextlib.suppress(OSError):
@@ -95,20 +100,36 @@ class SpoolFolder:
                 if error.errno in (errno.ENOSPC, errno.EDQUOT):
                     raise self._full("free some space on its disk") from error
                 raise
+        if syncs:
+            self.sync_names()
 
-    def first(self, count: int) -> list[Frame]:
+    def adopt(self, file: Path, nonce: str) -> None:
+        """Moves a frame's synced file here, even if the spool is full."""
         with self._adding:
-            return list(islice(self._queue, count))
+            self.lock.check()
+            self._enqueue(file, nonce, _on_disk(file.stat().st_size))
+        self.sync_names()
+        _folders.sync(file.parent)
+
+    def check_room(self, size: int) -> None:
+        """Raises `SpoolFullError` unless so many more bytes fit."""
+        if size > self._bytes_max:
+            raise SpoolFullError(507, f"the frame is larger than the whole spool: raise `spool_bytes`, which is {self._bytes_max}")
+        if self._waiting_bytes + self._refused_bytes + size > self._bytes_max:
+            raise self._full(f"raise `spool_bytes`, which is {self._bytes_max}")
+        if len(self._queue) >= _FRAMES_MAX:
+            raise self._full("use a second spool")
+        if shutil.disk_usage(self.path).free < size + _FREE_BYTES_MIN:
+            raise self._full("free some space on its disk")
 
     def read(self, frame: Frame) -> tuple[Head, bytes]:
         with self._file_of(frame) as file:
             return read_frame(file)
 
-    def may_be_from(self, frame: Frame, sender: str) -> bool:
-        if frame.sender is None:
-            with self._file_of(frame) as file:
-                frame.sender = read_sender(file)
-        return frame.sender in (None, sender)
+    def sender_of(self, frame: Frame) -> str | None:
+        with self._file_of(frame) as file:
+            head = read_head(file)
+        return head.sender if head else None
 
     def set_ticket(self, frame: Frame, key: str, after: str | None) -> None:
         """`sync_names` must follow before a request uses it."""
@@ -166,23 +187,16 @@ class SpoolFolder:
         self._last_number += 1
         name = Name(self._last_number, nonce)
         file.rename(self.path / WAITING / str(name))
-        self._queue.append(Frame(name, size))
+        frame = Frame(name, size)
+        self._queue[frame] = None
+        self.unsorted.append(frame)
         self._waiting_bytes += size
 
     def _dequeue(self, frame: Frame) -> None:
         with self._adding:
-            self._queue.remove(frame)
+            del self._queue[frame]
+            frame.has_left = True
             self._waiting_bytes -= frame.size
-
-    def _check_room(self, size: int) -> None:
-        if size > self._bytes_max:
-            raise SpoolFullError(507, f"the frame is larger than the whole spool: raise `spool_bytes`, which is {self._bytes_max}")
-        if self._waiting_bytes + self._refused_bytes + size > self._bytes_max:
-            raise self._full(f"raise `spool_bytes`, which is {self._bytes_max}")
-        if len(self._queue) >= _FRAMES_MAX:
-            raise self._full("use a second spool")
-        if shutil.disk_usage(self.path).free < size + _FREE_BYTES_MIN:
-            raise self._full("free some space on its disk")
 
     def _full(self, remedy: str) -> SpoolFullError:
         self._was_full = True

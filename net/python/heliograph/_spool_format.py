@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import sys
 import zlib
 from pathlib import Path
 from typing import NamedTuple
@@ -73,14 +72,15 @@ def read_frame(path: Path) -> tuple[Head, bytes]:
     return Head(**json.loads(line)), data
 
 
-def read_sender(path: Path) -> str | None:
+def read_head(path: Path) -> Head | None:
     """Without reading the image, and so unchecked."""
     try:
         with open(path, "rb") as file:
             file.readline()
-            return sys.intern(json.loads(file.readline())["sender"])
-    except (OSError, LookupError, TypeError, ValueError):
+            head = Head(**json.loads(file.readline()))
+    except (OSError, TypeError, ValueError):
         return None
+    return head if all(isinstance(text, str) for text in head) else None
 
 
 def _first_line(line: bytes, data: bytes) -> bytes:

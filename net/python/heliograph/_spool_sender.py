@@ -11,6 +11,7 @@ import math
 import time
 import uuid
 from collections.abc import Callable
+from itertools import islice
 from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
@@ -24,6 +25,7 @@ from ._reasons import FORGOTTEN, NO_SUCH_ROUTE, UNKNOWN_KEY, UNROUTED, reason_of
 from ._source import Picture
 from ._spool_folder import Frame, SpoolFolder
 from ._spool_format import DamagedError, Head, Note
+from ._spool_turns import Lane, Turns
 from ._upload import Ticket, Uploader, offer_after, query_of
 
 #: By default a cluster remembers a key for a day longer. It cannot tell a forgotten key from a new one.
@@ -32,8 +34,8 @@ _KEY_SECONDS_MAX = 6 * 86400
 _REQUEST_SECONDS = 60.0
 #: A shorter outage is not logged, and a shorter pause does not count.
 _QUIET_SECONDS = 1.0
-#: So many senders can take turns, and still get full bundles.
-_SENDERS_MAX = 32
+#: Frames whose senders are read before a request.
+_SORTED_MAX = 4096
 
 
 class _Loaded(NamedTuple):
@@ -59,8 +61,9 @@ class SpoolSender:
         self._uploader = Uploader(self._door)
         self._folder = folder
         self._on_outcome = on_outcome
-        #: It falls to 1 after any trouble or pause, so that few frames come into doubt. Then it doubles.
-        self._count_max = 1
+        self._turns = Turns()
+        #: The first frame of the present request.
+        self._sending: Frame | None = None
         self._accepted_at = -math.inf
         #: A proxy has refused so large a body. Only the first image of a key can be sent in pieces.
         self._too_large_bytes = math.inf
@@ -69,12 +72,17 @@ class SpoolSender:
         self._refusals = Reminder()
 
     async def step(self) -> None:
-        """Tries the first frames. After an exception, pause and call it again."""
-        count = self._count_max if time.monotonic() - self._accepted_at < _QUIET_SECONDS else 1
-        self._count_max = 1
-        batch = self._load(count)
-        if not batch:
+        """Tries the first frames of one sender. After an exception, pause and call it again."""
+        self._sort()
+        began = time.monotonic()
+        if began - self._accepted_at >= _QUIET_SECONDS:
+            self._turns.slow_down()
+        lane = self._turns.next_lane()
+        if lane is None or not (batch := self._load(lane)):
             return
+        count = lane.count_max
+        lane.count_max = 1
+        self._sending = batch[0].frame
         for frame, head, data in batch:
             if not frame.name.key:
                 is_first = head.key or len(data) >= self._too_large_bytes
@@ -83,22 +91,33 @@ class SpoolSender:
         # This also makes it durable that the former frames of these keys are deleted.
         self._folder.sync_names()
         if await (self._send_bundle(batch) if len(batch) > 1 else self._send_one(batch[0])):
-            self._count_max = min(2 * count, ITEMS_MAX)
+            lane.count_max = min(2 * count, ITEMS_MAX)
+            lane.is_refused = False
+        elif len(batch) == 1 and self._sending.has_left:
+            self._turns.on_refused(lane, min(time.monotonic() - began, _QUIET_SECONDS))
 
     def on_failure(self, failure: Exception) -> None:
+        self._turns.slow_down()
         self._failing_since = min(self._failing_since, time.monotonic())
         if time.monotonic() - self._failing_since >= _QUIET_SECONDS:
             self._outage.warn(f"{len(self._folder)} frames wait in the spool {self._folder.path}: {failure}")
 
-    def _load(self, count: int) -> list[_Loaded]:
-        """The first frame and the next ones of its sender, as far as they may share a request."""
+    def _sort(self) -> None:
+        unsorted = self._folder.unsorted
+        for _ in range(min(len(unsorted), _SORTED_MAX)):
+            if unsorted[0].has_left:
+                pass  # Setting it aside has failed at the last step.
+            elif sender := self._folder.sender_of(unsorted[0]):
+                self._turns.add(unsorted[0], sender)
+            elif loaded := self._read(unsorted[0]):
+                self._turns.add(loaded.frame, loaded.head.sender)
+            unsorted.popleft()
+
+    def _load(self, lane: Lane) -> list[_Loaded]:
+        """Its first frames, as far as they may share a request."""
         batch: list[_Loaded] = []
         size = 0
-        for frame in self._folder.first(count * _SENDERS_MAX):
-            if len(batch) == count:
-                break
-            if batch and not self._folder.may_be_from(frame, batch[0].head.sender):
-                continue
+        for frame in islice((frame for frame in lane.frames if not frame.has_left), lane.count_max):
             size += frame.size
             if batch and size > BUNDLE_BYTES_MAX:
                 break
@@ -205,7 +224,8 @@ class SpoolSender:
 
     def _on_retry(self, failure: HeliographError) -> None:
         self._folder.lock.check_held()
-        self._folder.first(1)[0].is_in_doubt |= _leaves_doubt(failure)
+        if self._sending:
+            self._sending.is_in_doubt |= _leaves_doubt(failure)
         self.on_failure(failure)
 
     def _on_accepted(self, frame: Frame, receipt: dict[str, Any]) -> None:

@@ -58,8 +58,19 @@ class Spooler:
             nonce = os.urandom(8).hex()
             entry = self._entries[nonce] = Entry(b"", query, details, parcel.key)
             await self._runtime.offload(lambda: self._folder.add(nonce, head, data))
-        self._added.set()
+        self.wake()
         return entry
+
+    def add_synced(self, head: Head, data: bytes) -> None:
+        """Blocks until the frame would survive a power cut."""
+        try:
+            self._folder.add(os.urandom(8).hex(), head, data, syncs=True)
+        finally:
+            self.wake()
+
+    def wake(self) -> None:
+        """The folder has a new frame."""
+        self._added.set()
 
     async def result(self, entry: Entry) -> Receipt:
         began = time.monotonic()

@@ -8,7 +8,7 @@ import re
 import time
 import uuid
 from base64 import b64encode
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
@@ -75,14 +75,23 @@ class Uploader:
             self._idle.setdefault((os.getpid(), sender), []).append((Ticket(ticket.key, receipt["image"]), time.time()))
 
     async def send(
-        self, picture: Picture, query: Mapping[str, str], details: Details, ticket: Ticket, is_in_doubt: bool = False
+        self,
+        picture: Picture,
+        query: Mapping[str, str],
+        details: Details,
+        ticket: Ticket,
+        is_in_doubt: bool = False,
+        new_ticket: Callable[[], Ticket] = lambda: Ticket(str(uuid.uuid4())),
     ) -> dict[str, Any]:
-        """The receipt, once it is known to be for exactly these bytes. `is_in_doubt` if it may have arrived with this ticket before."""
+        """The receipt, once it is known to be for exactly these bytes.
+
+        `is_in_doubt` if it may have arrived with this ticket before. `new_ticket` replaces one that is of no use.
+        """
         receipt = None
         if ticket.after:
             receipt = await _send_after(self._door, picture, f"{ticket.after}?{query_of(query, details)}", ticket.key, is_in_doubt)
             if receipt is None:
-                ticket = Ticket(str(uuid.uuid4()))
+                ticket = new_ticket()
         if receipt is None:
             receipt = await _send_first(self._door, picture, query, details, ticket.key)
         self.on_accepted(query["from"], ticket, checked(picture, receipt))
