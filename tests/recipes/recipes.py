@@ -8,8 +8,6 @@ import os
 import re
 import shutil
 import signal
-import socket
-import struct
 import subprocess
 import sys
 import threading
@@ -70,6 +68,7 @@ def make_root(root: Path) -> None:
         install -m 644 {package}/*.service usr/lib/systemd/system
         install -D -m 644 -t usr/share/heliograph {package}/own-user.conf
         install -D -m 644 -t usr/share/doc/heliograph/examples {TOP}/tools/recipes/move-whole-images
+        mkdir -p etc/heliograph/ftp; cp -r {TOP}/net/python/heliograph usr/lib/python3/dist-packages
         install -D -m 600 {package}/archive.conf etc/heliograph/archive/example.conf
         install {package}/debian/postinst root
         # With an empty machine id, systemd would enable every installed service.
@@ -83,6 +82,7 @@ def start_node(server: Machine) -> None:
         key = "/etc/heliograph/node-1.pem"
         client = "{SERVER}:7400"
         peer = "{SERVER}:7500"
+        http = "{SERVER}:7480"
         {PAGE.file("/etc/heliograph/node.toml")}""")
     server.profile = f"export HELIO_NODES={SERVER}:7400 HELIO_KEY=$HOME/heliograph-keys/admin.pem\n"
     server.run(f"""./postinst configure; helio keys init --nodes 1 --hosts {SERVER}
@@ -126,69 +126,35 @@ def folder_for_uploads(server: Machine) -> None:
     server.run(PAGE.block("enable --now move-whole-images"))
 
 
-def camera(user: str = "gate") -> ftplib.FTP:
-    return ftplib.FTP(SERVER, user, "PASSWORD", timeout=PATIENCE)
-
-
-def upload(path: str, content: bytes, offset=None) -> None:
-    with camera() as session:
-        session.storbinary(f"STOR {path}", io.BytesIO(content), rest=offset)
-
-
-def upload_half(path: str) -> tuple[ftplib.FTP, socket.socket]:
-    session = camera()
-    session.voidcmd("TYPE I")
-    data = session.transfercmd(f"STOR {path}")
-    data.sendall(IMAGE[:HALF])
-    return session, data
-
-
 def ftp(server: Machine) -> None:
-    folder_for_uploads(server)
-    PAGE.write(server, "/etc/vsftpd.conf", "/etc/pam.d/vsftpd-uploads")
-    server.run(PAGE.block("restart vsftpd"))
+    """net/python/tests/ftp has the server's behaviour. This is its page, with the service and Debian's libraries."""
+    page = Page(TOP / "docs/ftp.md")
+    hashed = server.run(page.block("keys client cameras")).split()[-1]
+    file = "/etc/heliograph/ftp/hall.conf"
+    (server.root / file[1:]).write_text(filled(page.file(file), {"HASH": hashed}))
+    server.run(page.block("enable --now heliograph-ftp@hall"))
     server.until("ss -Hltn sport 21 | grep .")
-    with camera() as session:
-        session.mkd("day")
-    upload("day/a.jpg", IMAGE)
-    expect(server, {"gate/day/a.jpg": IMAGE})
 
-    # One upload pauses. One camera restarts, which the server takes for a complete upload. One connection is reset.
-    slow_session, slow = upload_half("slow.jpg")
-    closed_session, closed = upload_half("closed.jpg")
-    reset_session, reset = upload_half("reset.jpg")
-    closed.close()
-    assert closed_session.voidresp().startswith("226")
-    wait_until_refused(server, "gate/slow.jpg", "gate/closed.jpg", "gate/reset.jpg")
-    reset.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-    for connection in (reset, reset_session, closed_session):
-        connection.close()
-    upload("later.jpg", OTHER_IMAGE)
-    expect(server, {"gate/later.jpg": OTHER_IMAGE})
+    def upload(path: str, content: bytes, is_passive: bool = True) -> str:
+        with ftplib.FTP(SERVER, "gate", "PASSWORD", timeout=PATIENCE) as session:
+            session.set_pasv(is_passive)
+            try:
+                return session.storbinary(f"STOR {path}", io.BytesIO(content))[:3]
+            except ftplib.error_temp as error:
+                return str(error)[:3]
 
-    slow.sendall(IMAGE[HALF:])
-    slow.close()
-    slow_session.voidresp()
-    slow_session.close()
-    upload("closed.jpg", IMAGE[HALF:], offset=HALF)
-    upload("reset.jpg", IMAGE)
-    expect(server, {"gate/slow.jpg": IMAGE, "gate/closed.jpg": IMAGE, "gate/reset.jpg": IMAGE})
+    png = (TOP / "tools/images/coffee.png").read_bytes()
+    equal([upload("day/a.jpg", IMAGE), upload("b.png", png, False), upload("cut.jpg", IMAGE[:HALF])], ["226", "226", "451"])
+    expect(server, {"day/a.jpg": IMAGE, "b.png": png})
+    server.until("journalctl -u heliograph-ftp@hall | grep 'kept as /var/lib/heliograph-ftp/hall/gate/unfinished'")
 
-    # A name is used twice while the cluster is away.
-    server.run("systemctl stop heliograph")
-    for content in (IMAGE, OTHER_IMAGE):
-        upload("same.jpg", content)
-        server.until("test ! -e /srv/uploads/incoming/gate/same.jpg")
+    server.run(f"sed -i '/^listen/a spool = yes' {file}; systemctl stop heliograph; systemctl restart heliograph-ftp@hall")
+    server.until("ss -Hltn sport 21 | grep .")
+    equal(upload("later.jpg", OTHER_IMAGE), "226")
+    assert "1 waiting, 0 refused" in server.run(page.block("heliograph.spool"))
     server.run("systemctl start heliograph")
-    expect(server, {"gate/same.jpg": IMAGE, "gate/same~2.jpg": OTHER_IMAGE})
-    wait_for("all uploads are deleted", lambda: not files_in(server.root / "srv/uploads"))
-
-    server.run("useradd --create-home --home-dir /srv/visitor visitor; echo visitor:PASSWORD | chpasswd")
-    try:
-        camera("visitor").close()
-    except ftplib.error_perm:
-        return
-    raise AssertionError("a user outside the group has logged in")
+    expect(server, {"later.jpg": OTHER_IMAGE})
+    server.run("systemctl stop heliograph-ftp@hall")
 
 
 def share(server: Machine) -> None:
@@ -224,16 +190,33 @@ def share(server: Machine) -> None:
     copy("put a.jpg cut.jpg; put a.jpg zeros.jpg")
     expect(server, {"bench/cut.jpg": IMAGE, "bench/zeros.jpg": IMAGE})
 
+    # Other formats pass, and each file that does not arrive is named.
+    png = (TOP / "tools/images/coffee.png").read_bytes()
+    (WORK / "a.png").write_bytes(png)
+    copy("put a.png; mkdir .old; put a.jpg .old/b.jpg; put a.jpg .c.jpg; put a.jpg d.jpg.download")
+    wait_until_refused(server, "bench/.c.jpg", "bench/d.jpg.download")
+    server.until("journalctl --unit move-whole-images | grep 'b.jpg. is whole, but a watcher leaves out'")
+    copy("rename d.jpg.download d.jpg")
+    expect(server, {"bench/a.png": png, "bench/d.jpg": IMAGE})
+
+    # A name is used twice while the cluster is away.
+    server.run("systemctl stop heliograph")
+    for file in ("a.jpg", "a.png"):
+        copy(f"put {file} same.jpg")
+        server.until("test ! -e /srv/uploads/incoming/bench/same.jpg")
+    server.run("systemctl start heliograph")
+    expect(server, {"bench/same.jpg": IMAGE, "bench/same~2.jpg": png})
+
 
 def rclone(server: Machine) -> None:
     server.run(PAGE.block("keys client microscope"))
     pc = WORK / "pc"
     images = pc / "images"
-    (images / "day").mkdir(parents=True)
+    (images / "done/day").mkdir(parents=True)
     shutil.copy(server.home / "heliograph.crt", pc)
     credentials = re.findall(r"^aws_(\w+) = (.*)", (server.home / "microscope.s3").read_text(), re.M)
     (pc / "rclone.conf").write_text(filled(PAGE.file("rclone.conf"), {name.upper(): value for name, value in credentials}))
-    command = filled(PAGE.block("rclone move"), {"C:\\images": "images"}).strip()
+    command = filled(PAGE.block("rclone move"), {"C:\\images\\done": "images/done"}).strip()
     an_hour_ago = int(time.time()) - 3600
 
     def save(path: str, content: bytes) -> None:
@@ -243,19 +226,19 @@ def rclone(server: Machine) -> None:
     def move(more: str = "") -> subprocess.CompletedProcess:
         return subprocess.run(f"{command} {more}", shell=True, env=ENVIRONMENT, cwd=pc, capture_output=True, timeout=PATIENCE)
 
-    save("day/a.jpg", IMAGE)
-    save("b.jpg.tmp", IMAGE[:HALF])
+    save("done/day/a.jpg", IMAGE)
+    save("paused.jpg", IMAGE[:HALF])
     server.run("systemctl stop heliograph")
     assert move("--retries 1 --low-level-retries 1").returncode != 0
-    equal(sorted(files_in(images)), ["b.jpg.tmp", "day/a.jpg"])
+    equal(sorted(files_in(images)), ["done/day/a.jpg", "paused.jpg"])
     server.run("systemctl start heliograph")
     # The second time, the file is there as if rclone had ended before deleting it.
     for expected in ({"day/a.jpg": IMAGE}, {}):
-        save("day/a.jpg", IMAGE)
+        save("done/day/a.jpg", IMAGE)
         (images / "growing.jpg").write_bytes(IMAGE[:HALF])
         moved = move()
         assert moved.returncode == 0, moved.stderr
-        equal(sorted(files_in(images)), ["b.jpg.tmp", "growing.jpg"])
+        equal(sorted(files_in(images)), ["growing.jpg", "paused.jpg"])
         expect(server, expected)
 
 

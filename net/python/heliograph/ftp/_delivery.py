@@ -1,0 +1,102 @@
+"""Sends one camera's uploads to the cluster, so that a retry after 451 makes no duplicate.
+
+A request without an answer may have arrived. So its ticket is in a file of `doubts/` before the request begins, under
+a hash of the upload's receivers, path and bytes. The file goes just before the camera hears 226: from then on, the
+same upload is a new image.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import os
+import time
+import uuid
+from collections import OrderedDict
+from collections.abc import Callable
+from pathlib import Path
+
+from .. import _folders
+from .._blocking import run
+from .._details import Details
+from .._door import Door, Retries
+from .._errors import HeliographError
+from .._source import Picture
+from .._upload import Ticket, Uploader
+
+_DOUBTS_MAX = 10_000
+
+
+class Delivery:
+    """One thread at a time may call it."""
+
+    def __init__(self, door: Door, folder: Path, sender: str, to: str) -> None:
+        self._door = door.with_retries(lambda door: Retries(door, self._deadline - time.monotonic()))
+        self._uploader = Uploader(self._door)
+        self._query = {"from": sender, "to": to, "name": ""}
+        self._deadline = 0.0
+        self._folder = folder
+        _folders.make(folder)
+        #: Oldest first.
+        self._doubts = OrderedDict.fromkeys(sorted(folder.glob("*.json"), key=os.path.getmtime))
+
+    def send(
+        self, picture: Picture, path: str, content_type: str | None, deadline: float, is_heard: Callable[[], bool]
+    ) -> str:
+        """Returns the id of the accepted image. `is_heard` says whether the camera still waits for its answer."""
+        identity = json.dumps([self._query["to"], path, picture.length, picture.checksum]).encode()
+        note = self._folder / f"{hashlib.sha256(identity).hexdigest()[:32]}.json"
+        earlier = self._read(note)
+        ticket, modified_ns = earlier or (self._uploader.take_ticket(self._query["from"], None), time.time_ns())
+
+        def noted(fresh: Ticket | None = None) -> Ticket:
+            nonlocal ticket
+            ticket = fresh or Ticket(str(uuid.uuid4()))
+            self._write(note, ticket, modified_ns)
+            # No other image may continue its key while the camera may repeat this one.
+            return ticket._replace(is_reusable=False)
+
+        first = ticket._replace(is_reusable=False) if earlier else noted(ticket)
+        details = Details(path, modified_ns, content_type, None)
+        self._deadline = deadline
+        self._door.silence_seconds = max(1.0, deadline - time.monotonic())
+        try:
+            receipt = run(self._uploader.send(picture, self._query, details, first, bool(earlier), noted))
+        except HeliographError as failure:
+            # After these, it has not arrived and needs a new key.
+            if failure.status in (409, 422):
+                self._remove(note)
+            else:
+                self._sync(note)
+            raise
+        if is_heard():
+            self._remove(note)
+            self._uploader.on_accepted(self._query["from"], ticket, receipt)
+        else:
+            self._sync(note)
+        return str(receipt["image"])
+
+    def _read(self, note: Path) -> tuple[Ticket, int] | None:
+        with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
+            if note in self._doubts:
+                fields = json.loads(note.read_bytes())
+                return Ticket(fields["key"], fields["after"]), int(fields["modified_ns"])
+        return None
+
+    def _write(self, note: Path, ticket: Ticket, modified_ns: int) -> None:
+        # A torn note is harmless: it is only replaced when its former ticket cannot have arrived.
+        note.write_text(json.dumps({"key": ticket.key, "after": ticket.after, "modified_ns": modified_ns}))
+        self._doubts[note] = None
+        if len(self._doubts) > _DOUBTS_MAX:
+            self._remove(next(iter(self._doubts)))
+
+    def _remove(self, note: Path) -> None:
+        note.unlink(missing_ok=True)
+        self._doubts.pop(note, None)
+
+    def _sync(self, note: Path) -> None:
+        # Without it, a power cut costs a duplicate at most.
+        with contextlib.suppress(OSError), open(note, "r+b") as file:
+            os.fsync(file.fileno())
+            _folders.sync(self._folder)

@@ -1,0 +1,228 @@
+"""Follows the structure of a JPEG, PNG, BMP or TIFF to its end, in bounded time and memory. It decodes no pixels.
+
+A decoder cannot do this job: it stops at the last pixel, and fails alike for half a file and for a rare encoding.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import struct
+import time
+from collections.abc import Iterator
+from typing import IO, Any
+
+_SECONDS_MAX = 10.0
+_PIECE_BYTES = 64 << 10
+_PNG = b"\x89PNG\r\n\x1a\n"
+_JPEG = b"\xff\xd8\xff"
+_SIGNATURES = {_JPEG: "JPEG", _PNG: "PNG", b"II*\0": "TIFF", b"MM\0*": "TIFF", b"II+\0": "TIFF", b"MM\0+": "TIFF"}
+_BMP_HEADER_BYTES = (12, 16, 40, 52, 56, 64, 108, 124)
+#: The start or end of a picture, or a segment. libjpeg passes over all else.
+_MARKER = re.compile(rb"\xff[\xc0-\xcf\xd8-\xfe]")
+#: The formats of TIFF's types, by their numbers. Only the size of a text or a fraction matters.
+_TIFF_TYPES = dict(zip((*range(1, 14), 16, 17, 18), "BBHIQBBHIQIQIQQQ"))
+#: Tags with offsets of data, and those with its lengths: strips, tiles and a JPEG.
+_TIFF_DATA = {273: 279, 324: 325, 513: 514}
+#: Tags with offsets of further directories: pages, Exif and GPS.
+_TIFF_DIRECTORIES = (330, 34665, 34853)
+_TIFF_DIRECTORIES_MAX = 100_000
+_TIFF_VALUES_MAX = 1 << 20
+_MP_ENTRIES = 0xB002
+
+
+class TruncatedError(Exception):
+    """The text says what is missing."""
+
+
+class TooComplexError(Exception):
+    """The check has reached one of its bounds."""
+
+
+class _Reader:
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+        self.length = file.seek(0, os.SEEK_END)
+        self._until = time.monotonic() + _SECONDS_MAX
+
+    def peek(self, at: int, count: int) -> bytes:
+        """Fewer at the end of the file."""
+        if time.monotonic() > self._until:
+            raise TooComplexError(f"its check takes over {_SECONDS_MAX:.0f} s")
+        self._file.seek(min(at, self.length))
+        return self._file.read(count)
+
+    def need(self, end: int) -> None:
+        if end > self.length:
+            raise TruncatedError(f"it has {self.length} of at least {end} bytes")
+
+    def unpack(self, layout: str, at: int) -> tuple[Any, ...]:
+        count = struct.calcsize(layout)
+        self.need(at + count)
+        return struct.unpack(layout, self.peek(at, count))
+
+
+def format_of(head: bytes) -> str | None:
+    """By the first 18 bytes. A file that ends within a signature counts as a picture."""
+    for signature, name in _SIGNATURES.items():
+        if head and signature.startswith(head[: len(signature)]):
+            return name
+    if head and b"BM".startswith(head[:2]):
+        if len(head) < 18:
+            return "BMP" if len(head) <= 6 or 0 in head else None
+        return "BMP" if int.from_bytes(head[14:18], "little") in _BMP_HEADER_BYTES else None
+    return None
+
+
+def follow(file: IO[bytes], name: str) -> bool:
+    """Raises `TruncatedError` unless the picture has its end. Returns whether its pixels may still end too early."""
+    return {"JPEG": _jpeg, "PNG": _png, "BMP": _bmp, "TIFF": _tiff}[name](_Reader(file))
+
+
+def _jpeg(reader: _Reader) -> bool:
+    end = 0
+    # A preview or a second view may follow.
+    while end == 0 or reader.peek(end, len(_JPEG)) == _JPEG:
+        end = _jpeg_end(reader, end)
+    return False
+
+
+def _jpeg_end(reader: _Reader, start: int) -> int:
+    at = start + 2
+    has_pixels = False
+    index = None
+    while True:
+        piece = reader.peek(at, _PIECE_BYTES)
+        found = _MARKER.search(piece)
+        if not found:
+            if len(piece) < _PIECE_BYTES:
+                raise TruncatedError("its end marker is missing")
+            at += len(piece) - 1
+            continue
+        at += found.end()
+        code = found[0][1]
+        if code == 0xD9 and has_pixels:
+            break
+        if code in (0xD8, 0xD9):
+            raise TruncatedError(f"it breaks off before byte {at}")
+        if code == 0xE2 and reader.peek(at + 2, 4) == b"MPF\0":
+            index = at + 6
+        has_pixels |= code == 0xDA
+        at += max(2, reader.unpack(">H", at)[0])
+    if index is not None and start == 0:
+        reader.need(_announced_end(reader, index, at))
+    return at
+
+
+def _announced_end(reader: _Reader, index: int, first_bytes: int) -> int:
+    """Where the last picture ends that an index of the Multi-Picture Format names; 0 if the index is of no use."""
+    try:
+        tiff = _Tiff(reader, index)
+        _, count, at = tiff.fields(tiff.first)[0][_MP_ENTRIES]
+        entries = [reader.unpack(f"{tiff.order}II", entry + 4) for entry in range(at, at + min(count, 1 << 14), 16)]
+    except (KeyError, TooComplexError, TruncatedError):
+        return 0
+    # An editor removes the further pictures, and leaves the index behind.
+    if not entries or entries[0][0] != first_bytes:
+        return 0
+    return max((index + offset + length for length, offset in entries[1:]), default=0)
+
+
+def _png(reader: _Reader) -> bool:
+    at = len(_PNG)
+    while True:
+        length, kind = reader.unpack(">I4s", at)
+        if not kind.isalpha():
+            raise TruncatedError(f"it breaks off before byte {at + 8}")
+        at += 12 + length
+        reader.need(at)
+        if kind == b"IEND":
+            return True
+
+
+def _bmp(reader: _Reader) -> bool:
+    file_bytes, start, header_bytes = reader.unpack("<2xI4xII", 0)
+    reader.need(14 + header_bytes)
+    width, height, bits = reader.unpack("<HH2xH" if header_bytes == 12 else "<ii2xH", 18)
+    compression, pixel_bytes = reader.unpack("<II", 30) if header_bytes >= 40 else (0, 0)
+    if header_bytes == 124 and reader.peek(70, 4) == b"DEBM":
+        reader.need(14 + sum(reader.unpack("<II", 126)))  # An embedded colour profile.
+    if compression not in (0, 3, 6):
+        reader.need(start + pixel_bytes if pixel_bytes else file_bytes)
+        return True
+    row_bytes = (abs(width) * bits + 7) // 8
+    # Some writers do not pad their rows, and many state a wrong length.
+    if file_bytes != reader.length or file_bytes < start + row_bytes * abs(height):
+        reader.need(start + (row_bytes + -row_bytes % 4) * abs(height))
+    return False
+
+
+def _tiff(reader: _Reader) -> bool:
+    tiff = _Tiff(reader, 0)
+    # A writer may leave this offset for last.
+    if not tiff.first:
+        raise TruncatedError("it has no page")
+    lacks_lengths = False
+    waiting = [tiff.first]
+    seen = {0}
+    while waiting:
+        if (at := waiting.pop()) in seen:
+            continue
+        seen.add(at)
+        fields, following = tiff.fields(at)
+        if not fields and at == tiff.first:
+            raise TruncatedError("it has no page")
+        for layout, count, start in fields.values():
+            reader.need(start + count * struct.calcsize(f"={layout}"))
+        for offsets, lengths in _TIFF_DATA.items():
+            lacks_lengths |= offsets in fields and lengths not in fields
+            for offset, length in zip(tiff.values(fields.get(offsets)), tiff.values(fields.get(lengths))):
+                reader.need(offset + length if length else 0)
+        waiting.append(following)
+        for tag in _TIFF_DIRECTORIES:
+            waiting.extend(tiff.values(fields.get(tag)))
+        if len(seen) + len(waiting) > _TIFF_DIRECTORIES_MAX:
+            raise TooComplexError(f"it has over {_TIFF_DIRECTORIES_MAX} pages")
+    return lacks_lengths
+
+
+#: The format of a tag's values, their number, and where they are in the file.
+_Field = tuple[str, int, int]
+
+
+class _Tiff:
+    """Directories of tags, as TIFF, BigTIFF and the Multi-Picture Format have them. Their offsets count from `base`."""
+
+    def __init__(self, reader: _Reader, base: int) -> None:
+        self._reader = reader
+        self._base = base
+        self.order = "<" if reader.peek(base, 1) == b"I" else ">"
+        self._is_big = reader.unpack(f"{self.order}H", base + 2)[0] == 43
+        self._word = "Q" if self._is_big else "I"
+        self.first: int = reader.unpack(self.order + self._word, base + (8 if self._is_big else 4))[0]
+
+    def fields(self, offset: int) -> tuple[dict[int, _Field], int]:
+        """Those of one directory by their tags, and the offset of the next one."""
+        word_bytes = 8 if self._is_big else 4
+        at = self._base + offset
+        (count,) = self._reader.unpack(self.order + ("Q" if self._is_big else "H"), at)
+        at += 8 if self._is_big else 2
+        self._reader.need(at + count * (4 + 2 * word_bytes))
+        fields = {}
+        for _ in range(count):
+            tag, kind, values, place = self._reader.unpack(f"{self.order}HH2{self._word}", at)
+            at += 4 + 2 * word_bytes
+            if layout := _TIFF_TYPES.get(kind):
+                is_inline = values * struct.calcsize(f"={layout}") <= word_bytes
+                fields[tag] = (layout, values, at - word_bytes if is_inline else self._base + place)
+        return fields, self._reader.unpack(self.order + self._word, at)[0]
+
+    def values(self, field: _Field | None) -> Iterator[int]:
+        if field is None:
+            return
+        layout, count, start = field
+        if count > _TIFF_VALUES_MAX:
+            raise TooComplexError(f"a page has over {_TIFF_VALUES_MAX} pieces")
+        size = struct.calcsize(f"={layout}")
+        for first in range(0, count, 4096):
+            yield from self._reader.unpack(f"{self.order}{min(4096, count - first)}{layout}", start + first * size)

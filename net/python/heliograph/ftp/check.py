@@ -1,0 +1,85 @@
+"""Checks the file on standard input. Exits with 1 if it is empty, or a truncated JPEG, PNG, BMP or TIFF.
+
+Any other file passes, and so does a whole picture in an encoding that Pillow does not know.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import importlib.util
+import logging
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import threading
+from typing import IO
+
+from ._structure import TooComplexError, TruncatedError, follow, format_of
+
+__all__ = ["flaw_of"]
+
+_DECODER = os.path.join(os.path.dirname(__file__), "_decoder.py")
+_DECODERS = threading.Semaphore(4)
+_DECODER_WAIT_SECONDS = 1.0
+_DECODER_SECONDS = 10.0
+
+
+def flaw_of(file: IO[bytes]) -> str | None:
+    """Why this regular file is not whole; None if it may be."""
+    file.seek(0)
+    head = file.read(18)
+    if not head:
+        return "the file is empty"
+    name = format_of(head)
+    if name is None:
+        return None
+    try:
+        if follow(file, name) and _lacks_pixels(file, name):
+            return f"the {name} is truncated: its pixels end too early"
+    except TruncatedError as error:
+        return f"the {name} is truncated: {error}"
+    except TooComplexError as error:
+        logging.getLogger("heliograph").warning("a %s passes without a check to its end: %s", name, error)
+    return None
+
+
+def _lacks_pixels(file: IO[bytes], name: str) -> bool:
+    """False if the decoder cannot tell within its bounds: the picture's structure is whole."""
+    if not _DECODERS.acquire(timeout=_DECODER_WAIT_SECONDS):
+        return False
+    try:
+        # The decoder shares the descriptor's position, of which a buffered file keeps its own account.
+        position = os.lseek(file.fileno(), 0, os.SEEK_CUR)
+        os.lseek(file.fileno(), 0, os.SEEK_SET)
+        said = b""
+        with contextlib.suppress(subprocess.TimeoutExpired, OSError):
+            command = [sys.executable, "-B", _DECODER, name]
+            ended = subprocess.run(
+                command, stdin=file, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, timeout=_DECODER_SECONDS
+            )
+            said = ended.stdout
+        os.lseek(file.fileno(), position, os.SEEK_SET)
+        return said.strip() == b"truncated"
+    finally:
+        _DECODERS.release()
+
+
+def _main() -> None:
+    argparse.ArgumentParser(prog="python3 -m heliograph.ftp.check", description=__doc__).parse_args()
+    if importlib.util.find_spec("PIL") is None:
+        sys.exit("Pillow is missing: run `pip install 'heliograph[ftp]'`, or `apt install python3-pil`")
+    if sys.stdin.isatty():
+        sys.exit("give the file on standard input: python3 -m heliograph.ftp.check <FILE")
+    if sys.stdin.buffer.seekable():
+        sys.exit(flaw_of(sys.stdin.buffer))
+    with tempfile.TemporaryFile() as copy:
+        shutil.copyfileobj(sys.stdin.buffer, copy)
+        copy.flush()
+        sys.exit(flaw_of(copy))
+
+
+if __name__ == "__main__":
+    _main()

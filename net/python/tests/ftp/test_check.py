@@ -1,0 +1,119 @@
+"""The check tells whole pictures from truncated ones, wherever they are cut."""
+
+import io
+import os
+import random
+import struct
+import subprocess
+import sys
+import tempfile
+import zlib
+
+import pytest
+from harness.checks import ROOT
+from heliograph.ftp import _structure, check
+from pictures import bmp_with_runs, pages, shot, tiff
+
+THUMBNAIL = shot(9, size=(8, 8))
+WHOLE = {
+    "jpeg": shot(1),
+    "progressive": shot(1, progressive=True),
+    "thumbnail": shot(1, exif=b"Exif\0\0" + THUMBNAIL),
+    "padded before its end": shot(1)[:-2] + bytes(40) + b"\xff\xd9",
+    "several views": pages("MPO"),
+    "jpeg of 12 bits": shot(1).replace(b"\xff\xc0\0\x0b\x08", b"\xff\xc1\0\x0b\x0c"),
+    "png": shot(1, "PNG"),
+    "animation": pages("PNG"),
+    "bmp": shot(1, "BMP", (61, 20)),
+    "bmp with runs": bmp_with_runs(),
+    "tiff": shot(1, "TIFF"),
+    "lzw": shot(1, "TIFF", compression="tiff_lzw"),
+    "pages": pages("TIFF").rstrip(b"\0"),
+    "big-endian": tiff({}, bytes(64), ">"),
+    "bigtiff": tiff({}, bytes(64), is_big=True),
+    "unknown compression": tiff({259: 60000}, b"whatever"),
+}
+
+
+def flaw_of(data):
+    with tempfile.TemporaryFile() as file:
+        file.write(data)
+        file.flush()
+        return check.flaw_of(file)
+
+
+@pytest.mark.parametrize("name", WHOLE)
+def test_whole_picture_passes_and_no_cut_does(name):
+    whole = WHOLE[name]
+    assert flaw_of(whole) is None
+    assert flaw_of(whole + bytes(100)) is None
+    assert [end for end in range(len(whole)) if not flaw_of(whole[:end])] == []
+
+
+def test_photographs_pass_and_their_halves_do_not():
+    photographs = [path.read_bytes() for path in (ROOT / "tools/images").iterdir() if path.suffix in (".jpg", ".png")]
+    assert len(photographs) > 4
+    for whole in photographs:
+        half = whole[: len(whole) // 2]
+        assert flaw_of(whole) is None
+        # Windows sets the length of a copy first.
+        assert flaw_of(half) and flaw_of(half.ljust(len(whole), b"\0")) and flaw_of(half + whole)
+
+
+def test_pixels_that_end_too_early_are_found_by_decoding():
+    whole = shot(1, "PNG")
+    start = whole.index(b"IDAT")
+    chunk = whole[start : start + 1000]
+    short = whole[: start - 4] + struct.pack(">I", 996) + chunk + struct.pack(">I", zlib.crc32(chunk)) + whole[-12:]
+    assert "pixels" in flaw_of(short)
+    assert flaw_of(tiff({279: None}, bytes(64))) is None and "pixels" in flaw_of(tiff({279: None}, bytes(60)))
+    assert flaw_of(bmp_with_runs(stated=False)) is None and "pixels" in flaw_of(bmp_with_runs(stated=False)[:-12])
+
+
+def test_other_files_never_reach_the_decoder(monkeypatch):
+    monkeypatch.setattr(subprocess, "run", None)
+    for data in (b"GIF89a", b"%!PS-Adobe-3.0 EPSF-3.0", b"BMW 320i, second shift", b"BMW 320i", b"{}", bytes(100)):
+        assert flaw_of(data) is None
+
+
+def test_picture_whose_editor_has_left_an_index_passes():
+    views = pages("MPO")
+    first = views[: views.index(b"\xff\xd9") + 2]
+    assert flaw_of(first[:2] + b"\xff\xfe\0\x08edited" + first[2:]) is None
+
+
+def test_check_has_bounds(monkeypatch):
+    whole = shot(1, "PNG")
+    head = b"IHDR" + struct.pack(">II", 13_000, 13_000) + b"\x10\x06\0\0\0"
+    assert flaw_of(whole[:12] + head + struct.pack(">I", zlib.crc32(head)) + whole[33:]) is None
+    ring = bytearray(tiff({}, bytes(64)))
+    ring[-68] = 8
+    assert flaw_of(ring) is None
+    monkeypatch.setattr(_structure, "_SECONDS_MAX", 0.05)
+    assert flaw_of(b"\xff\xd8" + b"\xff\xfe\0\x02" * 2_000_000) is None
+
+
+def test_damage_raises_nothing_unexpected():
+    draws = random.Random(int(os.environ.get("HELIO_SEED", "1")))
+    for whole in WHOLE.values():
+        for _ in range(300):
+            data = bytearray(whole)
+            for _ in range(3):
+                data[draws.randrange(min(200, len(data)))] = draws.choice([0, 1, 255, draws.randrange(256)])
+            if name := _structure.format_of(bytes(data[:18])):
+                try:
+                    assert _structure.follow(io.BytesIO(data), name) in (True, False)
+                except (_structure.TruncatedError, _structure.TooComplexError):
+                    pass
+
+
+def test_command_reads_a_file_or_a_pipe(tmp_path):
+    def run(**source):
+        command = [sys.executable, "-Bm", "heliograph.ftp.check"]
+        ended = subprocess.run(command, cwd=ROOT / "net/python", capture_output=True, **source)
+        return ended.returncode, b"truncated" in ended.stderr
+
+    for data, expected in ((WHOLE["png"], (0, False)), (WHOLE["png"][:-1], (1, True))):
+        (tmp_path / "file").write_bytes(data)
+        with open(tmp_path / "file", "rb") as file:
+            assert run(stdin=file) == run(input=data) == expected
