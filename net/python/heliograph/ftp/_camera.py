@@ -68,7 +68,8 @@ class Camera:
                 flaw = "it should continue an upload, but begins anew" if begins_anew else self._flaw_of(upload, file)
                 if flaw is None:
                     return self._hand_over(upload.path, file, deadline, is_heard)
-            kept = self.uploads.keep(upload, may_resume=not begins_anew)
+            # A client that has just been refused may have sent all that it has. At its own length, it would skip it.
+            kept = self.uploads.keep(upload, may_resume=not begins_anew, shows_length=not is_heard())
             self.warn(upload.path, f"is not sent: {flaw}" + (f". It is kept as {kept}" if kept else ""))
             return Outcome(f"451 Not sent: {flaw}.")
         except (HeliographError, OSError, RuntimeError) as failure:
@@ -93,6 +94,11 @@ class Camera:
             kept = None
             self.uploads.discard(upload)
         self.warn(upload.path, f"is not sent: {reason}" + (f". It is kept as {kept}" if kept else ""))
+
+    def can_check(self, upload: Upload) -> bool:
+        with contextlib.suppress(OSError), open(upload.file, "rb") as file:
+            return self._own.checks and format_of(file.read(_HEAD_BYTES)) is not None
+        return False
 
     def warn(self, path: str, text: str) -> None:
         LOG.warning("%s: %r %s", self.name, path, text)

@@ -110,7 +110,7 @@ def read_config(file: Path) -> Config:
         timeout=server.take("timeout", _seconds, 15.0),
         temporary_endings=server.take("temporary_endings", _endings, _ENDINGS),
         rename_wait=server.take("rename_wait", _seconds, 60.0),
-        image_bytes_max=server.take("image_bytes_max", _image_bytes, 256 << 20),
+        image_bytes_max=server.take("image_bytes_max", _image_bytes, 64 << 20),
         spool_bytes=server.take("spool_bytes", _bytes, SPOOL_BYTES),
         unfinished_bytes=server.take("unfinished_bytes", _bytes, 256 << 20),
         connections_max=server.take("connections_max", _count, 256),

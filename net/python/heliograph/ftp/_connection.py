@@ -69,8 +69,7 @@ class DataConnection(handlers.DTPHandler):  # type: ignore[misc, unused-ignore]
         try:
             self.socket.getpeername()
         except OSError:
-            # With TLS, the client may have announced its end before.
-            return not (hasattr(self.socket, "get_shutdown") and self.socket.get_shutdown())
+            return True
         return False
 
 
@@ -104,6 +103,8 @@ class Connection(handlers.FTPHandler):  # type: ignore[misc, unused-ignore]
     #: Whose that is. The connection may have logged out since.
     _uploader: Camera
     _is_answered = False
+    #: It has said QUIT during an upload.
+    _is_leaving = False
     _restart_position: int
 
     def decode(self, line: bytes) -> str:
@@ -142,9 +143,34 @@ class Connection(handlers.FTPHandler):  # type: ignore[misc, unused-ignore]
         self._leave_camera()
 
     def ftp_TYPE(self, line: str) -> None:
-        super().ftp_TYPE(line)
+        super().ftp_TYPE(line.upper().removesuffix(" N"))
         # A camera that forgets binary mode still sends its bytes as they are.
         self._current_type = "i"
+
+    def ftp_OPTS(self, line: str) -> None:
+        # pyftpdlib 1.5 announces this, and refuses it.
+        if line.upper().startswith("UTF8"):
+            self.respond("200 Always in UTF8 mode.")
+        else:
+            super().ftp_OPTS(line)
+
+    def ftp_ALLO(self, line: str) -> None:
+        # Some cameras hang up after the usual 202.
+        self.respond("200 No allocation is needed.")
+
+    def ftp_QUIT(self, line: str) -> None:
+        if self.upload and self.data_channel:
+            # The upload's reply comes first.
+            self._is_leaving = True
+            self.del_channel()
+        else:
+            super().ftp_QUIT(line)
+
+    def _on_dtp_close(self) -> None:
+        super()._on_dtp_close()
+        if self._is_leaving and not self._closed:
+            self.add_channel()
+            super().ftp_QUIT("")
 
     def ftp_STOR(self, file: str, mode: str = "w") -> None:
         offset = self._restart_position
@@ -166,7 +192,7 @@ class Connection(handlers.FTPHandler):  # type: ignore[misc, unused-ignore]
 
     def on_file_received(self, file: str) -> None:
         upload = self.upload
-        if upload is None or upload.is_broken or upload.failure:
+        if upload is None or upload.is_broken or upload.failure or self._was_killed(upload):
             self.on_incomplete_file_received(file)
             return
         self.upload = None
@@ -234,6 +260,10 @@ class Connection(handlers.FTPHandler):  # type: ignore[misc, unused-ignore]
         self.camera = None
         if camera:
             camera.connections.release()
+
+    def _was_killed(self, upload: Upload) -> bool:
+        """A client that dies closes both connections. Only a check could tell whether it had finished."""
+        return not self._is_leaving and not self._is_heard() and not self._uploader.can_check(upload)
 
     def _is_heard(self) -> bool:
         """False if the camera has hung up."""

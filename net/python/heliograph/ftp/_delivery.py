@@ -28,11 +28,29 @@ from .._upload import Ticket, Uploader
 _DOUBTS_MAX = 10_000
 
 
+class _Retries(Retries):
+    """They end at a fixed time, since the camera has a timeout of its own. A request that makes progress goes on."""
+
+    def __init__(self, door: Door, deadline: float) -> None:
+        super().__init__(door)
+        self._deadline = deadline
+        self._limit_silence()
+
+    async def after(self, failure: HeliographError) -> None:
+        if time.monotonic() >= self._deadline:
+            raise failure
+        await super().after(failure)
+        self._limit_silence()
+
+    def _limit_silence(self) -> None:
+        self._door.silence_seconds = max(1.0, self._deadline - time.monotonic())
+
+
 class Delivery:
     """One thread at a time may call it."""
 
     def __init__(self, door: Door, folder: Path, sender: str, to: str) -> None:
-        self._door = door.with_retries(lambda door: Retries(door, self._deadline - time.monotonic()))
+        self._door = door.with_retries(lambda door: _Retries(door, self._deadline))
         self._uploader = Uploader(self._door)
         self._query = {"from": sender, "to": to, "name": ""}
         self._deadline = 0.0
@@ -60,7 +78,6 @@ class Delivery:
         first = ticket._replace(is_reusable=False) if earlier else noted(ticket)
         details = Details(path, modified_ns, content_type, None)
         self._deadline = deadline
-        self._door.silence_seconds = max(1.0, deadline - time.monotonic())
         try:
             receipt = run(self._uploader.send(picture, self._query, details, first, bool(earlier), noted))
         except HeliographError as failure:

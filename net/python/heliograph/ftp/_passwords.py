@@ -6,17 +6,17 @@ import hashlib
 import hmac
 import os
 import re
-import threading
+from concurrent.futures import ThreadPoolExecutor
 
 HASH = re.compile(r"scrypt:([0-9a-f]{32}):([0-9a-f]{64})")
-#: Each takes 16 MiB.
-_HASHING = threading.Semaphore(2)
+#: A hash takes 16 MiB, which the allocator then keeps for that thread.
+_HASHING = ThreadPoolExecutor(1, "heliograph-passwords")
 
 
 def hash_of(password: str, salt: bytes | None = None) -> str:
     salt = salt or os.urandom(16)
-    with _HASHING:
-        digest = hashlib.scrypt(password.encode(errors="surrogateescape"), salt=salt, n=1 << 14, r=8, p=1, dklen=32)
+    secret = password.encode(errors="surrogateescape")
+    digest = _HASHING.submit(hashlib.scrypt, secret, salt=salt, n=1 << 14, r=8, p=1, dklen=32).result()
     return f"scrypt:{salt.hex()}:{digest.hex()}"
 
 

@@ -76,6 +76,9 @@ def _tls_context(config: Config) -> Any:
 
     context = SSL.Context(SSL.TLS_SERVER_METHOD)
     context.set_min_proto_version(SSL.TLS1_2_VERSION)
+    # TLS 1.3 sends tickets after its handshake. A camera never reads those, so its close would reset the connection,
+    # and drop its last bytes. pyOpenSSL cannot turn them off.
+    context.set_max_proto_version(SSL.TLS1_2_VERSION)
     # Many cameras close without TLS's last message. The check of a picture notices a cut.
     context.set_options(SSL.OP_NO_COMPRESSION | getattr(SSL, "OP_IGNORE_UNEXPECTED_EOF", 0))
     try:

@@ -69,6 +69,7 @@ class _Unfinished(NamedTuple):
     file: Path
     length: int
     until: float
+    shows_length: bool
 
 
 class Uploads:
@@ -94,10 +95,10 @@ class Uploads:
                 self._add_kept(file, "", file.stat().st_size)
 
     def unfinished_length(self, path: str) -> int | None:
-        """Where the last upload of this path can be continued."""
+        """Where a client that asks should continue the last upload of this path."""
         with self._lock:
             last = self._resumable(path)
-            return last.length if last else None
+            return last.length if last and last.shows_length else None
 
     def begin(self, path: str) -> Upload:
         moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
@@ -124,7 +125,7 @@ class Uploads:
         with self._lock:
             self._last.pop(path, None)
 
-    def keep(self, upload: Upload, *, may_resume: bool) -> Path | None:
+    def keep(self, upload: Upload, *, may_resume: bool, shows_length: bool = True) -> Path | None:
         """Ends an upload as unfinished. Returns its file, unless that is empty or over the limit."""
         with self._lock:
             is_last = self._end(upload)
@@ -134,7 +135,8 @@ class Uploads:
             file = upload.file.rename(self._unfinished / upload.file.name)
             self._add_kept(file, upload.path, upload.length)
             if is_last and may_resume:
-                self._last[upload.path] = _Unfinished(file, upload.length, time.monotonic() + _RESUME_SECONDS)
+                until = time.monotonic() + _RESUME_SECONDS
+                self._last[upload.path] = _Unfinished(file, upload.length, until, shows_length)
             return file
 
     def discard(self, upload: Upload) -> None:

@@ -2,6 +2,7 @@
 
 import ftplib
 import io
+import signal
 import socket
 import struct
 import threading
@@ -41,7 +42,7 @@ def test_each_upload_is_an_image_that_has_arrived_at_its_226(server):
 def test_what_cameras_do(server, has_tls):
     camera = server.start(**server.certificate(), passive_ports="50000-50009").login(has_tls=has_tls)
     text = b"BM\r\n\n\r" * 5
-    assert ask(camera, "TYPE A").startswith("200")
+    assert {ask(camera, command)[:3] for command in ("OPTS UTF8 ON", "ALLO 1000", "TYPE A N", "TYPE A")} == {"200"}
     for is_passive in (True, False):
         camera.set_pasv(is_passive)
         # With TLS, this closes without its last message.
@@ -60,6 +61,36 @@ def test_what_cameras_do(server, has_tls):
     first, second, (unique, _), latin = server.arrived()
     assert [first, second, latin] == [("never/a.txt", text)] * 2 + [("M%FCller.bmp", BMP)]
     assert unique.startswith("a-") and unique.endswith(".bmp")
+
+
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_camera_that_reads_nothing_before_it_leaves_loses_no_byte(server, has_tls):
+    server.start(**server.certificate())
+    videos = [bytes([number]) * 300_000 for number in range(10)]
+    for video in videos:
+        camera = server.login(has_tls=has_tls)
+        with camera.transfercmd("STOR a.mp4") as data:
+            data.sendall(video)
+        assert [ask(camera, "QUIT")[:3], camera.getmultiline()[:3]] == ["226", "221"]
+    assert server.arrived() == [("a.mp4", video) for video in videos]
+
+
+def test_file_of_a_client_that_dies_is_continued_and_not_sent_in_part(server):
+    server.start()
+    for name, whole in (("a.mp4", bytes(range(256)) * 9), ("a.bmp", BMP)):
+        camera = server.login()
+        with camera.transfercmd(f"STOR {name}") as data:
+            data.sendall(whole[:1000])
+            until("its bytes", lambda: list(map(len, server.files("gate/incoming/*"))) == [1000], every=0.02)
+            server.process.send_signal(signal.SIGSTOP)
+            threading.Event().wait(0.1)
+        camera.close()
+        server.process.send_signal(signal.SIGCONT)
+        server.process.says(f"'{name}' is not sent")
+        camera = server.login()
+        assert put(camera, name, whole[1000:], rest=camera.size(name)) == 226
+        assert server.arrived()[-1] == (name, whole)
+    assert len(server.arrived()) == 2
 
 
 def test_retry_after_an_outage_makes_no_duplicate_even_across_a_restart(server):
@@ -166,7 +197,8 @@ def test_only_the_last_unfinished_upload_is_continued_at_its_length(server):
     first = server.start().login()
     second = server.login()
     dock = server.login("dock")
-    assert put(first, "a.bmp", BMP[:1000]) == 451 and second.size("a.bmp") == 1000
+    assert put(first, "a.bmp", BMP[:1000]) == 451
+    assert ask(first, "SIZE a.bmp").startswith("550"), "lftp would take its truncated file for delivered"
     assert ask(dock, "SIZE a.bmp").startswith("550") and put(dock, "a.bmp", BMP[1000:], "APPE") == 554
     assert put(second, "a.bmp", BMP[999:], rest=999) == put(second, "a.bmp", BMP[1001:], rest=1001) == 554
     assert put(second, "a.bmp", BMP[1000:2000], rest=1000) == 451
