@@ -13,7 +13,7 @@ sys.dont_write_bytecode = True
 sys.path[:0] = [str(NET / "python"), str(HERE.parent)]
 
 from harness.checks import check, equal, require_success, summary, workspace  # noqa: E402
-from heliograph._worker_session import WorkerSession, renew_after, runs_of  # noqa: E402
+from heliograph._worker.session import WorkerSession, renew_after, runs_of  # noqa: E402
 
 Event = tuple[str, list[int]]
 Decisions = dict[str, object]

@@ -13,26 +13,31 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Callable, Iterable, Iterator, Optional, Union, overload
 
-from . import _calls, _history, _work
-from ._blocking import Blocking, run
-from ._blocking_handler import BlockingHandler
-from ._calls import Receipt, Source
-from ._dispatch import Entry
-from ._door import Door
-from ._erasure import Eraser, Erasure, KeptPlace
-from ._errors import HeliographError, RejectedError, SpoolFullError, SupersededError
-from ._frames import Encoded
-from ._history import Delivery, Filter, Retention, Trace
-from ._image import BaseImage
-from ._labels import Labels
-from ._outage import Stop
-from ._outcome import Output, PassOn, Result
-from ._receive import Receiver
-from ._replay import MissingError, Order, Replay, Replayer
-from ._sending import Window
-from ._source import MEMORY_BYTES_MAX, PIECE_BYTES
-from ._spooling import SPOOL_BYTES, Spooler, opened_spool
-from ._upload import Uploader
+from . import _aliases
+from ._administration import history as _history
+from ._administration import registering as _registering
+from ._administration.erasure import Eraser, Erasure, KeptPlace
+from ._administration.history import Delivery, Filter, Retention, Trace
+from ._administration.replay import MissingError, Order, Replay, Replayer
+from ._receiving import inbox as _inbox
+from ._receiving.image import BaseImage
+from ._receiving.receive import Receiver
+from ._sending import parcel as _parcel
+from ._sending.dispatch import Entry
+from ._sending.outcome import Output, PassOn, Result
+from ._sending.parcel import Receipt, Source
+from ._sending.upload import Uploader
+from ._sending.window import Window
+from ._shared.blocking_handler import BlockingHandler
+from ._shared.errors import HeliographError, RejectedError, SpoolFullError, SupersededError
+from ._shared.frames import Encoded
+from ._shared.labels import Labels
+from ._shared.source import MEMORY_BYTES_MAX, PIECE_BYTES
+from ._spool.stream import SPOOL_BYTES, Spooler, opened_spool
+from ._transport.blocking import Blocking, run
+from ._transport.door import Door
+from ._transport.outage import Stop
+from ._worker import work as _work
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -59,6 +64,8 @@ __all__ = [
     "SupersededError",
     "Trace",
 ]
+
+_aliases.install()
 
 
 class Image(BaseImage):
@@ -126,7 +133,7 @@ class SendStream:
 
         With a spool, it waits only for the local disk.
         """
-        parcel = _calls.Parcel(sender, to, name, key, path, modified, content_type, labels)
+        parcel = _parcel.Parcel(sender, to, name, key, path, modified, content_type, labels)
         return Pending(self._window, run(self._window.send(image, parcel)))
 
 
@@ -146,11 +153,11 @@ class Heliograph:
 
     def register(self, name: str) -> None:
         """Gives the name an inbox, unless it has one."""
-        run(_calls.register(self._door, name))
+        run(_registering.register(self._door, name))
 
     def register_pool(self, name: str, **rules: Union[int, bool]) -> None:
         """Makes a new name a pool, whose images are shared by workers. `rules` are those of `PUT /v1/pools/NAME`."""
-        run(_calls.register_pool(self._door, name, rules))
+        run(_registering.register_pool(self._door, name, rules))
 
     @overload
     def work(
@@ -234,8 +241,8 @@ class Heliograph:
         A file that can seek is sent from its start. Repeated with the same `key`, also by another process, the image is sent once.
         `path` is relative, and ends with the name. A file gives its own time, and its extension the content type.
         """
-        parcel = _calls.Parcel(sender, to, name, key, path, modified, content_type, labels)
-        return run(_calls.send(self._door.runtime, self._uploader, image, parcel))
+        parcel = _parcel.Parcel(sender, to, name, key, path, modified, content_type, labels)
+        return run(_parcel.send(self._door.runtime, self._uploader, image, parcel))
 
     @contextlib.contextmanager
     def sending(self, *, spool: str | os.PathLike[str] | None = None, spool_bytes: int = SPOOL_BYTES) -> Iterator[SendStream]:
@@ -264,11 +271,11 @@ class Heliograph:
 
         With `labels`, only images that have all of them. The list is empty only if no such image waits.
         """
-        return run(_calls.waiting(self._door, partial(Image, self), name, after, labels))
+        return run(_inbox.waiting(self._door, partial(Image, self), name, after, labels))
 
     def acknowledge(self, image: Image) -> None:
         """Says that this image and all before it were received. They are retained for as long as the inbox says."""
-        run(_calls.acknowledge(self._door, image))
+        run(_inbox.acknowledge(self._door, image))
 
     def receive(self, name: str, handle: Callable[[Image], object], *, forever: bool = True, stop: Optional[Stop] = None) -> int:
         """Calls `handle` for each image, in order, and acknowledges it afterwards. Returns how many there were.

@@ -12,26 +12,30 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, Union, overload
 
-from . import _calls, _history, _work
-from ._aio_handler import TaskHandler
-from ._aio_runtime import OnLoop
-from ._calls import Receipt, Source
-from ._dispatch import Entry
-from ._door import Door
-from ._erasure import Eraser, Erasure
-from ._errors import HeliographError
-from ._frames import Encoded
-from ._history import Filter, Retention, Trace
-from ._image import BaseImage
-from ._labels import Labels
-from ._outage import Stop
-from ._receive import Receiver
-from ._replay import Order, Replay, Replayer
-from ._runtime import Runtime, entered
-from ._sending import Window
-from ._source import IMAGE_BYTES_MAX, MEMORY_BYTES_MAX, PIECE_BYTES, Picture, checked_piece
-from ._spooling import SPOOL_BYTES, Spooler, opened_spool
-from ._upload import Uploader
+from ._administration import history as _history
+from ._administration import registering as _registering
+from ._administration.erasure import Eraser, Erasure
+from ._administration.history import Filter, Retention, Trace
+from ._administration.replay import Order, Replay, Replayer
+from ._receiving import inbox as _inbox
+from ._receiving.image import BaseImage
+from ._receiving.receive import Receiver
+from ._sending import parcel as _parcel
+from ._sending.dispatch import Entry
+from ._sending.parcel import Receipt, Source
+from ._sending.upload import Uploader
+from ._sending.window import Window
+from ._shared.aio_handler import TaskHandler
+from ._shared.errors import HeliographError
+from ._shared.frames import Encoded
+from ._shared.labels import Labels
+from ._shared.runtime import Runtime, entered
+from ._shared.source import IMAGE_BYTES_MAX, MEMORY_BYTES_MAX, PIECE_BYTES, Picture, checked_piece
+from ._spool.stream import SPOOL_BYTES, Spooler, opened_spool
+from ._transport.aio_runtime import OnLoop
+from ._transport.door import Door
+from ._transport.outage import Stop
+from ._worker import work as _work
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -113,7 +117,7 @@ class AsyncSendStream:
 
         With a spool, it waits only for the local disk.
         """
-        parcel = _calls.Parcel(sender, to, name, key, path, modified, content_type, labels)
+        parcel = _parcel.Parcel(sender, to, name, key, path, modified, content_type, labels)
         async with _gathered(self._runtime, image) as source:
             return AsyncPending(self._window, await self._window.send(source, parcel))
 
@@ -146,11 +150,11 @@ class AsyncHeliograph:
 
     async def register(self, name: str) -> None:
         """Gives the name an inbox, unless it has one."""
-        await _calls.register(self._door, name)
+        await _registering.register(self._door, name)
 
     async def register_pool(self, name: str, **rules: int | bool) -> None:
         """Makes a new name a pool, whose images are shared by workers. `rules` are those of `PUT /v1/pools/NAME`."""
-        await _calls.register_pool(self._door, name, rules)
+        await _registering.register_pool(self._door, name, rules)
 
     @overload
     async def work(
@@ -225,9 +229,9 @@ class AsyncHeliograph:
 
         If this call is cancelled, the image may still arrive.
         """
-        parcel = _calls.Parcel(sender, to, name, key, path, modified, content_type, labels)
+        parcel = _parcel.Parcel(sender, to, name, key, path, modified, content_type, labels)
         async with _gathered(self._runtime, image) as source:
-            return await _calls.send(self._runtime, self._uploader, source, parcel)
+            return await _parcel.send(self._runtime, self._uploader, source, parcel)
 
     @contextlib.asynccontextmanager
     async def sending(
@@ -258,11 +262,11 @@ class AsyncHeliograph:
 
         With `labels`, only images that have all of them. The list is empty only if no such image waits.
         """
-        return await _calls.waiting(self._door, partial(AsyncImage, self), name, after, labels)
+        return await _inbox.waiting(self._door, partial(AsyncImage, self), name, after, labels)
 
     async def acknowledge(self, image: AsyncImage) -> None:
         """Says that this image and all before it were received. They are retained for as long as the inbox says."""
-        await _calls.acknowledge(self._door, image)
+        await _inbox.acknowledge(self._door, image)
 
     async def receive(self, name: str, handle: Callable[[AsyncImage], object], *, forever: bool = True, stop: Stop | None = None) -> int:
         """As `Heliograph.receive`. `handle` runs on this event loop. Cancelling this call leaves its image in the inbox."""

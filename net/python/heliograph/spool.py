@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import parse_qsl
 
-from ._checksum import crc64
-from ._details import ns_of_moment
-from ._names import safe_name
-from ._saving import saving
-from ._spool_format import LOCK, REFUSED, RESEND, WAITING, DamagedError, names_in, note_path, read_frame, read_note
+from ._files.names import safe_name
+from ._files.saving import saving
+from ._shared.checksum import crc64
+from ._shared.details import ns_of_moment
+from ._spool.format import LOCK, REFUSED, RESEND, WAITING, DamagedError, names_in, note_path, read_frame, read_note
 
 __all__ = ["RefusedFrame", "refused", "waiting"]
 

@@ -22,7 +22,8 @@ from datetime import datetime, timedelta, timezone
 from multiprocessing.pool import ThreadPool
 from pathlib import Path
 
-from heliograph import Heliograph, HeliographError, MissingError, Output, PassOn, RejectedError, Result, SupersededError, _checksum
+from heliograph import Heliograph, HeliographError, MissingError, Output, PassOn, RejectedError, Result, SupersededError
+from heliograph._shared import checksum as _checksum
 
 job = json.loads(sys.argv[1])
 helio = Heliograph(job["addresses"], key_file=job["key_file"], token=job.get("token"), patience=job["patience"])

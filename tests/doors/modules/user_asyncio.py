@@ -18,7 +18,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import user
-from heliograph import Heliograph, HeliographError, Image, _checksum
+from heliograph import Heliograph, HeliographError, Image
+from heliograph._shared import checksum as _checksum
 from heliograph.aio import AsyncHeliograph, AsyncImage
 from user import job, raises
 

@@ -9,15 +9,15 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import IO, NamedTuple
 
-from .._details import Details, type_of
-from .._door import Door
-from .._errors import HeliographError
-from .._frames import kind_of
-from .._log import LOG
-from .._source import Picture
-from .._spool_folder import SpoolFolder
-from .._spool_format import Head
-from .._spooling import Spooler
+from .._shared.details import Details, type_of
+from .._shared.errors import HeliographError
+from .._shared.frames import kind_of
+from .._shared.log import LOG
+from .._shared.source import Picture
+from .._spool.folder import SpoolFolder
+from .._spool.format import Head
+from .._spool.stream import Spooler
+from .._transport.door import Door
 from ._config import CameraConfig, Config
 from ._delivery import Delivery
 from ._held import Held, HeldFile

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from .._source import IMAGE_BYTES_MAX
-from .._spooling import SPOOL_BYTES
+from .._shared.source import IMAGE_BYTES_MAX
+from .._spool.stream import SPOOL_BYTES
 from ._passwords import HASH
 
 T = TypeVar("T")

@@ -16,7 +16,7 @@ from typing import Any
 
 from pyftpdlib import authorizers, handlers  # type: ignore[import-not-found, import-untyped, unused-ignore]
 
-from .._log import LOG
+from .._shared.log import LOG
 from ._camera import CONNECTIONS_MAX, Camera
 from ._config import Config
 from ._passwords import hash_of

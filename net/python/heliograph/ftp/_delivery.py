@@ -17,13 +17,13 @@ from collections import OrderedDict
 from collections.abc import Callable
 from pathlib import Path
 
-from .. import _folders
-from .._blocking import run
-from .._details import Details
-from .._door import Door, Retries
-from .._errors import HeliographError
-from .._source import Picture
-from .._upload import Ticket, Uploader
+from .._files import folders
+from .._sending.upload import Ticket, Uploader
+from .._shared.details import Details
+from .._shared.errors import HeliographError
+from .._shared.source import Picture
+from .._transport.blocking import run
+from .._transport.door import Door, Retries
 
 _DOUBTS_MAX = 10_000
 
@@ -55,7 +55,7 @@ class Delivery:
         self._query = {"from": sender, "to": to, "name": ""}
         self._deadline = 0.0
         self._folder = folder
-        _folders.make(folder)
+        folders.make(folder)
         #: Oldest first.
         self._doubts = OrderedDict.fromkeys(sorted(folder.glob("*.json"), key=os.path.getmtime))
 
@@ -116,4 +116,4 @@ class Delivery:
         # Without it, a power cut costs a duplicate at most.
         with contextlib.suppress(OSError), open(note, "r+b") as file:
             os.fsync(file.fileno())
-            _folders.sync(self._folder)
+            folders.sync(self._folder)

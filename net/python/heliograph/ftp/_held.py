@@ -18,11 +18,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import parse_qsl, urlencode
 
-from .. import _folders
-from .._details import type_of
-from .._log import LOG
-from .._spool_folder import SpoolFolder
-from .._spool_format import Head, Name, names_in, prefix_of, read_frame, read_head
+from .._files import folders
+from .._shared.details import type_of
+from .._shared.log import LOG
+from .._spool.folder import SpoolFolder
+from .._spool.format import Head, Name, names_in, prefix_of, read_frame, read_head
 from ._config import Config
 
 _RELEASED_MAX = 1000
@@ -53,7 +53,7 @@ class Held:
         #: What a rename of each path means.
         self._newest: dict[str, HeldFile] = {}
         for part in (self._folder, self._released):
-            _folders.make(part)
+            folders.make(part)
         self._partial.unlink(missing_ok=True)
         for name in names_in(self._folder):
             file = self._folder / str(name)
@@ -132,7 +132,7 @@ class Held:
             self._partial.replace(self._folder / str(name))
         finally:
             self._partial.unlink(missing_ok=True)
-        _folders.sync(self._folder)
+        folders.sync(self._folder)
 
     def _release(self, file: HeldFile) -> None:
         source = self._folder / str(file.name)

@@ -11,12 +11,12 @@ from typing import Any
 
 from pyftpdlib import handlers, servers  # type: ignore[import-not-found, import-untyped, unused-ignore]
 
-from .._blocking import Blocking
-from .._door import Door
-from .._errors import HeliographError
-from .._log import LOG, Reminder
-from .._spool_folder import SpoolFolder
-from .._spooling import opened_spool
+from .._shared.errors import HeliographError
+from .._shared.log import LOG, Reminder
+from .._spool.folder import SpoolFolder
+from .._spool.stream import opened_spool
+from .._transport.blocking import Blocking
+from .._transport.door import Door
 from ._camera import Camera
 from ._config import Config, ConfigError
 from ._connection import Authorizer, Connection, secure_data_connection

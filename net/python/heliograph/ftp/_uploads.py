@@ -18,8 +18,8 @@ from collections import OrderedDict
 from pathlib import Path
 from typing import NamedTuple
 
-from .. import _folders
-from .._names import safe_name
+from .._files import folders
+from .._files.names import safe_name
 
 _UNFINISHED_FILES_MAX = 1000
 #: After so long, a camera probably means another picture by the same name.
@@ -87,7 +87,7 @@ class Uploads:
         self._kept: OrderedDict[Path, tuple[str, int]] = OrderedDict()
         self._kept_bytes = 0
         for part in (self._incoming, self._unfinished):
-            _folders.make(part)
+            folders.make(part)
         for file in list(self._incoming.iterdir()):
             file.rename(self._unfinished / file.name)
         for file in sorted(self._unfinished.iterdir()):

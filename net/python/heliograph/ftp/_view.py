@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 
 from pyftpdlib.filesystems import AbstractedFS  # type: ignore[import-not-found, import-untyped, unused-ignore]
 
-from .._details import type_of
-from .._log import LOG
+from .._shared.details import type_of
+from .._shared.log import LOG
 from ._camera import Camera
 from ._config import Config
 from ._held import HeldFile

@@ -2,8 +2,9 @@
 
 import random
 
-from heliograph import _claim, _door
+from heliograph._receiving import claim
+from heliograph._transport import door
 
 random.SystemRandom.choice = lambda _, choices: choices[0]
-assert _door.SILENCE_SECONDS and _claim._SILENT_SECONDS
-_door.SILENCE_SECONDS = _claim._SILENT_SECONDS = 86_400
+assert door.SILENCE_SECONDS and claim._SILENT_SECONDS
+door.SILENCE_SECONDS = claim._SILENT_SECONDS = 86_400

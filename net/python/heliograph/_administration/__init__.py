@@ -1,0 +1,1 @@
+"""Registers names, and finds, replays and erases images."""

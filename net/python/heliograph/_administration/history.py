@@ -1,0 +1,303 @@
+"""The calls of both clients about history: retaining, finding, tracing and deleting."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any, Generic, TypedDict
+from urllib.parse import quote, urlencode
+
+from .._receiving.image import AnyImage, BaseImage, ImageOf, proof_of
+from .._receiving.reads import Reads, inbox_path
+from .._sending.parcel import Receipt, names_of
+from .._shared.details import moment_of, ns_of
+from .._shared.errors import HeliographError
+from .._shared.labels import Labels, label_pairs
+from .._shared.runtime import Body
+from .._transport.door import Door, Retries
+from .._transport.reasons import NO_SUCH_ROUTE, NOT_UNDERSTOOD, reason_of
+
+
+class Filter(TypedDict, total=False):
+    """Which images are wanted. A time is a `datetime`, in local time if it has no zone, or seconds since 1970."""
+
+    since: datetime | float | None
+    until: datetime | float | None
+    modified_since: datetime | float | None
+    modified_until: datetime | float | None
+    sent_by: str | None
+    origin: str | None
+    #: A part of the path or name, or a pattern with `*`.
+    path: str | None
+    #: Such as "image/png" or "image/*".
+    content_type: str | None
+    labels: Labels | None
+    #: Some of "waiting", "leased", "failed" and "received".
+    state: str | Iterable[str] | None
+
+
+@dataclass(frozen=True)
+class Retention:
+    """What an inbox retains. A limit that is `None` does not apply."""
+
+    time: timedelta | None
+    max_bytes: int | None
+    #: It has the cluster's default, which gives way to new images.
+    is_default: bool
+    images: int
+    bytes: int
+    #: When the first of them was received, in seconds since 1970.
+    oldest: float | None
+
+
+@dataclass(frozen=True)
+class Delivery:
+    """What became of an image for one receiver."""
+
+    name: str
+    inbox: str
+    place: int | None
+    #: "waiting", "leased", "failed", "received", "deleted" without being received, or "gone" in either way.
+    state: str
+    #: In seconds since 1970.
+    since: float | None
+    attempts: int
+    worker: str
+    reason: str
+
+
+@dataclass(frozen=True)
+class Trace:
+    """An image that the cluster still has. The first four fields are those of its receipt."""
+
+    image: str
+    record: int
+    bytes: int
+    checksum: str
+    sender: str
+    origin: str | None
+    name: str
+    path: str | None
+    labels: Mapping[str, str]
+    #: In seconds since 1970.
+    accepted: float
+    is_damaged: bool
+    is_erased: bool
+    receivers: tuple[Delivery, ...]
+    #: These three are one level deep, and have only what the key may see.
+    input: Trace | None
+    results: tuple[Trace, ...]
+    forwards: tuple[Trace, ...]
+
+
+class Search(Generic[AnyImage]):
+    """The pages of one call of `find`. Images that arrive after the first page are left out, so it ends."""
+
+    def __init__(self, door: Door, image_of: ImageOf[AnyImage], name: str, wanted: Filter, newest_first: bool) -> None:
+        order = ("order", "newest" if newest_first else "oldest")
+        self._door = door
+        self._image_of = image_of
+        self._path = f"{inbox_path(name)}/history?{urlencode([order, *filter_pairs(wanted)])}"
+        self._past: int | None = 0
+
+    async def next_page(self) -> list[AnyImage]:
+        """Empty only at the end."""
+        while self._past is not None:
+            page = await ask(self._door, "GET", f"{self._path}&past={self._past}", "retained")
+            if not self._past:
+                self._path += f"&inbox={page['inbox']}&seen={page['seen']}&before={page['seen'] + 1}"
+            self._past = page["next_past"]
+            if page["images"]:
+                return [self._image_of(page, facts, Reads(page)) for facts in page["images"]]
+        return []
+
+
+class SearchEverywhere(Generic[AnyImage]):
+    """The same for `find_everywhere`. The gateway lists an image once, with its inboxes; this makes one hit of each."""
+
+    def __init__(self, door: Door, image_of: ImageOf[AnyImage], wanted: Filter, newest_first: bool) -> None:
+        order = ("order", "newest" if newest_first else "oldest")
+        self._door = door
+        self._image_of = image_of
+        self._path = f"/v1/history?{urlencode([order, *filter_pairs(wanted)])}"
+        self._past: int | None = 0
+
+    async def next_page(self) -> list[AnyImage]:
+        """Empty only at the end."""
+        while self._past is not None:
+            page = await ask(self._door, "GET", f"{self._path}&past={self._past}", "next_past", what="search all inboxes")
+            if not self._past:
+                self._path += f"&seen={page['seen']}&before={page['seen'] + 1}"
+            self._past = page["next_past"]
+            # Without a place, an image cannot be read.
+            if hits := [self._hit_of(facts, at) for facts in page["images"] for at in facts["receivers"] if at["place"]]:
+                return hits
+        return []
+
+    def _hit_of(self, facts: Mapping[str, Any], at: Mapping[str, Any]) -> AnyImage:
+        own = {"place": at["place"], "state": at["state"], "worker": at["worker"], "work": {"attempts": at["attempts"]}}
+        return self._image_of(at, {**facts, **own}, Reads(at))
+
+
+async def retention(door: Door, name: str) -> Retention:
+    return _retention_of(await ask(door, "GET", f"{inbox_path(name)}/retention", "retention"))
+
+
+async def retain(door: Door, name: str, time: timedelta | None, max_bytes: int | None) -> Retention:
+    limits = {"for_ms": None if time is None else _ms_of(time), "bytes": max_bytes}
+    if not (query := _query_of(limits)):
+        raise TypeError("give `time`, `max_bytes` or both; `reset_retention` returns to the cluster's default")
+    return _retention_of(await ask(door, "PUT", f"{inbox_path(name)}/retention?{query}", "retention"))
+
+
+async def reset_retention(door: Door, name: str) -> Retention:
+    return _retention_of(await ask(door, "DELETE", f"{inbox_path(name)}/retention", "retention"))
+
+
+async def retain_by_default(door: Door, time: timedelta) -> None:
+    await ask(door, "PUT", f"/v1/retention?for_ms={_ms_of(time)}", "default_for_ms")
+
+
+async def where(door: Door, image: str | Receipt | BaseImage | None, **others: str | int | None) -> list[Trace]:
+    if isinstance(image, BaseImage):
+        sought = urlencode({"name": image.receiver, "place": image.place, "inbox": image.inbox})
+    else:
+        sought = _query_of({"id": image.image if isinstance(image, Receipt) else image})
+    traces: list[Trace] = []
+    while True:
+        page = await ask(door, "GET", f"/v1/where?{sought}&{_query_of(others)}", "next_past")
+        traces += map(_trace_of, page["images"])
+        if page["next_past"] is None:
+            # Another cluster may have another image under a receipt's id.
+            return [trace for trace in traces if not isinstance(image, Receipt) or trace.checksum == image.checksum]
+        others.update(past=page["next_past"], seen=page["seen"])
+
+
+async def erase(door: Door, image: Receipt | Trace | BaseImage) -> int:
+    if isinstance(image, BaseImage):
+        if not (traces := await where(door, image)):
+            raise HeliographError(404, f"{image.receiver} does not have the image any more: look for it with `where`, by its path")
+        image = traces[0]
+    if not isinstance(image, (Receipt, Trace)):
+        raise TypeError("`erase` takes an image, a receipt, or what `where` has found")
+    return await _count(door, "DELETE", f"/v1/images/{quote(image.image, safe='')}?record={image.record}&checksum={image.checksum}")
+
+
+def _inbox_of(image: BaseImage) -> str:
+    if not hasattr(image, "receiver"):
+        raise TypeError("deleting takes an image from `waiting` or `find`, and not its place or name")
+    return inbox_path(image.receiver)
+
+
+async def delete(door: Door, image: BaseImage) -> None:
+    path = f"{_inbox_of(image)}/history/{image.place}?inbox={image.inbox}"
+    await _count(door, "DELETE", path + proof_of(image))
+
+
+async def delete_waiting(door: Door, upto: BaseImage) -> int:
+    path = f"{_inbox_of(upto)}/drop?inbox={upto.inbox}&upto={upto.place}"
+    return await _count(door, "POST", path + proof_of(upto))
+
+
+async def delete_retained(door: Door, upto: BaseImage) -> int:
+    path = f"{_inbox_of(upto)}/history?inbox={upto.inbox}&upto={upto.place}"
+    return await _count(door, "DELETE", path + proof_of(upto))
+
+
+def filter_pairs(wanted: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """A `Filter` as parameters of a query."""
+    pairs = []
+    for name, value in wanted.items():
+        if name not in Filter.__annotations__:
+            raise TypeError(f"there is no filter `{name}`: use {', '.join(Filter.__annotations__)}")
+        if value is None:
+            continue
+        if name == "labels":
+            pairs += label_pairs(value)
+        elif name == "state":
+            pairs.append((name, names_of(value)))
+        elif not name.endswith(("since", "until")):
+            pairs.append(("sender" if name == "sent_by" else name, value))
+        elif isinstance(value, (int, float)) and value > 1e11:
+            raise ValueError(f"`{name}` is in seconds since 1970, and {value} looks like milliseconds")
+        elif isinstance(value, (datetime, int, float)):
+            pairs.append((name, moment_of(ns_of(value))))
+        else:
+            raise TypeError(f"`{name}` is a datetime, or seconds since 1970, not {type(value).__name__}")
+    return pairs
+
+
+async def ask(
+    door: Door,
+    method: str,
+    path: str,
+    expects: str,
+    headers: Mapping[str, str] | None = None,
+    body: Body | None = None,
+    what: str = "know history",
+) -> dict[str, Any]:
+    """The answer of the first gateway that has the route. The others are too old to do `what`."""
+
+    async def attempt() -> dict[str, Any] | None:
+        try:
+            return await door.with_retries(_UnlessOutdated).json(method, path, expects=expects, headers=headers, body=body)
+        except HeliographError as failure:
+            if reason_of(failure) in (NO_SUCH_ROUTE, NOT_UNDERSTOOD):
+                return None
+            raise
+
+    return await door.json_of_newer(attempt, what)
+
+
+class _UnlessOutdated(Retries):
+    """Does not wait for a cluster to be upgraded."""
+
+    async def after(self, failure: HeliographError) -> None:
+        if failure.status == 501:
+            raise failure
+        await super().after(failure)
+
+
+async def _count(door: Door, method: str, path: str) -> int:
+    return int((await ask(door, method, path, "images"))["images"])
+
+
+def _query_of(parameters: Mapping[str, object]) -> str:
+    return urlencode({name: value for name, value in parameters.items() if value is not None})
+
+
+def _ms_of(time: timedelta) -> int:
+    # A number could mean days, and be taken for less. That would delete images.
+    if not isinstance(time, timedelta):
+        raise TypeError(f"a retention is a timedelta, not {type(time).__name__}")
+    return time // timedelta(milliseconds=1)
+
+
+def _seconds_of(ms: int | None) -> float | None:
+    return None if ms is None else ms / 1000
+
+
+def _retention_of(answer: Mapping[str, Any]) -> Retention:
+    limits = answer["retention"] or {"for_ms": answer["default_for_ms"], "bytes": None}
+    time = None if limits["for_ms"] is None else timedelta(milliseconds=limits["for_ms"])
+    return Retention(time, limits["bytes"], not answer["retention"], answer["images"], answer["bytes"], _seconds_of(answer["oldest_ms"]))
+
+
+def _delivery_of(facts: Mapping[str, Any]) -> Delivery:
+    same = {name: facts[name] for name in ("name", "inbox", "place", "state", "attempts", "worker", "reason")}
+    return Delivery(since=_seconds_of(facts["since_ms"]), **same)
+
+
+def _trace_of(facts: Mapping[str, Any]) -> Trace:
+    related = {other["record"]: _trace_of(other) for other in facts.get("related", ())}
+    return Trace(
+        image=facts["id"],
+        sender=facts["from"],
+        accepted=facts["accepted_ms"] / 1000,
+        receivers=tuple(map(_delivery_of, facts["receivers"])),
+        input=related.get(facts["input"]),
+        results=tuple(related[record] for record in facts["results"] if record in related),
+        forwards=tuple(related[record] for record in facts["forwards"] if record in related),
+        **{name: facts[name] for name in ("record", "bytes", "checksum", "origin", "name", "path", "labels", "is_damaged", "is_erased")},
+    )

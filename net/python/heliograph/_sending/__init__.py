@@ -1,0 +1,1 @@
+"""Sends images once and in order: singly, or many at a time."""

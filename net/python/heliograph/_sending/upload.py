@@ -1,0 +1,274 @@
+"""Sends one picture: in one request, or in pieces if a proxy refuses so large a body."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import time
+import uuid
+from base64 import b64encode
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, NamedTuple
+from urllib.parse import urlencode
+
+from .._shared.details import Details
+from .._shared.errors import ForeignError, HeliographError
+from .._shared.source import Picture
+from .._transport.bundle import Bundles
+from .._transport.door import Answer, Door, document, is_final
+from .._transport.reasons import NO_SUCH_ROUTE, UNKNOWN_RECEIVER, UNROUTED, reason_of
+
+#: Half of what nginx allows by default.
+_PIECE_BYTES = 512 << 10
+#: The statuses with which a gateway says that an upload is gone, busy, or elsewhere than the client thinks.
+_OUT_OF_STEP = (404, 409, 410, 423)
+#: After so many of them without getting further, the refusal is the answer.
+_OUT_OF_STEP_MAX = 6
+#: Senders whose keys are remembered.
+_SENDERS_MAX = 1024
+#: A key that was idle for longer is dropped, since the cluster may have forgotten it.
+_IDLE_SECONDS_MAX = 3600.0
+_IMAGE_ID = re.compile(r"s[0-9]+\.[0-9]+")
+_TUS = {"Tus-Resumable": "1.0.0"}
+_NOT_KEPT = "the image is sent without its time and content type: the gateway is too old to keep them"
+
+
+class Ticket(NamedTuple):
+    """What makes a picture arrive once: an idempotency key, and the last image that was accepted under it."""
+
+    key: str
+    after: str | None = None
+    is_reusable: bool = True
+
+
+class Uploader:
+    """Sends pictures. Threads share it: `append` and `pop` of a list are atomic.
+
+    The cluster opens a session for each idempotency key, and remembers it for days. So a picture without a key of the user's
+    follows an earlier one under that one's key.
+    """
+
+    def __init__(self, door: Door) -> None:
+        self._door = door
+        self.bundles = Bundles()
+        #: For each process and sender: tickets that no thread uses now, each with the time of its last use.
+        self._idle: dict[tuple[int, str], list[tuple[Ticket, float]]] = {}
+
+    def take_ticket(self, sender: str, key: str | None) -> Ticket:
+        """For one picture, with the user's key if there is one."""
+        if key:
+            return Ticket(key, is_reusable=False)
+        idle = self._idle.get((os.getpid(), sender), [])
+        with contextlib.suppress(IndexError):
+            while True:
+                ticket, used_at = idle.pop()
+                if time.time() - used_at < _IDLE_SECONDS_MAX:
+                    return ticket
+        return Ticket(str(uuid.uuid4()))
+
+    def on_accepted(self, sender: str, ticket: Ticket, receipt: Mapping[str, Any]) -> None:
+        if len(self._idle) > _SENDERS_MAX:
+            self._idle = {}
+        # Only receipts of the first release have no name.
+        if ticket.is_reusable and "name" in receipt and _IMAGE_ID.fullmatch(str(receipt.get("image"))):
+            self._idle.setdefault((os.getpid(), sender), []).append((Ticket(ticket.key, receipt["image"]), time.time()))
+
+    async def send(
+        self,
+        picture: Picture,
+        query: Mapping[str, str],
+        details: Details,
+        ticket: Ticket,
+        is_in_doubt: bool = False,
+        new_ticket: Callable[[], Ticket] = lambda: Ticket(str(uuid.uuid4())),
+    ) -> dict[str, Any]:
+        """The receipt, once it is known to be for exactly these bytes.
+
+        `is_in_doubt` if it may have arrived with this ticket before. `new_ticket` replaces one that is of no use.
+        """
+        receipt = None
+        if ticket.after:
+            receipt = await _send_after(self._door, picture, f"{ticket.after}?{query_of(query, details)}", ticket.key, is_in_doubt)
+            if receipt is None:
+                ticket = new_ticket()
+        if receipt is None:
+            receipt = await _send_first(self._door, picture, query, details, ticket.key)
+        self.on_accepted(query["from"], ticket, checked(picture, receipt))
+        return receipt
+
+
+def query_of(query: Mapping[str, str], details: Details) -> str:
+    return f"{urlencode(query)}&{details.query}".rstrip("&")
+
+
+async def offer_result(door: Door, picture: Picture | None, path: str) -> dict[str, Any]:
+    """One attempt to send a worker's result or output. It needs no key: the path identifies it."""
+    headers = _body_headers(picture) if picture else None
+    body = picture.body(0, picture.length) if picture else None
+    try:
+        with await door.once("POST", path, headers=headers, body=body) as answer:
+            return await answer.document("was_sent" if answer.status == 208 else "checksum")
+    except HeliographError as failure:
+        if failure.status != 404 or reason_of(failure) != NO_SUCH_ROUTE:
+            raise
+    door.leave()
+    raise HeliographError(501, "the gateway is too old for a result's name, type, labels or outputs: upgrade it")
+
+
+async def offer_after(door: Door, picture: Picture, query: str, ticket: Ticket) -> dict[str, Any]:
+    """One attempt to send a picture that continues a key."""
+    path = f"/v1/images/after/{ticket.after}?{query}"
+    with await door.once("POST", path, headers=_headers(picture, ticket.key), body=picture.body(0, picture.length)) as answer:
+        return checked(picture, await answer.document("checksum"))
+
+
+def _body_headers(picture: Picture) -> dict[str, str]:
+    checksum = b64encode(picture.checksum.to_bytes(8, "big")).decode()
+    return {"Content-Type": "application/octet-stream", "x-amz-checksum-crc64nvme": checksum}
+
+
+def _headers(picture: Picture, key: str) -> dict[str, str]:
+    return {**_body_headers(picture), "Idempotency-Key": key}
+
+
+async def _send_after(door: Door, picture: Picture, address: str, key: str, is_in_doubt: bool) -> dict[str, Any] | None:
+    """None if the picture has certainly not arrived, and needs a new key."""
+    retries = door.retries()
+    attempts = int(is_in_doubt)
+
+    def pieces() -> Iterator[bytes]:
+        nonlocal attempts
+        attempts += 1
+        return picture.pieces(0, picture.length)
+
+    while True:
+        try:
+            body = picture.body(0, picture.length)._replace(pieces=pieces)
+            with await door.once("POST", f"/v1/images/after/{address}", headers=_headers(picture, key), body=body) as answer:
+                return await answer.document()
+        except HeliographError as failure:
+            if reason_of(failure) == UNROUTED:
+                raise
+            is_refused = failure.status == 409 and not isinstance(failure, ForeignError)
+            if is_refused or (attempts == 1 and failure.status > 0 and is_final(failure)):
+                return None
+            if failure.status in (404, 413) and reason_of(failure) != UNKNOWN_RECEIVER:
+                # An earlier attempt may have been accepted. Only a gateway that takes this request can tell.
+                door.leave()
+                failure = HeliographError(0, f"no gateway can tell whether the picture has arrived: {failure}")
+            await retries.after(failure)
+
+
+async def _send_first(door: Door, picture: Picture, query: Mapping[str, str], details: Details, key: str) -> dict[str, Any]:
+    body = picture.body(0, picture.length)
+    route = "/v1/images/described" if details.is_demanded else "/v1/images"
+
+    async def post() -> dict[str, Any] | None:
+        try:
+            receipt = await door.json("POST", f"{route}?{query_of(query, details)}", headers=_headers(picture, key), body=body)
+        except HeliographError as failure:
+            if details.is_demanded and failure.status == 404 and reason_of(failure) == NO_SUCH_ROUTE:
+                return None
+            raise
+        # Only receipts of the first release have no name.
+        return {**receipt, "notes": [_NOT_KEPT]} if details.query and "name" not in receipt else receipt
+
+    try:
+        return await door.json_of_newer(post, "keep a path or labels, so it did not take the picture")
+    except ForeignError as refusal:
+        if refusal.status != 413 or picture.length <= _PIECE_BYTES:
+            raise
+        checksum = f"{picture.checksum:016x}"
+        facts = {"from": query["from"], "to": query["to"], "filename": query["name"], "key": key, "checksum": checksum}
+        with door.pinned():
+            return await _Resumable(door, picture, facts, details, refusal).send()
+
+
+def checked(picture: Picture, receipt: dict[str, Any]) -> dict[str, Any]:
+    checksum = f"{picture.checksum:016x}"
+    found = (receipt.get("bytes"), receipt.get("checksum"))
+    if found != (picture.length, checksum):
+        raise HeliographError(
+            0,
+            f"{picture.length} bytes with the checksum {checksum} were sent, but the receipt is for {found[0]} bytes with "
+            f"{found[1]}: keep the picture, check any proxy in between, and send it again with another key",
+        )
+    return receipt
+
+
+class _Resumable:
+    """An upload by tus. It carries the image's key, so the image arrives once even if the upload has to begin again."""
+
+    def __init__(
+        self, door: Door, picture: Picture, facts: Mapping[str, str], details: Details, refusal: HeliographError
+    ) -> None:
+        self._door, self._picture, self._refusal = door, picture, refusal
+        self._metadata = ",".join(f"{name} {b64encode(text.encode()).decode()}" for name, text in facts.items() if text)
+        self._endpoint = f"/v1/uploads?{details.query}".rstrip("?")
+        self._path: str | None = None
+        self._notes: list[str] = []
+        self._offset: int | None = None  # none: the gateway must be asked
+
+    async def send(self) -> dict[str, Any]:
+        try:
+            return await self._send()
+        except HeliographError as failure:
+            if self._path and is_final(failure):
+                with contextlib.suppress(HeliographError), await self._door.once("DELETE", self._path, headers=_TUS):
+                    pass
+            raise
+
+    async def _send(self) -> dict[str, Any]:
+        retries, furthest = self._door.retries(), 0
+        refusals: list[HeliographError] = []
+        while True:
+            before = self._offset
+            try:
+                with await self._ask() as answer:
+                    if receipt := self._note(answer):
+                        return receipt
+            except HeliographError as failure:
+                self._offset = None
+                if not self._path or failure.status not in _OUT_OF_STEP:
+                    await retries.after(failure)
+                    continue
+                refusals.append(failure)
+                if len(refusals) >= _OUT_OF_STEP_MAX:
+                    raise refusals[0] from None
+                if before is None and failure.status != 423:
+                    self._path = None
+                await retries.after(HeliographError(0, str(failure)))
+            if before is not None and self._offset is not None:
+                retries.on_progress()
+                if self._offset > furthest:
+                    furthest, refusals = self._offset, []
+
+    async def _ask(self) -> Answer:
+        start, length = self._offset, self._picture.length
+        if self._path is None:
+            headers = {**_TUS, "Upload-Length": str(length), "Upload-Metadata": self._metadata}
+            return await self._door.once("POST", self._endpoint, headers=headers)
+        if start is None:
+            return await self._door.once("HEAD", self._path, headers=_TUS)
+        end = min(start + _PIECE_BYTES, length)
+        headers = {**_TUS, "Upload-Offset": str(start), "Content-Type": "application/offset+octet-stream"}
+        body = self._picture.body(start, end)
+        return await self._door.once("PATCH", self._path, headers=headers, body=body)
+
+    def _note(self, answer: Answer) -> dict[str, Any] | None:
+        """Notes how far the upload is. Returns the receipt, if there is one."""
+        receipt, offset = answer.headers.get("Heliograph-Receipt"), answer.headers.get("Upload-Offset", "")
+        if self._path is None:
+            self._path, offset = "/v1/uploads/" + answer.headers.get("Location", "").rsplit("/", 1)[-1], "0"
+            self._notes = answer.headers.get_all("Heliograph-Note", [])
+            if receipt is None:
+                raise self._refusal  # This gateway gives no receipts for uploads, and keeps no details.
+        if receipt is not None and receipt != "pending":
+            notes = dict.fromkeys([*self._notes, *answer.headers.get_all("Heliograph-Note", [])])
+            return {"notes": list(notes), **document(receipt)}
+        least = 0 if self._offset is None else self._offset + 1
+        if not offset.isdecimal() or not least <= int(offset) <= self._picture.length:
+            raise answer.fails("does not continue the upload")
+        self._offset = int(offset)
+        return None

@@ -1,0 +1,130 @@
+"""Runs a user's function on the caller's event loop, in a task of its own, which can be cancelled when it hangs."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import functools
+import warnings
+from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
+from typing import Any, final
+
+from .handler import Call, OnYield, cancelled, checked_function, frames_of, wait_for_tasks
+from .log import Frames
+
+#: How long an interrupted call waits for its function to clean up.
+_CLEANUP_SECONDS = 2.0
+
+_CALL: ContextVar[_TaskCall | None] = ContextVar("heliograph_call", default=None)
+
+
+@final
+class TaskHandler:
+    """A `Handler`."""
+
+    def __init__(self, handle: Callable[[Any], object], patience: float) -> None:
+        self._handle = checked_function(handle)
+        self._patience = patience
+        self._tasks: set[asyncio.Task[None]] = set()
+        _watch_for_forgotten_awaits()
+
+    async def run(self, image: object, on_yield: OnYield | None = None) -> object:
+        call = self._call = _TaskCall(image, on_yield, self._patience)
+        ended = self._ended = asyncio.Event()
+        task = self._task = asyncio.create_task(call.run(self._handle), name="heliograph-handler")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(lambda _: ended.set())
+        try:
+            await ended.wait()
+        except asyncio.CancelledError:
+            task.cancel()
+            await asyncio.wait([task], timeout=_CLEANUP_SECONDS)
+            raise
+        return call.take_value()
+
+    def frames(self) -> Frames:
+        return frames_of(self._task.get_coro())
+
+    def abort(self) -> None:
+        if self._task.cancel():
+            self._call.fail(cancelled(asyncio.CancelledError()))
+            self._call.kill_process()
+            self._ended.set()
+
+    def abandoned(self) -> int:
+        return len(self._tasks)
+
+
+class _TaskCall(Call):
+    def __init__(self, image: object, on_yield: OnYield | None, patience: float) -> None:
+        super().__init__(on_yield)
+        self._image = image
+        self._handed = [image, *image] if isinstance(image, list) else [image]
+        self._patience = patience
+        self._values: list[object] = []  # one, once the function has succeeded
+        self._error: BaseException | None = None
+
+    async def run(self, handle: Callable[[Any], object]) -> None:
+        _CALL.set(self)
+        earlier = asyncio.all_tasks()
+
+        def own_tasks() -> set[asyncio.Task[Any]]:
+            # The loop has the tasks of the whole program. Those that were handed the image are this function's.
+            return {task for task in asyncio.all_tasks() - earlier if _holds(task, self._handed)}
+
+        try:
+            value = await self.finish(handle(self._image))
+            await wait_for_tasks(own_tasks, self._patience, "await them")
+            self._values.append(value)
+        except BaseException as error:
+            # Raised in a task, `SystemExit` would stop the loop before the cluster is told.
+            self.fail(cancelled(error) if isinstance(error, asyncio.CancelledError) else error)
+            for task in own_tasks():
+                task.cancel()
+
+    def fail(self, error: BaseException) -> None:
+        if self._error is None:
+            self._error = error
+
+    def take_value(self) -> object:
+        if self._error is not None:
+            raise self._error
+        if not self._values:
+            raise cancelled(asyncio.CancelledError())
+        return self._values.pop()
+
+    async def wait_for(self, awaitable: Awaitable[object]) -> object:
+        return await awaitable
+
+    async def result_of(self, future: Any) -> object:
+        if isinstance(future, concurrent.futures.Future):
+            return await asyncio.wrap_future(future)
+        return await self.block_on(future.result)
+
+    async def block_on(self, wait: Callable[[], object]) -> object:
+        return await asyncio.to_thread(wait)
+
+
+def _holds(task: asyncio.Task[Any], images: list[object]) -> bool:
+    return any(value is image for frame, _ in frames_of(task.get_coro()) for value in frame.f_locals.values() for image in images)
+
+
+@functools.lru_cache(maxsize=1)
+def _watch_for_forgotten_awaits() -> None:
+    """A function that drops a coroutine has not done its work, and must not cost its image.
+
+    Only this hook of the interpreter hears of each such coroutine: its warning is shown once, and may be filtered out.
+    """
+    hooks = vars(warnings)
+    report = hooks.get("_warn_unawaited_coroutine")
+    if report is None:
+        return
+
+    def on_dropped(coroutine: Any) -> None:
+        if call := _CALL.get():
+            call.fail(RuntimeError(f"`{coroutine.__qualname__}` was never awaited, so the image stays: add `await`"))
+        report(coroutine)
+
+    hooks["_warn_unawaited_coroutine"] = on_dropped

@@ -1,0 +1,1 @@
+"""Keeps a stream's frames on the local disk until the cluster has accepted them."""

@@ -1,0 +1,1 @@
+"""Carries a request to a gateway of the client's cluster, and repeats it after a failure."""

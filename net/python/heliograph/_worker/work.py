@@ -1,0 +1,193 @@
+"""A worker of a pool.
+
+    Supply -> Holdings -> Attempts -> Commits        and a Keeper for the leases
+
+The caller's thread or task runs the function. For an image that is leased alone, it also asks and commits. Shared images are
+leased, fetched and committed in the background, many with one request.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from .._receiving.image import BaseImage, ImageOf
+from .._receiving.reads import inbox_path
+from .._sending.parcel import names_of
+from .._shared.errors import HeliographError, StoppedError
+from .._shared.handler import Handler
+from .._shared.log import LOG, Reminder
+from .._transport.door import Door
+from .._transport.outage import Outages, Stop
+from .attempt import Attempts
+from .background import Background
+from .commits import Commits
+from .floor import Shift
+from .holdings import Holdings
+from .identity import named
+from .job import Job
+from .keeper import Keeper
+from .lease import Lease, Pool, give_back
+from .results import Results
+from .session import WorkerSession
+from .supply import Lone, Supply
+
+#: How long a request for a lease waits, and the same for a worker that ends when the pool is drained.
+_WAIT_MS = 2000
+_WAIT_FOR_END_MS = 200
+#: After an image was given back untouched, since the next lease may bring the same one.
+_PAUSE_SECONDS = 0.2
+#: How long a worker that is interrupted waits for its requests in the background.
+_LEAVE_SECONDS = 3.0
+#: Hung functions of one worker that go on although they were cancelled.
+_ABANDONED_MAX = 8
+
+
+class Options(NamedTuple):
+    """Those of `work`."""
+
+    result_to: str | Iterable[str] | None
+    sender: str | None
+    forever: bool
+    worker: str | None
+    stop: Stop | None
+    prefetch: int
+    batch: int | None
+    batch_wait: float
+
+
+async def work(door: Door, image_of: ImageOf[BaseImage], name: str, handler: Handler, options: Options) -> int:
+    """Returns how many images it has finished."""
+    with named(options.worker) as own_name:
+        outages = Outages(door, f"worker {own_name} of {name}", options.forever, options.stop)
+        session = WorkerSession(options.prefetch, options.batch, options.batch_wait, lambda text: LOG.warning(f"{outages.who} {text}"))
+        results = Results(outages, name, names_of(options.result_to or ()), options.sender)
+        try:
+            page = await outages.door_for_asking().json("GET", f"{inbox_path(name)}?limit=1", expects="received_upto")
+        except StoppedError:
+            return 0
+        await results.prepare(door.hurried())
+        lease = Lease(Pool(name, page["inbox"]), own_name, session)
+        return await _Worker(outages, image_of, handler, results, lease).run()
+
+
+class _Worker:
+    def __init__(self, outages: Outages, image_of: ImageOf[BaseImage], handler: Handler, results: Results, lease: Lease) -> None:
+        self._door = outages.door_for_asking()
+        self._outages = outages
+        self._handler = handler
+        self._session = lease.session
+        self._pool = lease.pool
+        self._background = Background(self._door.runtime)
+        self._holdings = Holdings()
+        self._supply = Supply(outages, self._background, self._holdings, image_of, lease)
+        self._attempts = Attempts(outages, handler, self._session.batch > 0, results.receivers)
+        self._commits = Commits(outages, self._background, results, self._session)
+
+    async def run(self) -> int:
+        keeper = Keeper(self._door, self._outages, self._holdings, self._attempts, self._session)
+        try:
+            self._background.serve("leases", lambda: self._holdings.grants, keeper.step)
+            with contextlib.suppress(StoppedError):
+                await self._work()
+            with contextlib.suppress(StoppedError):
+                await self._commits.drain()
+        finally:
+            await self._door.runtime.shielded(self._leave())
+        return self._commits.count
+
+    async def _work(self) -> None:
+        while not self._outages.is_stopped():
+            has_more = await self._supply.has_more()
+            await (self._commits.wait_for_space() if has_more else self._commits.drain())
+            if pause := self._session.pause(time.monotonic()):
+                await self._background.until(self._supply.is_idle)
+                await give_back(self._door, self._holdings.take_ahead())
+            is_idle = pause > 0 or not await self._take_shift(has_more)
+            if is_idle and not self._outages.forever and await self._is_drained():
+                return
+            await self._outages.pause(pause)
+            await self._wait_for_abandoned()
+
+    async def _take_shift(self, has_more: bool) -> bool:
+        """Calls the function at most once. False if the pool had no image."""
+        shift = Shift(self._outages)
+        try:
+            await shift.enter()
+            if self._outages.is_stopped():
+                return True
+            if has_more:
+                await self._work_on_shared(await self._supply.take(), shift)
+            elif lone := await self._supply.ask(_WAIT_MS if self._outages.forever else _WAIT_FOR_END_MS):
+                await self._work_on_lone(lone, shift)
+            else:
+                return self._holdings.waiting() > 0
+            return True
+        finally:
+            shift.leave()
+
+    async def _work_on_lone(self, lone: Lone, shift: Shift) -> None:
+        may_run = not lone.is_suspect or await shift.be_alone()
+        if may_run and lone.is_suspect:
+            await lone.job.lease.renew(self._door, is_waiting=True)
+        if may_run:
+            await self._attempt([lone.job], shift)
+        await self._commits.finish(lone.job, shift.leave)
+        shift.leave()
+        if self._has_met_outage([lone.job]) or not may_run:
+            await self._outages.pause(_PAUSE_SECONDS)
+
+    async def _work_on_shared(self, jobs: Sequence[Job], shift: Shift) -> None:
+        if not jobs or not await self._attempt(jobs, shift):
+            return self._holdings.put_back(jobs)
+        shift.leave()
+        self._commits.add(jobs)
+        # A failure may call for a pause, which must come before the next call.
+        if not self._session.prefetch or any(job.has_failed for job in jobs):
+            await self._commits.drain()
+        if self._has_met_outage(jobs):
+            await self._outages.pause(_PAUSE_SECONDS)
+
+    async def _attempt(self, jobs: Sequence[Job], shift: Shift) -> bool:
+        """False if the jobs still need a call."""
+        # The wait for bytes counts, so that a worker on a slow connection holds few images.
+        began = time.monotonic()
+        await self._background.until(lambda: self._outages.is_stopped() or not any(job.is_fetching for job in jobs))
+        if self._outages.is_stopped() or not await self._attempts.make(jobs, shift):
+            return False
+        self._session.on_returned(len(jobs), time.monotonic() - began)
+        self._supply.wants_bytes = self._session.prefetch > 0 and any(job.image._is_read for job in jobs)
+        for job in jobs:
+            job.image._prefetched = None
+        return True
+
+    def _has_met_outage(self, jobs: Sequence[Job]) -> bool:
+        """Raises one that this worker does not wait out."""
+        outages = [outage for job in jobs if (outage := job.outage())]
+        for outage in outages:
+            if not self._outages.outlasts(outage):
+                raise outage
+        return bool(outages)
+
+    async def _leave(self) -> None:
+        self._outages.end()
+        try:
+            await self._background.settle(_LEAVE_SECONDS, "ahead", "commits")
+        finally:
+            self._background.end()
+        leases = [job.lease for grant in self._holdings.grants for job in grant.jobs]
+        # Otherwise the leases run out.
+        with contextlib.suppress(HeliographError):
+            await give_back(self._door.hurried(), [*leases, self._supply.lease])
+
+    async def _wait_for_abandoned(self) -> None:
+        reminder = Reminder()
+        while self._handler.abandoned() >= _ABANDONED_MAX and not self._outages.is_stopped():
+            reminder.warn(f"{self._outages.who} takes no image while {_ABANDONED_MAX} hung calls ignore their cancellation")
+            await self._outages.pause(_PAUSE_SECONDS)
+
+    async def _is_drained(self) -> bool:
+        page = await self._pool.page(self._door)
+        return bool(page["waiting"] == page["pool"]["failed"])
