@@ -196,6 +196,16 @@ fn readme_lists_every_user_page_and_architecture_every_design_page() {
 }
 
 #[test]
+fn index_of_the_manual_lists_every_user_page() {
+    let index = "docs/README.md";
+    let tree = tree();
+    let listed: BTreeSet<String> = links(&tree[index]).map(|target| resolve(index, &target).0).collect();
+    let is_user_page = |path: &String| Path::new(path).parent() == Some(Path::new("docs")) && path != index;
+    let pages = documents(&tree).map(|(path, _)| path.clone()).filter(is_user_page);
+    complain(pages.filter(|page| !listed.contains(page)).collect());
+}
+
+#[test]
 fn no_link_leads_out_of_the_package() {
     let shipped = shipped(&tree());
     assert!(shipped.contains_key("README.md"), "the package has only {:?}", shipped.keys());
