@@ -15,7 +15,7 @@ from machines import Machine, Page, host, make_network, wait_for
 TOP = Path(__file__).parents[2]
 #: `tests/doors` and `tests/compat/format1` cover these two. Of the first, only the first requests are run here.
 HTTP_PAGE, MIGRATION_PAGE = TOP / "docs/http.md", TOP / "docs/migration.md"
-#: `tests/doors` carries the tutorial out, `tests/cameras` the page on cameras, and `tests/recipes` that on FTP.
+#: `tests/doors` carries the tutorial out, `net/python/tests` the page on cameras, and `tests/recipes` that on FTP.
 OTHER_PAGES = (HTTP_PAGE, MIGRATION_PAGE, TOP / "docs/tutorial.md", TOP / "docs/cameras.md", TOP / "docs/ftp.md")
 PAGES = [page.read_text() for page in sorted(TOP.glob("docs/*.md")) if page not in OTHER_PAGES]
 FIRST_REQUESTS = re.search("```\ncurl -X PUT .*?```", HTTP_PAGE.read_text(), re.DOTALL)[0]

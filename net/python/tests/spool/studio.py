@@ -28,7 +28,7 @@ class Studio(contextlib.ExitStack):
             **cluster.environment,
             "PATH": os.pathsep.join([str(cluster.helio.parent), str(Path(sys.executable).parent), os.environ["PATH"]]),
             "PYTHONPATH": os.pathsep.join(sys.path),
-            "PYTHONPYCACHEPREFIX": str(folder.parent / "bytecode"),
+            "PYTHONPYCACHEPREFIX": str(folder.parents[1] / "bytecode"),
             "HELIO_KEY": str(self.key),
         }
         cluster.run("register", self.name)

@@ -14,8 +14,6 @@ from harness.cluster import Cluster
 from heliograph import Heliograph, HeliographError, SpoolFullError, spool
 from studio import raises
 
-TESTS = []
-test = TESTS.append
 LOG = logging.handlers.BufferingHandler(10_000)
 logging.getLogger("heliograph").addHandler(LOG)
 
@@ -59,8 +57,7 @@ def lose_an_answer(studio):
     equal(spool.waiting(studio.spool), 2)
 
 
-@test
-def spooled_frames_arrive_once_whatever_step_a_kill_meets(studio):
+def test_spooled_frames_arrive_once_whatever_step_a_kill_meets(studio):
     before = 0
     for nth in range(1, 13):
         process = studio.spawn(sys.executable, "-c", DYING, studio.cluster.urls[0], studio.name, str(nth))
@@ -74,15 +71,13 @@ def spooled_frames_arrive_once_whatever_step_a_kill_meets(studio):
     equal([path.name for path in studio.spool.rglob("*.*")], ["spool.lock"])
 
 
-@test
-def spooled_frame_stays_until_its_receipt(studio):
+def test_spooled_frame_stays_until_its_receipt(studio):
     lose_an_answer(studio)
     studio.drain()
     equal(studio.arrived(), [b"before", b"unanswered", b"after"])
 
 
-@test
-def backlog_keeps_its_order_and_details_and_reuses_keys(studio):
+def test_backlog_keeps_its_order_and_details_and_reuses_keys(studio):
     studio.lines[0].state = "cut"
     with studio.sending() as stream:
         pending = [stream.send(b"\xff\xd8\xff", **studio.names, labels={"n": number}) for number in range(400)]
@@ -100,8 +95,7 @@ def backlog_keeps_its_order_and_details_and_reuses_keys(studio):
     equal((plain["name"], plain.get("modified"), plain.get("content_type")), ("image", None, None))
 
 
-@test
-def refused_frames_are_kept_and_hold_up_no_others(studio):
+def test_refused_frames_are_kept_and_hold_up_no_others(studio):
     late = f"{studio.name}-late"
     large = bytes(2 << 20)
     with studio.sending() as stream:
@@ -122,8 +116,7 @@ def refused_frames_are_kept_and_hold_up_no_others(studio):
     equal((studio.arrived(), studio.arrived(late), len(spool.refused(studio.spool))), ([b"good"] * 5, [b"late"], 3))
 
 
-@test
-def saved_frame_keeps_its_details(studio):
+def test_saved_frame_keeps_its_details(studio):
     details = {"path": "Köln/a b.jpg", "modified": 1_709_294_400.25, "content_type": "image/x-own", "labels": {"a": "b=c&d", "e": ""}}
     with studio.sending() as stream:
         for to in (studio.name, f"{studio.name}-absent"):
@@ -135,8 +128,7 @@ def saved_frame_keeps_its_details(studio):
     equal([saved[field] for field in (*details, "origin")], [direct[field] for field in (*details, "from")])
 
 
-@test
-def senders_that_take_turns_are_bundled_each_in_order(studio):
+def test_senders_that_take_turns_are_bundled_each_in_order(studio):
     key = studio.cluster.folder / "tester.pem"
     for line in studio.lines:
         line.state = "cut"
@@ -150,8 +142,7 @@ def senders_that_take_turns_are_bundled_each_in_order(studio):
     assert sum(one % 3 != other % 3 for one, other in zip(numbers, numbers[1:])) < 100, numbers
 
 
-@test
-def refused_frames_of_one_sender_wait_for_those_of_another(studio):
+def test_refused_frames_of_one_sender_wait_for_those_of_another(studio):
     key = studio.cluster.folder / "tester.pem"
     studio.lines[0].state = "cut"
     with studio.sending(patience=0) as stream:
@@ -166,8 +157,7 @@ def refused_frames_of_one_sender_wait_for_those_of_another(studio):
     assert len({image["image"].split(".")[0] for image in studio.cluster.find(studio.name)}) > 32
 
 
-@test
-def oversized_file_is_refused_unread(studio):
+def test_oversized_file_is_refused_unread(studio):
     with open(studio.folder / "huge", "w+b") as file, studio.sending() as stream:
         file.truncate(1 << 40)
         for image in (file, file.name):
@@ -177,8 +167,7 @@ def oversized_file_is_refused_unread(studio):
                 studio.client().send(image, **studio.names)
 
 
-@test
-def full_receiver_and_revoked_key_are_waited_for(studio):
+def test_full_receiver_and_revoked_key_are_waited_for(studio):
     frames = [b"%d" % number for number in range(16)]
     studio.cluster.request("PUT", f"inboxes/{studio.name}/rules", max_images=4)
     with studio.sending() as stream:
@@ -194,8 +183,7 @@ def full_receiver_and_revoked_key_are_waited_for(studio):
     equal(studio.arrived(), frames)
 
 
-@test
-def full_spool_or_disk_raises_and_loses_nothing(studio):
+def test_full_spool_or_disk_raises_and_loses_nothing(studio):
     studio.lines[0].state = "cut"
     with studio.sending(spool_bytes=8192) as stream:
         stream.send(b"1", **studio.names)
@@ -221,8 +209,7 @@ def full_spool_or_disk_raises_and_loses_nothing(studio):
     equal(studio.arrived(), [b"1", b"2"])
 
 
-@test
-def first_format_is_read_and_torn_or_outdated_frames_are_kept(studio):
+def test_first_format_is_read_and_torn_or_outdated_frames_are_kept(studio):
     head = f'{{"sender": "{studio.name}", "to": "{studio.name}", "name": "a", "details": "label=n%3D1", "key": ""}}\n'.encode()
     whole = b"heliograph-frame 1 5 %08x\n" % zlib.crc32(head + b"image") + head + b"image"
     torn = [b"", whole[:30], whole[:-1], whole[:-2] + b"\0\0"]
@@ -240,8 +227,7 @@ def first_format_is_read_and_torn_or_outdated_frames_are_kept(studio):
     equal(os.listdir(studio.spool / "waiting"), ["notes.txt"])
 
 
-@test
-def frame_in_doubt_is_kept_if_the_cluster_does_not_know_its_key(studio):
+def test_frame_in_doubt_is_kept_if_the_cluster_does_not_know_its_key(studio):
     lose_an_answer(studio)
     with Cluster(studio.cluster.helio, studio.folder / "other", studio.cluster.shape.pinned(keys=False)) as other:
         other.run("register", studio.name)
@@ -251,8 +237,7 @@ def frame_in_doubt_is_kept_if_the_cluster_does_not_know_its_key(studio):
     equal([(frame.read(), frame.may_have_arrived) for frame in spool.refused(studio.spool)], [(b"unanswered", True)])
 
 
-@test
-def frames_keep_their_order_when_idle_keys_are_forgotten(studio):
+def test_frames_keep_their_order_when_idle_keys_are_forgotten(studio):
     with Cluster(studio.cluster.helio, studio.folder / "other", studio.cluster.shape.pinned(keys=False)) as other:
         other.run("register", studio.name)
         with Heliograph(other.urls).sending(spool=studio.spool) as stream:
@@ -268,8 +253,7 @@ def frames_keep_their_order_when_idle_keys_are_forgotten(studio):
         equal([image["bytes"] for image in other.images(studio.name)], list(range(1, 41)))
 
 
-@test
-def spool_has_one_stream_and_refuses_bad_input(studio):
+def test_spool_has_one_stream_and_refuses_bad_input(studio):
     with studio.sending() as stream:
         with raises(OSError, "another stream"):
             studio.drain()

@@ -12,14 +12,15 @@ from pathlib import Path
 
 import cv2
 import numpy
-from harness.checks import TIMEOUT, equal, until
+import pytest
+from harness.checks import ROOT, TIMEOUT, equal, until
+from harness.cluster import Cluster
 from heliograph import Heliograph, Output, Result, spool
 from heliograph.aio import AsyncHeliograph
+from shape import chosen
 from studio import raises
 
-ROOT = Path(__file__).resolve().parents[2]
-TESTS = []
-test = TESTS.append
+pytestmark = pytest.mark.slow
 PIXELS = numpy.arange(64 * 64 * 3, dtype=numpy.uint8).reshape(64, 64, 3)
 FFMPEG = "ffmpeg -loglevel error"
 PATTERN = "-f lavfi -i testsrc=size=320x240:rate=10"
@@ -40,8 +41,14 @@ with Heliograph(urls, key_file="key.pem").sending(spool="spool") as stream:
 """
 
 
-@test
-def encoded_arrays_are_sent_and_raw_pixels_are_refused(studio):
+@pytest.fixture(scope="module")
+def cluster(helio, tmp_path_factory):
+    shape = chosen().pinned(keys=True, nodes=3, cores=4)
+    with Cluster(helio, tmp_path_factory.mktemp("nodes") / "cluster", shape) as cluster:
+        yield cluster
+
+
+def test_encoded_arrays_are_sent_and_raw_pixels_are_refused(studio):
     helio = studio.client()
     extensions = (".jpg", ".png", ".webp", ".tif", ".bmp", ".jp2", ".ppm", ".pam", ".pfm", ".hdr", ".ras")
     pairs = [cv2.imencode(extension, PIXELS) for extension in extensions]
@@ -60,8 +67,7 @@ def encoded_arrays_are_sent_and_raw_pixels_are_refused(studio):
         equal(helio.send(as_they_are, **studio.names).bytes, PIXELS.size)
 
 
-@test
-def workers_return_encoded_arrays(studio):
+def test_workers_return_encoded_arrays(studio):
     helio = Heliograph(studio.cluster.urls, key_file=studio.cluster.folder / "tester.pem")
     pair = cv2.imencode(".png", PIXELS)
     helio.register_pool("arrays", attempts=1)
@@ -80,8 +86,7 @@ def workers_return_encoded_arrays(studio):
     equal(studio.arrived(), [pair[1].tobytes()] * 5)
 
 
-@test
-def asyncio_spools_in_order_and_a_cancellation_loses_nothing(studio):
+def test_asyncio_spools_in_order_and_a_cancellation_loses_nothing(studio):
     frames = [cv2.imencode(".png", PIXELS + number)[1] for number in range(50)]
 
     async def film(helio):
@@ -105,8 +110,7 @@ def asyncio_spools_in_order_and_a_cancellation_loses_nothing(studio):
     equal(studio.arrived(), [frame.tobytes() for frame in frames])
 
 
-@test
-def frames_arrive_once_through_frozen_nodes_a_cut_line_and_kills(studio):
+def test_frames_arrive_once_through_frozen_nodes_a_cut_line_and_kills(studio):
     cluster = studio.cluster
     piped = f"{studio.name}-ffmpeg"
     cluster.run("register", piped)
@@ -178,15 +182,13 @@ def network_camera(studio):
     return url, [file.read_bytes() for file in sorted(studio.folder.glob("served-*.jpg"))]
 
 
-@test
-def multipart_frames_arrive_byte_for_byte(studio):
+def test_multipart_frames_arrive_byte_for_byte(studio):
     url, frames = network_camera(studio)
     studio.run("bash", "-o", "pipefail", "-c", f"curl -sS --include {url} | helio send - --frames --to {studio.name}")
     equal(studio.arrived(), frames)
 
 
-@test
-def oddities_that_libjpeg_decodes_arrive_unchanged(studio):
+def test_oddities_that_libjpeg_decodes_arrive_unchanged(studio):
     frames = []
     for flag in (cv2.IMWRITE_JPEG_PROGRESSIVE, cv2.IMWRITE_JPEG_RST_INTERVAL):
         plain = cv2.imencode(".jpg", PIXELS, [flag, 1])[1].tobytes()
@@ -199,8 +201,7 @@ def oddities_that_libjpeg_decodes_arrive_unchanged(studio):
     assert studio.arrived() == frames
 
 
-@test
-def page_about_cameras_works(studio):
+def test_page_about_cameras_works(studio):
     """Runs all its blocks in order. A clip stands in for the camera, and the addresses are this cluster's."""
     studio.run(*f"{FFMPEG} {PATTERN} -t 2 clip.avi".split())
     studio.environment["HELIO_KEY"] = str(studio.cluster.folder / "heliograph-keys/admin.pem")
@@ -222,8 +223,7 @@ def page_about_cameras_works(studio):
         assert sidecar["modified"] and sidecar["accepted"] and sidecar["content_type"] == "image/jpeg", sidecar
 
 
-@test
-def pipes_of_the_page_end_when_their_camera_hangs(studio):
+def test_pipes_of_the_page_end_when_their_camera_hangs(studio):
     """Each camera accepts. The one for RTSP then says nothing, and the one for HTTP stops inside its second frame."""
     page = (ROOT / "docs/cameras.md").read_text()
     frame = cv2.imencode(".jpg", PIXELS)[1].tobytes()
@@ -250,6 +250,5 @@ def pipes_of_the_page_end_when_their_camera_hangs(studio):
     equal(studio.arrived(), [frame])
 
 
-@test
-def benchmark_runs(studio):
+def test_benchmark_runs(studio):
     assert "p99" in studio.run(sys.executable, ROOT / "bench/spool.py", "--seconds", "1")
