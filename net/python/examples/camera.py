@@ -1,0 +1,28 @@
+"""Sends image files to the pool `detect`, as a camera would send its frames."""
+
+import argparse
+import os
+from pathlib import Path
+
+from heliograph import Heliograph, HeliographError
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("files", nargs="+", type=Path)
+    files = parser.parse_args().files
+
+    nodes = os.environ.get("HELIO_URLS", "http://127.0.0.1:7480").split(",")
+    helio = Heliograph(nodes, key_file=os.environ.get("HELIO_KEY"))
+    # The stream has many images under way, and keeps their order. Leaving the block waits for all.
+    with helio.sending() as stream:
+        for file in files:
+            stream.send(file, sender="camera", to="detect", labels={"line": "3"})
+    print(f"accepted: {len(files)}")
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (HeliographError, OSError) as error:
+        raise SystemExit(error) from None
