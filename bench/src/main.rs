@@ -4,50 +4,14 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 #[macro_use]
-mod output;
+mod report;
 
-mod ageing;
-mod backlog;
-mod ceiling;
-mod chart;
-mod commit;
-mod copies;
-mod cores;
-mod crowd;
-mod delay;
-mod disk;
-mod failover;
+mod commands;
 mod failure;
-mod filling;
-mod folders;
-mod history;
-mod http;
-mod images;
-mod incidents;
-mod keys;
-mod leader;
-mod links;
-mod load;
-mod loopback;
-mod names;
-mod node;
-mod nodes;
-mod numbers;
-mod page;
-mod pipeline;
-mod placement;
-mod pool;
-mod progress;
-mod routes;
-mod scaling;
-mod shape;
-mod state;
-mod stream;
+mod harness;
+mod measure;
 mod supervisor;
-mod system_calls;
-mod threads;
-mod uploads;
-mod watch;
+mod traffic;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -56,7 +20,12 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use crate::commands::{
+    ageing, backlog, ceiling, commit, copies, cores, crowd, disk, failover, folders, gateway, history, http, images,
+    links, node, nodes, pipeline, placement, scaling, state, uploads, watch,
+};
 use crate::failure::failed;
+use crate::report::{output, progress};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -206,7 +175,7 @@ fn main() -> ExitCode {
         Command::Watch(arguments) => watch::run(&arguments),
         Command::Crowd(arguments) => crowd::run(&arguments),
         Command::Node(arguments) => node::run(&arguments),
-        Command::Gateway { nodes } => http::waiting::serve(nodes),
+        Command::Gateway { nodes } => gateway::run(nodes),
         Command::Manual { out } => manual(&out),
     };
     output::finish(outcome.as_ref().err(), matches!(flags.try_get_one("json"), Ok(Some(true))));

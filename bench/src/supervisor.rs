@@ -19,7 +19,7 @@ use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 use tempfile::TempDir;
 
-use crate::output::note;
+use crate::report::output::note;
 
 /// Set for the child: its folder in `--dir`, or nothing if none could be made.
 const FOLDER: &str = "HELIO_BENCH_FOLDER";

@@ -7,7 +7,7 @@ mod failure;
 mod in_use;
 mod incidents;
 #[allow(dead_code)]
-#[path = "../../src/keys.rs"]
+#[path = "../../src/harness/keys.rs"]
 mod keys;
 mod reports;
 

@@ -1,9 +1,9 @@
 //! The arrows between the folders and files of a crate.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::modules::{Modules, Path, circle};
-use crate::source::{Source, sources};
+use crate::source::{Source, root, sources};
 
 fn text_of(way: &[Path]) -> String {
     way.iter().map(|path| path.join("::")).collect::<Vec<_>>().join(" -> ")
@@ -65,17 +65,40 @@ fn layers_of_the_gateway_name_only_what_all_share() {
     }
 }
 
-#[test]
-fn only_main_names_a_command() {
-    let arrows = Modules::read("tools/src").between_files();
-    let command_of = |path: &Path| path.strip_prefix(&["command".to_owned()])?.first().cloned();
+/// Each module in `parent` is a command. Outside its own files, only `main.rs` may name it.
+fn check_only_main_names_a_command(folder: &str, parent: &str, commands_min: usize) {
+    let arrows = Modules::read(folder).between_files();
+    let command_of = |path: &Path| path.strip_prefix(&[parent.to_owned()])?.first().cloned();
     let commands: BTreeSet<String> = arrows.keys().filter_map(command_of).collect();
-    assert!(commands.len() > 25, "only {commands:?} were found");
+    assert!(commands.len() >= commands_min, "only {commands:?} were found");
     for (path, named) in arrows.iter().filter(|(path, _)| !path.is_empty()) {
         for named in named.iter().filter(|named| command_of(named).is_some()) {
             assert_eq!(command_of(path), command_of(named), "{}", text_of(&[path.clone(), named.clone()]));
         }
     }
+}
+
+#[test]
+fn only_main_names_a_command() {
+    check_only_main_names_a_command("tools/src", "command", 26);
+}
+
+#[test]
+fn no_command_of_bench_imports_another() {
+    check_only_main_names_a_command("bench/src", "commands", 21);
+}
+
+#[test]
+fn bench_has_few_parts_which_name_each_other_in_one_direction() {
+    let entries = std::fs::read_dir(root().join("bench/src")).expect("the folder exists").count();
+    assert!(entries <= 15, "bench/src has {entries} entries: put new files into its folders");
+    let mut arrows: BTreeMap<Path, BTreeSet<Path>> = BTreeMap::new();
+    for (path, named) in Modules::read("bench/src").between_files() {
+        let part_of = |path: &Path| Path::from_iter(path.first().cloned());
+        let others = named.iter().map(part_of).filter(|other| *other != part_of(&path));
+        arrows.entry(part_of(&path)).or_default().extend(others);
+    }
+    assert_eq!(circle(&arrows).map(|way| text_of(&way)), None);
 }
 
 #[test]

@@ -1,0 +1,25 @@
+//! One module for each command. A command describes its load, and imports no other command.
+
+pub mod ageing;
+pub mod backlog;
+pub mod ceiling;
+pub mod commit;
+pub mod copies;
+pub mod cores;
+pub mod crowd;
+pub mod disk;
+pub mod failover;
+pub mod folders;
+pub mod gateway;
+pub mod history;
+pub mod http;
+pub mod images;
+pub mod links;
+pub mod node;
+pub mod nodes;
+pub mod pipeline;
+pub mod placement;
+pub mod scaling;
+pub mod state;
+pub mod uploads;
+pub mod watch;

@@ -1,0 +1,228 @@
+//! `bench ageing`: a bounded store that is 85 % full turns over again and again, while its senders never pause.
+
+mod images;
+mod report;
+mod site;
+mod traffic;
+mod volumes;
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use ::node::units;
+use clap::{Args, value_parser};
+use client::{Client, ClientError, Retention};
+use serde_json::json;
+
+use self::report::Turnover;
+use self::site::{COPIES, Look, SHAPE, Site};
+use self::traffic::{INBOXES, Traffic};
+use crate::failure::failed;
+use crate::harness::{keys, node};
+use crate::report::numbers::{measured_us, shown};
+use crate::report::{chart, output, progress, shape};
+
+const FULL_PERCENT: u64 = 85;
+/// Of each kind.
+const SENDERS: usize = 6;
+const STORE_BYTES_MIN: u64 = 768 << 20;
+/// Between two looks at the status.
+const LOOK: Duration = Duration::from_millis(250);
+/// A fault is over when the cluster has been healthy at so many looks in a row.
+const HEALED_LOOKS: u32 = 4;
+/// The nodes have made their logs and allocated their reserves by then.
+const SETTLING: Duration = Duration::from_secs(3);
+
+/// `bench ageing`. Exit code 1 if an image is missing or wrong.
+#[derive(Args, Debug)]
+pub struct AgeingArguments {
+    /// Room for images on each of the three nodes, at least 768M. Each needs 500M more.
+    #[arg(long, default_value = "2G", value_name = "SIZE", value_parser = units::size::<u64>)]
+    store: u64,
+    /// How often as many bytes are sent as the store retains, at least 3. The first turnover fills it.
+    #[arg(long, default_value_t = 10, value_name = "N", value_parser = value_parser!(u64).range(3..=1000))]
+    turnovers: u64,
+    /// Keep the drives in memory. That needs no root, but measures no disk.
+    #[arg(long)]
+    in_memory: bool,
+    /// The program that runs the nodes [default: the `helio` beside this program]
+    #[arg(long, value_name = "PROGRAM")]
+    helio: Option<PathBuf>,
+    /// Directory for the files that hold the drives.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    /// Also write a plot.
+    #[arg(long, value_name = "FILE")]
+    svg: Option<PathBuf>,
+}
+
+/// A run, as the main thread follows it.
+struct Course<'a> {
+    site: &'a mut Site,
+    traffic: &'a Traffic,
+    room_bytes: u64,     // of all nodes when they were empty
+    healing_looks: u32,  // until the last fault is over
+    alarms: Vec<String>, // troubles without a fault
+}
+
+/// Measures and prints.
+pub fn run(arguments: &AgeingArguments) -> Result<(), String> {
+    check_room(arguments)?;
+    let program = node::helio(arguments.helio.as_deref())?;
+    volumes::enter_namespace(arguments.in_memory)?;
+    output::prepare_file(arguments.svg.as_deref())?;
+    let mut site = Site::start(&program, &arguments.dir, arguments.store, arguments.in_memory)?;
+    thread::sleep(SETTLING);
+    let room_bytes: u64 = Look::at(&site.options).rooms.iter().sum();
+    register(&site, turnover_bytes(room_bytes) / 2).map_err(failed("registering"))?;
+    let traffic = Traffic::new(site.options.clone(), turnover_bytes(room_bytes));
+    let mut course = Course { site: &mut site, traffic: &traffic, room_bytes, healing_looks: 0, alarms: Vec::new() };
+    let turnovers = course.run(arguments.turnovers)?;
+    let alarms = course.alarms;
+    progress::stage("reading the retained images");
+    site.wait_healthy()?;
+    let retained = traffic.audit()?;
+
+    let counts = traffic.counts();
+    let rates = turnovers[1].figures[0].zip(turnovers[turnovers.len() - 1].figures[0]);
+    let percent = rates.map(|(second, last)| (100.0 * last / second).round());
+    if arguments.json {
+        let result = json!({
+            "turnovers": report::json(&turnovers), "last_rate_percent": percent, "images": counts.images,
+            "retained": retained, "refused": counts.refused, "refused_with_room": counts.refused_with_room,
+            "degraded_without_fault": alarms,
+        });
+        shape::print_json(SHAPE, result);
+    } else {
+        shape::print(SHAPE);
+        say!("{}", report::text(&turnovers));
+        say!("the last turnover has {} % of the second one's rate", shown(percent, 0));
+        say!(
+            "refused for lack of room: {}; again while the status showed room: {}",
+            counts.refused,
+            counts.refused_with_room
+        );
+        say!("degraded without a fault: {}", alarms.first().map_or("never", String::as_str));
+        say!("all {} images arrived once and unchanged, and the {retained} retained ones can be read", counts.images);
+    }
+    output::write_file(arguments.svg.as_deref(), || chart::svg(&report::charts(&turnovers)))
+}
+
+fn check_room(AgeingArguments { store, in_memory, dir, .. }: &AgeingArguments) -> Result<(), String> {
+    if *store < STORE_BYTES_MIN {
+        return Err("--store must be at least 768M".to_owned());
+    }
+    let (free, place) = match in_memory {
+        true => (available_memory().ok_or("cannot read /proc/meminfo")? / 4 * 3, "the memory"),
+        false => (::disk::machine::free_bytes(dir).map_err(failed("--dir"))?, "--dir"),
+    };
+    match store.saturating_add(500 << 20).saturating_mul(SHAPE.nodes) {
+        needed if needed > free => {
+            Err(format!("the drives need {} MiB, and {place} has room for {}: lower --store", needed >> 20, free >> 20))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn available_memory() -> Option<u64> {
+    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
+    Some(text.split_once("MemAvailable:")?.1.split_whitespace().next()?.parse::<u64>().ok()? << 10)
+}
+
+fn turnover_bytes(room_bytes: u64) -> u64 {
+    room_bytes / 100 * FULL_PERCENT / COPIES as u64
+}
+
+fn register(site: &Site, retained_bytes: u64) -> Result<(), ClientError> {
+    let mut client = Client::new(site.options.clone())?;
+    for name in INBOXES {
+        client.register(name)?;
+        let inbox = client.inbox(name)?;
+        client.retain(&inbox, Some(Retention::new(None, Some(retained_bytes))))?;
+    }
+    Ok(())
+}
+
+impl Course<'_> {
+    fn run(&mut self, count: u64) -> Result<Vec<Turnover>, String> {
+        let token = &keys::grant_cameras(&self.site.options, 1, "ageing-*")?[0];
+        let gateways = &self.site.gateways.clone();
+        let (traffic, is_sent) = (self.traffic, &AtomicBool::new(false));
+        // Whoever ends first ends the run.
+        let end = |outcome: Result<(), String>| {
+            traffic.is_over.store(true, Ordering::Relaxed);
+            outcome
+        };
+        let join =
+            |thread: thread::ScopedJoinHandle<'_, _>| thread.join().unwrap_or(Err("a thread panicked".to_owned()));
+        thread::scope(|scope| {
+            let receivers = INBOXES.map(|name| scope.spawn(move || end(traffic.receive(name, is_sent))));
+            let native = (0..SENDERS).map(|_| scope.spawn(move || end(traffic.send_natively())));
+            let by_http = (0..SENDERS).map(|at| scope.spawn(move || end(traffic.send_by_http(gateways, at, token))));
+            let senders = Vec::from_iter(native.chain(by_http));
+            let turnovers = (1..=count).map(|number| self.turn_over(number, count)).collect();
+            traffic.is_over.store(true, Ordering::Relaxed);
+            let sent = Vec::from_iter(senders.into_iter().map(join));
+            is_sent.store(true, Ordering::Relaxed);
+            let outcome: Result<(), String> = sent.into_iter().chain(receivers.map(join)).collect();
+            self.site.check_alive().and(outcome).and(turnovers)
+        })
+    }
+
+    fn turn_over(&mut self, number: u64, count: u64) -> Result<Turnover, String> {
+        progress::stage(format!("turnover {number} of {count}"));
+        let (begun, sent_before, written_before) =
+            (Instant::now(), self.traffic.counts().bytes, self.site.written_bytes());
+        let fault = match number.checked_sub(count / 3 + 1) {
+            Some(0) => self.strike(1, false).map(|()| "restart")?,
+            Some(later) if later == count.div_ceil(5) => self.strike(2, true).map(|()| "lost node")?,
+            _ if self.healing_looks > 0 => "repairing",
+            _ => "",
+        };
+        let mut look = self.look()?;
+        while self.traffic.counts().bytes < sent_before + turnover_bytes(self.room_bytes) {
+            look = self.look()?;
+        }
+        let mut counts = self.traffic.counts();
+        let sent = (counts.bytes - sent_before) as f64;
+        let written = self.site.written_bytes().saturating_sub(written_before) as f64;
+        let figures = [
+            Some(sent / 1e6 / begun.elapsed().as_secs_f64()),
+            measured_us(&counts.latencies, 99.0).map(|us| us / 1e3),
+            // Writes to memory are not counted.
+            (written > sent).then(|| 100.0 * written / sent / COPIES as f64),
+            Some(self.site.memory_bytes() as f64 / 1e6),
+            Some(look.rooms.iter().sum::<u64>() as f64 / 1e6),
+            Some(100.0 * look.stored_bytes as f64 / self.room_bytes as f64),
+        ];
+        counts.latencies.reset();
+        Ok(Turnover { figures, fault })
+    }
+
+    /// One fault at a time, or images could be lost.
+    fn strike(&mut self, node: u64, is_lost: bool) -> Result<(), String> {
+        self.site.wait_healthy()?;
+        self.healing_looks = HEALED_LOOKS;
+        self.site.restart(node, is_lost).map_err(|problem| problem.0)
+    }
+
+    fn look(&mut self) -> Result<Look, String> {
+        thread::sleep(LOOK);
+        self.site.check_alive()?;
+        if self.traffic.is_over.load(Ordering::Relaxed) {
+            return Err("a sender or receiver has ended".to_owned());
+        }
+        let look = Look::at(&self.site.options);
+        match &look.trouble {
+            None => self.healing_looks = self.healing_looks.saturating_sub(1),
+            Some(_) if self.healing_looks > 0 => self.healing_looks = HEALED_LOOKS,
+            Some(trouble) => self.alarms.extend((self.alarms.len() < 10).then(|| trouble.clone())),
+        }
+        Ok(look)
+    }
+}

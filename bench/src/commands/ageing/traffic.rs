@@ -1,0 +1,190 @@
+//! Senders that never pause, natively and through HTTP, and receivers that compare every image.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use client::{Client, Inbox, MemorySource, Options, Query, SendError, Sender};
+use hdrhistogram::Histogram;
+use proto::error::Refusal;
+
+use super::images::Images;
+use super::site::Look;
+use crate::failure::failed;
+use crate::report::numbers::{histogram, record};
+use crate::traffic::ground::PATIENCE;
+use crate::traffic::line::Line;
+
+/// Each retains half of the store. Once that is full, the first one gets four images of five.
+pub const INBOXES: [&str; 2] = ["ageing-short", "ageing-long"];
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// What senders and receivers share.
+pub struct Traffic {
+    options: Options,
+    images: Images,
+    turnover_bytes: u64,
+    pub is_over: AtomicBool,
+    next: AtomicU64,
+    open: Mutex<(BTreeSet<u64>, u64)>, // images that were begun and are not received, and their bytes
+    alone: RwLock<()>,                 // a refused image is repeated while no other one takes the room
+    counts: Mutex<Counts>,
+}
+
+/// Of accepted images, since the start. The latencies are those since they were last taken.
+#[derive(Clone)]
+pub struct Counts {
+    pub images: u64,
+    pub bytes: u64,
+    pub latencies: Histogram<u64>,
+    /// For lack of room.
+    pub refused: u64,
+    /// Once more, although the status showed room.
+    pub refused_with_room: u64,
+}
+
+/// Sends an image of that number to an inbox. The inner error says that there is no room for it.
+type Send<'a> = dyn FnMut(u64, &str) -> Result<Result<(), String>, String> + 'a;
+
+impl Traffic {
+    pub fn new(options: Options, turnover_bytes: u64) -> Traffic {
+        let counts = Counts { images: 0, bytes: 0, latencies: histogram(), refused: 0, refused_with_room: 0 };
+        let (is_over, next, open, alone) = Default::default();
+        Traffic { options, images: Images::new(), turnover_bytes, is_over, next, open, alone, counts: counts.into() }
+    }
+
+    pub fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn send_natively(&self) -> Result<(), String> {
+        let sender = Sender::connect(self.options.clone(), "bench").map_err(failed("connect"))?;
+        self.send_all(&mut |number, to| {
+            let source = Arc::new(MemorySource(Arc::new(self.images.get(number).to_vec())));
+            match sender.submit(source, &number.to_string(), &[to.to_owned()]).and_then(|pending| pending.wait()) {
+                Ok(_) => Ok(Ok(())),
+                Err(SendError::Refused { refusal: Refusal::NoSpace, text, .. }) => Ok(Err(text)),
+                Err(error) => Err(format!("image {number}: {error}")),
+            }
+        })
+    }
+
+    /// Begins at the gateway `at`, and goes on at the next one after an error.
+    pub fn send_by_http(&self, gateways: &[SocketAddr], mut at: usize, token: &str) -> Result<(), String> {
+        let mut kept = None;
+        self.send_all(&mut |number, to| {
+            let deadline = Instant::now() + PATIENCE;
+            let request = format!("POST /v1/images?from=camera-0&to={to}&name={number}");
+            loop {
+                let line = kept.take().map_or_else(|| Line::open(gateways[at % gateways.len()], Some(token)), Ok);
+                match line.and_then(|mut line| line.ask_once(&request, number, self.images.get(number)).map(|()| line))
+                {
+                    Ok(line) => {
+                        kept = Some(line);
+                        return Ok(Ok(()));
+                    }
+                    // A gateway without room has no status of its own.
+                    Err(text) if text.contains("HTTP/1.1 507") || text.contains("has no room") => return Ok(Err(text)),
+                    Err(text) if Instant::now() >= deadline => return Err(text),
+                    Err(_) => at += 1,
+                }
+                sleep(RETRY_PAUSE);
+            }
+        })
+    }
+
+    fn send_all(&self, send: &mut Send<'_>) -> Result<(), String> {
+        let mut accepted_at = Instant::now();
+        while !self.is_over.load(Ordering::Relaxed) {
+            // Waiting images come on top of the retained ones.
+            if self.open().1 > self.turnover_bytes / 20 {
+                sleep(RETRY_PAUSE / 20);
+                continue;
+            }
+            let number = self.next.fetch_add(1, Ordering::Relaxed);
+            let bytes = self.images.get(number).len() as u64;
+            let long_tenths = if self.counts().bytes < self.turnover_bytes { 5 } else { 2 };
+            self.open().0.insert(number);
+            self.open().1 += bytes;
+            let begun = Instant::now();
+            if !self.send_one(send, number, INBOXES[usize::from((number + number / 10) % 10 < long_tenths)])? {
+                self.open().0.remove(&number);
+                self.open().1 -= bytes;
+                if accepted_at.elapsed() > PATIENCE {
+                    return Err("all images are refused, although the store is not full".to_owned());
+                }
+                sleep(RETRY_PAUSE);
+                continue;
+            }
+            accepted_at = Instant::now();
+            let mut counts = self.counts();
+            counts.images += 1;
+            counts.bytes += bytes;
+            record(&mut counts.latencies, begun.elapsed());
+        }
+        Ok(())
+    }
+
+    /// Returns whether it was accepted.
+    fn send_one(&self, send: &mut Send<'_>, number: u64, to: &str) -> Result<bool, String> {
+        let beside_others = self.alone.read();
+        if send(number, to)?.is_ok() {
+            return Ok(true);
+        }
+        drop(beside_others);
+        self.counts().refused += 1;
+        let _alone = self.alone.write();
+        let shows_room = || Look::at(&self.options).shows_room_for(self.images.get(number).len());
+        if !shows_room() {
+            return Ok(false);
+        }
+        let Err(text) = send(number, to)? else { return Ok(true) };
+        // New copies may have taken the room meanwhile.
+        if shows_room() {
+            crate::report::output::note(&format!("refused although the status shows room: {text}"));
+            self.counts().refused_with_room += 1;
+        }
+        Ok(false)
+    }
+
+    /// Returns once `is_sent` is set, and the inbox is empty.
+    pub fn receive(&self, name: &str, is_sent: &AtomicBool) -> Result<(), String> {
+        let mut inbox = Inbox::open(self.options.clone(), name).map_err(failed(name))?;
+        loop {
+            if let Some(delivery) = inbox.receive(RETRY_PAUSE).map_err(failed(name))? {
+                let number = delivery.head.name.parse().map_err(failed("the name of an image"))?;
+                if delivery.bytes != self.images.get(number) || !self.open().0.remove(&number) {
+                    return Err(format!("image {number} has other bytes, or came twice"));
+                }
+                self.open().1 -= delivery.bytes.len() as u64;
+                inbox.acknowledge(delivery.head.seq).map_err(failed(name))?;
+            } else if is_sent.load(Ordering::Relaxed) && inbox.is_caught_up(PATIENCE).map_err(failed(name))? {
+                return inbox.flush(PATIENCE).map(drop).map_err(failed(name));
+            }
+        }
+    }
+
+    /// Checks that all images have arrived. Reads those that are retained once more, and returns their number.
+    pub fn audit(&self) -> Result<usize, String> {
+        if let Some(number) = self.open().0.first() {
+            return Err(format!("image {number} is lost"));
+        }
+        let mut client = Client::new(self.options.clone()).map_err(failed("client"))?;
+        let mut retained = 0;
+        for name in INBOXES {
+            let found = client.find_first(&Query::of(name), usize::MAX).map_err(failed(name))?;
+            retained += found.len();
+            for image in &found {
+                client.read_found::<client::ClientError>(image, |_| Ok(())).map_err(failed("a retained image"))?;
+            }
+        }
+        Ok(retained)
+    }
+
+    fn open(&self) -> MutexGuard<'_, (BTreeSet<u64>, u64)> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,379 @@
+//! `bench backlog`: what a large state costs. Fills a cluster with small images that nobody receives, and measures their memory,
+//! sending and committing beside them, how long a node takes to catch up and to start, and how soon their space is back.
+
+mod starts;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use ::node::units;
+use clap::Args;
+use client::{Client, Inbox, Options, ProbeLoad, ProbePlan, Routing};
+use cluster::Cluster;
+use hdrhistogram::Histogram;
+use proto::client::{NodeStatus, Target};
+
+use crate::harness::node;
+use crate::measure::load::Snapshot;
+use crate::report::numbers::{at_us, histogram, measured_us, median, record, round, shown, table};
+use crate::report::progress::Progress;
+use crate::report::shape;
+use crate::traffic::filling::Filling;
+
+/// Time limit for a request to the cluster.
+const PATIENCE: Duration = Duration::from_secs(120);
+/// Images that one sender has in flight.
+const WINDOW: usize = 512;
+/// Time between two checks whether a snapshot is being made.
+const LOOK: Duration = Duration::from_millis(20);
+/// Requests in flight while commits are measured.
+const IN_FLIGHT: usize = 64;
+const ROUNDS: u64 = 5;
+/// Records that a node misses at most.
+const MISSED_MAX: u64 = 1_000_000;
+
+/// `bench backlog`. Starts three nodes on loopback.
+#[derive(Args, Debug)]
+pub struct BacklogArguments {
+    /// Images to send.
+    #[arg(long, default_value_t = 100_000, value_name = "N")]
+    images: u64,
+    /// Size of each image.
+    #[arg(long, default_value_t = 100, value_name = "SIZE", value_parser = units::size::<usize>)]
+    size: usize,
+    /// Receivers; each image goes to one of them, in turn.
+    #[arg(long, default_value_t = 50, value_name = "N")]
+    receivers: usize,
+    /// Senders that work at the same time.
+    #[arg(long, default_value_t = 4, value_name = "N")]
+    senders: u64,
+    /// How long to measure commits.
+    #[arg(long, default_value_t = 20.0, value_name = "SECONDS", value_parser = units::seconds)]
+    seconds: f64,
+    /// Receive all images instead, and show what is left on disk.
+    #[arg(long)]
+    receive: bool,
+    /// With --receive: send and receive all images this many times.
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "receive")]
+    turns: u64,
+    /// Give each image a path and three labels.
+    #[arg(long)]
+    details: bool,
+    /// Only fill the cluster, and measure its start.
+    #[arg(long, conflicts_with = "receive")]
+    starts: bool,
+    /// Run the nodes with this `helio`, to compare versions.
+    #[arg(long, value_name = "PROGRAM")]
+    helio: Option<PathBuf>,
+    /// Cores of each node.
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    cores: u16,
+    /// Directories for images on each node, with its data directory.
+    #[arg(long, default_value_t = 1, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=16))]
+    drives: u16,
+    /// Directory for the nodes' data, which is removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+}
+
+/// Measures and prints.
+pub fn run(arguments: &BacklogArguments) -> Result<(), String> {
+    let names: Vec<String> = (1..=arguments.receivers.max(1)).map(|number| format!("receiver-{number}")).collect();
+    let mut cluster = start(arguments, &names)?;
+    shape::print(cluster::Shape { drives: arguments.drives, ..shape::plain(arguments.cores) });
+    let empty_bytes = disk_bytes(cluster.folder());
+    for _ in 0..arguments.turns.max(1) {
+        let mut images = arguments.images;
+        grow(&mut cluster, arguments, &names)?;
+        describe(&mut cluster)?;
+        if arguments.starts {
+            return starts::measure(&mut cluster);
+        }
+        if !arguments.receive {
+            starts::measure(&mut cluster)?;
+            images += beside_empty(&cluster, arguments, &names)?;
+            commits(&mut cluster, arguments)?;
+            away(&mut cluster, arguments)?;
+        }
+        let full_bytes = disk_bytes(cluster.folder());
+        drain(&cluster, images, &names)?;
+        await_space(&cluster, empty_bytes, full_bytes);
+        say!("segments of the log that are left: {}", describe(&mut cluster)?);
+    }
+    cluster.check_alive().map_err(text)?;
+    cluster.stop_all().map_err(text)?;
+    Ok(())
+}
+
+fn start(arguments: &BacklogArguments, names: &[String]) -> Result<Cluster, String> {
+    let mut setup = node::setup(&arguments.dir, arguments.cores)?;
+    setup.drives = arguments.drives;
+    if arguments.helio.is_some() {
+        setup.program = node::helio(arguments.helio.as_deref())?;
+    }
+    let cluster = node::start(setup)?;
+    let mut client = Client::new(options(&cluster)).map_err(text)?;
+    names.iter().try_for_each(|name| client.register(name).map(drop)).map_err(text)?;
+    Ok(cluster)
+}
+
+/// Sends all images, and prints the memory that those after the first tenth take.
+fn grow(cluster: &mut Cluster, arguments: &BacklogArguments, names: &[String]) -> Result<(), String> {
+    let nodes = processes(cluster).split_off(1);
+    let memory = || nodes.iter().map(|node| resident_kib(*node)).collect::<Vec<_>>();
+    let first = arguments.images / 10;
+    let rest = arguments.images - first;
+    fill(cluster, arguments, names, first)?;
+    let before = memory();
+    let (rate, _) = fill(cluster, arguments, names, rest)?;
+    let most = memory().iter().zip(before).map(|(after, before)| after.saturating_sub(before)).max().unwrap_or(0);
+    say!("{} images of {} bytes accepted: {rate:.0}/s", arguments.images, arguments.size);
+    say!("after the first {first}, the memory of a node grew by at most {} bytes for each", (most << 10) / rest.max(1));
+    Ok(())
+}
+
+/// Sends to the cluster and to a new one in turn. Returns how many images each got.
+fn beside_empty(cluster: &Cluster, arguments: &BacklogArguments, names: &[String]) -> Result<u64, String> {
+    let empty = start(arguments, names)?;
+    let images = (arguments.images / 100).max(1);
+    let mut turns = [Vec::new(), Vec::new()];
+    for _ in 0..ROUNDS {
+        turns[0].push(fill(&empty, arguments, names, images)?);
+        turns[1].push(fill(cluster, arguments, names, images)?);
+    }
+    let row = |(what, turns): (&str, Vec<(f64, f64)>)| {
+        let (mut rates, mut waits): (Vec<f64>, Vec<f64>) = turns.into_iter().unzip();
+        vec![what.to_owned(), format!("{:.0}", median(&mut rates)), format!("{:.0}", median(&mut waits))]
+    };
+    let rows: Vec<_> = ["to a new cluster", "beside the backlog"].into_iter().zip(turns).map(row).collect();
+    say!("{}", table(&[&format!("sending, medians of {ROUNDS}"), "images/s", "p99 ms"], &rows));
+    Ok(ROUNDS * images)
+}
+
+/// Prints how much of the space is back a minute after the images were received. A few files always stay, so little says nothing.
+fn await_space(cluster: &Cluster, empty_bytes: u64, full_bytes: u64) {
+    let taken = full_bytes.saturating_sub(empty_bytes);
+    if taken >= 4 << 30 {
+        thread::sleep(Duration::from_secs(60));
+        let back = full_bytes.saturating_sub(disk_bytes(cluster.folder()));
+        say!("a minute later, {} % of the {} MB that they took are back", back * 100 / taken, taken >> 20);
+    }
+}
+
+fn disk_bytes(path: &Path) -> u64 {
+    match path.read_dir() {
+        Ok(entries) => entries.flatten().map(|entry| disk_bytes(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |found| found.len()),
+    }
+}
+
+fn text<E: std::fmt::Display>(error: E) -> String {
+    error.to_string()
+}
+
+fn options(cluster: &Cluster) -> Options {
+    cluster.options(Routing::Home, PATIENCE)
+}
+
+fn processes(cluster: &mut Cluster) -> Vec<u32> {
+    let mut processes = vec![std::process::id()];
+    processes.extend(cluster.running().into_iter().map(|number| cluster.process(number).id()));
+    processes
+}
+
+fn fill(cluster: &Cluster, arguments: &BacklogArguments, names: &[String], all: u64) -> Result<(f64, f64), String> {
+    let BacklogArguments { size, senders, details, .. } = *arguments;
+    Filling { size, senders, has_details: details, window: WINDOW }.send(&options(cluster), names, all)
+}
+
+/// Receives and acknowledges everything.
+fn drain(cluster: &Cluster, all: u64, names: &[String]) -> Result<(), String> {
+    let count = Arc::new(AtomicU64::new(0));
+    let progress = Progress::of("received", all, &count);
+    let started = Instant::now();
+    let lanes = 8.min(names.len());
+    let work = |lane: usize| {
+        let (options, count) = (options(cluster), count.clone());
+        let names: Vec<String> = names.iter().skip(lane).step_by(lanes).cloned().collect();
+        thread::spawn(move || -> Result<(), String> {
+            for name in names {
+                let mut inbox = Inbox::open(options.clone(), &name).map_err(text)?;
+                loop {
+                    let Some(delivery) = inbox.receive(Duration::from_millis(500)).map_err(text)? else {
+                        if inbox.is_caught_up(PATIENCE).map_err(text)? {
+                            break;
+                        }
+                        continue;
+                    };
+                    inbox.acknowledge(delivery.head.seq).map_err(text)?;
+                    count.fetch_add(1, Ordering::Relaxed);
+                }
+                inbox.flush(PATIENCE).map_err(text)?;
+            }
+            Ok(())
+        })
+    };
+    let threads: Vec<_> = (0..lanes).map(work).collect();
+    for thread in threads {
+        thread.join().map_err(|_| "a receiver panicked".to_owned())??;
+    }
+    drop(progress);
+    let (received, seconds) = (count.load(Ordering::Relaxed), started.elapsed().as_secs_f64());
+    say!("{received} of {all} received and acknowledged in {seconds:.0} s: {:.0}/s", received as f64 / seconds);
+    if received != all { Err(format!("{received} of {all} images were received")) } else { Ok(()) }
+}
+
+/// Memory and files of every node. Returns the segments of the longest log.
+fn describe(cluster: &mut Cluster) -> Result<u64, String> {
+    let head = ["node", "undelivered", "memory MB", "log segments", "log MB", "snapshots", "snapshots MB"];
+    let (mut rows, mut segments) = (Vec::new(), 0);
+    for number in cluster.running() {
+        let status = cluster.status(number).map_err(text)?;
+        let folder = cluster.data_path(number);
+        let (log, snapshots) = (files(&folder.join("log"), "seg"), files(&folder.join("snapshots"), "snap"));
+        segments = log.0.max(segments);
+        rows.push(vec![
+            number.to_string(),
+            status.undelivered.to_string(),
+            (resident_kib(cluster.process(number).id()) >> 10).to_string(),
+            log.0.to_string(),
+            (log.1 >> 20).to_string(),
+            snapshots.0.to_string(),
+            (status.snapshot_bytes >> 20).to_string(),
+        ]);
+    }
+    say!("{}", table(&head, &rows));
+    Ok(segments)
+}
+
+/// The number of files with that extension, and their bytes.
+fn files(folder: &Path, extension: &str) -> (u64, u64) {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let its = entries.filter(|entry| entry.path().extension().is_some_and(|found| found == extension));
+    its.filter_map(|entry| entry.metadata().ok()).fold((0, 0), |sum, found| (sum.0 + 1, sum.1 + found.len()))
+}
+
+fn resident_kib(process: u32) -> u64 {
+    crate::measure::load::figure(process, "status", "RssAnon:")
+}
+
+/// Compares the latency of commits with and without a snapshot being made at the same time.
+fn commits(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), String> {
+    let leader = cluster.wait_leader(PATIENCE).map_err(text)?.0;
+    let (over, addresses) = (Arc::new(AtomicBool::new(false)), cluster.client_addresses());
+    let (is_over, begin) = (over.clone(), Instant::now());
+    // For each check: when it was, and whether any node was making a snapshot.
+    let looks = thread::spawn(move || {
+        let mut looks: Vec<(Duration, bool)> = Vec::new();
+        while !is_over.load(Ordering::Relaxed) {
+            let is_making = addresses.iter().any(|address| {
+                client::status_of(address, None, proto::ids::ClusterId::UNKNOWN, PATIENCE)
+                    .is_ok_and(|status: NodeStatus| status.snapshot_under_way)
+            });
+            looks.push((begin.elapsed(), is_making));
+            thread::sleep(LOOK);
+        }
+        looks
+    });
+    let mut options = Options::new([cluster.address(leader).client.clone()]);
+    (options.routing, options.deadline) = (Routing::Fixed, Some(PATIENCE));
+    let mut load = ProbeLoad::connect(&options, Target::Any).map_err(text)?;
+    let duration = Duration::from_secs_f64(arguments.seconds.clamp(1.0, 3600.0));
+    let plan = ProbePlan { in_flight: IN_FLIGHT, payload_bytes: 150, duration, count_max: None };
+    let own = processes(cluster);
+    let (before, started) = (Snapshot::now(&own), begin.elapsed());
+    let mut samples = Vec::new();
+    let report = load.run(&plan, |sample| samples.push((started + sample.at, sample.latency))).map_err(text)?;
+    let machine = before.until(Snapshot::now(&own));
+    over.store(true, Ordering::Relaxed);
+    let looks = looks.join().map_err(|_| "the thread that looks for snapshots panicked".to_owned())?;
+    let (mut quiet, mut busy) = (histogram(), histogram());
+    for (at, latency) in samples {
+        let next = looks.partition_point(|(look, _)| *look < at);
+        let around = &looks[next.saturating_sub(1)..looks.len().min(next + 1)];
+        // If the checks before and after a commit differ, it counts for neither.
+        match (around.iter().all(|look| look.1), around.iter().any(|look| look.1)) {
+            (true, _) => record(&mut busy, latency),
+            (false, false) => record(&mut quiet, latency),
+            (false, true) => {}
+        }
+    }
+    let row = |name: &str, found: &Histogram<u64>| {
+        let mut row = vec![name.to_owned(), found.len().to_string()];
+        row.extend([50.0, 99.0, 99.9, 100.0].map(|percentile| shown(measured_us(found, percentile), 0)));
+        row
+    };
+    say!(
+        "commits at {IN_FLIGHT} in flight, {:.0}/s; own CPU {}%, others {}; latencies in microseconds",
+        report.committed as f64 / report.elapsed.as_secs_f64(),
+        round(machine.ours * 100.0),
+        machine.others_percent()
+    );
+    let head = ["", "commits", "p50", "p99", "p99.9", "max"];
+    say!("{}", table(&head, &[row("no snapshot", &quiet), row("during snapshots", &busy)]));
+    if quiet.is_empty() || busy.is_empty() {
+        say!("nothing to compare: no commit with a snapshot, or none without; try more --seconds");
+        return Ok(());
+    }
+    let (with, without) = (at_us(&busy, 99.0), at_us(&quiet, 99.0));
+    say!("p99 during a snapshot is {:.2} times that without one", with / without);
+    Ok(())
+}
+
+/// Measures how long a node takes to catch up under load after it missed as many records as there are images.
+fn away(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), String> {
+    let leader = cluster.wait_leader(PATIENCE).map_err(text)?.0;
+    let numbers = cluster.numbers();
+    let victim = numbers.into_iter().find(|number| *number != leader).expect("three nodes");
+    cluster.kill(victim).map_err(text)?;
+    let mut options = Options::new([cluster.address(leader).client.clone()]);
+    (options.routing, options.deadline) = (Routing::Fixed, Some(PATIENCE));
+    let mut load = ProbeLoad::connect(&options, Target::Any).map_err(text)?;
+    let missed = ProbePlan {
+        in_flight: 256,
+        payload_bytes: 150,
+        duration: Duration::from_secs(3600),
+        count_max: Some(arguments.images.min(MISSED_MAX)),
+    };
+    load.run(&missed, |_| {}).map_err(text)?;
+    let before = Snapshot::now(&processes(cluster));
+    let begin = Instant::now();
+    cluster.start_node(victim).map_err(text)?;
+    let over = Arc::new(AtomicBool::new(false));
+    let is_over = over.clone();
+    let under_load = thread::spawn(move || -> Result<u64, String> {
+        let mut committed = 0;
+        while !is_over.load(Ordering::Relaxed) {
+            let plan =
+                ProbePlan { in_flight: 16, payload_bytes: 150, duration: Duration::from_millis(200), count_max: None };
+            committed += load.run(&plan, |_| {}).map_err(text)?.committed;
+        }
+        Ok(committed)
+    });
+    let level = loop {
+        let here = cluster.status(victim).map_or(0, |status| status.applied.0);
+        let there = cluster.status(leader).map_err(text)?.applied.0;
+        if here + 10_000 > there && here > 0 {
+            break begin.elapsed().as_secs_f64();
+        }
+        if begin.elapsed() > 4 * PATIENCE {
+            return Err(format!("node {victim} has not caught up: it has applied {here} of {there} records"));
+        }
+        thread::sleep(Duration::from_millis(50));
+    };
+    over.store(true, Ordering::Relaxed);
+    let committed = under_load.join().map_err(|_| "the load panicked".to_owned())??;
+    let machine = before.until(Snapshot::now(&processes(cluster)));
+    say!(
+        "node {victim} missed {} records and caught up in {level:.1} s, at {:.0} commits/s \
+         (own CPU {}%, others {})",
+        arguments.images.min(MISSED_MAX),
+        committed as f64 / level,
+        round(machine.ours * 100.0),
+        machine.others_percent()
+    );
+    Ok(())
+}

@@ -1,0 +1,257 @@
+//! `bench commit`: how long a small record takes until it is committed and applied, and how many records a second.
+//!
+//! A probe goes the same way as the request to send an image, but without chunks and inbox: to the leader (through a
+//! follower with `--via any`), appended, replicated, synced on a majority, applied, answered. After each load, a
+//! baseline gets the same one for as long: it shows what this machine's disk and scheduler do to any replicated log.
+
+mod baseline;
+mod generator;
+mod intervals;
+mod probes;
+mod report;
+
+use std::io;
+use std::num::NonZero;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ::node::units;
+use clap::builder::ArgPredicate;
+use clap::{Args, ValueEnum};
+use client::limits::PROBES_IN_FLIGHT_MAX;
+use client::{Options, Routing};
+use cluster::Shape;
+use cluster::wait::poll;
+use proto::client::NodeStatus;
+use proto::limits::PROBE_BYTES_MAX;
+
+use self::baseline::Baseline;
+use self::generator::{Plan, Service};
+use self::probes::Probes;
+use self::report::{Costs, Measured, Report, Route, Step};
+use crate::failure::failed;
+use crate::harness::node::{self, Started};
+use crate::measure::load::Snapshot;
+use crate::measure::loopback;
+use crate::report::numbers::at_us;
+use crate::report::{incidents, output, progress, shape};
+
+/// Single flushes that are timed before and after the steps.
+const FLOOR_COUNT: usize = 1000;
+/// How long round trips are timed.
+const ROUND_TRIP_TIME: Duration = Duration::from_millis(700);
+/// Time limit for a request to the cluster.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+#[derive(Args, Debug)]
+pub struct CommitArguments {
+    /// Client addresses of a running cluster; HELIO_KEY names the key. Without it, three nodes are started on this
+    /// machine.
+    #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,...")]
+    nodes: Vec<String>,
+    /// The node that the requests go to.
+    #[arg(long, default_value = "leader")]
+    via: Via,
+    /// Size of each record, at most 1024.
+    #[arg(long, default_value_t = 150, value_name = "SIZE", value_parser = units::size::<usize>)]
+    size: usize,
+    /// Requests in flight; each number is measured by itself. With --rate, it is an upper limit and
+    /// defaults to 1024.
+    #[arg(long, value_delimiter = ',', default_value = "1,16,64,256", value_name = "N,...")]
+    #[arg(default_value_if("rate", ArgPredicate::IsPresent, "1024"))]
+    in_flight: Vec<usize>,
+    /// Send this many requests a second, however long they take; each rate is measured by itself. Latencies then count
+    /// from the moment at which each request was due.
+    #[arg(long, value_delimiter = ',', value_name = "N,...", value_parser = clap::value_parser!(u32).range(1..))]
+    rate: Vec<u32>,
+    /// How long to measure each number, after a warm-up of a quarter of that time. The baseline takes as long again.
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = units::seconds)]
+    seconds: f64,
+    /// Directory for the data of started nodes, and for the baseline.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+    /// How started nodes flush their log.
+    #[arg(long, default_value = "auto")]
+    flush: Flush,
+    /// Cores of each started node.
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    cores: u16,
+    /// Start the nodes as users deploy them: with keys, the default history, and the default cores.
+    #[arg(long, conflicts_with_all = ["nodes", "cores"])]
+    as_deployed: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    /// Also write a page with the latency curves.
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+    /// Also write the latencies of each second, as an interval log of HdrHistogram.
+    #[arg(long, value_name = "FILE")]
+    interval_log: Option<PathBuf>,
+}
+
+/// The node that the requests go to.
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Via {
+    /// The leader.
+    Leader,
+    /// A follower, which forwards each request to the leader.
+    Any,
+}
+
+/// How started nodes flush their log.
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flush {
+    /// The same as direct.
+    Auto,
+    /// Through a memory map, then fdatasync.
+    Mmap,
+    /// By writes with O_DIRECT and O_DSYNC.
+    Direct,
+}
+
+/// The cluster under test.
+struct Subject {
+    // The nodes that this program started. Dropping it ends them.
+    started: Option<Started>,
+    shape: Shape,
+    options: Options,
+    processes: Vec<u32>,
+}
+
+/// Measures and prints.
+pub fn run(arguments: &CommitArguments) -> Result<(), String> {
+    if arguments.size > PROBE_BYTES_MAX {
+        return Err(format!("--size {}: at most {PROBE_BYTES_MAX}", arguments.size));
+    }
+    if arguments.html.is_some() && arguments.html == arguments.interval_log {
+        return Err("--html and --interval-log name the same file: give each its own".to_owned());
+    }
+    output::prepare_file(arguments.html.as_deref())?;
+    output::prepare_file(arguments.interval_log.as_deref())?;
+    let before = single_operations(&arguments.dir)?;
+    let waiting = "waiting for the cluster; `helio status` says why";
+    progress::stage(if arguments.nodes.is_empty() { "preparing the cluster" } else { waiting });
+    let mut subject = subject(arguments)?;
+    let steps = steps(arguments, &subject)?;
+    if let Some(Started { cluster, .. }) = &mut subject.started {
+        cluster.check_alive().map_err(|problem| problem.to_string())?;
+        cluster.stop_all().map_err(|problem| problem.to_string())?;
+    }
+    let report = Report {
+        shape: subject.shape,
+        size: arguments.size,
+        via: match arguments.via {
+            Via::Leader => "leader",
+            Via::Any => "any",
+        },
+        seconds: arguments.seconds,
+        has_started_nodes: subject.started.is_some(),
+        costs: [before, single_operations(&arguments.dir)?],
+        steps,
+    };
+    if arguments.json {
+        shape::print_json(subject.shape, report.json());
+    } else {
+        report.print();
+    }
+    output::write_file(arguments.html.as_deref(), || report.html())?;
+    output::write_file(arguments.interval_log.as_deref(), || report.interval_log())
+}
+
+fn single_operations(dir: &Path) -> Result<Costs, String> {
+    progress::stage("single flushes and round trips");
+    let p50 = |samples: ::disk::baseline::Samples| samples.percentile(50.0).as_secs_f64() * 1e6;
+    let flush = ::disk::baseline::fdatasync_latency(dir, FLOOR_COUNT).map_err(failed("fdatasync baseline"))?;
+    let direct = ::disk::baseline::flush_floor(dir, 4096, FLOOR_COUNT).map_err(failed("flush baseline"))?;
+    let trips = loopback::round_trips(ROUND_TRIP_TIME).map_err(failed("loopback baseline"))?;
+    Ok(Costs { flush: p50(flush), direct: p50(direct), round_trip: at_us(&trips, 50.0) })
+}
+
+fn subject(arguments: &CommitArguments) -> Result<Subject, String> {
+    if arguments.nodes.is_empty() { start(arguments) } else { running(arguments) }
+}
+
+fn start(arguments: &CommitArguments) -> Result<Subject, String> {
+    let mut setup = node::setup(&arguments.dir, arguments.cores)?;
+    let flush = match arguments.flush {
+        Flush::Auto => "auto",
+        Flush::Mmap => "mmap",
+        Flush::Direct => "direct",
+    };
+    setup.settings.push(format!("flush = {flush:?}"));
+    let mut started = node::start_as(setup, arguments.as_deployed)?;
+    let cluster = &mut started.cluster;
+    let mut processes = vec![std::process::id()];
+    processes.extend(cluster.numbers().into_iter().map(|number| cluster.process(number).id()));
+    let options = cluster.options(Routing::Fixed, PATIENCE);
+    Ok(Subject { shape: started.shape, started: Some(started), options, processes })
+}
+
+fn running(arguments: &CommitArguments) -> Result<Subject, String> {
+    let mut options = crate::harness::keys::options_for(&arguments.nodes);
+    options.deadline = Some(PATIENCE);
+    let shape = shape::of_cluster(&options).map_err(|error| error.to_string())?;
+    let options = incidents::watch_running(&options);
+    // The nodes may be on other machines: their CPU time counts as that of other processes.
+    Ok(Subject { started: None, shape, options, processes: vec![std::process::id()] })
+}
+
+/// Waits out an election.
+fn status(options: &Options) -> Result<NodeStatus, String> {
+    let status = poll(PATIENCE, Duration::from_millis(100), || incidents::newest_status(options), Option::is_some);
+    status.ok_or_else(|| "the cluster has no leader now; try again".to_owned())
+}
+
+/// Where the requests of a step go. For a follower, the addresses that the user gave come first.
+fn address_for(arguments: &CommitArguments, options: &Options, status: &NodeStatus) -> Result<String, String> {
+    let leader = status.ring.member(status.leader).ok_or("the leader is leaving the cluster; try again")?;
+    let is_follower = |address: &&String| {
+        client::status_of(address, options.key.as_ref(), options.cluster, PATIENCE)
+            .is_ok_and(|own| own.node != leader.node)
+    };
+    let follower = match arguments.via {
+        Via::Leader => None,
+        Via::Any => arguments.nodes.iter().chain(&options.nodes).find(is_follower),
+    };
+    Ok(follower.unwrap_or(&leader.client_address).clone())
+}
+
+fn plans(arguments: &CommitArguments) -> Vec<Plan> {
+    let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.05, 3600.0));
+    let rates = if arguments.rate.is_empty() { vec![None] } else { arguments.rate.iter().copied().map(Some).collect() };
+    let windows = arguments.in_flight.iter().map(|&in_flight| in_flight.clamp(1, PROBES_IN_FLIGHT_MAX));
+    windows.flat_map(|in_flight| rates.iter().map(move |&rate| Plan { in_flight, rate, duration })).collect()
+}
+
+fn steps(arguments: &CommitArguments, subject: &Subject) -> Result<Vec<Step>, String> {
+    // One for all steps: removing its files could stall the disk during the next one.
+    let mut baseline = Baseline::start(&arguments.dir, arguments.size).map_err(failed("the baseline"))?;
+    // Otherwise Linux wakes this thread up to 50 µs after a request is due. The running nodes keep their slack.
+    _ = rustix::thread::set_current_timer_slack(NonZero::new(1));
+    let plans = plans(arguments);
+    let mut steps = Vec::new();
+    for (number, &plan) in (1..).zip(&plans) {
+        let stage = format!("step {number} of {}: {plan}", plans.len());
+        progress::stage(format!("{stage}, cluster"));
+        let before = status(&subject.options)?;
+        let address = address_for(arguments, &subject.options, &before)?;
+        let mut probes = Probes::connect(&address, &subject.options, arguments.size)?;
+        let cluster = measure(&mut probes, plan, &subject.processes).map_err(failed(&address));
+        probes.refusals.iter().for_each(|(reason, count)| incidents::on_refusals(*count, reason));
+        let cluster = cluster?;
+        let elections = status(&subject.options)?.term.0.saturating_sub(before.term.0);
+        let route = Route { node: probes.node, leader: before.leader, elections };
+        progress::stage(format!("{stage}, baseline"));
+        let baseline = measure(&mut baseline, plan, &subject.processes).map_err(failed("the baseline"))?;
+        steps.push(Step { plan, route, cluster, baseline });
+    }
+    Ok(steps)
+}
+
+fn measure(service: &mut dyn Service, plan: Plan, processes: &[u32]) -> io::Result<Measured> {
+    generator::run(service, Plan { duration: plan.duration / 4, ..plan })?;
+    let before = Snapshot::now(processes);
+    let outcome = generator::run(service, plan)?;
+    Ok(Measured { outcome, load: before.until(Snapshot::now(processes)) })
+}

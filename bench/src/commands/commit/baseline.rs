@@ -1,0 +1,142 @@
+//! The transfers and durable writes of three nodes that commit, by plain threads: no Raft, frames, checksums or TLS.
+//!
+//! ```text
+//! client --records--> leader --records--> two followers
+//! all three: two durable writes at once, of the records that have arrived and of the round's identifier
+//! follower --durable bytes--> leader --committed bytes--> client, once the leader and one follower have them
+//! ```
+//! A disk stalls far more often under six writers than under one, so a lone writer says nothing about a commit's tail.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::path::Path;
+use std::sync::mpsc::sync_channel;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use ::disk::baseline::FloorFile;
+use proto::limits::BLOCK_BYTES;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::retry_on_intr;
+
+use super::generator::{Answer, Service};
+use crate::measure::loopback;
+use crate::report::output::note;
+
+/// The most that one flush writes.
+const ROUND_BYTES_MAX: usize = 1 << 20;
+
+/// The client's end. Dropping it ends the threads and removes their files.
+pub struct Baseline {
+    leader: TcpStream,
+    record_bytes: usize,
+    queued: Vec<u8>,
+    id_last: u64,
+    answered_upto: u64,
+    threads: Vec<JoinHandle<io::Result<()>>>,
+}
+
+/// The files of one node.
+struct Log {
+    segment: FloorFile,
+    rounds: FloorFile,
+}
+
+struct Follower {
+    stream: TcpStream,
+    durable_bytes: u64,
+}
+
+impl Baseline {
+    pub fn start(dir: &Path, record_bytes: usize) -> io::Result<Baseline> {
+        let logs = [Log::new(dir)?, Log::new(dir)?, Log::new(dir)?];
+        let (leader, client) = loopback::pair()?;
+        let (to_second, second) = loopback::pair()?;
+        let (to_third, third) = loopback::pair()?;
+        let followers = [to_second, to_third].map(|stream| Follower { stream, durable_bytes: 0 });
+        let roles = [(client, Vec::from(followers)), (second, Vec::new()), (third, Vec::new())];
+        let nodes = logs.into_iter().zip(roles);
+        let threads = nodes.map(|(log, (source, followers))| thread::spawn(|| serve(log, source, followers))).collect();
+        // Records are counted by their bytes.
+        let record_bytes = record_bytes.max(1);
+        Ok(Baseline { leader, record_bytes, queued: Vec::new(), id_last: 0, answered_upto: 0, threads })
+    }
+}
+
+impl Service for Baseline {
+    fn queue(&mut self) -> io::Result<u64> {
+        self.queued.resize(self.queued.len() + self.record_bytes, 0x5a);
+        self.id_last += 1;
+        Ok(self.id_last)
+    }
+
+    fn exchange(&mut self, timeout: Duration, answers: &mut Vec<Answer>) -> io::Result<()> {
+        self.leader.write_all(&self.queued)?;
+        self.queued.clear();
+        // A socket's own timeout is rounded to the kernel's ticks.
+        let timeout = Timespec::try_from(timeout).map_err(io::Error::other)?;
+        if retry_on_intr(|| poll(&mut [PollFd::new(&self.leader, PollFlags::IN)], Some(&timeout)))? > 0 {
+            let committed = read_count(&self.leader)? / self.record_bytes as u64;
+            answers.extend((self.answered_upto + 1..=committed).map(|id| Answer { id, refusal: None }));
+            self.answered_upto = committed;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Baseline {
+    fn drop(&mut self) {
+        _ = self.leader.shutdown(Shutdown::Write);
+        for error in self.threads.drain(..).filter_map(|thread| loopback::join(thread).err()) {
+            note(&format!("the baseline: {error}"));
+        }
+    }
+}
+
+impl Log {
+    fn new(dir: &Path) -> io::Result<Log> {
+        Ok(Log { segment: FloorFile::new(dir, ROUND_BYTES_MAX)?, rounds: FloorFile::new(dir, BLOCK_BYTES)? })
+    }
+}
+
+/// Runs one node until its source closes. Only the leader has followers.
+fn serve(log: Log, mut source: TcpStream, mut followers: Vec<Follower>) -> io::Result<()> {
+    let Log { mut segment, mut rounds } = log;
+    thread::scope(|scope| {
+        let (begin, begun) = sync_channel(1);
+        let (finish, finished) = sync_channel(1);
+        scope.spawn(move || begun.iter().try_for_each(|()| finish.send(rounds.write())));
+        let mut records = vec![0; ROUND_BYTES_MAX];
+        let mut durable_bytes = 0;
+        while let bytes @ 1.. = source.read(&mut records)? {
+            followers.iter_mut().try_for_each(|follower| follower.stream.write_all(&records[..bytes]))?;
+            begin.send(()).map_err(io::Error::other)?;
+            segment.write_only(bytes)?;
+            finished.recv().map_err(io::Error::other)??;
+            durable_bytes += bytes as u64;
+            wait_for_one(&mut followers, durable_bytes)?;
+            source.write_all(&durable_bytes.to_le_bytes())?;
+        }
+        // Closing with an unread answer would reset the slower follower's connection.
+        followers.chunks_mut(1).try_for_each(|follower| wait_for_one(follower, durable_bytes))
+    })
+}
+
+/// Waits until a follower has so many bytes on disk, unless there are no followers.
+fn wait_for_one(followers: &mut [Follower], bytes: u64) -> io::Result<()> {
+    while followers.iter().map(|follower| follower.durable_bytes).max().is_some_and(|most| most < bytes) {
+        let mut sockets = Vec::from_iter(followers.iter().map(|follower| PollFd::new(&follower.stream, PollFlags::IN)));
+        retry_on_intr(|| poll(&mut sockets, None))?;
+        let events = Vec::from_iter(sockets.iter().map(PollFd::revents));
+        for (follower, _) in followers.iter_mut().zip(events).filter(|(_, events)| !events.is_empty()) {
+            follower.durable_bytes = read_count(&follower.stream)?;
+        }
+    }
+    Ok(())
+}
+
+fn read_count(mut stream: &TcpStream) -> io::Result<u64> {
+    let mut bytes = [0; 8];
+    stream.read_exact(&mut bytes)?;
+    Ok(u64::from_le_bytes(bytes))
+}

@@ -1,0 +1,245 @@
+//! The load of `bench commit`. The cluster and its baseline get it from the same code.
+//!
+//! In a closed loop, a request is due when the window has room for it. With a rate, request `n` is due at `n / rate`,
+//! whatever became of the others. Its latency counts from then, also if it waits for the window or is refused first.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+use std::{fmt, io};
+
+use client::limits::{PROBE_ANSWER_US_MAX, PROBE_REFUSED_WAIT_US};
+use hdrhistogram::Histogram;
+
+use super::intervals::{Latencies, Recorder};
+use crate::report::numbers::{histogram, record};
+
+/// A run fails if requests wait for so long, and none is committed.
+const STALL_MAX: Duration = Duration::from_micros(PROBE_ANSWER_US_MAX);
+const REFUSED_PAUSE: Duration = Duration::from_micros(PROBE_REFUSED_WAIT_US);
+/// Overdue requests are still sent for as long again as the run took, and at least for this time.
+const OVERTIME_MIN: Duration = Duration::from_secs(1);
+
+/// Something that commits records.
+pub trait Service {
+    /// Queues a request, and returns its id.
+    fn queue(&mut self) -> io::Result<u64>;
+
+    /// Sends what is queued, waits at most `timeout` for an answer, and adds those that have arrived.
+    fn exchange(&mut self, timeout: Duration, answers: &mut Vec<Answer>) -> io::Result<()>;
+
+    /// The clock, which tests replace.
+    fn now(&self) -> Instant {
+        Instant::now()
+    }
+}
+
+pub struct Answer {
+    pub id: u64,
+    /// Why it was refused for now; `None` if it is committed.
+    pub refusal: Option<String>,
+}
+
+#[derive(Clone, Copy)]
+pub struct Plan {
+    pub in_flight: usize,
+    /// Requests a second; `None` for a closed loop.
+    pub rate: Option<u32>,
+    pub duration: Duration,
+}
+
+pub struct Outcome {
+    pub latencies: Latencies,
+    /// From when a request was due until it was first sent. This is part of its latency.
+    pub send_delays: Histogram<u64>,
+    pub per_second: f64,
+    pub refused: u64,
+    pub last_refusal: Option<String>,
+    /// Requests that were due, and still not sent at the end of the overtime.
+    pub unsent: u64,
+}
+
+impl Plan {
+    /// When request `number` is due, if the window has room `now`. `None` if the run sends no more.
+    fn due(&self, number: u64, now: Duration) -> Option<Duration> {
+        let due = self.rate.map_or(now, |rate| Duration::from_secs(number) / rate);
+        (due < self.duration && now < self.duration + self.duration.max(OVERTIME_MIN)).then_some(due)
+    }
+
+    fn unsent(&self, sent: u64) -> u64 {
+        let planned = |rate| (self.duration * rate).as_nanos().div_ceil(1_000_000_000) as u64;
+        self.rate.map_or(0, |rate| planned(rate) - sent)
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(rate) = self.rate {
+            write!(f, "{rate}/s, up to ")?;
+        }
+        write!(f, "{} in flight", self.in_flight)
+    }
+}
+
+/// Returns when the time is over, and every request that was sent is committed.
+pub fn run(service: &mut dyn Service, plan: Plan) -> io::Result<Outcome> {
+    let mut run = Run {
+        plan,
+        open: BTreeMap::new(),
+        retries: VecDeque::new(),
+        paused_until: Duration::ZERO,
+        waiting_since: Duration::ZERO,
+        refused: 0,
+        last_refusal: None,
+        send_delays: histogram(),
+        recorder: Recorder::start(),
+    };
+    let mut answers = Vec::new();
+    let mut now = Duration::ZERO;
+    let started = service.now();
+    while let Some(wake) = run.queue_due(service, now)? {
+        service.exchange(wake.saturating_sub(service.now() - started), &mut answers)?;
+        now = service.now() - started;
+        answers.drain(..).for_each(|answer| run.on_answer(answer, now));
+    }
+    let sent = run.send_delays.len();
+    Ok(Outcome {
+        latencies: run.recorder.finish(now),
+        send_delays: run.send_delays,
+        per_second: sent as f64 / now.max(plan.duration).as_secs_f64(),
+        refused: run.refused,
+        last_refusal: run.last_refusal,
+        unsent: plan.unsent(sent),
+    })
+}
+
+/// All times count from the start of the run.
+struct Run {
+    plan: Plan,
+    // When requests were due. open.len() + retries.len() <= plan.in_flight
+    open: BTreeMap<u64, Duration>,
+    retries: VecDeque<Duration>,
+    paused_until: Duration,
+    waiting_since: Duration, // for the next commit
+    refused: u64,
+    last_refusal: Option<String>,
+    send_delays: Histogram<u64>, // one for each request so far
+    recorder: Recorder,
+}
+
+impl Run {
+    /// Returns when to call it again at the latest, or `None` if the run is over.
+    fn queue_due(&mut self, service: &mut dyn Service, now: Duration) -> io::Result<Option<Duration>> {
+        if self.open.is_empty() && self.retries.is_empty() {
+            self.waiting_since = now;
+        }
+        let deadline = self.waiting_since + STALL_MAX;
+        if now >= deadline {
+            let why = self.last_refusal.as_ref().map(|text| format!("; the last refusal: {text}")).unwrap_or_default();
+            return Err(io::Error::other(format!("nothing was committed for {} s{why}", STALL_MAX.as_secs())));
+        }
+        if now < self.paused_until {
+            return Ok(Some(self.paused_until));
+        }
+        while let Some(due) = self.retries.pop_front() {
+            self.open.insert(service.queue()?, due);
+        }
+        while self.open.len() < self.plan.in_flight
+            && let Some(due) = self.plan.due(self.send_delays.len(), now)
+        {
+            if due > now {
+                return Ok(Some(due));
+            }
+            self.open.insert(service.queue()?, due);
+            record(&mut self.send_delays, now - due);
+        }
+        // At a low rate, the last answer comes long before the end.
+        Ok(if self.open.is_empty() { Some(self.plan.duration).filter(|end| now < *end) } else { Some(deadline) })
+    }
+
+    fn on_answer(&mut self, answer: Answer, now: Duration) {
+        let Some(due) = self.open.remove(&answer.id) else { return };
+        if answer.refusal.is_none() {
+            self.recorder.record(now, now - due);
+            self.waiting_since = now;
+        } else {
+            self.refused += 1;
+            self.last_refusal = answer.refusal;
+            self.retries.push_back(due);
+            self.paused_until = now + REFUSED_PAUSE;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::numbers::at_us;
+
+    /// Takes one request at a time, on a clock of its own.
+    struct Scripted {
+        now: Instant,
+        id: u64,
+        answer_at: Option<Instant>,
+        ms_of: fn(u64) -> u64,
+        refused_upto: u64,
+    }
+
+    impl Service for Scripted {
+        fn queue(&mut self) -> io::Result<u64> {
+            self.id += 1;
+            assert!(self.answer_at.replace(self.now + Duration::from_millis((self.ms_of)(self.id))).is_none());
+            Ok(self.id)
+        }
+
+        fn exchange(&mut self, timeout: Duration, answers: &mut Vec<Answer>) -> io::Result<()> {
+            self.now += timeout;
+            if let Some(at) = self.answer_at.take_if(|at| *at <= self.now) {
+                self.now = at;
+                answers
+                    .push(Answer { id: self.id, refusal: (self.id <= self.refused_upto).then(|| "busy".to_owned()) });
+            }
+            Ok(())
+        }
+
+        fn now(&self) -> Instant {
+            self.now
+        }
+    }
+
+    fn one_second(rate: Option<u32>, ms_of: fn(u64) -> u64, refused_upto: u64) -> io::Result<Outcome> {
+        let mut service = Scripted { now: Instant::now(), id: 0, answer_at: None, ms_of, refused_upto };
+        run(&mut service, Plan { in_flight: 1, rate, duration: Duration::from_secs(1) })
+    }
+
+    fn ms(outcome: &Outcome, percentile: f64) -> f64 {
+        (at_us(&outcome.latencies.all, percentile) / 1e3).round()
+    }
+
+    #[test]
+    fn stall_counts_for_every_request_that_was_due_meanwhile() {
+        let stall = |id| if id == 1 { 500 } else { 1 };
+        assert_eq!(ms(&one_second(None, stall, 0).unwrap(), 99.0), 1.0);
+        let outcome = one_second(Some(100), stall, 0).unwrap();
+        assert_eq!((outcome.latencies.all.len(), outcome.unsent), (100, 0));
+        assert_eq!([50.0, 75.0, 100.0].map(|percentile| ms(&outcome, percentile)), [50.0, 275.0, 500.0]);
+    }
+
+    #[test]
+    fn refused_request_keeps_the_time_at_which_it_was_due() {
+        let outcome = one_second(Some(1), |_| 1, 2).unwrap();
+        assert_eq!((outcome.refused, ms(&outcome, 100.0)), (2, 23.0));
+        assert_eq!(outcome.last_refusal.unwrap(), "busy");
+    }
+
+    #[test]
+    fn overload_ends_and_counts_what_was_never_sent() {
+        let outcome = one_second(Some(1000), |_| 10, 0).unwrap();
+        assert_eq!((outcome.unsent, outcome.per_second), (800, 100.0));
+    }
+
+    #[test]
+    fn silence_and_endless_refusals_end_the_run() {
+        assert!(one_second(None, |_| 3_600_000, 0).is_err());
+        assert!(one_second(Some(10), |_| 1, u64::MAX).is_err());
+    }
+}

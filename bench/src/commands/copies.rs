@@ -1,0 +1,315 @@
+//! `bench copies`: how fast the images of a lost node get new copies, and what that does to senders.
+//!
+//! ```text
+//! the disk alone
+//! fill -> kill a holder -> the node is gone: the copying alone -> receive and audit
+//! fill -> kill a holder -> senders alone -> the node is gone: senders beside the copying -> receive and audit
+//! ```
+//! The turns are short and alternate, since many disks become much slower after some gigabytes.
+
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use ::disk::baseline::durable_bandwidths;
+use ::node::units;
+use clap::Args;
+use client::{Client, Inbox, MemorySource, Routing, Sender};
+use cluster::Cluster;
+use cluster::ledger::bytes_of;
+use proto::ids::NodeId;
+use proto::members::ClusterChange;
+use serde_json::json;
+
+use crate::failure::failed;
+use crate::harness::node;
+use crate::report::numbers::{at_us, median, round, table};
+use crate::report::{progress, shape};
+use crate::traffic::stream::{self, Audit, Plan};
+
+const PATIENCE: Duration = Duration::from_secs(600);
+/// The receiver of the images that wait.
+const ABSENT: &str = "absent";
+/// Longer than nodes wait until they take the cluster for idle.
+const QUIET: Duration = Duration::from_millis(3100);
+/// Between two looks at what is copied.
+const LOOK: Duration = Duration::from_millis(25);
+/// The senders run for at most this part of the time that the copying took without them.
+const LASTING_SHARE: f64 = 0.6;
+/// Bar: without load, copying reaches this part of the disk's limit.
+const BAR_SHARE: f64 = 0.6;
+/// Bar: the senders' p99 grows by at most this factor.
+const BAR_FACTOR: f64 = 2.0;
+
+/// `bench copies`. Starts three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of order.
+#[derive(Args, Debug)]
+pub struct CopiesArguments {
+    /// Bytes of the images that wait. The disk needs room for three times as much.
+    #[arg(long, default_value = "768M", value_name = "SIZE", value_parser = units::size::<usize>)]
+    stored: usize,
+    /// Size of each of them.
+    #[arg(long, default_value = "1M", value_name = "SIZE", value_parser = units::size::<usize>)]
+    stored_size: usize,
+    /// Size of each image of the sender.
+    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = units::size::<usize>)]
+    size: usize,
+    /// Images in flight of the sender; each number is measured by itself.
+    #[arg(long, value_delimiter = ',', default_value = "1,16", value_name = "N,...")]
+    in_flight: Vec<usize>,
+    /// Send at this part of the rate that the most images in flight reach, instead of as fast as possible.
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
+    load: Option<u8>,
+    /// Run the nodes with this `helio`, to compare versions.
+    #[arg(long, value_name = "PROGRAM")]
+    helio: Option<PathBuf>,
+    /// How long to measure each number, alone and beside the copying; less if --stored does not last so long.
+    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = units::seconds)]
+    seconds: f64,
+    /// Turns of each.
+    #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100))]
+    rounds: u64,
+    /// Directory for the nodes' data, and for measuring the speed of the disk.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// What a sender saw for some seconds. Rates are per second.
+struct Sending {
+    images: f64,
+    p99_us: f64,
+    copied_bytes: f64,
+    audit: Audit,
+}
+
+struct Report {
+    disk: (f64, f64),                      // bytes per second that it writes, and that it copies
+    idle_bytes: f64,                       // per second
+    steps: Vec<(usize, Sending, Sending)>, // in flight, alone, beside the copying
+}
+
+/// A cluster that has just lost a node with images.
+struct Loss {
+    cluster: Cluster,
+    client: Client,
+    lost: NodeId,
+    target: u64, // the node that will get the copies
+}
+
+/// Measures and prints.
+pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
+    let (mut rates, mut audit) = ([(); 3].map(|()| Vec::new()), Audit::default());
+    let mut turns: Vec<[Vec<Sending>; 2]> = arguments.in_flight.iter().map(|_| Default::default()).collect();
+    for number in 1..=arguments.rounds {
+        progress::stage(format!("round {number} of {}", arguments.rounds));
+        let (write, copy) =
+            durable_bandwidths(&arguments.dir, arguments.stored as u64, 16).map_err(failed("disk baseline"))?;
+        let mut loss = Loss::new(arguments)?;
+        thread::sleep(QUIET);
+        loss.give_up()?;
+        let found = [write, copy, loss.copy(arguments)?];
+        rates.iter_mut().zip(found).for_each(|(rates, rate)| rates.push(rate));
+        receive(arguments, &loss.cluster)?;
+        drop(loss);
+
+        let mut loss = Loss::new(arguments)?;
+        let lasting = LASTING_SHARE * arguments.stored as f64 / found[2] / arguments.in_flight.len() as f64;
+        let seconds = arguments.seconds.min(lasting);
+        // Files, connections and caches are ready after this.
+        let full =
+            send(arguments, &loss, arguments.in_flight.iter().copied().fold(16, usize::max), None, arguments.seconds)?;
+        let rate = arguments.load.map(|percent| full.images * f64::from(percent) / 100.0);
+        for side in 0..2 {
+            for (turns, &in_flight) in turns.iter_mut().zip(&arguments.in_flight) {
+                let sending = send(arguments, &loss, in_flight, rate, seconds)?;
+                audit.add(sending.audit);
+                turns[side].push(sending);
+            }
+            if side == 0 {
+                loss.give_up()?;
+            }
+        }
+        if loss.stored()? >= arguments.stored as f64 {
+            return Err("the copying ended before the sender: raise --stored".to_owned());
+        }
+        receive(arguments, &loss.cluster)?;
+    }
+    let [write, copy, idle_bytes] = rates.map(|mut rates| median(&mut rates));
+    let steps =
+        arguments.in_flight.iter().zip(turns).map(|(&count, [alone, beside])| (count, middle(alone), middle(beside)));
+    Report { disk: (write, copy), idle_bytes, steps: steps.collect() }.print(arguments, audit);
+    if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
+}
+
+/// The turn with the median p99.
+fn middle(mut turns: Vec<Sending>) -> Sending {
+    turns.sort_by(|one, other| one.p99_us.total_cmp(&other.p99_us));
+    turns.swap_remove(turns.len() / 2)
+}
+
+impl Loss {
+    fn new(arguments: &CopiesArguments) -> Result<Loss, String> {
+        let mut setup = node::setup(&arguments.dir, 1)?;
+        if arguments.helio.is_some() {
+            setup.program = node::helio(arguments.helio.as_deref())?;
+        }
+        let mut cluster = node::start(setup)?;
+        let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(failed("client"))?;
+        for name in [ABSENT, "bench-0"] {
+            client.register(name).map_err(failed(name))?;
+        }
+        let holders = fill(arguments, &cluster)?;
+        let target = cluster.numbers().into_iter().find(|number| !holders.contains(number));
+        let target = target.ok_or("every node has the images already")?;
+        cluster.kill(holders[0]).and_then(|()| cluster.wait_ready(PATIENCE)).map_err(failed("losing a node"))?;
+        Ok(Loss { cluster, client, lost: NodeId(holders[0]), target })
+    }
+
+    /// Lets the copying begin, and waits until it has.
+    fn give_up(&mut self) -> Result<(), String> {
+        let before = self.stored()?;
+        self.client.change_cluster(ClusterChange::Gone(self.lost)).map_err(failed("giving the node up"))?;
+        self.wait_for_more_than(before)
+    }
+
+    /// Bytes a second until all is copied.
+    fn copy(&self, arguments: &CopiesArguments) -> Result<f64, String> {
+        let (before, begin) = (self.stored()?, Instant::now());
+        self.wait_for_more_than(arguments.stored as f64 - 1.0)?;
+        Ok((self.stored()? - before) / begin.elapsed().as_secs_f64())
+    }
+
+    fn wait_for_more_than(&self, bytes: f64) -> Result<(), String> {
+        let until = Instant::now() + PATIENCE;
+        while self.stored()? <= bytes {
+            if Instant::now() >= until {
+                return Err("the copying does not get on".to_owned());
+            }
+            thread::sleep(LOOK);
+        }
+        Ok(())
+    }
+
+    /// Image bytes on the disk of the target.
+    fn stored(&self) -> Result<f64, String> {
+        let status = self.cluster.status(self.target).map_err(failed("status"))?;
+        Ok(status.drives.iter().map(|drive| drive.image_bytes as f64).sum())
+    }
+}
+
+/// The contents of the images that wait, in turn, and how many images there are. Each is named by its number.
+fn waiting(arguments: &CopiesArguments) -> ([Arc<Vec<u8>>; 3], usize) {
+    let size = arguments.stored_size.max(1);
+    ([1, 2, 3].map(|seed| bytes_of(seed, size)), arguments.stored.div_ceil(size).max(1))
+}
+
+/// Sends the images that wait. Returns the nodes that store the last one.
+fn fill(arguments: &CopiesArguments, cluster: &Cluster) -> Result<Vec<u64>, String> {
+    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "filler").map_err(failed("sender"))?;
+    let (contents, count) = waiting(arguments);
+    let (mut flying, mut holders) = (VecDeque::new(), Vec::new());
+    for image in 0..count {
+        let source = Arc::new(MemorySource(contents[image % contents.len()].clone()));
+        flying.push_back(sender.submit(source, &image.to_string(), &[ABSENT.to_owned()]).map_err(failed("filling"))?);
+        let kept = if image + 1 == count { 0 } else { 32 };
+        for pending in flying.drain(..flying.len().saturating_sub(kept)) {
+            holders = pending.wait().map_err(failed("filling"))?.holders;
+        }
+    }
+    Ok(holders.iter().map(|holder| holder.address.node.0).collect())
+}
+
+/// Receives the images that waited, and checks their order and bytes.
+fn receive(arguments: &CopiesArguments, cluster: &Cluster) -> Result<(), String> {
+    let mut inbox = Inbox::open(cluster.options(Routing::Home, PATIENCE), ABSENT).map_err(failed("inbox"))?;
+    let (contents, count) = waiting(arguments);
+    for image in 0..count {
+        let delivery = inbox.receive(PATIENCE).map_err(failed("receiving"))?;
+        let delivery = delivery.ok_or_else(|| format!("image {image} is lost"))?;
+        if delivery.head.name != image.to_string() || delivery.bytes != *contents[image % contents.len()] {
+            return Err(format!("expected image {image}, got {} or other bytes", delivery.head.name));
+        }
+        inbox.acknowledge(delivery.head.seq).map_err(failed("acknowledging"))?;
+    }
+    Ok(())
+}
+
+/// Sends images that are received at once, so they add next to nothing to what the target stores.
+fn send(
+    arguments: &CopiesArguments,
+    loss: &Loss,
+    in_flight: usize,
+    rate: Option<f64>,
+    seconds: f64,
+) -> Result<Sending, String> {
+    let plan = Plan {
+        contents: Arc::new((0..16).map(|seed| bytes_of(seed, arguments.size.max(1))).collect()),
+        senders: 1,
+        receivers: vec!["bench-0".to_owned()],
+        in_flight: in_flight.max(1),
+        rate,
+        duration: Duration::from_secs_f64(seconds.clamp(0.01, 3600.0)),
+        keys: None,
+        there: None,
+        backlog_max: None,
+    };
+    let (before, begin) = (loss.stored()?, Instant::now());
+    let outcome = stream::run(&loss.cluster.options(Routing::Home, PATIENCE), &plan)?;
+    Ok(Sending {
+        images: outcome.times.len() as f64 / plan.duration.as_secs_f64(),
+        p99_us: at_us(&outcome.accepted, 99.0),
+        copied_bytes: (loss.stored()? - before) / begin.elapsed().as_secs_f64(),
+        audit: outcome.audit,
+    })
+}
+
+impl Report {
+    fn print(&self, arguments: &CopiesArguments, audit: Audit) {
+        // Both nodes use one disk here, so it reads and writes each byte.
+        let [write, limit, idle] = [self.disk.0, self.disk.1, self.idle_bytes].map(|bytes| bytes / 1e6);
+        let factor = |alone: &Sending, beside: &Sending| beside.p99_us / alone.p99_us.max(1e-9);
+        if arguments.json {
+            let of = |sending: &Sending| json!({ "images_per_second": round(sending.images), "p99_us": round(sending.p99_us) });
+            let steps = self.steps.iter().map(|(in_flight, alone, beside)| {
+                json!({ "in_flight": in_flight, "alone": of(alone), "beside": of(beside),
+                    "copied_mb_per_second": round(beside.copied_bytes / 1e6), "met": factor(alone, beside) <= BAR_FACTOR })
+            });
+            let report = json!({
+                "disk": { "write_mb_per_second": round(write), "copy_mb_per_second": round(limit) },
+                "idle": { "copied_mb_per_second": round(idle), "met": idle >= BAR_SHARE * limit },
+                "steps": steps.collect::<Vec<_>>(), "audit": { "good": audit.is_good(), "text": audit.to_string() },
+            });
+            return shape::print_json(shape::plain(1), report);
+        }
+        shape::print(shape::plain(1));
+        say!("a sender of {} bytes, alone and beside the copying; latencies in microseconds", arguments.size);
+        let row = |(in_flight, alone, beside): &(usize, Sending, Sending)| {
+            let numbers = [
+                *in_flight as f64,
+                alone.images,
+                beside.images,
+                alone.p99_us,
+                beside.p99_us,
+                beside.copied_bytes / 1e6,
+            ];
+            numbers.map(|number| format!("{number:.0}")).to_vec()
+        };
+        let head = ["in flight", "images/s alone", "beside", "p99 alone", "beside", "copied MB/s"];
+        say!("{}", table(&head, &self.steps.iter().map(row).collect::<Vec<_>>()));
+        say!("baseline: the disk writes {write:.0} MB/s durably; reading each byte first, it copies {limit:.0} MB/s");
+        say!(
+            "without load {idle:.0} MB/s, {:.0}% of that ({:.0}% of writing alone)",
+            idle / limit * 100.0,
+            idle / write * 100.0
+        );
+        for (in_flight, alone, beside) in &self.steps {
+            let factor = factor(alone, beside);
+            say!("{in_flight} in flight: p99 beside the copying is {factor:.2} times that alone");
+        }
+        say!("audit of every image: {audit}");
+    }
+}

@@ -1,0 +1,151 @@
+//! `bench cores`: what a CPU of its own is worth to a node. One node runs with its defaults, pinned, and pinned and polling, in turns.
+//! Beside a pinned node the load runs on another CPU.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use ::node::{cpus, units};
+use clap::Args;
+use client::{Client, ProbeLoad, ProbePlan, Routing};
+use cluster::{Cluster, Shape};
+use hdrhistogram::Histogram;
+use proto::client::Target;
+use serde_json::json;
+
+use crate::failure::failed;
+use crate::harness::node;
+use crate::report::numbers::{at_us, histogram, measured_us, percentiles_json, record, shown, table};
+use crate::report::{progress, shape};
+use crate::traffic::stream::{self, Audit, Plan};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Bytes of a record, as in `bench commit`.
+const RECORD_BYTES: usize = 150;
+/// Bar: with polling, p50 is at most this part of that with the defaults.
+const BAR: f64 = 2.0 / 3.0;
+
+/// `bench cores`. Exit code 1 if an image was lost, changed, or came twice or out of order.
+#[derive(Args, Debug)]
+pub struct CoresArguments {
+    /// Size of each image.
+    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = units::size::<usize>)]
+    size: usize,
+    /// How long to measure commits, and then images, in each turn.
+    #[arg(long, default_value_t = 1.0, value_name = "SECONDS", value_parser = units::seconds)]
+    seconds: f64,
+    /// The node's CPU. The one that takes the disk's interrupts is best [default: the last]
+    #[arg(long, value_name = "N")]
+    cpu: Option<usize>,
+    /// Turns of each setting.
+    #[arg(long, default_value_t = 3, value_name = "N")]
+    turns: usize,
+    /// Directory for the node's data, which is removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// One way to run the node, and its latencies with one request in flight.
+struct Series {
+    name: &'static str,
+    settings: Vec<String>,
+    commits: Histogram<u64>,
+    images: Histogram<u64>,
+    audit: Audit,
+}
+
+/// Measures and prints.
+pub fn run(arguments: &CoresArguments) -> Result<(), String> {
+    let allowed = cpus::allowed().map_err(failed("the CPUs of this process"))?;
+    let node_cpu = arguments.cpu.unwrap_or(allowed[allowed.len() - 1]);
+    let Some(&load_cpu) = allowed.iter().rfind(|cpu| **cpu != node_cpu) else {
+        return Err("this needs two CPUs, one for the node and one for the load".to_owned());
+    };
+    let pinned = format!("cpus = \"{node_cpu}\"");
+    let ways = [("default", vec![]), ("pinned", vec![pinned.clone()]), ("polling", vec![pinned, "poll = true".into()])];
+    let mut all = ways.map(|(name, settings)| Series {
+        name,
+        settings,
+        commits: histogram(),
+        images: histogram(),
+        audit: Audit::default(),
+    });
+    for turn in 1..=arguments.turns.max(1) {
+        for series in &mut all {
+            progress::stage(format!("{}, turn {turn} of {}", series.name, arguments.turns.max(1)));
+            let mut setup = node::setup(&arguments.dir, 1)?;
+            setup.nodes = 1;
+            setup.settings.extend(series.settings.iter().cloned());
+            let cluster = node::start(setup)?;
+            let load_cpus = if series.settings.is_empty() { &allowed[..] } else { &[load_cpu] };
+            // On a thread of its own, since the next node would inherit the CPUs of this one.
+            let load = || {
+                cpus::confine(load_cpus).map_err(failed("pinning the load"))?;
+                measure(arguments, &cluster, series)
+            };
+            thread::scope(|scope| scope.spawn(load).join()).map_err(|_| "the load panicked")??;
+        }
+    }
+    print(arguments, &all);
+    all.iter().find(|series| !series.audit.is_good()).map_or(Ok(()), |series| Err(series.audit.to_string()))
+}
+
+fn measure(arguments: &CoresArguments, cluster: &Cluster, series: &mut Series) -> Result<(), String> {
+    let options = cluster.options(Routing::Home, PATIENCE);
+    let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
+    Client::new(options.clone())
+        .and_then(|mut client| client.register("bench-0"))
+        .map_err(|error| error.to_string())?;
+    let mut load = ProbeLoad::connect(&options, Target::Any).map_err(|error| error.to_string())?;
+    let probes = ProbePlan { in_flight: 1, payload_bytes: RECORD_BYTES, duration, count_max: None };
+    let images = Plan {
+        contents: Arc::new((0..16).map(|seed| cluster::ledger::bytes_of(seed, arguments.size.max(1))).collect()),
+        senders: 1,
+        receivers: vec!["bench-0".to_owned()],
+        in_flight: 1,
+        rate: None,
+        duration,
+        keys: None,
+        there: None,
+        backlog_max: None,
+    };
+    // Files, connections and caches are ready after this.
+    stream::run(&options, &Plan { duration: duration / 2, ..images.clone() })?;
+    load.run(&probes, |sample| record(&mut series.commits, sample.latency)).map_err(|error| error.to_string())?;
+    let outcome = stream::run(&options, &images)?;
+    series.audit.add(outcome.audit);
+    series.images.add(&outcome.accepted).map_err(|error| error.to_string())
+}
+
+fn print(arguments: &CoresArguments, all: &[Series; 3]) {
+    let shape = Shape { nodes: 1, ..shape::plain(1) };
+    let [default, _, polling] = all;
+    let part = |of: fn(&Series) -> &Histogram<u64>| at_us(of(polling), 50.0) / at_us(of(default), 50.0).max(1e-9);
+    let bars = [("commit", part(|series| &series.commits)), ("image", part(|series| &series.images))];
+    if arguments.json {
+        let series = all.each_ref().map(|series| {
+            json!({ "node": series.name, "commit": percentiles_json(&series.commits), "image": percentiles_json(&series.images),
+                "audit": { "good": series.audit.is_good(), "text": series.audit.to_string() } })
+        });
+        let bars = bars.map(|(what, found)| json!({ "of": what, "found": found, "limit": BAR, "met": found <= BAR }));
+        return shape::print_json(shape, json!({ "size": arguments.size, "series": series, "bars": bars }));
+    }
+    shape::print(shape);
+    say!("one node, one request in flight, images of {} bytes; latencies in microseconds", arguments.size);
+    let rows = all.each_ref().map(|series| {
+        let mut row = vec![series.name.to_owned()];
+        for latencies in [&series.commits, &series.images] {
+            row.extend([50.0, 99.0].map(|percentile| shown(measured_us(latencies, percentile), 0)));
+        }
+        row.push(if series.audit.is_good() { "good".into() } else { series.audit.to_string() });
+        row
+    });
+    say!("{}", table(&["node", "commit p50", "p99", "image p50", "p99", "audit"], &rows));
+    for (what, found) in bars {
+        say!("polling lowers p50 of one {what} by {:.0}%", (1.0 - found) * 100.0);
+    }
+}

@@ -1,0 +1,109 @@
+//! `bench crowd`: many senders and receivers with one image in flight each, beside one sender with many, turn by turn.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::node::units;
+use clap::Args;
+use client::{Client, Options, Routing};
+use cluster::ledger::bytes_of;
+use serde_json::json;
+
+use crate::failure::failed;
+use crate::harness::node;
+use crate::report::numbers::{median, table};
+use crate::report::{progress, shape};
+use crate::traffic::stream::{self, Plan};
+
+/// The share of one sender's rate that the crowd should reach.
+const BAR: f64 = 0.7;
+const IN_FLIGHT: usize = 64;
+/// Images that are accepted before this do not count: the clients are still connecting.
+const WARM_UP: Duration = Duration::from_secs(4);
+
+/// `bench crowd`. Starts three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of order.
+#[derive(Args, Debug)]
+pub struct CrowdArguments {
+    /// Senders, and as many receivers. Each sender serves all receivers in turn.
+    #[arg(long, default_value_t = 500, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=2_000))]
+    clients: u64,
+    /// Size of each image.
+    #[arg(long, default_value_t = 262_144, value_name = "SIZE", value_parser = units::size::<usize>)]
+    size: usize,
+    /// How long to measure each turn, after a warm-up.
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = units::seconds)]
+    seconds: f64,
+    /// Turns of each.
+    #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100))]
+    rounds: u64,
+    /// Directory for the nodes' data, which is removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+    #[arg(long, help = node::AS_DEPLOYED)]
+    as_deployed: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Measures and prints.
+pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
+    if !(0.1..=3600.0).contains(&arguments.seconds) {
+        return Err("--seconds: name a time between 0.1 s and an hour".to_owned());
+    }
+    let mut setup = node::setup(&arguments.dir, 1)?;
+    // With keys, the whole crowd shares one.
+    setup.settings.push("client_percent = 100".to_owned());
+    let started = node::start_as(setup, arguments.as_deployed)?;
+    // Each of some thousand threads would fill megabytes of huge pages. The nodes have started, and keep theirs.
+    rustix::thread::disable_transparent_huge_pages(true).map_err(failed("huge pages"))?;
+    let options = started.cluster.options(Routing::Home, Duration::from_secs(60));
+    let receivers: Vec<String> = (0..arguments.clients).map(|number| format!("bench-{number}")).collect();
+    let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;
+    receivers.iter().try_for_each(|name| client.register(name).map(drop)).map_err(|error| error.to_string())?;
+    let one = Plan {
+        contents: Arc::new((0..16).map(|number| bytes_of(number, arguments.size.max(1))).collect()),
+        senders: 1,
+        receivers: receivers[..1].to_vec(),
+        in_flight: IN_FLIGHT,
+        rate: None,
+        duration: WARM_UP + Duration::from_secs_f64(arguments.seconds),
+        keys: None,
+        there: None,
+        backlog_max: None,
+    };
+    let crowd = Plan { senders: receivers.len(), receivers, in_flight: 1, ..one.clone() };
+    let mut rates = [Vec::new(), Vec::new()];
+    for number in 1..=arguments.rounds {
+        progress::stage(format!("round {number} of {}", arguments.rounds));
+        rates[0].push(rate(&options, &crowd)?);
+        rates[1].push(rate(&options, &one)?);
+    }
+    let [many, single] = rates.map(|mut rates| median(&mut rates));
+    if arguments.json {
+        shape::print_json(
+            started.shape,
+            json!({ "clients": arguments.clients, "per_s": many, "one_sender_per_s": single, "bar": BAR }),
+        );
+        return Ok(());
+    }
+    let rows = [
+        vec![format!("{0} senders and {0} receivers", arguments.clients), format!("{many:.0}")],
+        vec![format!("one sender with {IN_FLIGHT} in flight"), format!("{single:.0}")],
+    ];
+    shape::print(started.shape);
+    say!("{}", table(&["", "images/s"], &rows));
+    say!("the crowd reaches {:.0} % of one sender's rate", many / single * 100.0);
+    say!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
+    Ok(())
+}
+
+fn rate(options: &Options, plan: &Plan) -> Result<f64, String> {
+    let outcome = stream::run(options, plan)?;
+    if !outcome.audit.is_good() {
+        return Err(outcome.audit.to_string());
+    }
+    let counted = outcome.times.iter().filter(|&at| (WARM_UP..plan.duration).contains(at)).count();
+    Ok(counted as f64 / (plan.duration - WARM_UP).as_secs_f64())
+}

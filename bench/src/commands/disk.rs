@@ -1,0 +1,182 @@
+//! `bench disk`: measures each physical limit as directly as possible, and both ways to flush the log.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use ::disk::FlushMethod;
+use ::disk::baseline::{self, Bandwidth, FlushRun, Samples};
+use ::node::units;
+use clap::Args;
+use hdrhistogram::Histogram;
+use serde_json::{Value, json};
+
+use crate::failure::failed;
+use crate::measure::load::{Load, Snapshot};
+use crate::measure::loopback;
+use crate::report::numbers::{self, at_us, percentiles_json, round, table};
+use crate::report::progress;
+
+/// Bytes moved to measure bandwidth.
+const BANDWIDTH_BYTES: u64 = 512 << 20;
+/// Transfers in flight while bandwidth is measured.
+const BANDWIDTH_IN_FLIGHT: usize = 4;
+/// Blocking flushes that are timed to find the fastest possible flush.
+const FLOOR_COUNT: usize = 3000;
+/// Records of one flush of the log.
+const BATCHES: [usize; 3] = [1, 64, 256];
+/// Bytes of each record.
+const RECORD_BYTES: usize = 200;
+/// Bytes to compute a checksum of, again and again: once they fit into the cache, once they do not.
+const CRC_BYTES: [(&str, usize); 2] = [("in cache (1 MiB)", 1 << 20), ("from memory (256 MiB)", 256 << 20)];
+
+#[derive(Args, Debug)]
+pub struct DiskArguments {
+    /// Directory to measure in; the files written there are removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+    /// Length of each measurement.
+    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = units::seconds)]
+    seconds: f64,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+struct Limits {
+    fdatasync: Samples,
+    floor: Samples,
+    bandwidth: Bandwidth,
+    loopback_rate: f64,
+    round_trips: Histogram<u64>,
+    // Name, CRC-32 and CRC-64 in bytes per second.
+    checksums: Vec<(&'static str, f64, f64)>,
+    flushes: Vec<FlushRun>,
+    load: Load,
+}
+
+/// Measures and prints.
+pub fn run(arguments: &DiskArguments) -> Result<(), String> {
+    let limits = measure(&arguments.dir, Duration::from_secs_f64(arguments.seconds.clamp(0.05, 600.0)))?;
+    if arguments.json {
+        crate::report::output::say_json(limits.json());
+    } else {
+        limits.print();
+    }
+    Ok(())
+}
+
+fn measure(dir: &Path, time: Duration) -> Result<Limits, String> {
+    let own = [std::process::id()];
+    let before = Snapshot::now(&own);
+    let mut flushes = Vec::new();
+    for method in [FlushMethod::Direct, FlushMethod::Mmap] {
+        for batch in BATCHES {
+            progress::stage(format!("log flushes by {}, in batches of {batch}", method_name(method)));
+            flushes.push(baseline::log_flushes(dir, method, batch, RECORD_BYTES, time).map_err(failed("log flushes"))?);
+        }
+    }
+    progress::stage("single flushes, bandwidth, loopback and checksums");
+    Ok(Limits {
+        fdatasync: baseline::fdatasync_latency(dir, FLOOR_COUNT).map_err(failed("fdatasync"))?,
+        floor: baseline::flush_floor(dir, 4096, FLOOR_COUNT).map_err(failed("flush floor"))?,
+        bandwidth: baseline::bandwidth(dir, BANDWIDTH_BYTES, BANDWIDTH_IN_FLIGHT).map_err(failed("bandwidth"))?,
+        loopback_rate: loopback::stream_rate(time).map_err(failed("loopback"))?,
+        round_trips: loopback::round_trips(time).map_err(failed("loopback"))?,
+        checksums: CRC_BYTES.iter().map(|&(name, bytes)| checksum(name, bytes, time / 4)).collect(),
+        flushes,
+        load: before.until(Snapshot::now(&own)),
+    })
+}
+
+fn checksum(name: &'static str, bytes: usize, time: Duration) -> (&'static str, f64, f64) {
+    let bytes: Vec<u8> = (0..bytes).map(|at| (at * 31) as u8).collect();
+    let rate = |sum: &dyn Fn(&[u8]) -> u64| {
+        let start = Instant::now();
+        let (mut count, mut found) = (0u64, 0u64);
+        while count == 0 || start.elapsed() < time {
+            found ^= sum(std::hint::black_box(&bytes));
+            count += 1;
+        }
+        std::hint::black_box(found);
+        (count * bytes.len() as u64) as f64 / start.elapsed().as_secs_f64()
+    };
+    let crc32 = rate(&|bytes| u64::from(proto::checksum::crc32(bytes)));
+    let crc64 = rate(&proto::checksum::crc64);
+    (name, crc32, crc64)
+}
+
+fn micros(samples: &Samples, percent: f64) -> f64 {
+    round(samples.percentile(percent).as_secs_f64() * 1e6)
+}
+
+fn megabytes(rate: f64) -> f64 {
+    (rate / 1e6).round()
+}
+
+fn method_name(method: FlushMethod) -> &'static str {
+    match method {
+        FlushMethod::Direct => "direct",
+        FlushMethod::Mmap => "mmap",
+    }
+}
+
+fn samples_json(samples: &Samples) -> Value {
+    let mut value = serde_json::Map::new();
+    for (name, percentile) in numbers::PERCENTILES {
+        value.insert(format!("{name}_us"), json!(micros(samples, percentile)));
+    }
+    value.insert("max_us".into(), json!(micros(samples, 100.0)));
+    value.insert("count".into(), json!(samples.ascending().len()));
+    Value::Object(value)
+}
+
+fn samples_cells(samples: &Samples) -> Vec<String> {
+    [50.0, 90.0, 99.0, 99.9, 100.0].map(|percent| format!("{:.1}", micros(samples, percent))).to_vec()
+}
+
+impl Limits {
+    fn json(&self) -> Value {
+        json!({
+            "fdatasync": samples_json(&self.fdatasync),
+            "flush_floor": samples_json(&self.floor),
+            "direct_write_mb_s": megabytes(self.bandwidth.write),
+            "direct_read_mb_s": megabytes(self.bandwidth.read),
+            "loopback_mb_s": megabytes(self.loopback_rate),
+            "loopback_round_trip": percentiles_json(&self.round_trips),
+            "checksums": self.checksums.iter().map(|(name, crc32, crc64)| json!({
+                "bytes": name, "crc32_gb_s": round(crc32 / 1e9), "crc64_gb_s": round(crc64 / 1e9) })).collect::<Vec<_>>(),
+            "log_flushes": self.flushes.iter().map(|run| json!({
+                "method": method_name(run.method), "batch": run.batch, "record_bytes": RECORD_BYTES,
+                "records_per_second": run.records_per_second.round(), "flush": samples_json(&run.flushes) })).collect::<Vec<_>>(),
+            "load": self.load.json(),
+        })
+    }
+
+    fn print(&self) {
+        let head = ["microseconds", "p50", "p90", "p99", "p99.9", "max", "records/s"];
+        let mut rows = vec![
+            [vec!["4 KiB append + fdatasync".into()], samples_cells(&self.fdatasync), vec!["-".into()]].concat(),
+            [vec!["4 KiB pwritev2, O_DIRECT, RWF_DSYNC".into()], samples_cells(&self.floor), vec!["-".into()]].concat(),
+        ];
+        for run in &self.flushes {
+            let name = format!("log {}, {} records a flush", method_name(run.method), run.batch);
+            let rate = format!("{:.0}", run.records_per_second);
+            rows.push([vec![name], samples_cells(&run.flushes), vec![rate]].concat());
+        }
+        let trips: Vec<String> =
+            [50.0, 90.0, 99.0, 99.9, 100.0].map(|percent| format!("{:.1}", at_us(&self.round_trips, percent))).to_vec();
+        rows.push([vec!["loopback round trip, 1 byte".into()], trips, vec!["-".into()]].concat());
+        say!("{}", table(&head, &rows));
+        let Bandwidth { write, read } = self.bandwidth;
+        say!(
+            "O_DIRECT, 1 MiB, {BANDWIDTH_IN_FLIGHT} in flight: write {} MB/s, read {} MB/s",
+            megabytes(write),
+            megabytes(read)
+        );
+        say!("loopback, one stream: {} MB/s", megabytes(self.loopback_rate));
+        for (name, crc32, crc64) in &self.checksums {
+            say!("checksums {name}: CRC-32 {:.1} GB/s, CRC-64 {:.1} GB/s", crc32 / 1e9, crc64 / 1e9);
+        }
+        say!("other processes used {} of the CPUs, load {}", self.load.others_percent(), self.load.loadavg);
+    }
+}

@@ -1,0 +1,212 @@
+//! `bench failover`: how long no image is accepted after a node is killed under load: the leader, or the home of the receiver.
+//! With `--slow`, nodes are slowed instead (`slow`).
+
+mod python;
+mod slow;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use ::node::units;
+use clap::Args;
+use client::{Client, Routing};
+use cluster::{Cluster, Shape};
+use serde_json::json;
+
+use crate::harness::node;
+use crate::report::{output, progress, shape};
+use crate::traffic::sending::check_python;
+use crate::traffic::stream::{self, Audit, Plan};
+
+const PATIENCE: Duration = Duration::from_secs(30);
+/// How long images flow before a kill.
+const BEFORE: Duration = Duration::from_millis(700);
+/// And in all.
+const ALL: Duration = Duration::from_millis(3000);
+/// The same with `--silent`, where the others have to wait for their timeouts.
+const ALL_SILENT: Duration = Duration::from_secs(8);
+/// Names among which there is one for each home.
+const NAMES: u64 = 16;
+
+/// `bench failover`. Starts three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of order.
+#[derive(Args, Debug)]
+pub struct FailoverArguments {
+    /// Kills of leaders, and then as many of homes.
+    #[arg(long, default_value_t = 20, value_name = "N")]
+    kills: usize,
+    /// Freeze each node instead, like a machine that loses power: its connections stay open, and nothing answers.
+    #[arg(long, conflicts_with = "slow")]
+    silent: bool,
+    /// With --silent: a Python that can import the module `heliograph`. Without one, its row is not measured.
+    #[arg(long, default_value = "python3", value_name = "PROGRAM", requires = "silent")]
+    python: PathBuf,
+    /// With --silent: the program `helio`, for the row of Python; by default the one beside this program.
+    #[arg(long, value_name = "FILE", requires = "silent")]
+    helio: Option<PathBuf>,
+    /// Instead of killing nodes, slow a follower and then the leader, and compare latencies with the healthy ones.
+    #[arg(long, value_name = "WAYS", value_delimiter = ',', num_args = 0..=1, default_missing_value = "pauses,disk", conflicts_with = "kills")]
+    slow: Vec<slow::Way>,
+    /// With --slow: images a second, of three senders together.
+    #[arg(long, default_value_t = 300, value_name = "N", requires = "slow", value_parser = clap::value_parser!(u32).range(3..))]
+    rate: u32,
+    /// With --slow: how long each latency is measured.
+    #[arg(long, default_value = "10", value_name = "TIME", requires = "slow", value_parser = slow::duration)]
+    seconds: Duration,
+    /// Size of each image.
+    #[arg(long, default_value_t = 65_536, value_name = "SIZE", value_parser = units::size::<usize>)]
+    size: usize,
+    /// Images in flight.
+    #[arg(long, default_value_t = 16, value_name = "N")]
+    in_flight: usize,
+    /// Directory for the nodes' data, which is removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+    /// Cores of each node.
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    cores: u16,
+    #[arg(long, help = node::AS_DEPLOYED, conflicts_with_all = ["slow", "cores"])]
+    as_deployed: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Victim {
+    Leader,
+    Home,
+}
+
+struct Series {
+    name: &'static str,
+    gaps: Vec<Duration>, // ascending
+    bar: Duration,
+}
+
+/// Measures and prints.
+pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
+    crate::report::incidents::plan_faults();
+    if !arguments.slow.is_empty() {
+        let FailoverArguments { rate, seconds, size, in_flight, cores, json, .. } = *arguments;
+        let (slow, dir) = (arguments.slow.clone(), arguments.dir.clone());
+        return slow::run(&slow::Arguments { slow, rate, seconds, size, in_flight, dir, cores, json });
+    }
+    let mut started = node::start_as(node::setup(&arguments.dir, arguments.cores)?, arguments.as_deployed)?;
+    let cluster = &mut started.cluster;
+    let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(|error| error.to_string())?;
+    for number in 0..NAMES {
+        client.register(&format!("bench-{number}")).map_err(|error| error.to_string())?;
+    }
+    let mut audit = Audit::default();
+    let mut series = Vec::new();
+    for (victim, name, bar) in [(Victim::Leader, "leader", 100), (Victim::Home, "home", 300)] {
+        let mut gaps = Vec::new();
+        for number in 1..=arguments.kills.max(1) {
+            progress::stage(format!("the {name}, failure {number} of {}", arguments.kills.max(1)));
+            let (gap, found) = kill(cluster, arguments, victim)?;
+            gaps.push(gap);
+            audit.add(found);
+        }
+        gaps.sort_unstable();
+        series.push(Series { name, gaps, bar: Duration::from_millis(bar) });
+    }
+    let shape = started.shape;
+    drop(started);
+    let mut python = None;
+    if arguments.silent {
+        match check_python(&arguments.python).and_then(|()| node::helio(arguments.helio.as_deref())) {
+            Ok(helio) => python = Some(python_series(arguments, &helio, &mut audit)?),
+            Err(reason) => output::note(&format!("Python is not measured: {reason}")),
+        }
+    }
+    print(arguments, shape, &series, python.as_ref(), audit);
+    if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
+}
+
+fn python_series(arguments: &FailoverArguments, helio: &Path, audit: &mut Audit) -> Result<Series, String> {
+    let mut site = python::Site::start(node::setup(&arguments.dir, arguments.cores)?, helio, arguments.as_deployed)?;
+    let image = cluster::ledger::bytes_of(1, arguments.size.max(1));
+    let rounds = arguments.kills.max(1);
+    let mut gaps = Vec::new();
+    for round in 0..rounds {
+        progress::stage(format!("the node of a Python sender, failure {} of {rounds}", round + 1));
+        let (gap, found) = site.freeze(round, &arguments.python, &image)?;
+        gaps.push(gap);
+        audit.add(found);
+    }
+    gaps.sort_unstable();
+    Ok(Series { name: "node of a Python sender (1 in flight)", gaps, bar: Duration::from_secs(4) })
+}
+
+/// Kills or freezes a node while images flow, and returns the longest time in which none was accepted.
+fn kill(cluster: &mut Cluster, arguments: &FailoverArguments, victim: Victim) -> Result<(Duration, Audit), String> {
+    let text = |problem: cluster::Problem| problem.to_string();
+    let leader = cluster.wait_ready(PATIENCE).map_err(text)?.0;
+    let ring = cluster.status(leader).map_err(text)?.ring;
+    // The sender is connected to the home of this receiver, which is not the leader.
+    let names = (0..NAMES).map(|number| format!("bench-{number}"));
+    let home_of = |name: &String| ring.home(name).map(|member| member.node.0);
+    let receiver = names.into_iter().find(|name| home_of(name).is_some_and(|home| home != leader));
+    let receiver = receiver.ok_or("no receiver has its home at a follower")?;
+    let number = if victim == Victim::Leader { leader } else { home_of(&receiver).expect("it has a home") };
+    let plan = Plan {
+        contents: Arc::new((0..8).map(|seed| cluster::ledger::bytes_of(seed, arguments.size.max(1))).collect()),
+        senders: 1,
+        receivers: vec![receiver],
+        in_flight: arguments.in_flight.max(1),
+        rate: None,
+        duration: if arguments.silent { ALL_SILENT } else { ALL },
+        keys: None,
+        there: None,
+        backlog_max: None,
+    };
+    let options = cluster.options(Routing::Home, PATIENCE);
+    let stream = thread::spawn(move || stream::run(&options, &plan));
+    let begin = Instant::now();
+    thread::sleep(BEFORE);
+    if arguments.silent {
+        cluster.process(number).pause().map_err(|error| format!("cannot freeze node {number}: {error}"))?;
+    } else {
+        cluster.kill(number).map_err(text)?;
+    }
+    let killed = begin.elapsed();
+    let outcome = stream.join().map_err(|_| "the stream panicked".to_owned())??;
+    if arguments.silent {
+        cluster.kill(number).map_err(text)?;
+    }
+    cluster.start_node(number).map_err(text)?;
+    let around = outcome.times.windows(2).filter(|pair| pair[1] >= killed);
+    let gap = around.map(|pair| pair[1] - pair[0]).max().ok_or("no image was accepted after the kill")?;
+    Ok((gap, outcome.audit))
+}
+
+fn print(arguments: &FailoverArguments, shape: Shape, series: &[Series], python: Option<&Series>, audit: Audit) {
+    let ms = |gap: Duration| (gap.as_secs_f64() * 1e4).round() / 10.0;
+    let median = |series: &Series| series.gaps[series.gaps.len() / 2];
+    if arguments.json {
+        let row = |series: &Series| {
+            json!({ "killed": series.name, "kills": series.gaps.len(), "median_ms": ms(median(series)),
+                "max_ms": ms(series.gaps[series.gaps.len() - 1]), "bar_ms": ms(series.bar),
+                "gaps_ms": series.gaps.iter().map(|gap| ms(*gap)).collect::<Vec<_>>() })
+        };
+        let series = Vec::from_iter(series.iter().map(row));
+        let audit = json!({ "good": audit.is_good(), "text": audit.to_string() });
+        return shape::print_json(shape, json!({ "series": series, "python": python.map(row), "audit": audit }));
+    }
+    shape::print(shape);
+    say!("longest time without an accepted image, at {} in flight, in milliseconds", arguments.in_flight);
+    for series in series.iter().chain(python) {
+        let (found, most) = (median(series), series.gaps[series.gaps.len() - 1]);
+        say!(
+            "{} {}: median {}, maximum {} of {} failures",
+            if arguments.silent { "silent" } else { "killed" },
+            series.name,
+            ms(found),
+            ms(most),
+            series.gaps.len()
+        );
+    }
+    say!("audit of every image: {audit}");
+}

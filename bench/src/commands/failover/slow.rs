@@ -1,0 +1,257 @@
+//! `bench failover --slow`: the latencies of a steady load while one node is slow, beside those of the same cluster before.
+//!
+//! Every node is the home of one receiver, whose sender is connected to it. So the slow node has clients, too.
+
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use ::node::units;
+use clap::ValueEnum;
+use client::{Client, Options, Routing};
+use cluster::Cluster;
+use cluster::drive::Volume;
+use cluster::nodes::Place;
+use hdrhistogram::Histogram;
+use serde_json::json;
+
+use crate::failure::failed;
+use crate::harness::node;
+use crate::report::numbers::{at_us, histogram, percentiles_json, round, table};
+use crate::report::{progress, shape};
+use crate::traffic::stream::{self, Audit, Plan};
+
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Images flow for this long before anything is timed or slowed.
+const WARM_UP: Duration = Duration::from_secs(1);
+/// The time that the cluster gets to avoid the slow node.
+const GRACE: Duration = Duration::from_secs(5);
+/// p99 may be this many times the healthy one.
+const BAR: f64 = 3.0;
+const PAUSE: Duration = Duration::from_millis(250);
+const BETWEEN_PAUSES: Duration = Duration::from_millis(20);
+const FLUSH: Duration = Duration::from_millis(100);
+/// The file of each drive is sparse.
+const DRIVE_BYTES: u64 = 2 << 30;
+/// Set once this program runs in a mount namespace of its own.
+const INSIDE: &str = "HELIO_BENCH_HAS_OWN_MOUNTS";
+
+/// How a node is slowed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Way {
+    /// Its process runs 20 ms of every 270.
+    Pauses,
+    /// Its disk takes 100 ms for each durable write. Needs root: all nodes run on ext4 over FUSE.
+    Disk,
+}
+
+/// The flags of the same names.
+pub struct Arguments {
+    pub slow: Vec<Way>,
+    pub rate: u32,
+    pub seconds: Duration,
+    pub size: usize,
+    pub in_flight: usize,
+    pub dir: PathBuf,
+    pub cores: u16,
+    pub json: bool,
+}
+
+/// What was measured in one phase.
+struct Phase {
+    accepted: Histogram<u64>,
+    delivered: Histogram<u64>,
+    audit: Audit,
+}
+
+struct Series {
+    victim: &'static str,
+    way: &'static str,
+    is_marked: bool, // the status names the node as slow, and no other
+    healthy: Phase,
+    slowed: Phase,
+}
+
+/// Parses `--seconds`.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    let seconds = units::seconds(text)?;
+    if !(1.0..=3600.0).contains(&seconds) {
+        return Err("must be between a second and an hour".to_owned());
+    }
+    Ok(Duration::from_secs_f64(seconds))
+}
+
+/// Measures and prints.
+pub fn run(arguments: &Arguments) -> Result<(), String> {
+    if arguments.slow.contains(&Way::Disk) {
+        take_own_mounts()?;
+    }
+    let cases = arguments.slow.iter().flat_map(|&way| [(way, false), (way, true)]);
+    let series: Vec<Series> = cases.map(|(way, leads)| measure(arguments, way, leads)).collect::<Result<_, _>>()?;
+    let mut audit = Audit::default();
+    series.iter().flat_map(|series| [&series.healthy, &series.slowed]).for_each(|phase| audit.add(phase.audit));
+    print(arguments, &series, audit);
+    if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
+}
+
+/// Starts this program again in a mount namespace of its own, so that no mount outlives it.
+fn take_own_mounts() -> Result<(), String> {
+    if std::env::var_os(INSIDE).is_some() {
+        return Ok(());
+    }
+    let unshare = || {
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "--"]).env(INSIDE, "1");
+        command
+    };
+    if !unshare().arg("true").stderr(Stdio::null()).status().is_ok_and(|status| status.success()) {
+        return Err("a slow disk needs root and the program `unshare`; without them, use --slow pauses".to_owned());
+    }
+    let program = std::env::current_exe().map_err(failed("own executable"))?;
+    Err(failed("unshare")(unshare().arg(program).args(std::env::args_os().skip(1)).exec()))
+}
+
+/// Measures a new cluster: healthy, and then with its leader or a follower slowed.
+fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, String> {
+    progress::stage(format!("a slow {} ({way:?})", if leads { "leader" } else { "follower" }));
+    let text = |problem: cluster::Problem| problem.to_string();
+    let dir = std::path::absolute(&arguments.dir).map_err(failed("--dir"))?;
+    let folder = tempfile::Builder::new()
+        .prefix("heliograph-")
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir_in(dir)
+        .map_err(failed("--dir"))?;
+    let (mut setup, mut volumes) = (node::setup(folder.path(), arguments.cores)?, Vec::new());
+    for number in (1..=setup.nodes).filter(|_| way == Way::Disk) {
+        let (volume, place) = drive(folder.path(), number).map_err(text)?;
+        volumes.push(volume);
+        setup.places.push(place);
+    }
+    let mut cluster = node::start(setup)?;
+    let (options, receivers) = (cluster.options(Routing::Home, PATIENCE), register(&cluster)?);
+    let healthy = flow(arguments, &options, &receivers, WARM_UP)?;
+
+    let leader = cluster.wait_ready(PATIENCE).map_err(text)?.0;
+    let (victim, witness) = if leads { (leader, leader % 3 + 1) } else { (leader % 3 + 1, leader) };
+    let slowed = thread::scope(|scope| {
+        let load = scope.spawn(|| flow(arguments, &options, &receivers, WARM_UP + GRACE));
+        thread::sleep(WARM_UP);
+        match way {
+            Way::Disk => volumes[victim as usize - 1].drive().delay_flushes(FLUSH),
+            Way::Pauses => {
+                let process = cluster.process(victim);
+                while !load.is_finished() {
+                    process.pause_for(PAUSE).map_err(failed("pause"))?;
+                    thread::sleep(BETWEEN_PAUSES);
+                }
+            }
+        }
+        load.join().map_err(|_| "the stream panicked".to_owned())?
+    })?;
+    let is_marked = cluster.status(witness).map_err(text)?.slow.iter().map(|node| node.0).eq([victim]);
+    volumes.iter().for_each(|volume| volume.drive().delay_flushes(Duration::ZERO));
+    cluster.kill_together(&cluster.running()).map_err(text)?;
+    volumes.into_iter().try_for_each(Volume::unmount).map_err(text)?;
+    let (victim, way) = (if leads { "leader" } else { "follower" }, if way == Way::Disk { "disk" } else { "pauses" });
+    Ok(Series { victim, way, is_marked, healthy, slowed })
+}
+
+/// A filesystem for one node, on a drive that can be slowed.
+fn drive(folder: &Path, number: u64) -> Result<(Volume, Place), cluster::Problem> {
+    let [base, point, mounted] = ["drive", "point", "mounted"].map(|name| folder.join(format!("{name}-{number}")));
+    Volume::format(&base, DRIVE_BYTES)?;
+    Ok((Volume::mount(&base, &point, &mounted)?, Place { data: Some(mounted.join("data")), ..Place::default() }))
+}
+
+/// Registers one receiver for each node.
+fn register(cluster: &Cluster) -> Result<Vec<String>, String> {
+    let ring = cluster.status(1).map_err(|problem| problem.to_string())?.ring;
+    let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(|error| error.to_string())?;
+    let at = |node: u64| {
+        let mut names = (0..1000).map(|number| format!("bench-{number}"));
+        let name = names.find(|name| ring.home(name).is_some_and(|home| home.node.0 == node));
+        let name = name.ok_or(format!("node {node} is the home of no receiver"))?;
+        client.register(&name).map_err(|error| error.to_string())?;
+        Ok(name)
+    };
+    cluster.numbers().into_iter().map(at).collect()
+}
+
+/// Sends a stream to each receiver, and times it from `timed` on.
+fn flow(arguments: &Arguments, options: &Options, receivers: &[String], timed: Duration) -> Result<Phase, String> {
+    let contents = Arc::new((0..8).map(|seed| cluster::ledger::bytes_of(seed, arguments.size.max(1))).collect());
+    let plan = |receiver: &String| Plan {
+        contents: Arc::clone(&contents),
+        senders: 1,
+        receivers: vec![receiver.clone()],
+        in_flight: arguments.in_flight.max(1),
+        rate: Some(f64::from(arguments.rate) / receivers.len() as f64),
+        duration: timed + arguments.seconds,
+        keys: None,
+        there: None,
+        backlog_max: None,
+    };
+    thread::scope(|scope| {
+        let plans = receivers.iter().map(plan);
+        let streams: Vec<_> =
+            plans.map(|plan| scope.spawn(move || stream::run_timing(options, &plan, timed))).collect();
+        let mut phase = Phase { accepted: histogram(), delivered: histogram(), audit: Audit::default() };
+        for stream in streams {
+            let outcome = stream.join().map_err(|_| "the stream panicked".to_owned())??;
+            phase.accepted += outcome.accepted;
+            phase.delivered += outcome.delivered;
+            phase.audit.add(outcome.audit);
+        }
+        Ok(phase)
+    })
+}
+
+impl Series {
+    /// p99 of acceptance and of delivery in microseconds, each healthy and slowed.
+    fn p99s_us(&self) -> [(f64, f64); 2] {
+        let (healthy, slowed) = (&self.healthy, &self.slowed);
+        [(&healthy.accepted, &slowed.accepted), (&healthy.delivered, &slowed.delivered)]
+            .map(|(healthy, slowed)| (at_us(healthy, 99.0), at_us(slowed, 99.0)))
+    }
+
+    fn is_met(&self) -> bool {
+        self.p99s_us().iter().all(|(healthy, slowed)| *slowed <= BAR * healthy)
+    }
+}
+
+fn print(arguments: &Arguments, series: &[Series], audit: Audit) {
+    let shape = shape::plain(arguments.cores);
+    if arguments.json {
+        let phase = |phase: &Phase| json!({ "accepted": percentiles_json(&phase.accepted), "delivered": percentiles_json(&phase.delivered) });
+        let series = series.iter().map(|series| {
+            json!({ "node": series.victim, "by": series.way, "marked": series.is_marked, "met": series.is_met(),
+                "healthy": phase(&series.healthy), "slowed": phase(&series.slowed) })
+        });
+        let audit = json!({ "good": audit.is_good(), "text": audit.to_string() });
+        let series: Vec<_> = series.collect();
+        return shape::print_json(shape, json!({ "slow": series, "rate": arguments.rate, "bar": BAR, "audit": audit }));
+    }
+    shape::print(shape);
+    say!(
+        "p99 in milliseconds at {} images/s of {} bytes: healthy, and from {} s after a node was slowed",
+        arguments.rate,
+        arguments.size,
+        GRACE.as_secs()
+    );
+    let row = |series: &Series| {
+        let mut cells = vec![format!("{}, by {}", series.victim, series.way)];
+        for (healthy, slowed) in series.p99s_us() {
+            cells.extend([healthy / 1e3, slowed / 1e3, slowed / healthy].map(|value| format!("{:.1}", round(value))));
+        }
+        cells.push(if series.is_marked { "yes" } else { "NO" }.to_owned());
+        cells
+    };
+    let head = ["slowed", "accepted", "slowed", "times", "delivered", "slowed", "times", "in status"];
+    say!("{}", table(&head, &series.iter().map(row).collect::<Vec<_>>()));
+    say!("audit of every image: {audit}");
+}

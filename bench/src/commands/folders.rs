@@ -1,0 +1,217 @@
+//! `bench folders`: the commands that users run on folders, each beside what limits it, turn by turn.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use client::{Client, Options, Routing, Rules};
+use cluster::Shape;
+use cluster::ledger::bytes_of;
+use serde_json::json;
+
+use crate::failure::failed;
+use crate::harness::node;
+use crate::report::numbers::{median, table};
+use crate::report::{progress, shape};
+use crate::traffic::stream::{self, Plan};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const RECEIVER: &str = "bench";
+const POOL: &str = "bench-pool";
+/// How long the rate of `bench images` is measured in each round.
+const STREAM_TIME: Duration = Duration::from_secs(2);
+/// Each route, what it is compared with, and the share of that which it should reach.
+const ROUTES: [(&str, &str, f64); 4] = [
+    ("helio inbox, 16 KiB", "cp -r and sync", 0.5),
+    ("helio send, 256 KiB", "bench images", 0.8),
+    ("with --idempotency-key", "helio send", 0.8),
+    ("helio inbox of a pool, 256 KiB", "an ordered inbox", 0.8),
+];
+
+/// `bench folders`. Starts three nodes on loopback. Exit code 1 if a file was lost, changed, or came twice or out of order.
+#[derive(Args, Debug)]
+pub struct FoldersArguments {
+    /// The program to measure [default: the `helio` beside this program]
+    #[arg(long, value_name = "FILE")]
+    helio: Option<PathBuf>,
+    /// Small files to receive. A fifth as many large ones are sent, without and with a key.
+    #[arg(long, default_value_t = 10_000, value_name = "N", value_parser = clap::value_parser!(u64).range(50..=100_000))]
+    files: u64,
+    /// Turns of each.
+    #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100))]
+    rounds: u64,
+    /// Directory for the files and the nodes' data, which are removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+    #[arg(long, help = node::AS_DEPLOYED)]
+    as_deployed: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Runs commands beside one cluster.
+struct Ground {
+    helio: PathBuf,
+    folder: PathBuf,
+    options: Options,
+    key: Option<PathBuf>,
+}
+
+/// A folder of pictures.
+struct Source {
+    path: PathBuf,
+    files: u64,
+    bytes: usize, // of each
+}
+
+/// Measures and prints.
+pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
+    let helio = node::helio(arguments.helio.as_deref())?;
+    let started = node::start_as(node::setup(&arguments.dir, 1)?, arguments.as_deployed)?;
+    let cluster = &started.cluster;
+    let ground = Ground {
+        helio,
+        folder: cluster.folder().to_owned(),
+        options: cluster.options(Routing::Home, PATIENCE),
+        key: cluster.key_file("admin.pem"),
+    };
+    let mut client = Client::new(ground.options.clone()).map_err(|error| error.to_string())?;
+    client.register(RECEIVER).map_err(|error| error.to_string())?;
+    client.configure(POOL, true, Rules::default(), "").map_err(failed("registering"))?;
+    let small = ground.source("small", arguments.files, 16 << 10)?;
+    let large = ground.source("large", arguments.files / 5, 256 << 10)?;
+    ground.stream(&large)?; // Files, connections and caches are ready after this.
+
+    let mut rates: [[Vec<f64>; 2]; ROUTES.len()] = Default::default();
+    for round in 0..arguments.rounds {
+        progress::stage(format!("round {} of {}", round + 1, arguments.rounds));
+        ground.send(RECEIVER, &small, &[])?;
+        let (received, copied) = (ground.receive(RECEIVER, &small)?, ground.copy(&small)?);
+        let sent = ground.send(RECEIVER, &large, &[])?;
+        ground.receive(RECEIVER, &large)?;
+        let keyed = ground.send(RECEIVER, &large, &["--idempotency-key", &format!("round-{round}")])?;
+        let ordered = ground.receive(RECEIVER, &large)?;
+        ground.send(POOL, &large, &[])?;
+        let pooled = ground.receive(POOL, &large)?;
+        for ([own, limit], found) in
+            rates.iter_mut().zip([(received, copied), (sent, ground.stream(&large)?), (keyed, sent), (pooled, ordered)])
+        {
+            own.push(found.0);
+            limit.push(found.1);
+        }
+    }
+    print(arguments, started.shape, rates.map(|both| both.map(|mut rates| median(&mut rates))));
+    Ok(())
+}
+
+fn print(arguments: &FoldersArguments, shape: Shape, rates: [[f64; 2]; ROUTES.len()]) {
+    let (mut objects, mut rows) = (Vec::new(), Vec::new());
+    for ((route, beside, bar), [own, limit]) in ROUTES.into_iter().zip(rates) {
+        objects.push(json!({ "route": route, "per_s": own, "beside": beside, "beside_per_s": limit, "bar": bar }));
+        let share = format!("{:.0} %", own / limit * 100.0);
+        rows.push(vec![route.into(), format!("{own:.0}"), beside.into(), format!("{limit:.0}"), share]);
+    }
+    if arguments.json {
+        return shape::print_json(shape, json!({ "routes": objects }));
+    }
+    shape::print(shape);
+    say!("{}", table(&["", "files/s", "beside", "files/s", "share"], &rows));
+    say!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
+}
+
+impl Ground {
+    fn source(&self, name: &str, files: u64, bytes: usize) -> Result<Source, String> {
+        let path = self.folder.join(name);
+        fs::create_dir(&path).map_err(failed(name))?;
+        for number in 0..files {
+            fs::write(path.join(format!("{number:06}.png")), &*bytes_of(number, bytes)).map_err(failed(name))?;
+        }
+        Ok(Source { path, files, bytes })
+    }
+
+    fn send(&self, name: &str, source: &Source, flags: &[&str]) -> Result<f64, String> {
+        self.rate(source, [self.helio(&["send", "--to", name]).args(flags).arg(&source.path)])
+    }
+
+    /// Also compares what arrived, in its order, with the source.
+    fn receive(&self, name: &str, source: &Source) -> Result<f64, String> {
+        let out = self.folder.join("received");
+        let rate = self.rate(source, [self.helio(&["inbox", name, "--wait", "0", "--out"]).arg(&out)])?;
+        let entries = fs::read_dir(&out).map_err(failed("received files"))?.flatten();
+        let mut names: Vec<_> = entries.map(|entry| entry.file_name()).collect();
+        names.retain(|name| !name.as_encoded_bytes().starts_with(b"."));
+        names.sort();
+        if names.len() as u64 != source.files {
+            return Err(format!("{} files arrived, {} were sent", names.len(), source.files));
+        }
+        for (number, name) in (0..).zip(names) {
+            if fs::read(out.join(&name)).map_err(failed("received files"))? != *bytes_of(number, source.bytes) {
+                return Err(format!("{} is not file {number} of those that were sent", name.display()));
+            }
+        }
+        remove(&out).map(|()| rate)
+    }
+
+    fn copy(&self, source: &Source) -> Result<f64, String> {
+        let out = self.folder.join("copied");
+        let rate = self.rate(source, [Command::new("cp").arg("-r").args([&source.path, &out]), &mut self.sync()])?;
+        remove(&out).map(|()| rate)
+    }
+
+    /// The rate of `bench images` with 64 in flight.
+    fn stream(&self, source: &Source) -> Result<f64, String> {
+        let plan = Plan {
+            contents: Arc::new(vec![bytes_of(0, source.bytes)]),
+            senders: 1,
+            receivers: vec![RECEIVER.to_owned()],
+            in_flight: 64,
+            rate: None,
+            duration: STREAM_TIME,
+            keys: None,
+            there: None,
+            backlog_max: None,
+        };
+        finish(&mut self.sync())?;
+        let outcome = stream::run(&self.options, &plan)?;
+        match outcome.times.last() {
+            Some(last) if outcome.audit.is_good() => Ok(outcome.times.len() as f64 / last.as_secs_f64()),
+            _ => Err(outcome.audit.to_string()),
+        }
+    }
+
+    /// Files a second of these commands, from their start to their end. Earlier writes are on the disk before.
+    fn rate<const N: usize>(&self, source: &Source, commands: [&mut Command; N]) -> Result<f64, String> {
+        finish(&mut self.sync())?;
+        let start = Instant::now();
+        commands.into_iter().try_for_each(finish)?;
+        Ok(source.files as f64 / start.elapsed().as_secs_f64())
+    }
+
+    fn helio(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new(&self.helio);
+        command.args(arguments).env_clear().env("HELIO_NODES", self.options.nodes.join(",")).env("HOME", &self.folder);
+        command.envs(self.key.iter().map(|key| ("HELIO_KEY", key)));
+        command
+    }
+
+    fn sync(&self) -> Command {
+        let mut command = Command::new("sync");
+        command.arg("--file-system").arg(&self.folder);
+        command
+    }
+}
+
+fn finish(command: &mut Command) -> Result<(), String> {
+    let name = command.get_program().display().to_string();
+    let output = command.stdout(Stdio::null()).output().map_err(failed(&name))?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    if output.status.success() { Ok(()) } else { Err(format!("{name} ended with {}: {said}", output.status)) }
+}
+
+fn remove(folder: &Path) -> Result<(), String> {
+    fs::remove_dir_all(folder).map_err(failed(&folder.display().to_string()))
+}

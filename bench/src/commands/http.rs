@@ -1,0 +1,240 @@
+//! `bench http`: each route through HTTP beside what our own client reaches, turn by turn.
+//!
+//! Every turn ends with an empty inbox, so that all begin with the same room. The first round only warms up.
+
+mod receiving;
+mod waiting;
+
+use std::path::PathBuf;
+
+use ::node::units;
+use clap::{Args, ValueEnum};
+use cluster::Shape;
+use serde_json::{Value, json};
+
+use crate::report::numbers::{median, round, table};
+use crate::report::{progress, shape};
+use crate::traffic::ground::{Ground, Turn};
+use crate::traffic::sending;
+use crate::traffic::stream::Audit;
+
+/// Part of the client's rate that sending by HTTP must reach.
+const BAR: f64 = 0.5;
+/// Cameras for each image in flight, and the most, unless their number is given.
+const CAMERAS: (usize, usize) = (8, 500);
+
+/// `bench http`. Starts three nodes and a gateway on loopback. Exit code 1 if an image was lost, changed, or came twice or out of
+/// order.
+#[derive(Args, Debug)]
+pub struct HttpArguments {
+    /// What to measure.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "send,receive,events,python,cameras,waiting",
+        value_name = "ROUTE,..."
+    )]
+    routes: Vec<Route>,
+    /// Size of each image.
+    #[arg(long, default_value_t = 256 << 10, value_name = "SIZE", value_parser = units::size::<usize>)]
+    size: usize,
+    /// Images in flight.
+    #[arg(long, default_value_t = 64, value_name = "N")]
+    in_flight: usize,
+    /// Cameras, each with a key and a connection [default: 8 for each image in flight, at most 500]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=2000))]
+    cameras: Option<u16>,
+    /// Receivers and workers that wait [default: 160 for each image in flight, at most 10,000]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=20_000))]
+    waiting: Option<u32>,
+    /// A Python that can import the module `heliograph`. Without one, that route is not measured.
+    #[arg(long, default_value = "python3", value_name = "PROGRAM")]
+    python: PathBuf,
+    /// Turns of each.
+    #[arg(long, default_value_t = 3, value_name = "N")]
+    rounds: usize,
+    /// Length of each turn.
+    #[arg(long, default_value_t = 3.0, value_name = "SECONDS", value_parser = units::seconds)]
+    seconds: f64,
+    /// Directory for the nodes' data, which is removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Route {
+    /// One connection for each image in flight
+    Send,
+    /// One receiver lists, reads and acknowledges, one request at a time
+    Receive,
+    /// How soon a new image appears in the stream of events
+    Events,
+    /// The module for Python sends from 16 threads
+    Python,
+    /// Many senders with a key each, to a cluster with keys
+    Cameras,
+    /// Threads and memory of a gateway at which many receivers and workers wait
+    Waiting,
+}
+
+/// What a route must reach, compared with its yardstick. Only the JSON has that.
+#[derive(Clone, Copy)]
+enum Bar {
+    /// So much of its images a second.
+    Share(f64),
+    /// At most so many milliseconds more.
+    Within(f64),
+}
+
+/// A route's result.
+struct Row {
+    route: Route,
+    what: String,
+    found: f64,
+    yardstick: &'static str,
+    beside: f64,
+    bar: Bar,
+    audit: Audit,
+}
+
+/// Measures and prints.
+pub fn run(arguments: &HttpArguments) -> Result<(), String> {
+    let (mut rows, mut omitted) = (Vec::new(), Vec::new());
+    let clients = arguments.waiting.unwrap_or(arguments.in_flight.saturating_mul(160).clamp(1, 10_000) as u32);
+    let mut waited = None;
+    for &route in &arguments.routes {
+        progress::stage(format!("route {route:?}"));
+        let is_possible = match route {
+            Route::Python => sending::check_python(&arguments.python),
+            Route::Waiting => waiting::check(clients),
+            _ => Ok(()),
+        };
+        if let Err(why) = is_possible {
+            omitted.push(why);
+            continue;
+        }
+        let ground = Ground::start(
+            &arguments.dir,
+            route == Route::Cameras,
+            (arguments.size, arguments.in_flight, arguments.seconds),
+        )?;
+        match route {
+            Route::Waiting => waited = Some(waiting::measure(&ground, clients)?),
+            _ => rows.push(measure(arguments, route, &ground)?),
+        }
+    }
+    if arguments.json {
+        let send = rows.iter().find(|row| row.route == Route::Send);
+        let (own, http) = (send.map(|row| row.beside), send.map(|row| row.found));
+        let routes: Vec<Value> = rows.iter().map(Row::json).collect();
+        let all = json!({
+            "image_bytes": arguments.size, "client": own, "http": http, "bar": BAR, "routes": routes, "not_run": omitted,
+            "waiting": waited.map(|waited| waited.json()),
+        });
+        shape::print_json(shape::plain(1), all);
+    } else {
+        shape::print(shape::plain(1));
+        if let Some(row) = rows.iter().find(|row| row.shape().has_keys) {
+            say!("shape for the cameras: {}", row.shape());
+        }
+        if !rows.is_empty() {
+            say!(
+                "images of {} bytes, {} in flight; medians of {} rounds",
+                arguments.size,
+                arguments.in_flight,
+                arguments.rounds
+            );
+            let cells: Vec<Vec<String>> = rows.iter().map(Row::cells).collect();
+            say!("{}", table(&["", "found", "beside", "", "result", "lost", "duplicates", "out of order"], &cells));
+        }
+        waited.iter().for_each(|waited| say!("{}", waited.text()));
+        omitted.iter().for_each(|why| say!("not run: {why}"));
+    }
+    match rows.iter().find(|row| !row.audit.is_good()) {
+        Some(row) => Err(format!("{}: {}", row.what, row.audit)),
+        None => Ok(()),
+    }
+}
+
+fn measure(arguments: &HttpArguments, route: Route, ground: &Ground) -> Result<Row, String> {
+    // `turns` gives that of the yardstick first.
+    let compare = |what: String, bar, yardstick, turns: &dyn Fn() -> Result<[Turn; 2], String>| {
+        let (mut figures, mut audit) = ([Vec::new(), Vec::new()], Audit::default());
+        for round in 0..=arguments.rounds.max(1) {
+            progress::stage(format!("{what}, round {round} of {}", arguments.rounds.max(1)));
+            for (figures, (figure, faults)) in figures.iter_mut().zip(turns().map_err(|why| format!("{what}: {why}"))?)
+            {
+                figures.extend((round > 0).then_some(figure));
+                audit.add(faults);
+            }
+        }
+        let [beside, found] = figures.map(|mut figures| median(&mut figures));
+        Ok(Row { route, what, found, yardstick, beside, bar, audit })
+    };
+    let beside_images = |what, share, turn: &dyn Fn() -> _| {
+        compare(what, Bar::Share(share), "bench images", &|| Ok([ground.stream_rate()?, turn()?]))
+    };
+    match route {
+        Route::Waiting => unreachable!("it is compared with nothing"),
+        Route::Send => {
+            let turns = || Ok([sending::by_client(ground)?, sending::by_http(ground)?]);
+            compare("sending".into(), Bar::Share(BAR), "our client", &turns)
+        }
+        Route::Receive => beside_images("receiving".into(), 0.6, &|| receiving::backlog(ground)),
+        Route::Events => {
+            compare("events, p99".into(), Bar::Within(10.0), "delivery", &|| receiving::delivery_and_event_ms(ground))
+        }
+        Route::Python => {
+            let what = format!("Python, {} threads", sending::PYTHON_THREADS);
+            beside_images(what, 0.6, &|| sending::by_python(ground, &arguments.python))
+        }
+        Route::Cameras => {
+            let usual = arguments.in_flight.saturating_mul(CAMERAS.0).clamp(1, CAMERAS.1);
+            let tokens = ground.grant_cameras(arguments.cameras.map_or(usual, usize::from))?;
+            beside_images(format!("{} cameras with keys", tokens.len()), 0.7, &|| sending::by_cameras(ground, &tokens))
+        }
+    }
+}
+
+impl Row {
+    fn shape(&self) -> Shape {
+        Shape { has_keys: self.route == Route::Cameras, ..shape::plain(1) }
+    }
+
+    fn is_met(&self) -> bool {
+        match self.bar {
+            Bar::Share(share) => self.found >= share * self.beside,
+            Bar::Within(ms) => self.found <= self.beside + ms,
+        }
+    }
+
+    fn cells(&self) -> Vec<String> {
+        let Row { found, beside, audit, .. } = *self;
+        let [found, beside, result] = match self.bar {
+            Bar::Share(_) => {
+                [format!("{found:.0}/s"), format!("{beside:.0}/s"), format!("{:.0} %", found / beside * 100.0)]
+            }
+            Bar::Within(_) => {
+                [format!("{found:.1} ms"), format!("{beside:.1} ms"), format!("{:+.1} ms", found - beside)]
+            }
+        };
+        let faults = [audit.lost, audit.duplicates, audit.out_of_order].map(|count| count.to_string());
+        [self.what.clone(), found, self.yardstick.to_owned(), beside, result].into_iter().chain(faults).collect()
+    }
+
+    fn json(&self) -> Value {
+        let (unit, bar) = match self.bar {
+            Bar::Share(share) => ("images/s", share),
+            Bar::Within(ms) => ("ms", ms),
+        };
+        json!({
+            "route": self.route.to_possible_value().map(|value| value.get_name().to_owned()), "unit": unit,
+            "found": round(self.found), "yardstick": self.yardstick, "beside": round(self.beside), "bar": bar,
+            "met": self.is_met(), "audit": { "good": self.audit.is_good(), "text": self.audit.to_string() },
+            "shape": shape::json(self.shape()),
+        })
+    }
+}

@@ -1,0 +1,128 @@
+//! Turns in which a receiver uses HTTP.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use client::{ClientError, Inbox, MemorySource, Sender};
+use hdrhistogram::Histogram;
+use proto::checksum::crc64;
+use proto::ids::InboxSeq;
+use serde_json::Value;
+
+use crate::failure::failed;
+use crate::report::numbers::{at_us, histogram, record};
+use crate::traffic::ground::{Ground, PATIENCE, RECEIVER, Turn};
+use crate::traffic::line::Line;
+use crate::traffic::sending::fill;
+use crate::traffic::tally::Tally;
+
+/// Images a second while latencies are measured.
+const RATE: f64 = 100.0;
+
+/// Images a second of a receiver that works as the modules do: it lists, reads each image, and acknowledges.
+pub fn backlog(ground: &Ground) -> Result<Turn, String> {
+    let (sent, mut line) = (fill(ground)?, Line::open(ground.door.address(), None)?);
+    let (start, mut tally) = (Instant::now(), Tally::default());
+    loop {
+        let list = line.ask(&format!("GET /v1/inboxes/{RECEIVER}"), b"")?;
+        let list: Value = serde_json::from_slice(list).map_err(failed("a list"))?;
+        let images = list["images"].as_array().map_or(&[][..], Vec::as_slice);
+        for image in images {
+            let bytes = line.ask(&format!("GET {}", text(&image["href"])), b"")?;
+            tally.note(text(&image["name"]), bytes == *ground.image);
+        }
+        let Some(last) = images.last() else {
+            return Ok((sent.counts[0] as f64 / start.elapsed().as_secs_f64(), tally.judge(&sent.counts)));
+        };
+        acknowledge(&mut line, &last["place"])?;
+    }
+}
+
+/// The 99th percentile of the time from when an image is due until our own client has received it, and until its event has arrived.
+/// Both get the same images, so a pause of the disk or the machine counts for both.
+pub fn delivery_and_event_ms(ground: &Ground) -> Result<[Turn; 2], String> {
+    let events = Line::open(ground.door.address(), None)?.listen(&format!("GET /v1/inboxes/{RECEIVER}/events"))?;
+    let inbox = Inbox::open(ground.options.clone(), RECEIVER).map_err(failed("open the inbox"))?;
+    let sender = Sender::connect(ground.options.clone(), "bench").map_err(failed("connect"))?;
+    let (count, start) = ((ground.duration.as_secs_f64() * RATE) as u64, Instant::now());
+    let due = |number: u64| start + Duration::from_secs_f64(number as f64 / RATE);
+    let submit = |number: u64| {
+        thread::sleep(due(number).saturating_duration_since(Instant::now()));
+        sender.submit(Arc::new(MemorySource(ground.image.clone())), &format!("0.{number}"), &[RECEIVER.to_owned()])
+    };
+    let send = || (0..count).map(submit).collect::<Vec<_>>().into_iter().try_for_each(|sent| sent?.wait().map(drop));
+    let checksum = format!("{:016x}", crc64(&ground.image));
+    thread::scope(|scope| {
+        let (tell, told) = mpsc::channel();
+        let (sending, receiving) = (scope.spawn(send), scope.spawn(move || receive(ground, inbox, count, due, told)));
+        let mut times = Times::new(due);
+        // A quiet stream has comments, so this ends even if events are missing.
+        let events = events.take_while(|_| Instant::now() < due(count) + PATIENCE);
+        let images = events.filter_map(|line| serde_json::from_str::<Value>(line.strip_prefix("data: ")?).ok());
+        for image in images.take(count as usize) {
+            times.note(text(&image["name"]), image["checksum"] == checksum);
+            // Fails only if the receiver has, which says why.
+            let _ = tell.send(InboxSeq(image["place"].as_u64().unwrap_or(0)));
+        }
+        drop(tell);
+        sending.join().map_err(|_| "the sender panicked".to_owned())?.map_err(failed("send"))?;
+        let delivery = receiving.join().map_err(|_| "the receiver panicked".to_owned())?.map_err(failed("receive"))?;
+        Ok([delivery, times.turn(count)])
+    })
+}
+
+/// Acknowledges an image only after its event, since one that is gone has none.
+fn receive(
+    ground: &Ground,
+    mut inbox: Inbox,
+    count: u64,
+    due: impl Fn(u64) -> Instant,
+    told: mpsc::Receiver<InboxSeq>,
+) -> Result<Turn, ClientError> {
+    let (mut times, mut received, mut told_upto) = (Times::new(due), VecDeque::new(), InboxSeq(0));
+    for _ in 0..count {
+        let Some(delivery) = inbox.receive(PATIENCE)? else { break };
+        times.note(&delivery.head.name, delivery.bytes == *ground.image);
+        received.push_back(delivery.head.seq);
+        told_upto = told.try_iter().last().unwrap_or(told_upto);
+        while let Some(seq) = received.pop_front_if(|seq| *seq <= told_upto) {
+            inbox.acknowledge(seq)?;
+        }
+    }
+    told.into_iter().for_each(drop);
+    received.into_iter().try_for_each(|seq| inbox.acknowledge(seq))?;
+    inbox.flush(PATIENCE).map(|_| times.turn(count))
+}
+
+/// How long after they were due the images arrived.
+struct Times<Due> {
+    due: Due,
+    tally: Tally,
+    latencies: Histogram<u64>,
+}
+
+impl<Due: Fn(u64) -> Instant> Times<Due> {
+    fn new(due: Due) -> Times<Due> {
+        Times { due, tally: Tally::default(), latencies: histogram() }
+    }
+
+    fn note(&mut self, name: &str, is_right: bool) {
+        if let Some(number) = self.tally.note(name, is_right) {
+            record(&mut self.latencies, (self.due)(number).elapsed());
+        }
+    }
+
+    fn turn(&self, count: u64) -> Turn {
+        (at_us(&self.latencies, 99.0) / 1e3, self.tally.judge(&[count]))
+    }
+}
+
+fn acknowledge(line: &mut Line, upto: &Value) -> Result<(), String> {
+    line.ask(&format!("POST /v1/inboxes/{RECEIVER}/ack"), format!("{{\"upto\": {upto}}}").as_bytes()).map(drop)
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}

@@ -1,0 +1,59 @@
+//! The kernel's counters of CPU time, disk writes and packets.
+
+use std::fs;
+use std::os::linux::fs::MetadataExt;
+use std::path::Path;
+
+use crate::measure::load::TICK_US;
+
+/// What the machine did during a step.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Counts {
+    pub cpu_ticks: u64,    // of the nodes
+    pub client_ticks: u64, // of this process, which sends and receives
+    pub writes: u64,       // of the disk
+    pub flushes: u64,
+    pub packets: u64, // over loopback
+}
+
+impl Counts {
+    pub(super) fn now(nodes: &[u32], dir: &Path) -> Counts {
+        let ticks = |pid: &u32| {
+            let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+            let mut fields = text[text.rfind(')')? + 1..].split_whitespace().skip(11);
+            Some(fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?)
+        };
+        let device = fs::metadata(dir).map_or(0, |found| found.st_dev());
+        let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xfff00));
+        let numbers = |path: String| -> Vec<u64> {
+            let text = fs::read_to_string(path).unwrap_or_default();
+            text.split_whitespace().filter_map(|word| word.parse().ok()).collect()
+        };
+        let disk = numbers(format!("/sys/dev/block/{major}:{minor}/stat"));
+        let loopback = numbers("/sys/class/net/lo/statistics/tx_packets".to_owned());
+        Counts {
+            cpu_ticks: nodes.iter().filter_map(ticks).sum(),
+            client_ticks: ticks(&std::process::id()).unwrap_or(0),
+            writes: disk.get(4).copied().unwrap_or(0),
+            flushes: disk.get(15).copied().unwrap_or(0),
+            packets: loopback.first().copied().unwrap_or(0),
+        }
+    }
+
+    pub(super) fn since(self, before: Counts) -> Counts {
+        Counts {
+            cpu_ticks: self.cpu_ticks.saturating_sub(before.cpu_ticks),
+            client_ticks: self.client_ticks.saturating_sub(before.client_ticks),
+            writes: self.writes.saturating_sub(before.writes),
+            flushes: self.flushes.saturating_sub(before.flushes),
+            packets: self.packets.saturating_sub(before.packets),
+        }
+    }
+
+    /// CPU time of the nodes and of their clients, disk writes, disk flushes and packets, for each of so many images.
+    pub(super) fn each(self, images: f64) -> [f64; 5] {
+        let Counts { cpu_ticks, client_ticks, writes, flushes, packets } = self;
+        let us = |ticks: u64| ticks as f64 * TICK_US;
+        [us(cpu_ticks), us(client_ticks), writes as f64, flushes as f64, packets as f64].map(|sum| sum / images)
+    }
+}

@@ -1,0 +1,152 @@
+//! `bench images --pool`: workers of a pool beside one ordered receiver, turn by turn.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use client::{Inbox, MemorySource, Options, Sender, Worker};
+use cluster::Shape;
+use serde_json::json;
+
+use crate::failure::failed;
+use crate::harness::names::{Kind, Names};
+use crate::report::numbers::{median, table};
+use crate::report::{progress, shape};
+
+const ROUNDS: usize = 3;
+/// Images between the sender and those who take them.
+const IN_FLIGHT: usize = 64;
+/// The pool's share of the ordered rate, and how many times as long an idle worker may wait.
+const BARS: [f64; 2] = [0.8, 2.0];
+const LOOK: Duration = Duration::from_millis(200);
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Between two images for idle workers, so that they are.
+const PAUSE: Duration = Duration::from_millis(3);
+
+/// The number of an image, and when it was whole; `None` if its bytes are wrong.
+type Taken = Option<(usize, Instant)>;
+
+/// Measures and prints.
+pub fn compare(
+    options: &Options,
+    names: &Names,
+    shape: Shape,
+    contents: &[Arc<Vec<u8>>],
+    (workers, seconds): (u16, f64),
+    is_json: bool,
+) -> Result<(), String> {
+    let inboxes = [names.of("ordered"), names.of("pool")];
+    names.register(&inboxes[0], Kind::Ordered)?;
+    names.register(&inboxes[1], Kind::Pool)?;
+    let time = Duration::from_secs_f64(seconds);
+    let mut found: [[Vec<f64>; 2]; 2] = Default::default();
+    for round in 1..=ROUNDS {
+        progress::stage(format!("round {round} of {ROUNDS}"));
+        for ((name, workers), [rates, times]) in inboxes.iter().zip([0, workers]).zip(&mut found) {
+            let turn = Turn { options, contents, name, workers };
+            rates.push(turn.run(IN_FLIGHT, time)?.len() as f64 / seconds);
+            times.push(median(&mut turn.run(1, time / 4)?));
+        }
+    }
+    let [ordered, pool] = found.map(|figures| figures.map(|mut figure| median(&mut figure)));
+    if is_json {
+        let of = |[per_s, idle_ms]: [f64; 2]| json!({ "per_s": per_s, "idle_p50_ms": idle_ms });
+        shape::print_json(shape, json!({ "workers": workers, "ordered": of(ordered), "pool": of(pool), "bars": BARS }));
+        return Ok(());
+    }
+    let row = |who: String, [rate, ms]: [f64; 2]| vec![who, format!("{rate:.0}"), format!("{ms:.2}")];
+    let rows = [row("one ordered receiver".to_owned(), ordered), row(format!("{workers} workers"), pool)];
+    shape::print(shape);
+    say!("{}", table(&["", "images/s", "p50 ms until an idle one has it"], &rows));
+    let percent = pool[0] / ordered[0] * 100.0;
+    let times = pool[1] / ordered[1];
+    say!("the workers reach {percent:.0} % of the rate, and wait {times:.2} times as long");
+    say!("medians of {ROUNDS} rounds; lost 0, duplicates 0, wrong bytes 0");
+    Ok(())
+}
+
+struct Turn<'a> {
+    options: &'a Options,
+    contents: &'a [Arc<Vec<u8>>],
+    name: &'a str,
+    workers: u16, // 0: an ordered receiver
+}
+
+impl Turn<'_> {
+    /// Milliseconds from sending to having, for each image that was taken within `time` after a warm-up.
+    fn run(&self, in_flight: usize, time: Duration) -> Result<Vec<f64>, String> {
+        let ((teller, taken), is_over) = (mpsc::channel(), &AtomicBool::new(false));
+        thread::scope(|scope| {
+            let start = |number| {
+                let teller = teller.clone();
+                scope.spawn(move || self.take(number, &teller, is_over))
+            };
+            let takers: Vec<_> = (0..self.workers.max(1)).map(start).collect();
+            let times = self.send(in_flight, time, &taken);
+            is_over.store(true, Ordering::Release);
+            takers.into_iter().try_for_each(|taker| taker.join().expect("it returns its errors"))?;
+            taken.try_recv().map_or(times, |_| Err("an image came twice".to_owned()))
+        })
+    }
+
+    fn send(&self, in_flight: usize, time: Duration, taken: &mpsc::Receiver<Taken>) -> Result<Vec<f64>, String> {
+        let sender = Sender::connect(self.options.clone(), "bench").map_err(failed("sender"))?;
+        let (receivers, from) = ([self.name.to_owned()], Instant::now() + time / 4);
+        let (mut sent, mut open, mut times) = (Vec::new(), 0, Vec::new());
+        loop {
+            while open < in_flight && Instant::now() < from + time {
+                let (number, content) = (sent.len(), self.contents[sent.len() % self.contents.len()].clone());
+                sent.push(Some(Instant::now()));
+                sender
+                    .submit(Arc::new(MemorySource(content)), &number.to_string(), &receivers)
+                    .map_err(failed("sending"))?;
+                open += 1;
+            }
+            if open == 0 {
+                return match times.is_empty() {
+                    true => Err("no image came in time: raise --seconds".to_owned()),
+                    false => Ok(times),
+                };
+            }
+            let came = taken.recv_timeout(PATIENCE).map_err(|_| format!("{open} images did not come"))?;
+            let (number, at) = came.ok_or("an image has wrong bytes")?;
+            let sent_at = sent.get_mut(number).and_then(Option::take).ok_or("an image came twice")?;
+            open -= 1;
+            times.extend((from..from + time).contains(&at).then(|| (at - sent_at).as_secs_f64() * 1000.0));
+            if in_flight == 1 {
+                thread::sleep(PAUSE);
+            }
+        }
+    }
+
+    fn take(&self, number: u16, teller: &mpsc::Sender<Taken>, is_over: &AtomicBool) -> Result<(), String> {
+        let tell = |name: &str, bytes: &[u8]| {
+            let (at, is_right) =
+                (Instant::now(), |number: &usize| *self.contents[number % self.contents.len()] == bytes);
+            teller.send(name.parse().ok().filter(is_right).map(|number| (number, at))).expect("the turn outlives this");
+        };
+        if self.workers == 0 {
+            let mut inbox = Inbox::open(self.options.clone(), self.name).map_err(failed("receiver"))?;
+            while !is_over.load(Ordering::Acquire) {
+                let Some(image) = inbox.receive(LOOK).map_err(failed("receiver"))? else { continue };
+                tell(&image.head.name, &image.bytes);
+                inbox.acknowledge(image.head.seq).map_err(failed("receiver"))?;
+            }
+            return inbox.flush(PATIENCE).map(drop).map_err(failed("receiver"));
+        }
+        // As on several machines: each has its own name, and they begin at different nodes.
+        let mut options = self.options.clone();
+        options.nodes.rotate_left(usize::from(number) % self.options.nodes.len());
+        let worker = Worker::open(options, self.name).and_then(|worker| worker.with_name(&format!("bench-{number}")));
+        let mut worker = worker.map_err(failed("worker"))?;
+        while !is_over.load(Ordering::Acquire) {
+            let worked = worker.run_until_idle(LOOK, |job, bytes| {
+                tell(&job.head.name, &bytes);
+                Ok(None)
+            });
+            worked.map_err(failed("worker"))?;
+        }
+        Ok(())
+    }
+}

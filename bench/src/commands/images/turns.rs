@@ -1,0 +1,237 @@
+//! `bench images --beside` and `--light-sender`: the same load on several builds, in alternating turns.
+//!
+//! A machine's speed drifts, so a ratio is taken within each turn. The rate also depends on what the leader's node does
+//! for the images, so the builds have the same role in each turn.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread;
+
+use clap::ValueEnum;
+use client::{Client, Options};
+use serde_json::{Value, json};
+
+use super::counts::Counts;
+use super::{ImagesArguments, pictures, plan, start};
+use crate::failure::failed;
+use crate::harness::names::{Kind, Names};
+use crate::harness::node::{self, Started};
+use crate::measure::leader::{self, Role};
+use crate::report::numbers::{measured_us, shown, table};
+use crate::report::{progress, shape};
+use crate::traffic::stream::{self, Outcome, Plan};
+
+const LIGHT_BYTES: usize = 4 << 10;
+const LIGHT_PER_SECOND: f64 = 100.0;
+const LIGHT_IN_FLIGHT: usize = 256;
+
+/// Each figure of a turn: its key in JSON, its label, and its decimals.
+const FIGURES: [(&str, &str, usize); 8] = [
+    ("images_per_second", "images/s", 0),
+    ("p50_us", "accepted, p50 us", 0),
+    ("p99_us", "accepted, p99 us", 0),
+    ("light_p50_us", "light sender, p50 us", 0),
+    ("light_p99_us", "light sender, p99 us", 0),
+    ("node_cpu_us", "node CPU us each", 0),
+    ("disk_writes", "disk writes each", 2),
+    ("disk_flushes", "flushes each", 2),
+];
+
+/// In the order of `FIGURES`, as far as they were measured.
+type Turn = [Option<f64>; FIGURES.len()];
+
+/// The cluster of one program.
+struct Build {
+    program: PathBuf,
+    started: Started,
+    options: Options,
+    processes: Vec<u32>,
+    /// For each role of the leader. The last one is the light sender's.
+    receivers: Vec<Vec<String>>,
+}
+
+/// The turns of each build, with one number in flight.
+struct Step {
+    in_flight: usize,
+    turns: Vec<Vec<Turn>>,
+}
+
+/// Measures and prints.
+pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
+    arguments.check()?;
+    let contents = &Arc::new(pictures(arguments)?);
+    let programs = node::builds(arguments.helio.as_deref(), arguments.beside.iter().map(PathBuf::as_path))?;
+    let builds = programs.into_iter().map(|program| Build::start(arguments, program));
+    let builds: Vec<Build> = builds.collect::<Result<_, _>>()?;
+    let mut steps = Vec::new();
+    for &in_flight in &arguments.in_flight {
+        let mut turns = vec![Vec::new(); builds.len()];
+        for turn in 0..usize::from(arguments.turns) {
+            progress::stage(format!("{in_flight} in flight, turn {} of {}", turn + 1, arguments.turns));
+            for at in (turn..turn + builds.len()).map(|at| at % builds.len()) {
+                let build = &builds[at];
+                let (light, receivers) =
+                    build.receivers[turn % build.receivers.len()].split_last().expect("two or more");
+                let plan = plan(arguments, contents, receivers, in_flight);
+                let light = arguments.light_sender.then(|| light_plan(&plan, light));
+                turns[at].push(build.measure(&plan, light.as_ref(), &arguments.dir)?);
+            }
+        }
+        steps.push(Step { in_flight, turns });
+    }
+    if arguments.json {
+        let steps = Value::from_iter(steps.iter().map(|step| step.json(&builds)));
+        shape::print_json(builds[0].started.shape, json!({ "turns": arguments.turns, "steps": steps }));
+    } else {
+        shape::print(builds[0].started.shape);
+        say!("medians of {} turns, and their range", arguments.turns);
+        steps.iter().for_each(|step| step.print(&builds));
+    }
+    Ok(())
+}
+
+fn light_plan(heavy: &Plan, receiver: &str) -> Plan {
+    Plan {
+        contents: Arc::new(vec![cluster::ledger::bytes_of(0, LIGHT_BYTES)]),
+        senders: 1,
+        receivers: vec![receiver.to_owned()],
+        in_flight: LIGHT_IN_FLIGHT,
+        rate: Some(LIGHT_PER_SECOND),
+        ..heavy.clone()
+    }
+}
+
+impl Build {
+    fn start(arguments: &ImagesArguments, program: PathBuf) -> Result<Build, String> {
+        let (mut started, options) =
+            start(arguments, Some(program.clone())).map_err(failed(&program.display().to_string()))?;
+        let cluster = &mut started.cluster;
+        let processes = cluster.numbers().into_iter().map(|number| cluster.process(number).id()).collect();
+        let names = Names::fixed(&options)?;
+        let mut client = Client::new(options.clone()).map_err(failed("client"))?;
+        let roles = arguments.leader.map_or_else(|| Role::value_variants().to_vec(), |role| vec![role]);
+        let of_role = |role| leader::receivers(&mut client, &names, arguments.receivers.max(1) + 1, Some(role));
+        let receivers: Vec<Vec<String>> = roles.into_iter().map(of_role).collect::<Result<_, _>>()?;
+        receivers.iter().flatten().try_for_each(|name| names.register(name, Kind::Ordered))?;
+        Ok(Build { program, started, options, processes, receivers })
+    }
+
+    fn measure(&self, plan: &Plan, light: Option<&Plan>, dir: &Path) -> Result<Turn, String> {
+        self.stream(&Plan { duration: plan.duration / 4, ..plan.clone() })?; // warms up
+        let before = Counts::now(&self.processes, dir);
+        let (heavy, light) = thread::scope(|scope| {
+            let light = light.map(|light| scope.spawn(|| self.stream(light)));
+            (self.stream(plan), light.map(|light| light.join().unwrap_or_else(|_| Err("a thread panicked".to_owned()))))
+        });
+        let (heavy, light) = (heavy?, light.transpose()?);
+        let images = heavy.times.len() as f64;
+        let [cpu, _, writes, flushes, _] = Counts::now(&self.processes, dir).since(before).each(images);
+        let counted = |each: f64| (each > 0.0 && each.is_finite()).then_some(each);
+        let light_us = |percentile| measured_us(&light.as_ref()?.accepted, percentile);
+        Ok([
+            heavy.times.last().map(|last| images / last.as_secs_f64()),
+            measured_us(&heavy.accepted, 50.0),
+            measured_us(&heavy.accepted, 99.0),
+            light_us(50.0),
+            light_us(99.0),
+            counted(cpu),
+            counted(writes),
+            counted(flushes),
+        ])
+    }
+
+    fn stream(&self, plan: &Plan) -> Result<Outcome, String> {
+        let outcome = stream::run(&self.options, plan)?;
+        if outcome.audit.is_good() {
+            Ok(outcome)
+        } else {
+            Err(format!("{}: {}", self.program.display(), outcome.audit))
+        }
+    }
+}
+
+impl Step {
+    fn values(&self, build: usize, figure: usize) -> Option<Spread> {
+        Spread::of(self.turns[build].iter().filter_map(|turn| turn[figure]))
+    }
+
+    /// The first build's figure, divided by that of another one.
+    fn ratios(&self, other: usize, figure: usize) -> Option<Spread> {
+        let pairs = self.turns[0].iter().zip(&self.turns[other]).filter(|_| other > 0);
+        Spread::of(pairs.filter_map(|(this, other)| Some(this[figure]? / other[figure]?)))
+    }
+
+    fn print(&self, builds: &[Build]) {
+        let mut head = vec![format!("{} in flight", self.in_flight), "this build".to_owned()];
+        head.extend(
+            builds[1..].iter().flat_map(|build| [build.program.display().to_string(), "this / that".to_owned()]),
+        );
+        let rows = FIGURES.iter().enumerate().filter_map(|(figure, &(_, label, decimals))| {
+            let mut row = vec![label.to_owned(), self.values(0, figure)?.text(decimals)];
+            for other in 1..builds.len() {
+                let cells = [(self.values(other, figure), decimals), (self.ratios(other, figure), 2)];
+                row.extend(cells.map(|(spread, decimals)| spread.map_or("-".to_owned(), |found| found.text(decimals))));
+            }
+            Some(row)
+        });
+        say!("\n{}", table(&Vec::from_iter(head.iter().map(String::as_str)), &Vec::from_iter(rows)));
+    }
+
+    fn json(&self, builds: &[Build]) -> Value {
+        let figures = |spread_of: &dyn Fn(usize) -> Option<Spread>| {
+            Value::from_iter(
+                FIGURES.iter().enumerate().map(|(at, (key, ..))| (*key, json!(spread_of(at).map(Spread::json)))),
+            )
+        };
+        let builds = builds.iter().enumerate().map(|(at, build)| {
+            json!({
+                "program": build.program.display().to_string(), "figures": figures(&|figure| self.values(at, figure)),
+                "ratios": (at > 0).then(|| figures(&|figure| self.ratios(at, figure))),
+            })
+        });
+        json!({ "in_flight": self.in_flight, "builds": Value::from_iter(builds) })
+    }
+}
+
+/// One figure over all turns.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Spread {
+    median: f64,
+    min: f64,
+    max: f64,
+}
+
+impl Spread {
+    fn of(values: impl Iterator<Item = f64>) -> Option<Spread> {
+        let mut values = Vec::from_iter(values);
+        values.sort_by(f64::total_cmp);
+        let (min, max) = (*values.first()?, *values.last()?);
+        Some(Spread { median: values[(values.len() - 1) / 2].midpoint(values[values.len() / 2]), min, max })
+    }
+
+    fn text(self, decimals: usize) -> String {
+        let [median, min, max] = [self.median, self.min, self.max].map(|value| shown(Some(value), decimals));
+        format!("{median} ({min}-{max})")
+    }
+
+    fn json(self) -> Value {
+        let [median, min, max] = [self.median, self.min, self.max].map(|value| (value * 1e3).round() / 1e3);
+        json!({ "median": median, "min": min, "max": max })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ratio_is_taken_within_each_turn() {
+        let turns = |rates: [Option<f64>; 4]| Vec::from(rates.map(|rate| [rate; FIGURES.len()]));
+        let this = turns([Some(200.0), Some(30.0), Some(100.0), Some(7.0)]);
+        let other = turns([Some(100.0), Some(10.0), Some(200.0), None]);
+        let step = Step { in_flight: 1, turns: vec![this, other] };
+        assert_eq!(step.ratios(1, 0), Some(Spread { median: 2.0, min: 0.5, max: 3.0 }));
+        assert_eq!(step.ratios(0, 0), None);
+        assert_eq!(step.values(0, 0), Some(Spread { median: 65.0, min: 7.0, max: 200.0 }));
+    }
+}

@@ -1,0 +1,186 @@
+//! `bench links`: images from one cluster to another, beside the same images within one cluster.
+//!
+//! ```text
+//! senders -> west -> relays -> [delay, half a round trip each way] -> east -> receivers
+//! ```
+//! Both clusters run on this machine, and each writes every image, so half of the local rate is the most that can be expected.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::node::units;
+use clap::Args;
+use client::{Client, Options, Routing, find_link};
+use cluster::Cluster;
+use proto::links::LinkAction;
+use serde_json::json;
+
+use crate::failure::failed;
+use crate::harness::{delay, node};
+use crate::report::numbers::table;
+use crate::report::{progress, shape};
+use crate::traffic::stream::{self, Outcome, Plan, There};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const RECEIVERS: usize = 4;
+/// Images under way of each sender.
+const IN_FLIGHT: usize = 4;
+/// Part of the local rate that a link must reach, without and with a delay.
+const BARS: [f64; 2] = [0.45, 0.35];
+
+/// `bench links`. Starts two clusters of three nodes on loopback. Exit code 1 if an image was lost, changed, or came twice or out of
+/// order.
+#[derive(Args, Debug)]
+pub struct LinksArguments {
+    /// Size of each image.
+    #[arg(long, default_value_t = 1 << 20, value_name = "SIZE", value_parser = units::size::<usize>)]
+    size: usize,
+    /// Sessions that send at the same time. One alone is measured, too.
+    #[arg(long, default_value_t = 32, value_name = "N")]
+    senders: usize,
+    /// Round trip between the clusters in the second measurement.
+    #[arg(long, default_value_t = 40, value_name = "MS", value_parser = units::whole::<u64>(units::MILLISECONDS, 0..=u64::MAX))]
+    round_trip_ms: u64,
+    /// How long to send in each measurement.
+    #[arg(long, default_value_t = 4.0, value_name = "SECONDS", value_parser = units::seconds)]
+    seconds: f64,
+    /// Directory for the nodes' data, which is removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// One measurement.
+struct Step {
+    what: String,
+    senders: usize,
+    outcome: Outcome,
+    bar: Option<f64>,
+}
+
+/// Measures and prints.
+pub fn run(arguments: &LinksArguments) -> Result<(), String> {
+    let contents = Arc::new((0..16).map(|number| cluster::ledger::bytes_of(number, arguments.size.max(1))).collect());
+    let plan = |senders: usize| Plan {
+        contents: Arc::clone(&contents),
+        senders,
+        receivers: (0..RECEIVERS).map(|number| format!("bench-{number}")).collect(),
+        in_flight: IN_FLIGHT,
+        rate: None,
+        duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
+        keys: None,
+        there: None,
+        backlog_max: None,
+    };
+    let west = prepare(arguments)?;
+    let west = start(west)?;
+    let options = west.options(Routing::Home, PATIENCE);
+    register(&options, &plan(1).receivers)?;
+    let counts = [arguments.senders.max(1), 1];
+    let mut steps = Vec::new();
+    for senders in counts {
+        progress::stage(format!("within a cluster, senders: {senders}"));
+        warm_up(&options, &plan(senders))?;
+        let outcome = stream::run(&options, &plan(senders))?;
+        steps.push(Step { what: "local".to_owned(), senders, outcome, bar: None });
+    }
+    for (at, round_trip) in [0, arguments.round_trip_ms].into_iter().enumerate() {
+        let mut east = prepare(arguments)?;
+        if round_trip > 0 {
+            delay(&east, Duration::from_millis(round_trip) / 2)?;
+        }
+        east = start(east)?;
+        let there = There { options: east.options(Routing::Home, PATIENCE), link: format!("east{at}") };
+        register(&there.options, &plan(1).receivers)?;
+        link(&options, &there, &plan(1).receivers)?;
+        for (senders, bar) in counts.into_iter().zip([Some(BARS[at]), None]) {
+            progress::stage(format!("over a link with a round trip of {round_trip} ms, senders: {senders}"));
+            let plan = Plan { there: Some(there.clone()), ..plan(senders) };
+            warm_up(&options, &plan)?;
+            let outcome = stream::run(&options, &plan)?;
+            steps.push(Step { what: format!("link, {round_trip} ms"), senders, outcome, bar });
+        }
+    }
+    report(arguments, &steps);
+    match steps.iter().find(|step| !step.outcome.audit.is_good()) {
+        Some(step) => Err(format!("{}, {} senders: {}", step.what, step.senders, step.outcome.audit)),
+        None => Ok(()),
+    }
+}
+
+fn warm_up(options: &Options, plan: &Plan) -> Result<(), String> {
+    stream::run(options, &Plan { duration: plan.duration / 4, ..plan.clone() }).map(|_| ())
+}
+
+fn prepare(arguments: &LinksArguments) -> Result<Cluster, String> {
+    let setup = node::setup(&arguments.dir, 1)?;
+    Cluster::prepare(setup).map_err(|problem| problem.to_string())
+}
+
+fn start(mut cluster: Cluster) -> Result<Cluster, String> {
+    let ready = cluster.start_all().and_then(|()| cluster.wait_ready(PATIENCE));
+    ready.map(|_| cluster).map_err(|problem| problem.to_string())
+}
+
+fn register(options: &Options, names: &[String]) -> Result<(), String> {
+    let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;
+    names.iter().try_for_each(|name| client.register(name).map(|_| ()).map_err(|error| error.to_string()))
+}
+
+fn link(options: &Options, there: &There, receivers: &[String]) -> Result<(), String> {
+    let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;
+    let link = find_link(&there.link, &there.options.nodes[0], "", PATIENCE).map_err(|error| error.to_string())?;
+    client.change_link(LinkAction::Add, link).map_err(|error| error.to_string())?;
+    register(options, &receivers.iter().map(|name| format!("{name}@{}", there.link)).collect::<Vec<_>>())
+}
+
+fn report(arguments: &LinksArguments, steps: &[Step]) {
+    let rate = |step: &Step| step.outcome.times.len() as f64 / step.outcome.delivered_in.as_secs_f64().max(1e-9);
+    let local = |step: &Step| {
+        let same = steps.iter().find(|other| other.what == "local" && other.senders == step.senders);
+        rate(step) / same.map_or(f64::NAN, rate)
+    };
+    if arguments.json {
+        let steps = steps.iter().map(|step| {
+            json!({ "what": step.what, "senders": step.senders, "images_per_second": rate(step), "share_of_local": local(step),
+                "bar": step.bar, "audit": step.outcome.audit.to_string() })
+        });
+        return shape::print_json(
+            shape::plain(1),
+            json!({ "image_bytes": arguments.size, "steps": steps.collect::<Vec<_>>() }),
+        );
+    }
+    shape::print(shape::plain(1));
+    say!("images of {} bytes; a second ends when all are delivered", arguments.size);
+    let rows = steps.iter().map(|step| {
+        let mb = rate(step) * arguments.size as f64 / 1e6;
+        let audit = if step.outcome.audit.is_good() { "good".to_owned() } else { step.outcome.audit.to_string() };
+        let (senders, share) = (step.senders.to_string(), format!("{:.0} %", local(step) * 100.0));
+        vec![step.what.clone(), senders, format!("{:.0}", rate(step)), format!("{mb:.0}"), share, audit]
+    });
+    let head = ["", "senders", "images/s", "MB/s", "of local", "audit"];
+    say!("{}", table(&head, &rows.collect::<Vec<_>>()));
+}
+
+/// Puts a delay in front of each node: the cluster tells its clients these addresses instead of its own.
+fn delay(cluster: &Cluster, by: Duration) -> Result<(), String> {
+    let fronts = cluster.numbers().into_iter().map(|number| {
+        let own = cluster.address(number).client.clone();
+        Ok((own.clone(), delay::front_of(own, by)?))
+    });
+    let fronts = fronts.collect::<Result<Vec<_>, String>>()?;
+    for number in cluster.numbers() {
+        let path = cluster.config_path(number);
+        let text = fs::read_to_string(&path).map_err(failed("configuration"))?;
+        let (head, mut members) = text.split_once("[[members]]").map(|(a, b)| (a, b.to_owned())).ok_or("no members")?;
+        for (own, front) in &fronts {
+            members = members.replace(own.as_str(), front);
+        }
+        fs::write(&path, format!("{head}[[members]]{members}")).map_err(failed("configuration"))?;
+    }
+    Ok(())
+}

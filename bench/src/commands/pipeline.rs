@@ -1,0 +1,103 @@
+//! `bench pipeline`: the stages that users build, each beside what limits it, turn by turn.
+//!
+//! A worker begins with a full pool. Its time lasts until its last result has reached a receiver, and that of a command until it ends.
+
+mod turns;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use ::node::units;
+use clap::Args;
+use serde_json::json;
+
+use self::turns::Turns;
+use crate::harness::{delay, node};
+use crate::report::numbers::{median, table};
+use crate::report::{progress, shape};
+use crate::traffic::ground::Ground;
+
+const ROUND_TRIP: Duration = Duration::from_millis(20);
+/// Each stage, and what it is compared with.
+const STAGES: [(&str, &str); 7] = [
+    ("one Python worker with small results", "bench images"),
+    ("the same at a round trip of 20 ms", "on loopback"),
+    ("one Python thread sends", "bench images"),
+    ("one Rust worker with small results", "without prefetch"),
+    ("helio work --jobs 4 -- wc -c {}", "xargs -P4"),
+    ("the same with --result-to and history", "xargs -P4"),
+    ("three pools in a row that pass on", "bench images"),
+];
+
+/// `bench pipeline`. Starts three nodes and a gateway on loopback. Exit code 1 if an image was lost, changed, or came twice or out of
+/// order.
+#[derive(Args, Debug)]
+pub struct PipelineArguments {
+    /// The program to measure [default: the `helio` beside this program]
+    #[arg(long, value_name = "FILE")]
+    helio: Option<PathBuf>,
+    /// A Python that can import `heliograph` and `awscrt`.
+    #[arg(long, default_value = "python3", value_name = "FILE")]
+    python: PathBuf,
+    /// Images of each turn.
+    #[arg(long, default_value_t = 2000, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    images: u64,
+    /// Size of each image; at least 16 bytes.
+    #[arg(long, default_value = "256K", value_name = "SIZE", value_parser = units::size::<usize>)]
+    size: usize,
+    /// Turns of each.
+    #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100))]
+    rounds: u64,
+    /// Directory for the nodes' data, which is removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Measures and prints.
+pub fn run(arguments: &PipelineArguments) -> Result<(), String> {
+    if arguments.size < turns::RESULT_BYTES {
+        return Err(format!("--size is at least {}", turns::RESULT_BYTES));
+    }
+    let helio = node::helio(arguments.helio.as_deref())?;
+    let ground = Ground::start(&arguments.dir, false, (arguments.size, 64, 2.0))?;
+    let turns = Turns::new(&ground, arguments.images, &arguments.python)?;
+    let near = ground.door.address().to_string();
+    let far = delay::front_of(near.clone(), ROUND_TRIP / 2)?;
+    turns.engine()?; // Files, connections and caches are ready after this.
+    let mut rounds = Vec::new();
+    for number in 1..=arguments.rounds {
+        progress::stage(format!("round {number} of {}", arguments.rounds));
+        let engine = turns.engine()?;
+        let python = turns.python_worker(&near)?;
+        let xargs = turns.xargs()?;
+        rounds.push([
+            [python, engine],
+            [turns.python_worker(&far)?, python],
+            [turns.python_sender(&near)?, engine],
+            [turns.rust_worker(client::limits::PREFETCH)?, turns.rust_worker(0)?],
+            [turns.command(&helio)?, xargs],
+            [turns.command_with_results(&helio)?, xargs],
+            [turns.three_pools()?, engine],
+        ]);
+    }
+    let mut objects = Vec::new();
+    let mut rows = Vec::new();
+    for (index, (stage, beside)) in STAGES.into_iter().enumerate() {
+        let [own, limit] =
+            [0, 1].map(|side| median(&mut Vec::from_iter(rounds.iter().map(|round| round[index][side]))));
+        objects.push(json!({ "stage": stage, "per_s": own, "beside": beside, "beside_per_s": limit }));
+        let share = format!("{:.0} %", own / limit * 100.0);
+        rows.push(vec![stage.into(), format!("{own:.0}"), beside.into(), format!("{limit:.0}"), share]);
+    }
+    if arguments.json {
+        shape::print_json(shape::plain(1), json!({ "stages": objects }));
+    } else {
+        shape::print(shape::plain(1));
+        say!("{}", table(&["", "images/s", "beside", "images/s", "share"], &rows));
+        say!("medians of {} rounds; lost 0, duplicates 0", arguments.rounds);
+    }
+    Ok(())
+}

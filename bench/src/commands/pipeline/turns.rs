@@ -1,0 +1,213 @@
+//! One turn of each stage. It returns images a second. Every image and result begins with its number.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use client::{Client, Image, Inbox, Outcome, PendingImage, Rules, Sender, Worker};
+
+use crate::failure::failed;
+use crate::traffic::ground::{Ground, PATIENCE, RECEIVER};
+
+/// A small result has so many of its image's first bytes.
+pub const RESULT_BYTES: usize = 16;
+const POOLS: [&str; 3] = ["first", "second", "third"];
+
+/// See the top of this file.
+pub struct Turns<'a> {
+    ground: &'a Ground,
+    images: u64,
+    python: &'a Path,
+}
+
+impl<'a> Turns<'a> {
+    pub fn new(ground: &'a Ground, images: u64, python: &'a Path) -> Result<Turns<'a>, String> {
+        let mut client = Client::new(ground.options.clone()).map_err(failed("client"))?;
+        for pool in POOLS {
+            client.configure(pool, true, Rules::default(), "").map_err(failed("registering"))?;
+        }
+        Ok(Turns { ground, images, python })
+    }
+
+    pub fn engine(&self) -> Result<f64, String> {
+        let (rate, audit) = self.ground.stream_rate()?;
+        if audit.is_good() { Ok(rate) } else { Err(audit.to_string()) }
+    }
+
+    pub fn python_worker(&self, gateway: &str) -> Result<f64, String> {
+        self.fill()?;
+        self.script(include_str!("work.py"), &[POOLS[0], RECEIVER, &format!("http://{gateway}")], RESULT_BYTES)
+    }
+
+    pub fn python_sender(&self, gateway: &str) -> Result<f64, String> {
+        let size = self.ground.image.len();
+        let arguments = [RECEIVER, &self.images.to_string(), &size.to_string(), &format!("http://{gateway}")];
+        self.script(include_str!("stream.py"), &arguments, size)
+    }
+
+    pub fn rust_worker(&self, prefetch: u32) -> Result<f64, String> {
+        self.fill()?;
+        let worker = self.worker(POOLS[0], RECEIVER)?.with_prefetch(prefetch);
+        self.work(vec![worker], |bytes| Outcome::result(bytes[..RESULT_BYTES].to_vec()), RESULT_BYTES)
+    }
+
+    pub fn three_pools(&self) -> Result<f64, String> {
+        self.fill()?;
+        let workers = POOLS.into_iter().zip([POOLS[1], POOLS[2], RECEIVER]).map(|(pool, to)| self.worker(pool, to));
+        let pass_on = |bytes: &[u8]| Outcome::pass_on().label("bytes", bytes.len());
+        self.work(workers.collect::<Result<_, _>>()?, pass_on, self.ground.image.len())
+    }
+
+    pub fn command(&self, helio: &Path) -> Result<f64, String> {
+        self.fill()?;
+        self.count_bytes(&mut self.work_command(helio, &[]))
+    }
+
+    /// The pool and the receiver of the results have the default history meanwhile.
+    pub fn command_with_results(&self, helio: &Path) -> Result<f64, String> {
+        let mut client = Client::new(self.ground.options.clone()).map_err(failed("client"))?;
+        client.retain_by_default(Duration::from_secs(86_400)).map_err(failed("the default history"))?;
+        self.fill()?;
+        let began = Instant::now();
+        let output = self.work_command(helio, &["--result-to", RECEIVER]).output().map_err(failed("the command"))?;
+        let rate = self.rate_since(began);
+        if !output.status.success() {
+            return Err(format!("helio work ended with {}", output.status));
+        }
+        let size = format!("{} ", self.ground.image.len());
+        self.receive_all(|bytes| bytes.starts_with(size.as_bytes()))?;
+        client.retain_by_default(Duration::ZERO).map_err(failed("the default history"))?;
+        self.check_empty().map(|()| rate)
+    }
+
+    fn work_command(&self, helio: &Path, flags: &[&str]) -> Command {
+        let mut command = Command::new(helio);
+        command.args(["work", POOLS[0], "--nodes", &self.ground.options.nodes.join(","), "--jobs", "4"]);
+        command.args(flags).args(["--", "wc", "-c", "{}"]).env_remove("HELIO_KEY");
+        command
+    }
+
+    /// The files are in the page cache.
+    pub fn xargs(&self) -> Result<f64, String> {
+        let folder = tempfile::tempdir().map_err(failed("a folder"))?;
+        let mut names = String::new();
+        for number in 0..self.images {
+            std::fs::write(folder.path().join(number.to_string()), &*self.ground.image).map_err(failed("a file"))?;
+            names += &format!("{number}\n");
+        }
+        std::fs::write(folder.path().join("names"), names).map_err(failed("a file"))?;
+        self.count_bytes(Command::new("xargs").args(["-P4", "-n1", "-a", "names", "wc", "-c"]).current_dir(&folder))
+    }
+
+    /// The command must run `wc -c` once for each image.
+    fn count_bytes(&self, command: &mut Command) -> Result<f64, String> {
+        let began = Instant::now();
+        let output = command.output().map_err(failed("the command"))?;
+        let rate = self.rate_since(began);
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let size = format!("{} ", self.ground.image.len());
+        let lines = BTreeSet::from_iter(printed.lines().filter(|line| line.starts_with(&size)));
+        if !output.status.success() || lines.len() as u64 != self.images {
+            return Err(format!(
+                "{command:?} ended with {} after {} of {} images",
+                output.status,
+                lines.len(),
+                self.images
+            ));
+        }
+        self.check_empty().map(|()| rate)
+    }
+
+    /// It says when it is ready, and begins after a line of input.
+    fn script(&self, script: &str, arguments: &[&str], bytes: usize) -> Result<f64, String> {
+        let mut command = Command::new(self.python);
+        command.args(["-B", "-c", script]).args(arguments).env_remove("HELIO_KEY");
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(failed("--python"))?;
+        let mut said = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+        let rate = match said.next() {
+            Some(Ok(_)) => writeln!(child.stdin.as_mut().expect("it is piped")).map_err(failed("Python")),
+            _ => Err("Python did not start: give --python with `heliograph` and `awscrt` installed".to_owned()),
+        };
+        let rate = rate.and_then(|()| self.receive(bytes));
+        if rate.is_err() {
+            let _ = child.kill(); // It may have ended.
+        }
+        let status = child.wait().map_err(failed("Python"))?;
+        let rate = rate?;
+        if status.success() { self.check_empty().map(|()| rate) } else { Err(format!("Python ended with {status}")) }
+    }
+
+    fn worker(&self, pool: &str, to: &str) -> Result<Worker, String> {
+        let worker = Worker::open(self.ground.options.clone(), pool).and_then(|worker| worker.with_name("bench"));
+        worker.and_then(|worker| worker.with_results_to(pool, &[to.to_owned()])).map_err(failed("worker"))
+    }
+
+    fn work(&self, workers: Vec<Worker>, function: fn(&[u8]) -> Outcome, bytes: usize) -> Result<f64, String> {
+        let stop = Arc::new(AtomicBool::new(false));
+        let start = |worker: Worker| {
+            let mut worker = worker.with_stop(stop.clone());
+            thread::spawn(move || worker.process(|_, bytes| Ok(function(&bytes))))
+        };
+        let threads: Vec<_> = workers.into_iter().map(start).collect();
+        let rate = self.receive(bytes);
+        stop.store(true, Ordering::Release);
+        for thread in threads {
+            thread.join().expect("it catches panics").map_err(failed("worker"))?;
+        }
+        rate.and_then(|rate| self.check_empty().map(|()| rate))
+    }
+
+    fn fill(&self) -> Result<(), String> {
+        let sender = Sender::connect(self.ground.options.clone(), "bench").map_err(failed("sender"))?;
+        let accepted = |pending: PendingImage| pending.wait().map(drop).map_err(failed("sending"));
+        let mut flying = VecDeque::new();
+        for number in 0..self.images {
+            let bytes = [&number.to_le_bytes(), &self.ground.image[8..]].concat();
+            flying
+                .push_back(sender.start(Image::from_bytes(bytes, "image").to([POOLS[0]])).map_err(failed("sending"))?);
+            flying.drain(..flying.len().saturating_sub(self.ground.in_flight)).try_for_each(accepted)?;
+        }
+        flying.into_iter().try_for_each(accepted)
+    }
+
+    /// Expects each image once, with that length. Pools have no order.
+    fn receive(&self, length: usize) -> Result<f64, String> {
+        let mut left = BTreeSet::from_iter((0..self.images).map(u64::to_le_bytes));
+        self.receive_all(|bytes| bytes.len() == length && left.remove(&bytes[..8]))
+    }
+
+    fn receive_all(&self, mut is_right: impl FnMut(&[u8]) -> bool) -> Result<f64, String> {
+        let began = Instant::now();
+        let mut inbox = Inbox::open(self.ground.options.clone(), RECEIVER).map_err(failed("receiver"))?;
+        for number in 0..self.images {
+            let image = inbox.receive(PATIENCE).map_err(failed("receiver"))?;
+            let image = image.ok_or_else(|| format!("image {number} did not come"))?;
+            if !is_right(&image.bytes) {
+                return Err(format!("a wrong or repeated image came after {number} others"));
+            }
+            inbox.acknowledge(image.head.seq).map_err(failed("receiver"))?;
+        }
+        let rate = self.rate_since(began);
+        inbox.flush(PATIENCE).map(|_| rate).map_err(failed("receiver"))
+    }
+
+    fn check_empty(&self) -> Result<(), String> {
+        let mut client = Client::new(self.ground.options.clone()).map_err(failed("client"))?;
+        for name in POOLS.into_iter().chain([RECEIVER]) {
+            let left = client.inbox(name).map_err(failed("listing"))?.images;
+            if left > 0 {
+                return Err(format!("{left} images are left in {name}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn rate_since(&self, began: Instant) -> f64 {
+        self.images as f64 / began.elapsed().as_secs_f64()
+    }
+}

@@ -1,0 +1,189 @@
+//! The results of `bench scaling --bandwidth`: as text, JSON, a plot and a page.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use cluster::Shape;
+use serde_json::{Value, json};
+
+use super::trial::{CAMERAS_OF_A_NODE, Measured, Trial};
+use crate::commands::scaling::case::{Case, Destination, name_of};
+use crate::commands::scaling::results::{BUILDS, Point, Results};
+use crate::report::chart::{Axis, Chart, Line, Style};
+use crate::report::numbers::{median, round, shown, table};
+use crate::report::{page, shape};
+
+const HEAD: [&str; 10] =
+    ["load", "nodes", "cores", "build", "images/s", "growth", "allowed/s", "% of that", "enters nodes", "is written"];
+
+pub struct Rates<'a> {
+    pub trial: &'a Trial,
+    pub programs: &'a [PathBuf],
+    pub rounds: usize,
+    /// In the order of their cases.
+    pub points: Vec<Point<Measured>>,
+}
+
+/// The medians of one build at one point.
+struct Figures {
+    rate: f64,
+    growth: f64,
+    allowed: f64,
+    entered: Option<f64>,
+    written: Option<f64>,
+}
+
+impl Measured {
+    fn rate(&self) -> f64 {
+        self.images as f64 / self.seconds
+    }
+
+    fn times(&self, bytes: u64) -> Option<f64> {
+        (bytes > 0 && self.accepted_bytes > 0).then(|| bytes as f64 / self.accepted_bytes as f64)
+    }
+}
+
+impl Results for Rates<'_> {
+    fn print(&self) {
+        say!("{}", self.title());
+        say!("{}", table(&HEAD, &self.rows()));
+        say!("{}", self.remarks().join("\n"));
+    }
+
+    fn json(&self) -> Value {
+        let Trial { bits_per_second, load, copies, restarts, duration, .. } = self.trial;
+        let programs = BUILDS.into_iter().zip(self.programs.iter().map(|path| path.display().to_string()));
+        json!({
+            "bits_per_second": bits_per_second, "in_flight": load.in_flight, "image_bytes": load.image.len(),
+            "copies": copies, "restart": restarts, "seconds": duration.as_secs_f64(), "rounds": self.rounds,
+            "programs": Value::from_iter(programs),
+            "points": Value::from_iter(self.points.iter().map(|point| self.point_json(point))),
+        })
+    }
+
+    fn html(&self) -> String {
+        page::html(&self.title(), &self.charts(), &HEAD, &self.rows(), &self.remarks())
+    }
+
+    /// One for each load, all on the same scale.
+    fn charts(&self) -> Vec<Chart> {
+        let rates = self.points.iter().flat_map(|point| point.builds.iter().flatten().map(Measured::rate));
+        let rate_max = rates.chain(self.points.iter().map(|point| self.trial.allowed(point.case))).fold(1.0, f64::max);
+        let nodes = BTreeSet::from_iter(self.points.iter().map(|point| point.case.nodes).chain([0]));
+        let loads = self.points.chunk_by(|one, next| one.case.load() == next.case.load());
+        let charts = loads.map(|points| Chart {
+            title: format!("{}: images {} a second", points[0].case.load(), verb_of(points[0].case)),
+            x_title: "nodes",
+            x: Axis(nodes.iter().map(|&nodes| (nodes as f64, nodes.to_string())).collect()),
+            y: Axis::upto(rate_max),
+            lines: self.lines(points),
+        });
+        charts.collect()
+    }
+}
+
+impl Rates<'_> {
+    fn figures(&self, point: &Point<Measured>, build: usize) -> Figures {
+        let middle = |point: &Point<Measured>, of: &dyn Fn(&Measured) -> Option<f64>| {
+            let mut values = Vec::from_iter(point.builds[build].iter().filter_map(of));
+            (!values.is_empty()).then(|| median(&mut values))
+        };
+        let rate_at = |point| middle(point, &|run| Some(run.rate())).unwrap_or(0.0);
+        let is_alike = |other: &&Point<Measured>| Case { nodes: point.case.nodes, ..other.case } == point.case;
+        Figures {
+            rate: rate_at(point),
+            growth: rate_at(point) / rate_at(self.points.iter().find(is_alike).unwrap_or(point)),
+            allowed: self.trial.allowed(point.case),
+            entered: middle(point, &|run| run.times(run.entered_bytes)),
+            written: middle(point, &|run| run.times(run.written_bytes)),
+        }
+    }
+
+    fn point_json(&self, point: &Point<Measured>) -> Value {
+        let Case { to, from, nodes, cores } = point.case;
+        let mut object = json!({
+            "to": name_of(&to), "from": name_of(&from), "cameras": self.trial.cameras_of(point.case),
+            "shape": shape::json(Shape { nodes, cores, has_keys: true, has_history: true, drives: 1 }),
+            "allowed_per_second": round(self.trial.allowed(point.case)),
+        });
+        for (build, runs) in point.builds.iter().enumerate() {
+            let Figures { rate, growth, entered, written, .. } = self.figures(point, build);
+            let runs = runs.iter().map(|run| {
+                json!({
+                    "images": run.images, "seconds": run.seconds, "accepted_bytes": run.accepted_bytes,
+                    "entered_bytes": run.entered_bytes, "written_bytes": run.written_bytes,
+                    "leader_changed": !run.has_same_leader,
+                })
+            });
+            object[BUILDS[build]] = json!({
+                "images_per_second": round(rate), "growth": growth, "times_entered": entered, "times_written": written,
+                "runs": Value::from_iter(runs),
+            });
+        }
+        object
+    }
+
+    fn lines(&self, points: &[Point<Measured>]) -> Vec<Line> {
+        let label = format!("what {} Mbit/s a node allow", self.trial.bits_per_second as f64 / 1e6);
+        let allowed = points.iter().map(|point| (point.case.nodes as f64, self.trial.allowed(point.case)));
+        let mut lines = vec![Line { style: Style { label, color: 2, is_dashed: true }, points: allowed.collect() }];
+        let all_cores = BTreeSet::from_iter(points.iter().map(|point| point.case.cores));
+        for &cores in &all_cores {
+            for (build, name) in ["measured", "other build"].into_iter().enumerate().take(self.programs.len()) {
+                let label = if all_cores.len() > 1 { format!("{name}, cores={cores}") } else { name.to_owned() };
+                let color = lines.len() - usize::from(lines.len() <= 2);
+                let own = points.iter().filter(|point| point.case.cores == cores);
+                let points = own.map(|point| (point.case.nodes as f64, self.figures(point, build).rate)).collect();
+                lines.push(Line { style: Style { label, color, is_dashed: false }, points });
+            }
+        }
+        lines
+    }
+
+    fn title(&self) -> String {
+        let Trial { bits_per_second, cameras, load, copies, restarts, .. } = self.trial;
+        format!(
+            "bandwidth={}Mbit cameras={} in-flight={} size={} copies={copies} keys=on history=on rounds={}{}",
+            *bits_per_second as f64 / 1e6,
+            cameras.map_or(format!("{CAMERAS_OF_A_NODE}/node"), |count| count.to_string()),
+            load.in_flight,
+            load.image.len(),
+            self.rounds,
+            if *restarts { ", after a rolling restart" } else { "" },
+        )
+    }
+
+    fn rows(&self) -> Vec<Vec<String>> {
+        let mut rows = Vec::new();
+        for point @ Point { case, builds } in &self.points {
+            for (build, name) in BUILDS.into_iter().enumerate().take(builds.len()) {
+                let Figures { rate, growth, allowed, entered, written } = self.figures(point, build);
+                let mut row = vec![case.load(), case.nodes.to_string(), case.cores.to_string(), name.to_owned()];
+                let decimals = usize::from(allowed < 20.0);
+                row.extend([shown(Some(rate), decimals), shown(Some(growth).filter(|it| it.is_finite()), 2)]);
+                row.extend([shown(Some(allowed), decimals), shown(Some(100.0 * rate / allowed), 0)]);
+                row.extend([shown(entered, 2), shown(written, 2)]);
+                rows.push(row);
+            }
+        }
+        rows
+    }
+
+    fn remarks(&self) -> Vec<String> {
+        let mut remarks = vec![
+            "images/s: delivered, or accepted by a pool without workers; growth: relative to the smallest cluster"
+                .to_owned(),
+            "allowed/s: if each copy entered one node, and the network carried nothing else".to_owned(),
+            "enters nodes, is written: bytes on the network and on the disks, for each accepted byte".to_owned(),
+        ];
+        let programs = BUILDS.into_iter().zip(self.programs);
+        remarks.extend(programs.map(|(build, program)| format!("{build} build: {}", program.display())));
+        let changed = self.points.iter().filter(|point| point.builds.iter().flatten().any(|run| !run.has_same_leader));
+        remarks.extend(changed.map(|point| format!("{}: the leader changed during a run", point.case)));
+        remarks
+    }
+}
+
+fn verb_of(case: Case) -> &'static str {
+    if case.to == Destination::Pool { "accepted" } else { "delivered" }
+}

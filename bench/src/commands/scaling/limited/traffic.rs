@@ -1,0 +1,234 @@
+//! Cameras and receivers that run until a measurement ends, and the check that every accepted image has arrived.
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{self, ScopedJoinHandle};
+use std::time::{Duration, Instant};
+
+use client::{Client, Inbox, KeySource, MemorySource, Options, Sender, Worker};
+
+use super::load::{Acceptance, Load};
+use super::python::Python;
+use crate::commands::scaling::case::{Case, Destination, Language};
+use crate::commands::scaling::subject::Subject;
+use crate::commands::scaling::trial::POOL;
+use crate::failure::failed;
+use crate::harness::keys;
+use crate::harness::names::{Kind, Names};
+use crate::traffic::ground::PATIENCE;
+use crate::traffic::stream::Audit;
+use crate::traffic::tally::Tally;
+
+const WORKERS_OF_A_NODE: usize = 2;
+/// How often a thread that waits looks whether the run is over.
+const LOOK: Duration = Duration::from_millis(20);
+const READER_LOOK: Duration = Duration::from_millis(500);
+
+/// See the top of this file.
+pub struct Traffic<'a> {
+    case: Case,
+    load: &'a Load,
+    options: Options,
+    gateways: Vec<String>,
+    keys: Vec<PathBuf>, // of each camera
+    queues: Vec<Queue>,
+    accepted: AtomicU64,
+    received: AtomicU64,
+    tally: Mutex<Tally>,
+    stops_sending: AtomicBool,
+    stops_reading: AtomicBool,
+}
+
+/// An inbox or a pool.
+struct Queue {
+    name: String,
+    backlog: AtomicU64, // submitted and not yet received
+}
+
+impl<'a> Traffic<'a> {
+    /// Registers the names, and makes the cameras' keys in `folder`.
+    pub fn prepare(
+        case: Case,
+        cameras: usize,
+        load: &'a Load,
+        subject: &Subject,
+        folder: &Path,
+    ) -> Result<Self, String> {
+        let names = Names::fixed(&subject.options)?;
+        let queues = match case.to {
+            Destination::Inboxes => Vec::from_iter((0..cameras).map(|camera| names.of(&camera.to_string()))),
+            _ => vec![POOL.to_owned()],
+        };
+        for name in &queues {
+            names.register(name, if case.to == Destination::Inboxes { Kind::Ordered } else { Kind::Pool })?;
+        }
+        let tokens = keys::grant_cameras(&subject.options, cameras, &names.of("*"))?;
+        Ok(Traffic {
+            case,
+            load,
+            options: subject.options.clone(),
+            gateways: subject.gateways.clone(),
+            keys: keys::write_camera_files(folder, &tokens)?,
+            queues: queues.into_iter().map(|name| Queue { name, backlog: AtomicU64::new(0) }).collect(),
+            accepted: AtomicU64::new(0),
+            received: AtomicU64::new(0),
+            tally: Mutex::default(),
+            stops_sending: AtomicBool::new(false),
+            stops_reading: AtomicBool::new(false),
+        })
+    }
+
+    pub fn has_readers(&self) -> bool {
+        self.case.to != Destination::Pool
+    }
+
+    pub fn accepted(&self) -> u64 {
+        self.accepted.load(Relaxed)
+    }
+
+    pub fn received(&self) -> u64 {
+        self.received.load(Relaxed)
+    }
+
+    /// Images flow while `measure` runs. Fails if one is lost, repeated, changed or out of order.
+    pub fn run_beside<T>(&self, measure: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+        let is_python = self.case.from == Language::Python;
+        let python = is_python.then(|| Python::start(self.load, &self.gateways, &self.keys)).transpose()?;
+        let python = python.as_ref();
+        let readers = match self.case.to {
+            Destination::Inboxes => self.queues.len(),
+            Destination::Workers => WORKERS_OF_A_NODE * self.case.nodes as usize,
+            _ => 0,
+        };
+        let (measured, counts) = thread::scope(|scope| {
+            let readers = Vec::from_iter((0..readers).map(|number| scope.spawn(move || self.read(number))));
+            let cameras = (0..self.keys.len()).map(|number| scope.spawn(move || self.camera(number, python)));
+            let cameras = Vec::from_iter(cameras);
+            let measured = measure();
+            self.stops_sending.store(true, Relaxed);
+            let counts = join(cameras);
+            if self.has_readers() {
+                await_count(|| self.received(), self.accepted());
+            }
+            self.stops_reading.store(true, Relaxed);
+            join(readers).and_then(|_| Ok((measured?, counts?)))
+        })?;
+        self.check(&counts).map(|()| measured)
+    }
+
+    /// Waits until as many images are accepted as all cameras have in flight. Before that, programs start and queues
+    /// fill: the network carries images that do not count yet.
+    pub fn await_flow(&self) {
+        await_count(|| self.accepted(), (self.keys.len() * self.load.in_flight) as u64);
+    }
+
+    fn check(&self, counts: &[u64]) -> Result<(), String> {
+        if !self.has_readers() {
+            let mut client = Client::new(self.options.clone()).map_err(failed("client"))?;
+            let (accepted, waiting) = (self.accepted(), client.inbox(POOL).map_err(failed(POOL))?.images);
+            return (waiting == accepted)
+                .then_some(())
+                .ok_or(format!("{accepted} images were accepted, but {waiting} wait"));
+        }
+        let mut audit: Audit = self.tally.lock().unwrap_or_else(PoisonError::into_inner).judge(counts);
+        // Workers and the threads of a Python camera keep no order.
+        if self.case.to == Destination::Workers || self.case.from == Language::Python {
+            audit.out_of_order = 0;
+        }
+        if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
+    }
+
+    /// Returns how many of its images were accepted.
+    fn camera(&self, number: usize, python: Option<&Python>) -> Result<u64, String> {
+        let queue = &self.queues[number % self.queues.len()];
+        if let Some(python) = python {
+            return self.send(queue, |count| python.submit(number, count, &queue.name));
+        }
+        let name = format!("camera-{number}");
+        let options = Options { key: Some(KeySource::File(self.keys[number].clone())), ..self.options.clone() };
+        let sender = Sender::connect(options, &name).map_err(failed(&name))?;
+        let receivers = [queue.name.clone()];
+        self.send(queue, |count| {
+            let source = Arc::new(MemorySource(self.load.image.clone()));
+            let pending = sender.submit(source, &format!("{number}.{count}"), &receivers).map_err(failed(&name))?;
+            Ok(Box::new(|| pending.wait().map(drop).map_err(failed(&name))))
+        })
+    }
+
+    /// Waits for readers that fall behind, so that the rate is one that can last.
+    fn send<'s>(&self, queue: &Queue, submit: impl Fn(u64) -> Result<Acceptance<'s>, String>) -> Result<u64, String> {
+        let backlog_max = ((2 * self.load.in_flight + 8) * self.keys.len() / self.queues.len()) as u64;
+        let may_submit = || !self.has_readers() || queue.backlog.load(Relaxed) < backlog_max;
+        let mut pending = VecDeque::new();
+        let mut count = 0;
+        loop {
+            let stops = self.stops_sending.load(Relaxed);
+            while !stops && pending.len() < self.load.in_flight && may_submit() {
+                queue.backlog.fetch_add(1, Relaxed);
+                pending.push_back(submit(count)?);
+                count += 1;
+            }
+            match pending.pop_front() {
+                Some(acceptance) => {
+                    acceptance()?;
+                    self.accepted.fetch_add(1, Relaxed);
+                }
+                None if stops => return Ok(count),
+                None => thread::sleep(LOOK),
+            }
+        }
+    }
+
+    fn read(&self, number: usize) -> Result<(), String> {
+        let queue = &self.queues[number % self.queues.len()];
+        let note = |name: &str, bytes: &[u8]| {
+            self.tally.lock().unwrap_or_else(PoisonError::into_inner).note(name, bytes == *self.load.image);
+            self.received.fetch_add(1, Relaxed);
+            _ = queue.backlog.fetch_update(Relaxed, Relaxed, |backlog| backlog.checked_sub(1));
+        };
+        if self.case.to == Destination::Workers {
+            let worker =
+                Worker::open(self.options.clone(), POOL).and_then(|it| it.with_name(&format!("worker-{number}")));
+            let mut worker = worker.map_err(failed("a worker"))?;
+            while !self.stops_reading.load(Relaxed) {
+                let outcome = worker.run_until_idle(READER_LOOK, |job, bytes| {
+                    note(&job.head.name, &bytes);
+                    Ok(None)
+                });
+                outcome.map_err(failed("a worker"))?;
+            }
+            return Ok(());
+        }
+        let mut inbox = Inbox::open(self.options.clone(), &queue.name).map_err(failed(&queue.name))?;
+        while !self.stops_reading.load(Relaxed) {
+            if let Some(delivery) = inbox.receive(READER_LOOK).map_err(failed(&queue.name))? {
+                note(&delivery.head.name, &delivery.bytes);
+                inbox.acknowledge(delivery.head.seq).map_err(failed(&queue.name))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Waits until a count reaches `goal`, or stops growing.
+fn await_count(count: impl Fn() -> u64, goal: u64) {
+    let mut reached = count();
+    let mut progressed_at = Instant::now();
+    while reached < goal && progressed_at.elapsed() < PATIENCE {
+        thread::sleep(LOOK);
+        if count() > reached {
+            reached = count();
+            progressed_at = Instant::now();
+        }
+    }
+}
+
+/// Waits for all, also after a failure.
+fn join<T>(threads: Vec<ScopedJoinHandle<'_, Result<T, String>>>) -> Result<Vec<T>, String> {
+    let outcomes =
+        threads.into_iter().map(|thread| thread.join().unwrap_or_else(|_| Err("a thread panicked".to_owned())));
+    Vec::from_iter(outcomes).into_iter().collect()
+}

@@ -1,0 +1,153 @@
+//! One run: a new cluster on a limited network, a warm-up, and the counts of the measured time.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use cluster::Setup;
+use cluster::network::{NODES_MAX, Network};
+
+use super::load::Load;
+use super::traffic::Traffic;
+use crate::commands::scaling::case::{Case, Destination};
+use crate::commands::scaling::subject::{self, Subject};
+use crate::failure::failed;
+use crate::harness::keys;
+use crate::measure::leader::Leader;
+use crate::measure::load;
+
+/// Unless `--cameras` is given.
+pub const CAMERAS_OF_A_NODE: usize = 4;
+/// The least warm-up once images flow: senders move to their homes, and a busy inbox is spread.
+const WARM_UP: Duration = Duration::from_secs(3);
+/// The bandwidth must allow so many in the measured time.
+const IMAGES_MIN: usize = 50;
+/// After a rolling restart, cameras get this long to return to their nodes.
+const AFTER_RESTART: Duration = Duration::from_secs(20);
+
+/// What all runs have in common.
+pub struct Trial {
+    pub bits_per_second: u64,
+    pub cameras: Option<usize>,
+    pub load: Load,
+    pub copies: u8,
+    pub restarts: bool,
+    pub duration: Duration,
+    pub dir: PathBuf,
+}
+
+/// What happened during the measured time of one run.
+#[derive(Clone, Copy)]
+pub struct Measured {
+    pub seconds: f64,
+    /// Delivered, or accepted if nobody receives.
+    pub images: u64,
+    pub accepted_bytes: u64,
+    pub entered_bytes: u64,
+    pub written_bytes: u64,
+    pub has_same_leader: bool,
+}
+
+/// The counts so far.
+struct Totals {
+    at: Instant,
+    accepted: u64,
+    received: u64,
+    entered_bytes: u64,
+    written_bytes: u64,
+}
+
+impl Trial {
+    /// Finds what cannot be measured, before anything starts.
+    pub fn check(&self, cases: &BTreeSet<Case>) -> Result<(), String> {
+        let free = ::disk::machine::free_bytes(&self.dir).map_err(failed(&self.dir.display().to_string()))?;
+        for case in cases {
+            if !matches!(case.to, Destination::Inboxes | Destination::Pool | Destination::Workers) {
+                return Err("with --bandwidth, --to takes inboxes, pool and workers".to_owned());
+            }
+            if case.nodes > NODES_MAX || self.restarts && case.nodes < 3 {
+                return Err(format!("with --bandwidth, --nodes takes at most {NODES_MAX}; --restart needs at least 3"));
+            }
+            if case.nodes < self.copies.into() {
+                return Err(format!("{} copies need as many nodes: lower --copies, or raise --nodes", self.copies));
+            }
+            // Images that are under way at either end would distort the counts.
+            let in_flight = self.cameras_of(*case) * self.load.in_flight;
+            let seconds_min = IMAGES_MIN.max(in_flight) as f64 / self.allowed(*case);
+            if self.duration.as_secs_f64() < seconds_min {
+                return Err(format!(
+                    "{case} would carry too few images to give a rate: use --seconds {} or more, or raise --bandwidth",
+                    seconds_min.ceil()
+                ));
+            }
+            let seconds = (self.warm_up() + self.duration).as_secs_f64();
+            let bytes = seconds * (case.nodes * self.bits_per_second / 8) as f64;
+            if bytes > (free / 2) as f64 {
+                let gib = bytes / f64::from(1 << 30);
+                return Err(format!(
+                    "{case} may store {gib:.0} GiB, over half of the free space: lower --bandwidth or --seconds, or choose another --dir"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Images a second, if each entered as many nodes as it has copies, and nothing else used the network.
+    pub fn allowed(&self, case: Case) -> f64 {
+        let copies = u64::from(self.copies);
+        (case.nodes * self.bits_per_second / 8) as f64 / (copies * self.load.image.len() as u64) as f64
+    }
+
+    pub fn cameras_of(&self, case: Case) -> usize {
+        self.cameras.unwrap_or(CAMERAS_OF_A_NODE * case.nodes as usize)
+    }
+
+    pub fn run(&self, case: Case, program: &Path) -> Result<Measured, String> {
+        let folder = keys::make(case.nodes)?;
+        let network = Network::make(case.nodes).map_err(|problem| problem.0)?;
+        let setup = subject::setup(case, self.copies, program, folder.path())?;
+        let setup = Setup { parent: Some(self.dir.clone()), places: network.places(), ..setup };
+        let mut subject = Subject::start(case, setup).map_err(|problem| problem.0)?;
+        let traffic = Traffic::prepare(case, self.cameras_of(case), &self.load, &subject, folder.path())?;
+        network.limit(self.bits_per_second).map_err(|problem| problem.0)?;
+        let measured = traffic.run_beside(|| self.measure(&mut subject, &network, &traffic));
+        subject.cluster.check_alive().map_err(|problem| problem.0)?;
+        measured
+    }
+
+    fn warm_up(&self) -> Duration {
+        WARM_UP.max(self.duration / 4)
+    }
+
+    fn measure(&self, subject: &mut Subject, network: &Network, traffic: &Traffic<'_>) -> Result<Measured, String> {
+        traffic.await_flow();
+        thread::sleep(self.warm_up());
+        if self.restarts {
+            subject.restart().map_err(|problem| problem.0)?;
+            thread::sleep(AFTER_RESTART);
+        }
+        let totals = || {
+            Ok::<_, String>(Totals {
+                at: Instant::now(),
+                accepted: traffic.accepted(),
+                received: traffic.received(),
+                entered_bytes: network.entered_bytes().map_err(|problem| problem.0)?,
+                written_bytes: subject.process_ids().into_iter().map(|id| load::figure(id, "io", "write_bytes:")).sum(),
+            })
+        };
+        let leader = Leader::now(&subject.options);
+        let before = totals()?;
+        thread::sleep(self.duration);
+        let after = totals()?;
+        let accepted = after.accepted - before.accepted;
+        Ok(Measured {
+            seconds: (after.at - before.at).as_secs_f64(),
+            images: if traffic.has_readers() { after.received - before.received } else { accepted },
+            accepted_bytes: accepted * self.load.image.len() as u64,
+            entered_bytes: after.entered_bytes - before.entered_bytes,
+            written_bytes: after.written_bytes - before.written_bytes,
+            has_same_leader: leader.zip(Leader::now(&subject.options)).is_some_and(|(then, now)| now.is_still(then)),
+        })
+    }
+}

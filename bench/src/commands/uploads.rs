@@ -1,0 +1,123 @@
+//! `bench uploads`: single HTTP requests to the gateway of one node, as one measures an object store.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ::node::units;
+use clap::{Args, value_parser};
+use client::{Client, Routing};
+use cluster::address::{free_ports, own_address};
+use cluster::{Cluster, Problem, Setup, Shape, problem};
+use serde_json::json;
+
+use crate::failure::failed;
+use crate::harness::node;
+use crate::measure::load::Snapshot;
+use crate::report::numbers::{median, round, table};
+use crate::report::{progress, shape};
+use crate::traffic::ground::{PATIENCE, RECEIVER};
+use crate::traffic::sending::post_to;
+use crate::traffic::tally::beside_receiver;
+
+/// `bench uploads`. Exit code 1 if an image is missing or wrong.
+#[derive(Args, Debug)]
+pub struct UploadsArguments {
+    /// Sizes of the images.
+    #[arg(long, value_delimiter = ',', default_value = "64K,1M,5M", value_name = "SIZE,...")]
+    #[arg(value_parser = units::size::<usize>)]
+    size: Vec<usize>,
+    /// Connections, each with one request at a time.
+    #[arg(long, default_value_t = 16, value_name = "N", value_parser = value_parser!(u16).range(1..=512))]
+    connections: u16,
+    /// Length of each turn. Its images stay on the disk until it ends.
+    #[arg(long, default_value_t = 2.0, value_name = "SECONDS", value_parser = units::seconds)]
+    seconds: f64,
+    /// Turns of each size, after one that warms up; the results are their medians.
+    #[arg(long, default_value_t = 3, value_name = "N", value_parser = value_parser!(u16).range(1..=100))]
+    rounds: u16,
+    /// The program that runs the node [default: the `helio` beside this program]
+    #[arg(long, value_name = "PROGRAM")]
+    helio: Option<PathBuf>,
+    /// Another build of `helio` to compare with. The two take turns.
+    #[arg(long, value_name = "PROGRAM")]
+    beside: Option<PathBuf>,
+    /// Directory for the node's data, which is removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// A node that is ready.
+struct Subject {
+    cluster: Cluster,
+    gateway: SocketAddr,
+}
+
+/// Measures and prints.
+pub fn run(arguments: &UploadsArguments) -> Result<(), String> {
+    arguments.size.iter().try_for_each(|&size| node::check_size(size))?;
+    let programs = node::builds(arguments.helio.as_deref(), arguments.beside.as_deref())?;
+    let subjects: Vec<Subject> =
+        programs.iter().map(|program| Subject::start(program, &arguments.dir)).collect::<Result<_, _>>()?;
+    let (mut rows, mut results) = (Vec::new(), Vec::new());
+    for &size in &arguments.size {
+        let image = cluster::ledger::bytes_of(1, size);
+        let mut turns = vec![Vec::new(); subjects.len()];
+        for number in 0..=arguments.rounds {
+            progress::stage(format!("{size} bytes, round {number} of {}", arguments.rounds));
+            // The builds take turns at going first.
+            for build in (0..subjects.len()).map(|turn| (turn + usize::from(number)) % subjects.len()) {
+                turns[build].push(subjects[build].turn(arguments, &image)?);
+            }
+        }
+        for (build, turns) in ["this", "other"].into_iter().zip(turns) {
+            let [rate, cpu_us] = [0, 1].map(|at| median(&mut Vec::from_iter(turns[1..].iter().map(|turn| turn[at]))));
+            rows.push(vec![size.to_string(), build.to_owned(), format!("{rate:.0}"), format!("{cpu_us:.0}")]);
+            results.push(json!({
+                "image_bytes": size, "build": build, "images_per_second": round(rate), "node_cpu_us": round(cpu_us),
+            }));
+        }
+    }
+    let shape = Shape { nodes: 1, ..shape::plain(1) };
+    if arguments.json {
+        shape::print_json(shape, json!({ "connections": arguments.connections, "results": results }));
+    } else {
+        shape::print(shape);
+        say!("connections={} rounds={}", arguments.connections, arguments.rounds);
+        say!("{}", table(&["bytes", "build", "uploads/s", "CPU us of the node for each"], &rows));
+    }
+    Ok(())
+}
+
+impl Subject {
+    fn start(program: &Path, dir: &Path) -> Result<Subject, String> {
+        let program = std::path::absolute(program).map_err(failed("the program"))?;
+        let setup = Setup { program, nodes: 1, ..node::setup(dir, 1)? };
+        let start = || -> Result<Subject, Problem> {
+            let mut cluster = Cluster::prepare(setup)?;
+            let ip = own_address();
+            let gateway = SocketAddr::from((ip, free_ports(ip, 1).map_err(problem("a port for HTTP"))?[0]));
+            cluster.start_node_with(1, &["--http", &gateway.to_string()])?;
+            cluster.wait_ready(PATIENCE)?;
+            let client = Client::new(cluster.options(Routing::Home, PATIENCE));
+            client.and_then(|mut client| client.register(RECEIVER)).map_err(problem("register"))?;
+            Ok(Subject { cluster, gateway })
+        };
+        start().map_err(|problem| problem.0)
+    }
+
+    /// Uploads a second, and the node's microseconds of CPU time for each. Afterwards all images are received.
+    fn turn(&self, arguments: &UploadsArguments, image: &[u8]) -> Result<[f64; 2], String> {
+        let process = Vec::from_iter(self.cluster.process_id(1));
+        let senders = vec![("bench".to_owned(), None); arguments.connections.into()];
+        let before = Snapshot::now(&process);
+        let sent =
+            post_to(self.gateway, senders, image, Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)))?;
+        let figures = [sent.rate(), before.own_us_until(Snapshot::now(&process)) / sent.images() as f64];
+        let (_, audit) = beside_receiver(&self.cluster.options(Routing::Home, PATIENCE), image, || Ok(sent))?;
+        if audit.is_good() { Ok(figures) } else { Err(audit.to_string()) }
+    }
+}

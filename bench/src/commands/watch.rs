@@ -1,0 +1,261 @@
+//! `bench watch`: a watched folder beside `helio send`, its delay, and the cost of files that stay.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Lines, PipeReader};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use client::{Client, Routing};
+use cluster::ledger::bytes_of;
+use cluster::{Cluster, Process};
+use proto::ids::InboxSeq;
+
+use crate::failure::failed;
+use crate::harness::node;
+use crate::report::numbers::{median, table};
+use crate::report::{progress, shape};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const RECEIVER: &str = "bench";
+const SETTLE: Duration = Duration::from_millis(200);
+const NEW_FILES: u64 = 50;
+const DROP_EVERY: usize = 20_000;
+/// Of the times in `/proc`.
+const TICKS_A_SECOND: f64 = 100.0;
+
+/// `bench watch`. Starts three nodes on loopback. Exit code 1 unless each file was accepted once.
+#[derive(Args, Debug)]
+pub struct WatchArguments {
+    /// The program to measure [default: the `helio` beside this program]
+    #[arg(long, value_name = "FILE")]
+    helio: Option<PathBuf>,
+    /// Files of 256 KiB in the backlog.
+    #[arg(long, default_value_t = 2000, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    files: u64,
+    /// Turns of each.
+    #[arg(long, default_value_t = 5, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100))]
+    rounds: u64,
+    /// Numbers of files that stay in the folder. Each takes a block of the disk.
+    #[arg(long, default_value = "100000,1000000", value_delimiter = ',', value_name = "N,...", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
+    staying: Vec<u64>,
+    /// How long the idle watcher is observed, in whole periods of its scans.
+    #[arg(long, default_value_t = 2, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100))]
+    scans: u64,
+    /// Directory for the files and the nodes' data, which are removed afterwards.
+    #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
+    dir: PathBuf,
+    #[arg(long, help = node::AS_DEPLOYED)]
+    as_deployed: bool,
+}
+
+struct Ground {
+    helio: PathBuf,
+    cluster: Cluster,
+    client: Client,
+}
+
+/// A running `helio send`.
+struct Sending {
+    process: Process,
+    lines: Lines<BufReader<PipeReader>>,
+}
+
+/// Measures and prints.
+pub fn run(arguments: &WatchArguments) -> Result<(), String> {
+    let helio = node::helio(arguments.helio.as_deref())?;
+    let started = node::start_as(node::setup(&arguments.dir, 1)?, arguments.as_deployed)?;
+    shape::print(started.shape);
+    let cluster = started.cluster;
+    let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(failed("client"))?;
+    client.register(RECEIVER).map_err(failed(RECEIVER))?;
+    let mut ground = Ground { helio, cluster, client };
+    let mut rates: [Vec<f64>; 3] = Default::default();
+    for round in 0..=arguments.rounds {
+        progress::stage(format!("a backlog, round {round} of {}", arguments.rounds));
+        let source = ground.write(&format!("backlog-{round}"), 0..arguments.files, 256 << 10)?;
+        for (rates, flags) in rates.iter_mut().zip([&[][..], &["--watch"], &["--watch", "--remove"]]) {
+            let (since, mut sending) =
+                (Instant::now(), ground.send(&source, &format!("journal-{round}-{}", flags.len()), flags)?);
+            sending.wait_for(arguments.files)?;
+            while flags.contains(&"--remove") && has_files(&source) && since.elapsed() < PATIENCE {
+                sleep(Duration::from_millis(1));
+            }
+            // The first round prepares files, connections and caches.
+            rates.extend((round > 0).then(|| arguments.files as f64 / since.elapsed().as_secs_f64()));
+            ground.empty_inbox(arguments.files)?;
+        }
+    }
+    let [plain, watched, removed] = rates.map(|mut rates| median(&mut rates));
+    let row =
+        |name: &str, rate: f64| vec![name.to_owned(), format!("{rate:.0}"), format!("{:.0} %", rate / plain * 100.0)];
+    say!(
+        "{}",
+        table(
+            &["backlog", "files/s", "share"],
+            &[row("helio send", plain), row("--watch", watched), row("--watch --remove", removed)]
+        )
+    );
+    progress::stage("new files, and files that stay");
+    let mut delays = ground.delays()?;
+    let longest = delays.iter().copied().fold(0.0, f64::max);
+    say!(
+        "{NEW_FILES} new files were accepted {:.0} ms after the settling time, at most {longest:.0} ms\n",
+        median(&mut delays)
+    );
+    let mut staying = arguments.staying.clone();
+    staying.sort_unstable();
+    let earlier = [0].into_iter().chain(staying.clone());
+    let rows = earlier
+        .zip(staying)
+        .map(|(had, count)| ground.stay(had..count, arguments.scans))
+        .collect::<Result<Vec<_>, _>>()?;
+    say!("{}", table(&["files that stay", "memory, MiB", "bytes each", "scan, s", "µs each", "idle CPU"], &rows));
+    say!("lost 0, duplicates 0");
+    Ok(())
+}
+
+impl Ground {
+    /// Returns when they have settled, and are on the disk.
+    fn write(&self, name: &str, numbers: std::ops::Range<u64>, bytes: usize) -> Result<PathBuf, String> {
+        let source = self.cluster.folder().join(name);
+        for number in numbers {
+            let folder = source.join((number / 1000).to_string());
+            fs::create_dir_all(&folder)
+                .and_then(|()| fs::write(folder.join(format!("IMG_{number:07}.JPG")), &*bytes_of(number, bytes)))
+                .map_err(failed(name))?;
+        }
+        fs::create_dir_all(&source)
+            .and_then(|()| Command::new("sync").arg("--file-system").arg(&source).status())
+            .map_err(failed("sync"))?;
+        sleep(2 * SETTLE);
+        Ok(source)
+    }
+
+    fn send(&self, source: &Path, journal: &str, flags: &[&str]) -> Result<Sending, String> {
+        let mut command = Command::new(&self.helio);
+        command.args(["send", "-r", "--to", RECEIVER]).arg(source).args(flags).env_clear();
+        command.env("HELIO_NODES", self.cluster.client_addresses().join(",")).env("HOME", self.cluster.folder());
+        command.envs(self.cluster.key_file("admin.pem").map(|key| ("HELIO_KEY", key)));
+        if !flags.is_empty() {
+            command
+                .arg(format!("--settle={}ms", SETTLE.as_millis()))
+                .arg("--journal")
+                .arg(self.cluster.folder().join(journal));
+        }
+        let (reader, writer) = std::io::pipe().map_err(failed("pipe"))?;
+        command.stderr(fs::File::create(self.cluster.folder().join("said")).map_err(failed("folder"))?);
+        let process = Process::spawn(command.stdout(writer)).map_err(failed("helio"))?;
+        Ok(Sending { process, lines: BufReader::new(reader).lines() })
+    }
+
+    fn empty_inbox(&mut self, expected: u64) -> Result<(), String> {
+        let inbox = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?;
+        if inbox.images != expected {
+            return Err(format!("{} images were accepted instead of {expected}", inbox.images));
+        }
+        self.drop_upto(inbox.acked.0 + inbox.images)
+    }
+
+    fn drop_upto(&mut self, place: u64) -> Result<(), String> {
+        let inbox = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?;
+        if place > inbox.acked.0 {
+            self.client.drop_images(&inbox, InboxSeq(place), |_| {}).map_err(failed(RECEIVER))?;
+        }
+        Ok(())
+    }
+
+    /// Milliseconds from the end of each file's settling to its acceptance.
+    fn delays(&mut self) -> Result<Vec<f64>, String> {
+        let source = self.write("new", 0..1, 1)?;
+        let mut sending = self.send(&source, "journal-new", &["--watch"])?;
+        sending.wait_for(1)?;
+        let mut delays = Vec::new();
+        for number in 0..NEW_FILES {
+            fs::write(source.join(format!("{number}.jpg")), &*bytes_of(number, 256 << 10))
+                .map_err(failed("new file"))?;
+            let since = Instant::now();
+            sending.wait_for(1)?;
+            delays.push(since.elapsed().saturating_sub(SETTLE).as_secs_f64() * 1e3);
+        }
+        self.empty_inbox(NEW_FILES + 1).map(|()| delays)
+    }
+
+    /// Adds files to those that stay, and observes a watcher that starts when all are sent.
+    fn stay(&mut self, numbers: std::ops::Range<u64>, scans: u64) -> Result<Vec<String>, String> {
+        let (source, count) = (self.write("staying", numbers.clone(), 64)?, numbers.end);
+        let mut sending = self.send(&source, "journal-staying", &["--watch", "--in-flight", "256"])?;
+        let first = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?.acked.0;
+        // An inbox holds only so many, and the watcher would wait for room.
+        for done in (0..count - numbers.start).step_by(DROP_EVERY) {
+            self.drop_upto(first + done)?;
+            sending.wait_for((count - numbers.start - done).min(DROP_EVERY as u64))?;
+        }
+        drop(sending);
+        let metrics = self.cluster.folder().join("journal-staying/metrics.prom");
+        fs::remove_file(&metrics).map_err(failed("metrics"))?;
+        let sending = self.send(&source, "journal-staying", &["--watch"])?;
+        let process = PathBuf::from(format!("/proc/{}", sending.process.id()));
+        let mut moments = Vec::new();
+        for scan in [1, 1 + scans] {
+            let since = Instant::now();
+            while number_in(&metrics, "heliograph_watch_scans_total", 1).is_none_or(|found| found < scan as f64) {
+                if since.elapsed() > PATIENCE * 10 * scans as u32 {
+                    return Err("the watcher does not scan".to_owned());
+                }
+                sleep(Duration::from_millis(100));
+            }
+            let ticks: Option<f64> =
+                [13, 14].into_iter().map(|field| number_in(&process.join("stat"), "", field)).sum();
+            moments.push((Instant::now(), ticks.ok_or("the watcher has ended")?));
+        }
+        let share = (moments[1].1 - moments[0].1) / TICKS_A_SECOND / (moments[1].0 - moments[0].0).as_secs_f64();
+        let kib = number_in(&process.join("status"), "VmRSS:", 1).ok_or("the watcher has ended")?;
+        let scan = number_in(&metrics, "heliograph_watch_scan_seconds", 1).ok_or("the metrics are gone")?;
+        let dropped = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?.acked.0 - first;
+        self.empty_inbox(count - numbers.start - dropped)?;
+        let each = |all: f64| all / count as f64;
+        Ok(vec![
+            count.to_string(),
+            format!("{:.0}", kib / 1024.0),
+            format!("{:.0}", each(kib * 1024.0)),
+            format!("{scan:.2}"),
+            format!("{:.1}", each(scan * 1e6)),
+            format!("{:.1} %", share * 100.0),
+        ])
+    }
+}
+
+impl Sending {
+    /// Until so many more files are reported as accepted.
+    fn wait_for(&mut self, count: u64) -> Result<(), String> {
+        let found = self
+            .lines
+            .by_ref()
+            .map_while(Result::ok)
+            .filter(|line| line.contains(": accepted as "))
+            .take(count as usize)
+            .count();
+        if found as u64 == count { Ok(()) } else { Err(format!("helio send ended after {found} of {count} files")) }
+    }
+}
+
+/// A word of the first line that begins like that.
+fn number_in(file: &Path, start: &str, word: usize) -> Option<f64> {
+    fs::read_to_string(file)
+        .ok()?
+        .lines()
+        .find(|line| line.starts_with(start))?
+        .split_whitespace()
+        .nth(word)?
+        .parse()
+        .ok()
+}
+
+/// Whether a subfolder has any.
+fn has_files(source: &Path) -> bool {
+    let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
+    entries(source).any(|folder| entries(&folder.path()).next().is_some())
+}

@@ -1,0 +1,190 @@
+//! The inboxes and routes of `bench images`. In a cluster that others use, they must cost those nothing.
+//!
+//! There the names share a random prefix, which proves that they are this run's. They retain nothing, since their
+//! images would evict the default history. They are removed at the end, also after a failure or a signal.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use std::{io, thread};
+
+use client::{Client, ClientError, Options, Retention, RouteRule, Rules};
+use proto::error::Refusal;
+use proto::ids::InboxId;
+use proto::inboxes::InboxStatus;
+
+use crate::failure::failed;
+use crate::report::output::note;
+use crate::supervisor;
+
+/// For each request. It outlasts an election, and bounds the wait after Ctrl-C if the cluster is away.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// What an inbox is registered as.
+#[derive(Clone, Copy)]
+pub enum Kind<'a> {
+    Ordered,
+    /// With this public key.
+    Sealed(&'a str),
+    Pool,
+}
+
+/// Makes the names of one run.
+pub struct Names {
+    prefix: String,
+    is_temporary: bool,
+    made: Arc<Mutex<Made>>,
+}
+
+/// What has to be removed. It includes names whose requests got no answer.
+struct Made {
+    client: Client,
+    inboxes: Vec<String>,
+    routes: Vec<String>,
+}
+
+impl Names {
+    /// Names that are the same in each run, and stay. They follow the cluster's default retention.
+    pub fn fixed(options: &Options) -> Result<Names, String> {
+        let client = Client::new(Options { deadline: Some(TIMEOUT), ..options.clone() }).map_err(failed("client"))?;
+        let made = Made { client, inboxes: Vec::new(), routes: Vec::new() };
+        Ok(Names { prefix: "bench".to_owned(), is_temporary: false, made: Arc::new(Mutex::new(made)) })
+    }
+
+    /// For a running cluster. A key that may not manage new names gets the fixed ones, if no history is at stake.
+    pub fn temporary(options: &Options, has_history: bool) -> Result<Names, String> {
+        let mut names = Names::fixed(options)?;
+        let prefix = format!("bench-{:016x}", getrandom::u64().map_err(failed("random numbers"))?);
+        let may_manage = may_manage(&mut lock(&names.made).client, &prefix).map_err(failed("--nodes"))?;
+        if may_manage {
+            remove_at_signal(names.made.clone(), prefix.clone()).map_err(failed("signals"))?;
+            note(&format!("using temporary names that begin with {prefix}"));
+            names.prefix = prefix;
+            names.is_temporary = true;
+        } else if has_history {
+            return Err("this key may not manage names such as bench-*, so the images would evict the cluster's \
+                history. Make one with: helio keys client bench --send-as 'bench*' --receive 'bench-*'"
+                .to_owned());
+        } else {
+            note("this key may not manage temporary names, so the inboxes are bench-0 and so on, and stay");
+        }
+        Ok(names)
+    }
+
+    /// The name with this ending.
+    pub fn of(&self, ending: &str) -> String {
+        format!("{}-{ending}", self.prefix)
+    }
+
+    /// Registers a name that `of` gave.
+    pub fn register(&self, name: &str, kind: Kind<'_>) -> Result<(), String> {
+        let mut made = lock(&self.made);
+        if self.is_temporary {
+            made.inboxes.push(name.to_owned());
+        } else if find(&mut made.client, name).map_err(failed(name))?.is_some_and(|inbox| inbox.images > 0) {
+            return Err(format!("images wait for {name}, and measuring would take them: receive or drop them first"));
+        }
+        let client = &mut made.client;
+        let registered = match kind {
+            Kind::Ordered => client.register(name),
+            Kind::Sealed(public) => client.register_sealed(name, public),
+            Kind::Pool => client.configure(name, true, Rules::default(), ""),
+        };
+        let inbox = status_of(name, registered.map_err(failed("registering"))?);
+        if !self.is_temporary {
+            return Ok(());
+        }
+        match client.retain(&inbox, Some(Retention::OFF)) {
+            // Such a cluster has no history.
+            Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }) => Ok(()),
+            other => other.map_err(failed("turning retention off")),
+        }
+    }
+
+    /// Makes a route under a name that `of` gave.
+    pub fn add_route(&self, name: &str, rules: &[RouteRule]) -> Result<(), ClientError> {
+        let mut made = lock(&self.made);
+        let changed = made.client.change_route(name, |route| rules.iter().for_each(|rule| _ = route.add(rule)));
+        // Removing it would be refused, too.
+        let is_forbidden = matches!(
+            changed,
+            Err(ClientError::Refused { refusal: Refusal::NotPermitted | Refusal::VersionUnsupported, .. })
+        );
+        if self.is_temporary && !is_forbidden {
+            made.routes.push(name.to_owned());
+        }
+        changed
+    }
+
+    /// Removes the temporary names, with the images that still wait for them.
+    pub fn remove(&self) -> Result<(), String> {
+        lock(&self.made).remove(&self.prefix)
+    }
+}
+
+/// For a run that fails or panics.
+impl Drop for Names {
+    fn drop(&mut self) {
+        self.remove().unwrap_or_else(|text| note(&text));
+    }
+}
+
+impl Made {
+    /// Tries once, up to the first failure.
+    fn remove(&mut self, prefix: &str) -> Result<(), String> {
+        let routes = std::mem::take(&mut self.routes);
+        let inboxes = std::mem::take(&mut self.inboxes);
+        let left = |error: ClientError| {
+            format!(
+                "names that begin with {prefix} may be left: {error}. Find them with `helio list {prefix}`, and \
+                 remove them with `helio route remove NAME --all` and `helio unregister NAME --yes`"
+            )
+        };
+        // A route's targets cannot be unregistered.
+        for name in &routes {
+            self.client.remove_route(name).map_err(left)?;
+        }
+        for name in &inboxes {
+            if let Some(inbox) = find(&mut self.client, name).map_err(left)? {
+                self.client.unregister(&inbox, true, |_| {}).map_err(left)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The process then ends by that signal. Further ones are ignored, since `timeout` sends each twice.
+fn remove_at_signal(made: Arc<Mutex<Made>>, prefix: String) -> io::Result<()> {
+    let mut signals = supervisor::ending_signals()?;
+    let wait = move || {
+        let Some(signal) = signals.forever().next() else { return };
+        note("interrupted; removing the temporary names");
+        // The lock is kept to the end, so the run neither makes another name nor ends the process first.
+        let mut made = lock(&made);
+        made.remove(&prefix).unwrap_or_else(|text| note(&text));
+        supervisor::end_by(signal);
+    };
+    thread::Builder::new().spawn(wait).map(drop)
+}
+
+/// Asks by unregistering what does not exist. A key with `--no-manage` could register a name, and never remove it.
+fn may_manage(client: &mut Client, unused_name: &str) -> Result<bool, ClientError> {
+    match client.unregister(&status_of(unused_name, InboxId(u64::MAX)), false, |_| {}) {
+        Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => Ok(false),
+        other => other.map(|_| true),
+    }
+}
+
+fn find(client: &mut Client, name: &str) -> Result<Option<InboxStatus>, ClientError> {
+    match client.inbox(name) {
+        Err(ClientError::Refused { refusal: Refusal::UnknownReceiver, .. }) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+fn status_of(name: &str, inbox: InboxId) -> InboxStatus {
+    InboxStatus { name: name.to_owned(), inbox, ..InboxStatus::default() }
+}
+
+fn lock(made: &Mutex<Made>) -> MutexGuard<'_, Made> {
+    made.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,92 @@
+//! What an image costs the leader's core 0. It alone sees every image twice, so it bounds a cluster of any size.
+
+use std::time::Duration;
+
+use clap::ValueEnum;
+use client::{Client, Options};
+use proto::ids::{CoreId, NodeId};
+use proto::ring::Member;
+use serde_json::{Value, json};
+
+use super::threads::Threads;
+use crate::failure::failed;
+use crate::harness::names::Names;
+use crate::report::numbers::round;
+
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// What the leader's node does for the images, in the order of the ring.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum Role {
+    /// It takes them from the sender, stores and delivers them.
+    Home,
+    /// It stores the second copy.
+    Holder,
+    /// It gets none of their bytes.
+    Neither,
+}
+
+/// The names of receivers. With a role, only such for which the leader has it, and that core 0 does not serve.
+pub fn receivers(client: &mut Client, names: &Names, count: usize, role: Option<Role>) -> Result<Vec<String>, String> {
+    let status = client.status().map_err(failed("the status"))?;
+    let fits = |name: &String| {
+        let spares_core_0 = |member: &Member| member.cores == 1 || member.core_for(name).core != CoreId(0);
+        let has_role =
+            |role| status.ring.successors(name).nth(role as usize).is_some_and(|at| at.node == status.leader);
+        role.is_none_or(|role| has_role(role) && status.ring.members().iter().all(|member| spares_core_0(member)))
+    };
+    let names = (0..1000 * count).map(|number| names.of(&number.to_string())).filter(fits);
+    let names: Vec<String> = names.take(count).collect();
+    if names.len() < count { Err("--leader: the cluster needs a leader and three nodes".to_owned()) } else { Ok(names) }
+}
+
+/// The leader, and the frames between its core 0 and other nodes so far. Nodes before version 10 count none.
+#[derive(Clone, Copy, Debug)]
+pub struct Leader {
+    node: NodeId,
+    frames: u64,
+}
+
+/// For each image.
+#[derive(Clone, Copy, Debug)]
+pub struct Cost {
+    node: NodeId,
+    frames: Option<f64>,
+    pub cpu_us: Option<f64>,
+}
+
+impl Leader {
+    pub fn now(options: &Options) -> Option<Leader> {
+        let status = Client::new(options.clone()).ok()?.status().ok()?;
+        let address = &status.ring.member(status.leader)?.client_address;
+        let report = client::report_of(address, options.key.as_ref(), status.cluster, PATIENCE).ok()?;
+        Some(Leader { node: status.leader, frames: report.condition.map_or(0, |condition| condition.frames) })
+    }
+
+    pub fn is_still(self, before: Leader) -> bool {
+        self.node == before.node
+    }
+
+    /// `None` if another node leads by now.
+    pub fn since(self, before: Leader, threads: &Threads, images: f64) -> Option<Cost> {
+        let frames = (self.frames > before.frames).then(|| (self.frames - before.frames) as f64 / images);
+        let cpu_us = threads.us_of(&format!("node-{}-core-0", self.node.0)).map(|us| us / images);
+        self.is_still(before).then_some(Cost { node: self.node, frames, cpu_us })
+    }
+}
+
+impl Cost {
+    pub fn print(self) {
+        let frames = self.frames.map(|frames| format!("{frames:.2} frames"));
+        let cpu = self.cpu_us.map(|us| format!("{us:.1} us, which bounds a cluster at {:.0} images/s", 1e6 / us));
+        let found: Vec<String> = frames.into_iter().chain(cpu).collect();
+        if !found.is_empty() {
+            say!("node {} leads; its core 0 takes for each image {}", self.node.0, found.join(" and "));
+        }
+    }
+
+    pub fn json(self) -> Value {
+        let frames = self.frames.map(|frames| (frames * 1e3).round() / 1e3);
+        json!({ "node": self.node.0, "frames": frames, "cpu_us": self.cpu_us.map(round) })
+    }
+}

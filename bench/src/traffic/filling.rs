@@ -1,0 +1,75 @@
+//! Sends millions of small images, and keeps no list of them.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::Instant;
+
+use client::{Image, MemorySource, Options, PendingImage, Sender};
+use hdrhistogram::Histogram;
+use proto::description::{Description, Details, DetailsError};
+
+use crate::failure::failed;
+use crate::report::numbers::{at_us, histogram, record};
+use crate::report::progress::Progress;
+
+/// What is sent, and how.
+#[derive(Clone, Copy)]
+pub struct Filling {
+    pub size: usize,
+    pub senders: u64,
+    /// A path, and the labels `line` for the sender's number, `serial` for the image's, and `verdict`.
+    pub has_details: bool,
+    /// Images that one sender has in flight.
+    pub window: usize,
+}
+
+impl Filling {
+    /// Sends so many images and waits until they are accepted. Returns their rate, and the p99 of their wait in milliseconds.
+    pub fn send(self, options: &Options, names: &[String], all: u64) -> Result<(f64, f64), String> {
+        let count = Arc::new(AtomicU64::new(0));
+        let _progress = Progress::of("accepted", all, &count);
+        let started = Instant::now();
+        let senders = self.senders.max(1);
+        let work = |number: u64| -> Result<Histogram<u64>, String> {
+            let images = all / senders + u64::from(number < all % senders);
+            let sender = Sender::connect(options.clone(), &format!("sender-{number}")).map_err(failed("sending"))?;
+            let mut pending: VecDeque<(PendingImage, Instant)> = VecDeque::new();
+            let mut waits = histogram();
+            for image in 0..images {
+                // Equal checksums would pack better than real ones.
+                let mut bytes = vec![number as u8; self.size.max(1)];
+                bytes.iter_mut().zip(image.to_le_bytes()).for_each(|(byte, other)| *byte ^= other);
+                let description = description_of(number, image, self.has_details).map_err(failed("sending"))?;
+                let name = &names[((number + image) % names.len() as u64) as usize];
+                let sent = Image::new(Arc::new(MemorySource(bytes.into()))).to([name]).description(description);
+                pending.push_back((sender.start(sent).map_err(failed("sending"))?, Instant::now()));
+                let left = if image + 1 < images { self.window - 1 } else { 0 };
+                for (pending, began) in pending.drain(..pending.len().saturating_sub(left)) {
+                    pending.wait().map_err(failed("sending"))?;
+                    record(&mut waits, began.elapsed());
+                    count.fetch_add(1, Ordering::Relaxed);
+                }
+            }
+            Ok(waits)
+        };
+        let mut waits = histogram();
+        thread::scope(|scope| {
+            let threads: Vec<_> = (0..senders).map(|number| scope.spawn(move || work(number))).collect();
+            threads.into_iter().try_for_each(|thread| {
+                waits.add(thread.join().map_err(|_| "a sender panicked")??).map_err(failed("sending"))
+            })
+        })?;
+        Ok((all as f64 / started.elapsed().as_secs_f64(), at_us(&waits, 99.0) / 1000.0))
+    }
+}
+
+fn description_of(sender: u64, image: u64, has_details: bool) -> Result<Description, DetailsError> {
+    if !has_details {
+        return Ok(Description::named(&format!("{image:08}.jpg")));
+    }
+    let details = Details::default().with_path(&format!("line-{sender}/2026-12-27/{image:08}.jpg"))?;
+    let details = details.with_label("line", &sender.to_string())?.with_label("serial", &format!("{image:010}"))?;
+    Description::new("", details.with_label("verdict", "ok")?)
+}
