@@ -29,14 +29,10 @@ use crate::report::{output, progress};
 
 const EXAMPLES: &str = "\
 Examples:
-  bench disk                                  speed of disk, loopback and checksums, and of both ways to flush the log
   bench commit                                commit latency of three nodes, started for the test on this machine
   bench commit --nodes HOST:PORT,...          the same for a running cluster
   bench commit --via any --size 1024 --in-flight 64 --seconds 10
   bench commit --as-deployed --rate 1000,5000 --seconds 30 --html curves.html --interval-log commit.hlog
-  bench scaling --bandwidth 20Mbit --nodes 3,6,12    images a second against nodes, where the network is the limit
-  bench scaling --svg scaling.svg             the upper bound of images a second, against cores and nodes
-  bench scaling --nodes 3 --cores 8 --to pool --from rust --beside old/helio
   bench images                                images a second, latencies, and the cost of each, at 1 and 64 in flight
   bench images --as-deployed --size 256K      the same with keys, the default history and the default cores
   bench images --as-deployed --light-sender --beside old/helio    two builds in turns, with a light sender's p99
@@ -44,6 +40,10 @@ Examples:
   bench images --pool --size 256K             16 workers of a pool, beside one ordered receiver
   bench failover                              how long no image is accepted after a node was killed
   bench failover --silent                     the same after a node stopped answering
+  bench scaling --bandwidth 20Mbit --nodes 3,6,12    images a second against nodes, where the network is the limit
+  bench scaling --svg scaling.svg             the upper bound of images a second, against cores and nodes
+  bench scaling --nodes 3 --cores 8 --to pool --from rust --beside old/helio
+  bench disk                                  speed of disk, loopback and checksums, and of both ways to flush the log
   bench cores                                 latency of one node that polls on a CPU of its own, beside its defaults
   bench copies                                how fast the images of a lost node are copied, alone and beside a sender
   bench links                                 images a second over a link, with a round trip of 0 and of 40 ms
@@ -72,18 +72,18 @@ struct Arguments {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Measure the machine: disk flushes and bandwidth, loopback, checksums, and both ways to flush the log
-    Disk(disk::DiskArguments),
-    /// Measure how many images this machine moves with only their transfers and durable writes
-    Ceiling(ceiling::CeilingArguments),
     /// Measure how long the cluster takes to commit a small record, and how many it commits per second
     Commit(commit::CommitArguments),
     /// Measure how fast images are accepted and delivered, and check every one of them
     Images(images::ImagesArguments),
-    /// Measure how the rate grows with the nodes: at a given bandwidth, or as a bound from the CPU time of each thread
-    Scaling(scaling::ScalingArguments),
     /// Kill the leader, and then homes of receivers, under load, and measure how long no image is accepted
     Failover(failover::FailoverArguments),
+    /// Measure how the rate grows with the nodes: at a given bandwidth, or as a bound from the CPU time of each thread
+    Scaling(scaling::ScalingArguments),
+    /// Measure the machine: disk flushes and bandwidth, loopback, checksums, and both ways to flush the log
+    Disk(disk::DiskArguments),
+    /// Measure how many images this machine moves with only their transfers and durable writes
+    Ceiling(ceiling::CeilingArguments),
     /// Measure what pinning and polling do to the latency of one node
     Cores(cores::CoresArguments),
     /// Measure how fast the images of a lost node get new copies, and what that does to a sender
