@@ -3,5 +3,7 @@
 pub mod delay;
 pub mod keys;
 pub mod names;
-pub mod node;
+pub mod namespace;
+pub mod programs;
 pub mod shard;
+pub mod testbed;

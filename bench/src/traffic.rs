@@ -1,7 +1,7 @@
 //! Sends images, receives them, and checks every one.
 
 pub mod filling;
-pub mod ground;
+
 pub mod line;
 pub mod sending;
 pub mod stream;

@@ -2,7 +2,7 @@
 
 mod images;
 mod report;
-mod site;
+mod store;
 mod traffic;
 mod volumes;
 
@@ -17,10 +17,10 @@ use client::{Client, ClientError, Retention};
 use serde_json::json;
 
 use self::report::Turnover;
-use self::site::{COPIES, Look, SHAPE, Site};
+use self::store::{COPIES, Look, SHAPE, Store};
 use self::traffic::{INBOXES, Traffic};
 use crate::failure::failed;
-use crate::harness::{keys, node};
+use crate::harness::{keys, programs};
 use crate::report::numbers::{measured_us, shown};
 use crate::report::{chart, output, progress, shape};
 
@@ -63,7 +63,7 @@ pub struct AgeingArguments {
 
 /// A run, as the main thread follows it.
 struct Course<'a> {
-    site: &'a mut Site,
+    store: &'a mut Store,
     traffic: &'a Traffic,
     room_bytes: u64,     // of all nodes when they were empty
     healing_looks: u32,  // until the last fault is over
@@ -73,19 +73,19 @@ struct Course<'a> {
 /// Measures and prints.
 pub fn run(arguments: &AgeingArguments) -> Result<(), String> {
     check_room(arguments)?;
-    let program = node::helio(arguments.helio.as_deref())?;
+    let program = programs::helio(arguments.helio.as_deref())?;
     volumes::enter_namespace(arguments.in_memory)?;
     output::prepare_file(arguments.svg.as_deref())?;
-    let mut site = Site::start(&program, &arguments.dir, arguments.store, arguments.in_memory)?;
+    let mut store = Store::start(&program, &arguments.dir, arguments.store, arguments.in_memory)?;
     thread::sleep(SETTLING);
-    let room_bytes: u64 = Look::at(&site.options).rooms.iter().sum();
-    register(&site, turnover_bytes(room_bytes) / 2).map_err(failed("registering"))?;
-    let traffic = Traffic::new(site.options.clone(), turnover_bytes(room_bytes));
-    let mut course = Course { site: &mut site, traffic: &traffic, room_bytes, healing_looks: 0, alarms: Vec::new() };
+    let room_bytes: u64 = Look::at(&store.testbed.options).rooms.iter().sum();
+    register(&store, turnover_bytes(room_bytes) / 2).map_err(failed("registering"))?;
+    let traffic = Traffic::new(store.testbed.options.clone(), turnover_bytes(room_bytes));
+    let mut course = Course { store: &mut store, traffic: &traffic, room_bytes, healing_looks: 0, alarms: Vec::new() };
     let turnovers = course.run(arguments.turnovers)?;
     let alarms = course.alarms;
     progress::stage("reading the retained images");
-    site.wait_healthy()?;
+    store.wait_healthy()?;
     let retained = traffic.audit()?;
 
     let counts = traffic.counts();
@@ -138,8 +138,8 @@ fn turnover_bytes(room_bytes: u64) -> u64 {
     room_bytes / 100 * FULL_PERCENT / COPIES as u64
 }
 
-fn register(site: &Site, retained_bytes: u64) -> Result<(), ClientError> {
-    let mut client = Client::new(site.options.clone())?;
+fn register(store: &Store, retained_bytes: u64) -> Result<(), ClientError> {
+    let mut client = Client::new(store.testbed.options.clone())?;
     for name in INBOXES {
         client.register(name)?;
         let inbox = client.inbox(name)?;
@@ -150,8 +150,8 @@ fn register(site: &Site, retained_bytes: u64) -> Result<(), ClientError> {
 
 impl Course<'_> {
     fn run(&mut self, count: u64) -> Result<Vec<Turnover>, String> {
-        let token = &keys::grant_cameras(&self.site.options, 1, "ageing-*")?[0];
-        let gateways = &self.site.gateways.clone();
+        let token = &keys::grant_cameras(&self.store.testbed.options, 1, "ageing-*")?[0];
+        let gateways = &self.store.testbed.gateways.clone();
         let (traffic, is_sent) = (self.traffic, &AtomicBool::new(false));
         // Whoever ends first ends the run.
         let end = |outcome: Result<(), String>| {
@@ -170,14 +170,14 @@ impl Course<'_> {
             let sent = Vec::from_iter(senders.into_iter().map(join));
             is_sent.store(true, Ordering::Relaxed);
             let outcome: Result<(), String> = sent.into_iter().chain(receivers.map(join)).collect();
-            self.site.check_alive().and(outcome).and(turnovers)
+            self.store.testbed.check_alive().and(outcome).and(turnovers)
         })
     }
 
     fn turn_over(&mut self, number: u64, count: u64) -> Result<Turnover, String> {
         progress::stage(format!("turnover {number} of {count}"));
         let (begun, sent_before, written_before) =
-            (Instant::now(), self.traffic.counts().bytes, self.site.written_bytes());
+            (Instant::now(), self.traffic.counts().bytes, self.store.written_bytes());
         let fault = match number.checked_sub(count / 3 + 1) {
             Some(0) => self.strike(1, false).map(|()| "restart")?,
             Some(later) if later == count.div_ceil(5) => self.strike(2, true).map(|()| "lost node")?,
@@ -190,13 +190,13 @@ impl Course<'_> {
         }
         let mut counts = self.traffic.counts();
         let sent = (counts.bytes - sent_before) as f64;
-        let written = self.site.written_bytes().saturating_sub(written_before) as f64;
+        let written = self.store.written_bytes().saturating_sub(written_before) as f64;
         let figures = [
             Some(sent / 1e6 / begun.elapsed().as_secs_f64()),
             measured_us(&counts.latencies, 99.0).map(|us| us / 1e3),
             // Writes to memory are not counted.
             (written > sent).then(|| 100.0 * written / sent / COPIES as f64),
-            Some(self.site.memory_bytes() as f64 / 1e6),
+            Some(self.store.memory_bytes() as f64 / 1e6),
             Some(look.rooms.iter().sum::<u64>() as f64 / 1e6),
             Some(100.0 * look.stored_bytes as f64 / self.room_bytes as f64),
         ];
@@ -206,18 +206,18 @@ impl Course<'_> {
 
     /// One fault at a time, or images could be lost.
     fn strike(&mut self, node: u64, is_lost: bool) -> Result<(), String> {
-        self.site.wait_healthy()?;
+        self.store.wait_healthy()?;
         self.healing_looks = HEALED_LOOKS;
-        self.site.restart(node, is_lost).map_err(|problem| problem.0)
+        self.store.restart(node, is_lost)
     }
 
     fn look(&mut self) -> Result<Look, String> {
         thread::sleep(LOOK);
-        self.site.check_alive()?;
+        self.store.testbed.check_alive()?;
         if self.traffic.is_over.load(Ordering::Relaxed) {
             return Err("a sender or receiver has ended".to_owned());
         }
-        let look = Look::at(&self.site.options);
+        let look = Look::at(&self.store.testbed.options);
         match &look.trouble {
             None => self.healing_looks = self.healing_looks.saturating_sub(1),
             Some(_) if self.healing_looks > 0 => self.healing_looks = HEALED_LOOKS,

@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 
 use ::node::units;
 use clap::Args;
-use client::{Client, Inbox, Options, ProbeLoad, ProbePlan, Routing};
-use cluster::Cluster;
+use client::{Inbox, ProbeLoad, ProbePlan};
 use hdrhistogram::Histogram;
 use proto::client::{NodeStatus, Target};
 
-use crate::harness::node;
-use crate::measure::load::Snapshot;
+use crate::failure::text;
+use crate::harness::testbed::{Layout, Testbed};
+use crate::measure::load::{self, Snapshot};
 use crate::report::numbers::{at_us, histogram, measured_us, median, record, round, shown, table};
 use crate::report::progress::Progress;
 use crate::report::shape;
@@ -82,53 +82,47 @@ pub struct BacklogArguments {
 /// Measures and prints.
 pub fn run(arguments: &BacklogArguments) -> Result<(), String> {
     let names: Vec<String> = (1..=arguments.receivers.max(1)).map(|number| format!("receiver-{number}")).collect();
-    let mut cluster = start(arguments, &names)?;
+    let mut testbed = start(arguments, &names)?;
     shape::print(cluster::Shape { drives: arguments.drives, ..shape::plain(arguments.cores) });
-    let empty_bytes = disk_bytes(cluster.folder());
+    let empty_bytes = disk_bytes(testbed.cluster.folder());
     for _ in 0..arguments.turns.max(1) {
         let mut images = arguments.images;
-        grow(&mut cluster, arguments, &names)?;
-        describe(&mut cluster)?;
+        grow(&testbed, arguments, &names)?;
+        describe(&mut testbed)?;
         if arguments.starts {
-            return starts::measure(&mut cluster);
+            return starts::measure(&mut testbed.cluster);
         }
         if !arguments.receive {
-            starts::measure(&mut cluster)?;
-            images += beside_empty(&cluster, arguments, &names)?;
-            commits(&mut cluster, arguments)?;
-            away(&mut cluster, arguments)?;
+            starts::measure(&mut testbed.cluster)?;
+            images += beside_empty(&testbed, arguments, &names)?;
+            commits(&mut testbed, arguments)?;
+            away(&mut testbed, arguments)?;
         }
-        let full_bytes = disk_bytes(cluster.folder());
-        drain(&cluster, images, &names)?;
-        await_space(&cluster, empty_bytes, full_bytes);
-        say!("segments of the log that are left: {}", describe(&mut cluster)?);
+        let full_bytes = disk_bytes(testbed.cluster.folder());
+        drain(&testbed, images, &names)?;
+        await_space(&testbed, empty_bytes, full_bytes);
+        say!("segments of the log that are left: {}", describe(&mut testbed)?);
     }
-    cluster.check_alive().map_err(text)?;
-    cluster.stop_all().map_err(text)?;
-    Ok(())
+    testbed.stop()
 }
 
-fn start(arguments: &BacklogArguments, names: &[String]) -> Result<Cluster, String> {
-    let mut setup = node::setup(&arguments.dir, arguments.cores)?;
-    setup.drives = arguments.drives;
-    if arguments.helio.is_some() {
-        setup.program = node::helio(arguments.helio.as_deref())?;
-    }
-    let cluster = node::start(setup)?;
-    let mut client = Client::new(options(&cluster)).map_err(text)?;
-    names.iter().try_for_each(|name| client.register(name).map(drop)).map_err(text)?;
-    Ok(cluster)
+fn start(arguments: &BacklogArguments, names: &[String]) -> Result<Testbed, String> {
+    let mut layout = Layout::new(&arguments.dir, arguments.cores)?.run_by(arguments.helio.as_deref())?;
+    layout.setup.drives = arguments.drives;
+    layout.timeout = PATIENCE;
+    let testbed = layout.start()?;
+    testbed.register(names)?;
+    Ok(testbed)
 }
 
 /// Sends all images, and prints the memory that those after the first tenth take.
-fn grow(cluster: &mut Cluster, arguments: &BacklogArguments, names: &[String]) -> Result<(), String> {
-    let nodes = processes(cluster).split_off(1);
-    let memory = || nodes.iter().map(|node| resident_kib(*node)).collect::<Vec<_>>();
+fn grow(testbed: &Testbed, arguments: &BacklogArguments, names: &[String]) -> Result<(), String> {
+    let memory = || Vec::from_iter(testbed.process_ids().into_iter().map(load::memory_kib));
     let first = arguments.images / 10;
     let rest = arguments.images - first;
-    fill(cluster, arguments, names, first)?;
+    fill(testbed, arguments, names, first)?;
     let before = memory();
-    let (rate, _) = fill(cluster, arguments, names, rest)?;
+    let (rate, _) = fill(testbed, arguments, names, rest)?;
     let most = memory().iter().zip(before).map(|(after, before)| after.saturating_sub(before)).max().unwrap_or(0);
     say!("{} images of {} bytes accepted: {rate:.0}/s", arguments.images, arguments.size);
     say!("after the first {first}, the memory of a node grew by at most {} bytes for each", (most << 10) / rest.max(1));
@@ -136,13 +130,13 @@ fn grow(cluster: &mut Cluster, arguments: &BacklogArguments, names: &[String]) -
 }
 
 /// Sends to the cluster and to a new one in turn. Returns how many images each got.
-fn beside_empty(cluster: &Cluster, arguments: &BacklogArguments, names: &[String]) -> Result<u64, String> {
+fn beside_empty(testbed: &Testbed, arguments: &BacklogArguments, names: &[String]) -> Result<u64, String> {
     let empty = start(arguments, names)?;
     let images = (arguments.images / 100).max(1);
     let mut turns = [Vec::new(), Vec::new()];
     for _ in 0..ROUNDS {
         turns[0].push(fill(&empty, arguments, names, images)?);
-        turns[1].push(fill(cluster, arguments, names, images)?);
+        turns[1].push(fill(testbed, arguments, names, images)?);
     }
     let row = |(what, turns): (&str, Vec<(f64, f64)>)| {
         let (mut rates, mut waits): (Vec<f64>, Vec<f64>) = turns.into_iter().unzip();
@@ -154,11 +148,11 @@ fn beside_empty(cluster: &Cluster, arguments: &BacklogArguments, names: &[String
 }
 
 /// Prints how much of the space is back a minute after the images were received. A few files always stay, so little says nothing.
-fn await_space(cluster: &Cluster, empty_bytes: u64, full_bytes: u64) {
+fn await_space(testbed: &Testbed, empty_bytes: u64, full_bytes: u64) {
     let taken = full_bytes.saturating_sub(empty_bytes);
     if taken >= 4 << 30 {
         thread::sleep(Duration::from_secs(60));
-        let back = full_bytes.saturating_sub(disk_bytes(cluster.folder()));
+        let back = full_bytes.saturating_sub(disk_bytes(testbed.cluster.folder()));
         say!("a minute later, {} % of the {} MB that they took are back", back * 100 / taken, taken >> 20);
     }
 }
@@ -170,33 +164,19 @@ fn disk_bytes(path: &Path) -> u64 {
     }
 }
 
-fn text<E: std::fmt::Display>(error: E) -> String {
-    error.to_string()
-}
-
-fn options(cluster: &Cluster) -> Options {
-    cluster.options(Routing::Home, PATIENCE)
-}
-
-fn processes(cluster: &mut Cluster) -> Vec<u32> {
-    let mut processes = vec![std::process::id()];
-    processes.extend(cluster.running().into_iter().map(|number| cluster.process(number).id()));
-    processes
-}
-
-fn fill(cluster: &Cluster, arguments: &BacklogArguments, names: &[String], all: u64) -> Result<(f64, f64), String> {
+fn fill(testbed: &Testbed, arguments: &BacklogArguments, names: &[String], all: u64) -> Result<(f64, f64), String> {
     let BacklogArguments { size, senders, details, .. } = *arguments;
-    Filling { size, senders, has_details: details, window: WINDOW }.send(&options(cluster), names, all)
+    Filling { size, senders, has_details: details, window: WINDOW }.send(&testbed.options, names, all)
 }
 
 /// Receives and acknowledges everything.
-fn drain(cluster: &Cluster, all: u64, names: &[String]) -> Result<(), String> {
+fn drain(testbed: &Testbed, all: u64, names: &[String]) -> Result<(), String> {
     let count = Arc::new(AtomicU64::new(0));
     let progress = Progress::of("received", all, &count);
     let started = Instant::now();
     let lanes = 8.min(names.len());
     let work = |lane: usize| {
-        let (options, count) = (options(cluster), count.clone());
+        let (options, count) = (testbed.options.clone(), count.clone());
         let names: Vec<String> = names.iter().skip(lane).step_by(lanes).cloned().collect();
         thread::spawn(move || -> Result<(), String> {
             for name in names {
@@ -227,18 +207,18 @@ fn drain(cluster: &Cluster, all: u64, names: &[String]) -> Result<(), String> {
 }
 
 /// Memory and files of every node. Returns the segments of the longest log.
-fn describe(cluster: &mut Cluster) -> Result<u64, String> {
+fn describe(testbed: &mut Testbed) -> Result<u64, String> {
     let head = ["node", "undelivered", "memory MB", "log segments", "log MB", "snapshots", "snapshots MB"];
     let (mut rows, mut segments) = (Vec::new(), 0);
-    for number in cluster.running() {
-        let status = cluster.status(number).map_err(text)?;
-        let folder = cluster.data_path(number);
+    for number in testbed.cluster.running() {
+        let status = testbed.status(number)?;
+        let folder = testbed.cluster.data_path(number);
         let (log, snapshots) = (files(&folder.join("log"), "seg"), files(&folder.join("snapshots"), "snap"));
         segments = log.0.max(segments);
         rows.push(vec![
             number.to_string(),
             status.undelivered.to_string(),
-            (resident_kib(cluster.process(number).id()) >> 10).to_string(),
+            (load::memory_kib(testbed.cluster.process(number).id()) >> 10).to_string(),
             log.0.to_string(),
             (log.1 >> 20).to_string(),
             snapshots.0.to_string(),
@@ -256,14 +236,10 @@ fn files(folder: &Path, extension: &str) -> (u64, u64) {
     its.filter_map(|entry| entry.metadata().ok()).fold((0, 0), |sum, found| (sum.0 + 1, sum.1 + found.len()))
 }
 
-fn resident_kib(process: u32) -> u64 {
-    crate::measure::load::figure(process, "status", "RssAnon:")
-}
-
 /// Compares the latency of commits with and without a snapshot being made at the same time.
-fn commits(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), String> {
-    let leader = cluster.wait_leader(PATIENCE).map_err(text)?.0;
-    let (over, addresses) = (Arc::new(AtomicBool::new(false)), cluster.client_addresses());
+fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), String> {
+    let leader = testbed.cluster.wait_leader(PATIENCE).map_err(text)?.0;
+    let (over, addresses) = (Arc::new(AtomicBool::new(false)), testbed.cluster.client_addresses());
     let (is_over, begin) = (over.clone(), Instant::now());
     // For each check: when it was, and whether any node was making a snapshot.
     let looks = thread::spawn(move || {
@@ -278,15 +254,13 @@ fn commits(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), St
         }
         looks
     });
-    let mut options = Options::new([cluster.address(leader).client.clone()]);
-    (options.routing, options.deadline) = (Routing::Fixed, Some(PATIENCE));
-    let mut load = ProbeLoad::connect(&options, Target::Any).map_err(text)?;
+    let mut probes = ProbeLoad::connect(&testbed.cluster.options_of(leader, PATIENCE), Target::Any).map_err(text)?;
     let duration = Duration::from_secs_f64(arguments.seconds.clamp(1.0, 3600.0));
     let plan = ProbePlan { in_flight: IN_FLIGHT, payload_bytes: 150, duration, count_max: None };
-    let own = processes(cluster);
+    let own = load::own_and(&testbed.process_ids());
     let (before, started) = (Snapshot::now(&own), begin.elapsed());
     let mut samples = Vec::new();
-    let report = load.run(&plan, |sample| samples.push((started + sample.at, sample.latency))).map_err(text)?;
+    let report = probes.run(&plan, |sample| samples.push((started + sample.at, sample.latency))).map_err(text)?;
     let machine = before.until(Snapshot::now(&own));
     over.store(true, Ordering::Relaxed);
     let looks = looks.join().map_err(|_| "the thread that looks for snapshots panicked".to_owned())?;
@@ -324,24 +298,22 @@ fn commits(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), St
 }
 
 /// Measures how long a node takes to catch up under load after it missed as many records as there are images.
-fn away(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), String> {
-    let leader = cluster.wait_leader(PATIENCE).map_err(text)?.0;
-    let numbers = cluster.numbers();
+fn away(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), String> {
+    let leader = testbed.cluster.wait_leader(PATIENCE).map_err(text)?.0;
+    let numbers = testbed.cluster.numbers();
     let victim = numbers.into_iter().find(|number| *number != leader).expect("three nodes");
-    cluster.kill(victim).map_err(text)?;
-    let mut options = Options::new([cluster.address(leader).client.clone()]);
-    (options.routing, options.deadline) = (Routing::Fixed, Some(PATIENCE));
-    let mut load = ProbeLoad::connect(&options, Target::Any).map_err(text)?;
+    testbed.kill(victim)?;
+    let mut probes = ProbeLoad::connect(&testbed.cluster.options_of(leader, PATIENCE), Target::Any).map_err(text)?;
     let missed = ProbePlan {
         in_flight: 256,
         payload_bytes: 150,
         duration: Duration::from_secs(3600),
         count_max: Some(arguments.images.min(MISSED_MAX)),
     };
-    load.run(&missed, |_| {}).map_err(text)?;
-    let before = Snapshot::now(&processes(cluster));
+    probes.run(&missed, |_| {}).map_err(text)?;
+    let before = Snapshot::now(&load::own_and(&testbed.process_ids()));
     let begin = Instant::now();
-    cluster.start_node(victim).map_err(text)?;
+    testbed.start_node(victim, &[])?;
     let over = Arc::new(AtomicBool::new(false));
     let is_over = over.clone();
     let under_load = thread::spawn(move || -> Result<u64, String> {
@@ -349,13 +321,13 @@ fn away(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), Strin
         while !is_over.load(Ordering::Relaxed) {
             let plan =
                 ProbePlan { in_flight: 16, payload_bytes: 150, duration: Duration::from_millis(200), count_max: None };
-            committed += load.run(&plan, |_| {}).map_err(text)?.committed;
+            committed += probes.run(&plan, |_| {}).map_err(text)?.committed;
         }
         Ok(committed)
     });
     let level = loop {
-        let here = cluster.status(victim).map_or(0, |status| status.applied.0);
-        let there = cluster.status(leader).map_err(text)?.applied.0;
+        let here = testbed.cluster.status(victim).map_or(0, |status| status.applied.0);
+        let there = testbed.status(leader)?.applied.0;
         if here + 10_000 > there && here > 0 {
             break begin.elapsed().as_secs_f64();
         }
@@ -366,7 +338,7 @@ fn away(cluster: &mut Cluster, arguments: &BacklogArguments) -> Result<(), Strin
     };
     over.store(true, Ordering::Relaxed);
     let committed = under_load.join().map_err(|_| "the load panicked".to_owned())??;
-    let machine = before.until(Snapshot::now(&processes(cluster)));
+    let machine = before.until(Snapshot::now(&load::own_and(&testbed.process_ids())));
     say!(
         "node {victim} missed {} records and caught up in {level:.1} s, at {:.0} commits/s \
          (own CPU {}%, others {})",

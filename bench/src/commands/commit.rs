@@ -29,9 +29,9 @@ use self::baseline::Baseline;
 use self::generator::{Plan, Service};
 use self::probes::Probes;
 use self::report::{Costs, Measured, Report, Route, Step};
-use crate::failure::failed;
-use crate::harness::node::{self, Started};
-use crate::measure::load::Snapshot;
+use crate::failure::{failed, text};
+use crate::harness::testbed::{Layout, Testbed};
+use crate::measure::load::{self, Snapshot};
 use crate::measure::loopback;
 use crate::report::numbers::at_us;
 use crate::report::{incidents, output, progress, shape};
@@ -113,7 +113,7 @@ pub enum Flush {
 /// The cluster under test.
 struct Subject {
     // The nodes that this program started. Dropping it ends them.
-    started: Option<Started>,
+    started: Option<Testbed>,
     shape: Shape,
     options: Options,
     processes: Vec<u32>,
@@ -132,12 +132,9 @@ pub fn run(arguments: &CommitArguments) -> Result<(), String> {
     let before = single_operations(&arguments.dir)?;
     let waiting = "waiting for the cluster; `helio status` says why";
     progress::stage(if arguments.nodes.is_empty() { "preparing the cluster" } else { waiting });
-    let mut subject = subject(arguments)?;
+    let mut subject = if arguments.nodes.is_empty() { start(arguments) } else { running(arguments) }?;
     let steps = steps(arguments, &subject)?;
-    if let Some(Started { cluster, .. }) = &mut subject.started {
-        cluster.check_alive().map_err(|problem| problem.to_string())?;
-        cluster.stop_all().map_err(|problem| problem.to_string())?;
-    }
+    subject.started.iter_mut().try_for_each(Testbed::stop)?;
     let report = Report {
         shape: subject.shape,
         size: arguments.size,
@@ -168,30 +165,24 @@ fn single_operations(dir: &Path) -> Result<Costs, String> {
     Ok(Costs { flush: p50(flush), direct: p50(direct), round_trip: at_us(&trips, 50.0) })
 }
 
-fn subject(arguments: &CommitArguments) -> Result<Subject, String> {
-    if arguments.nodes.is_empty() { start(arguments) } else { running(arguments) }
-}
-
 fn start(arguments: &CommitArguments) -> Result<Subject, String> {
-    let mut setup = node::setup(&arguments.dir, arguments.cores)?;
+    let mut layout = Layout::new(&arguments.dir, arguments.cores)?.deployed(arguments.as_deployed);
     let flush = match arguments.flush {
         Flush::Auto => "auto",
         Flush::Mmap => "mmap",
         Flush::Direct => "direct",
     };
-    setup.settings.push(format!("flush = {flush:?}"));
-    let mut started = node::start_as(setup, arguments.as_deployed)?;
-    let cluster = &mut started.cluster;
-    let mut processes = vec![std::process::id()];
-    processes.extend(cluster.numbers().into_iter().map(|number| cluster.process(number).id()));
-    let options = cluster.options(Routing::Fixed, PATIENCE);
+    layout.setup.settings.push(format!("flush = {flush:?}"));
+    let started = layout.start()?;
+    let processes = load::own_and(&started.process_ids());
+    let options = started.cluster.options(Routing::Fixed, PATIENCE);
     Ok(Subject { shape: started.shape, started: Some(started), options, processes })
 }
 
 fn running(arguments: &CommitArguments) -> Result<Subject, String> {
     let mut options = crate::harness::keys::options_for(&arguments.nodes);
     options.deadline = Some(PATIENCE);
-    let shape = shape::of_cluster(&options).map_err(|error| error.to_string())?;
+    let shape = shape::of_cluster(&options).map_err(text)?;
     let options = incidents::watch_running(&options);
     // The nodes may be on other machines: their CPU time counts as that of other processes.
     Ok(Subject { started: None, shape, options, processes: vec![std::process::id()] })

@@ -16,15 +16,14 @@ use std::time::{Duration, Instant};
 use ::disk::baseline::durable_bandwidths;
 use ::node::units;
 use clap::Args;
-use client::{Client, Inbox, MemorySource, Routing, Sender};
-use cluster::Cluster;
+use client::{Inbox, MemorySource, Options, Sender};
 use cluster::ledger::bytes_of;
 use proto::ids::NodeId;
 use proto::members::ClusterChange;
 use serde_json::json;
 
 use crate::failure::failed;
-use crate::harness::node;
+use crate::harness::testbed::{Layout, Testbed};
 use crate::report::numbers::{at_us, median, round, table};
 use crate::report::{progress, shape};
 use crate::traffic::stream::{self, Audit, Plan};
@@ -94,8 +93,7 @@ struct Report {
 
 /// A cluster that has just lost a node with images.
 struct Loss {
-    cluster: Cluster,
-    client: Client,
+    testbed: Testbed,
     lost: NodeId,
     target: u64, // the node that will get the copies
 }
@@ -113,7 +111,7 @@ pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
         loss.give_up()?;
         let found = [write, copy, loss.copy(arguments)?];
         rates.iter_mut().zip(found).for_each(|(rates, rate)| rates.push(rate));
-        receive(arguments, &loss.cluster)?;
+        receive(arguments, &loss.testbed.options)?;
         drop(loss);
 
         let mut loss = Loss::new(arguments)?;
@@ -136,7 +134,7 @@ pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
         if loss.stored()? >= arguments.stored as f64 {
             return Err("the copying ended before the sender: raise --stored".to_owned());
         }
-        receive(arguments, &loss.cluster)?;
+        receive(arguments, &loss.testbed.options)?;
     }
     let [write, copy, idle_bytes] = rates.map(|mut rates| median(&mut rates));
     let steps =
@@ -153,26 +151,20 @@ fn middle(mut turns: Vec<Sending>) -> Sending {
 
 impl Loss {
     fn new(arguments: &CopiesArguments) -> Result<Loss, String> {
-        let mut setup = node::setup(&arguments.dir, 1)?;
-        if arguments.helio.is_some() {
-            setup.program = node::helio(arguments.helio.as_deref())?;
-        }
-        let mut cluster = node::start(setup)?;
-        let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(failed("client"))?;
-        for name in [ABSENT, "bench-0"] {
-            client.register(name).map_err(failed(name))?;
-        }
-        let holders = fill(arguments, &cluster)?;
-        let target = cluster.numbers().into_iter().find(|number| !holders.contains(number));
+        let layout = Layout::new(&arguments.dir, 1)?.run_by(arguments.helio.as_deref())?;
+        let mut testbed = Layout { timeout: PATIENCE, ..layout }.start()?;
+        testbed.register(&[ABSENT, "bench-0"])?;
+        let holders = fill(arguments, &testbed.options)?;
+        let target = testbed.cluster.numbers().into_iter().find(|number| !holders.contains(number));
         let target = target.ok_or("every node has the images already")?;
-        cluster.kill(holders[0]).and_then(|()| cluster.wait_ready(PATIENCE)).map_err(failed("losing a node"))?;
-        Ok(Loss { cluster, client, lost: NodeId(holders[0]), target })
+        testbed.kill(holders[0]).and_then(|()| testbed.wait_ready()).map_err(failed("losing a node"))?;
+        Ok(Loss { testbed, lost: NodeId(holders[0]), target })
     }
 
     /// Lets the copying begin, and waits until it has.
     fn give_up(&mut self) -> Result<(), String> {
         let before = self.stored()?;
-        self.client.change_cluster(ClusterChange::Gone(self.lost)).map_err(failed("giving the node up"))?;
+        self.testbed.client()?.change_cluster(ClusterChange::Gone(self.lost)).map_err(failed("giving the node up"))?;
         self.wait_for_more_than(before)
     }
 
@@ -196,7 +188,7 @@ impl Loss {
 
     /// Image bytes on the disk of the target.
     fn stored(&self) -> Result<f64, String> {
-        let status = self.cluster.status(self.target).map_err(failed("status"))?;
+        let status = self.testbed.status(self.target)?;
         Ok(status.drives.iter().map(|drive| drive.image_bytes as f64).sum())
     }
 }
@@ -208,8 +200,8 @@ fn waiting(arguments: &CopiesArguments) -> ([Arc<Vec<u8>>; 3], usize) {
 }
 
 /// Sends the images that wait. Returns the nodes that store the last one.
-fn fill(arguments: &CopiesArguments, cluster: &Cluster) -> Result<Vec<u64>, String> {
-    let sender = Sender::connect(cluster.options(Routing::Home, PATIENCE), "filler").map_err(failed("sender"))?;
+fn fill(arguments: &CopiesArguments, options: &Options) -> Result<Vec<u64>, String> {
+    let sender = Sender::connect(options.clone(), "filler").map_err(failed("sender"))?;
     let (contents, count) = waiting(arguments);
     let (mut flying, mut holders) = (VecDeque::new(), Vec::new());
     for image in 0..count {
@@ -224,8 +216,8 @@ fn fill(arguments: &CopiesArguments, cluster: &Cluster) -> Result<Vec<u64>, Stri
 }
 
 /// Receives the images that waited, and checks their order and bytes.
-fn receive(arguments: &CopiesArguments, cluster: &Cluster) -> Result<(), String> {
-    let mut inbox = Inbox::open(cluster.options(Routing::Home, PATIENCE), ABSENT).map_err(failed("inbox"))?;
+fn receive(arguments: &CopiesArguments, options: &Options) -> Result<(), String> {
+    let mut inbox = Inbox::open(options.clone(), ABSENT).map_err(failed("inbox"))?;
     let (contents, count) = waiting(arguments);
     for image in 0..count {
         let delivery = inbox.receive(PATIENCE).map_err(failed("receiving"))?;
@@ -258,7 +250,7 @@ fn send(
         backlog_max: None,
     };
     let (before, begin) = (loss.stored()?, Instant::now());
-    let outcome = stream::run(&loss.cluster.options(Routing::Home, PATIENCE), &plan)?;
+    let outcome = stream::run(&loss.testbed.options, &plan)?;
     Ok(Sending {
         images: outcome.times.len() as f64 / plan.duration.as_secs_f64(),
         p99_us: at_us(&outcome.accepted, 99.0),

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use ::node::{cpus, units};
 use clap::Args;
-use client::{Client, ProbeLoad, ProbePlan, Routing};
-use cluster::{Cluster, Shape};
+use client::{ProbeLoad, ProbePlan};
+use cluster::Shape;
 use hdrhistogram::Histogram;
 use proto::client::Target;
 use serde_json::json;
 
-use crate::failure::failed;
-use crate::harness::node;
+use crate::failure::{failed, text};
+use crate::harness::testbed::{Layout, Testbed};
 use crate::report::numbers::{at_us, histogram, measured_us, percentiles_json, record, shown, table};
 use crate::report::{progress, shape};
 use crate::traffic::stream::{self, Audit, Plan};
@@ -77,15 +77,16 @@ pub fn run(arguments: &CoresArguments) -> Result<(), String> {
     for turn in 1..=arguments.turns.max(1) {
         for series in &mut all {
             progress::stage(format!("{}, turn {turn} of {}", series.name, arguments.turns.max(1)));
-            let mut setup = node::setup(&arguments.dir, 1)?;
-            setup.nodes = 1;
-            setup.settings.extend(series.settings.iter().cloned());
-            let cluster = node::start(setup)?;
+            let mut layout = Layout::new(&arguments.dir, 1)?;
+            layout.setup.nodes = 1;
+            layout.setup.settings.clone_from(&series.settings);
+            layout.timeout = PATIENCE;
+            let testbed = layout.start()?;
             let load_cpus = if series.settings.is_empty() { &allowed[..] } else { &[load_cpu] };
             // On a thread of its own, since the next node would inherit the CPUs of this one.
             let load = || {
                 cpus::confine(load_cpus).map_err(failed("pinning the load"))?;
-                measure(arguments, &cluster, series)
+                measure(arguments, &testbed, series)
             };
             thread::scope(|scope| scope.spawn(load).join()).map_err(|_| "the load panicked")??;
         }
@@ -94,13 +95,11 @@ pub fn run(arguments: &CoresArguments) -> Result<(), String> {
     all.iter().find(|series| !series.audit.is_good()).map_or(Ok(()), |series| Err(series.audit.to_string()))
 }
 
-fn measure(arguments: &CoresArguments, cluster: &Cluster, series: &mut Series) -> Result<(), String> {
-    let options = cluster.options(Routing::Home, PATIENCE);
+fn measure(arguments: &CoresArguments, testbed: &Testbed, series: &mut Series) -> Result<(), String> {
+    let options = &testbed.options;
     let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
-    Client::new(options.clone())
-        .and_then(|mut client| client.register("bench-0"))
-        .map_err(|error| error.to_string())?;
-    let mut load = ProbeLoad::connect(&options, Target::Any).map_err(|error| error.to_string())?;
+    testbed.register(&["bench-0"])?;
+    let mut load = ProbeLoad::connect(options, Target::Any).map_err(text)?;
     let probes = ProbePlan { in_flight: 1, payload_bytes: RECORD_BYTES, duration, count_max: None };
     let images = Plan {
         contents: Arc::new((0..16).map(|seed| cluster::ledger::bytes_of(seed, arguments.size.max(1))).collect()),
@@ -114,11 +113,11 @@ fn measure(arguments: &CoresArguments, cluster: &Cluster, series: &mut Series) -
         backlog_max: None,
     };
     // Files, connections and caches are ready after this.
-    stream::run(&options, &Plan { duration: duration / 2, ..images.clone() })?;
-    load.run(&probes, |sample| record(&mut series.commits, sample.latency)).map_err(|error| error.to_string())?;
-    let outcome = stream::run(&options, &images)?;
+    stream::run(options, &Plan { duration: duration / 2, ..images.clone() })?;
+    load.run(&probes, |sample| record(&mut series.commits, sample.latency)).map_err(text)?;
+    let outcome = stream::run(options, &images)?;
     series.audit.add(outcome.audit);
-    series.images.add(&outcome.accepted).map_err(|error| error.to_string())
+    series.images.add(&outcome.accepted).map_err(text)
 }
 
 fn print(arguments: &CoresArguments, all: &[Series; 3]) {

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use ::node::units;
 use clap::Args;
-use client::{Client, Options, Routing};
+use client::Options;
 use cluster::ledger::bytes_of;
 use serde_json::json;
 
 use crate::failure::failed;
-use crate::harness::node;
+use crate::harness::testbed::{AS_DEPLOYED, Layout};
 use crate::report::numbers::{median, table};
 use crate::report::{progress, shape};
 use crate::traffic::stream::{self, Plan};
@@ -40,7 +40,7 @@ pub struct CrowdArguments {
     /// Directory for the nodes' data, which is removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
     dir: PathBuf,
-    #[arg(long, help = node::AS_DEPLOYED)]
+    #[arg(long, help = AS_DEPLOYED)]
     as_deployed: bool,
     /// Print JSON.
     #[arg(long)]
@@ -52,16 +52,15 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
     if !(0.1..=3600.0).contains(&arguments.seconds) {
         return Err("--seconds: name a time between 0.1 s and an hour".to_owned());
     }
-    let mut setup = node::setup(&arguments.dir, 1)?;
+    let mut layout = Layout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed);
     // With keys, the whole crowd shares one.
-    setup.settings.push("client_percent = 100".to_owned());
-    let started = node::start_as(setup, arguments.as_deployed)?;
+    layout.setup.settings.push("client_percent = 100".to_owned());
+    let testbed = layout.start()?;
     // Each of some thousand threads would fill megabytes of huge pages. The nodes have started, and keep theirs.
     rustix::thread::disable_transparent_huge_pages(true).map_err(failed("huge pages"))?;
-    let options = started.cluster.options(Routing::Home, Duration::from_secs(60));
+
     let receivers: Vec<String> = (0..arguments.clients).map(|number| format!("bench-{number}")).collect();
-    let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;
-    receivers.iter().try_for_each(|name| client.register(name).map(drop)).map_err(|error| error.to_string())?;
+    testbed.register(&receivers)?;
     let one = Plan {
         contents: Arc::new((0..16).map(|number| bytes_of(number, arguments.size.max(1))).collect()),
         senders: 1,
@@ -77,13 +76,13 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
     let mut rates = [Vec::new(), Vec::new()];
     for number in 1..=arguments.rounds {
         progress::stage(format!("round {number} of {}", arguments.rounds));
-        rates[0].push(rate(&options, &crowd)?);
-        rates[1].push(rate(&options, &one)?);
+        rates[0].push(rate(&testbed.options, &crowd)?);
+        rates[1].push(rate(&testbed.options, &one)?);
     }
     let [many, single] = rates.map(|mut rates| median(&mut rates));
     if arguments.json {
         shape::print_json(
-            started.shape,
+            testbed.shape,
             json!({ "clients": arguments.clients, "per_s": many, "one_sender_per_s": single, "bar": BAR }),
         );
         return Ok(());
@@ -92,7 +91,7 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
         vec![format!("{0} senders and {0} receivers", arguments.clients), format!("{many:.0}")],
         vec![format!("one sender with {IN_FLIGHT} in flight"), format!("{single:.0}")],
     ];
-    shape::print(started.shape);
+    shape::print(testbed.shape);
     say!("{}", table(&["", "images/s"], &rows));
     say!("the crowd reaches {:.0} % of one sender's rate", many / single * 100.0);
     say!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);

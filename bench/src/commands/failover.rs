@@ -1,7 +1,7 @@
 //! `bench failover`: how long no image is accepted after a node is killed under load: the leader, or the home of the receiver.
 //! With `--slow`, nodes are slowed instead (`slow`).
 
-mod python;
+mod camera;
 mod slow;
 
 use std::path::{Path, PathBuf};
@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use ::node::units;
 use clap::Args;
-use client::{Client, Routing};
-use cluster::{Cluster, Shape};
+use cluster::Shape;
 use serde_json::json;
 
-use crate::harness::node;
+use crate::harness::programs;
+use crate::harness::testbed::{AS_DEPLOYED, Gateways, Layout, RECEIVER, Testbed};
 use crate::report::{output, progress, shape};
 use crate::traffic::sending::check_python;
 use crate::traffic::stream::{self, Audit, Plan};
@@ -66,7 +66,7 @@ pub struct FailoverArguments {
     /// Cores of each node.
     #[arg(long, default_value_t = 1, value_name = "N")]
     cores: u16,
-    #[arg(long, help = node::AS_DEPLOYED, conflicts_with_all = ["slow", "cores"])]
+    #[arg(long, help = AS_DEPLOYED, conflicts_with_all = ["slow", "cores"])]
     as_deployed: bool,
     /// Print JSON.
     #[arg(long)]
@@ -93,30 +93,26 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
         let (slow, dir) = (arguments.slow.clone(), arguments.dir.clone());
         return slow::run(&slow::Arguments { slow, rate, seconds, size, in_flight, dir, cores, json });
     }
-    let mut started = node::start_as(node::setup(&arguments.dir, arguments.cores)?, arguments.as_deployed)?;
-    let cluster = &mut started.cluster;
-    let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(|error| error.to_string())?;
-    for number in 0..NAMES {
-        client.register(&format!("bench-{number}")).map_err(|error| error.to_string())?;
-    }
+    let mut testbed = Layout { timeout: PATIENCE, ..layout(arguments)? }.start()?;
+    testbed.register(&Vec::from_iter((0..NAMES).map(|number| format!("bench-{number}"))))?;
     let mut audit = Audit::default();
     let mut series = Vec::new();
     for (victim, name, bar) in [(Victim::Leader, "leader", 100), (Victim::Home, "home", 300)] {
         let mut gaps = Vec::new();
         for number in 1..=arguments.kills.max(1) {
             progress::stage(format!("the {name}, failure {number} of {}", arguments.kills.max(1)));
-            let (gap, found) = kill(cluster, arguments, victim)?;
+            let (gap, found) = kill(&mut testbed, arguments, victim)?;
             gaps.push(gap);
             audit.add(found);
         }
         gaps.sort_unstable();
         series.push(Series { name, gaps, bar: Duration::from_millis(bar) });
     }
-    let shape = started.shape;
-    drop(started);
+    let shape = testbed.shape;
+    drop(testbed);
     let mut python = None;
     if arguments.silent {
-        match check_python(&arguments.python).and_then(|()| node::helio(arguments.helio.as_deref())) {
+        match check_python(&arguments.python).and_then(|()| programs::helio(arguments.helio.as_deref())) {
             Ok(helio) => python = Some(python_series(arguments, &helio, &mut audit)?),
             Err(reason) => output::note(&format!("Python is not measured: {reason}")),
         }
@@ -125,14 +121,21 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
     if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
 }
 
+fn layout(arguments: &FailoverArguments) -> Result<Layout, String> {
+    Ok(Layout::new(&arguments.dir, arguments.cores)?.deployed(arguments.as_deployed))
+}
+
+/// Its nodes run `helio`, since those of `bench` have no gateway.
 fn python_series(arguments: &FailoverArguments, helio: &Path, audit: &mut Audit) -> Result<Series, String> {
-    let mut site = python::Site::start(node::setup(&arguments.dir, arguments.cores)?, helio, arguments.as_deployed)?;
+    let mut testbed = Layout { gateways: Gateways::InNodes, ..layout(arguments)?.run_by(Some(helio))? }.start()?;
+    testbed.register(&[RECEIVER])?;
+    let key = if arguments.as_deployed { testbed.camera_keys(1, RECEIVER)?.pop() } else { None };
     let image = cluster::ledger::bytes_of(1, arguments.size.max(1));
     let rounds = arguments.kills.max(1);
     let mut gaps = Vec::new();
     for round in 0..rounds {
         progress::stage(format!("the node of a Python sender, failure {} of {rounds}", round + 1));
-        let (gap, found) = site.freeze(round, &arguments.python, &image)?;
+        let (gap, found) = camera::freeze(&mut testbed, round, &arguments.python, key.as_deref(), &image)?;
         gaps.push(gap);
         audit.add(found);
     }
@@ -141,10 +144,9 @@ fn python_series(arguments: &FailoverArguments, helio: &Path, audit: &mut Audit)
 }
 
 /// Kills or freezes a node while images flow, and returns the longest time in which none was accepted.
-fn kill(cluster: &mut Cluster, arguments: &FailoverArguments, victim: Victim) -> Result<(Duration, Audit), String> {
-    let text = |problem: cluster::Problem| problem.to_string();
-    let leader = cluster.wait_ready(PATIENCE).map_err(text)?.0;
-    let ring = cluster.status(leader).map_err(text)?.ring;
+fn kill(testbed: &mut Testbed, arguments: &FailoverArguments, victim: Victim) -> Result<(Duration, Audit), String> {
+    let leader = testbed.wait_ready()?;
+    let ring = testbed.status(leader)?.ring;
     // The sender is connected to the home of this receiver, which is not the leader.
     let names = (0..NAMES).map(|number| format!("bench-{number}"));
     let home_of = |name: &String| ring.home(name).map(|member| member.node.0);
@@ -162,21 +164,21 @@ fn kill(cluster: &mut Cluster, arguments: &FailoverArguments, victim: Victim) ->
         there: None,
         backlog_max: None,
     };
-    let options = cluster.options(Routing::Home, PATIENCE);
+    let options = testbed.options.clone();
     let stream = thread::spawn(move || stream::run(&options, &plan));
     let begin = Instant::now();
     thread::sleep(BEFORE);
     if arguments.silent {
-        cluster.process(number).pause().map_err(|error| format!("cannot freeze node {number}: {error}"))?;
+        testbed.cluster.process(number).pause().map_err(|error| format!("cannot freeze node {number}: {error}"))?;
     } else {
-        cluster.kill(number).map_err(text)?;
+        testbed.kill(number)?;
     }
     let killed = begin.elapsed();
     let outcome = stream.join().map_err(|_| "the stream panicked".to_owned())??;
     if arguments.silent {
-        cluster.kill(number).map_err(text)?;
+        testbed.kill(number)?;
     }
-    cluster.start_node(number).map_err(text)?;
+    testbed.start_node(number, &[])?;
     let around = outcome.times.windows(2).filter(|pair| pair[1] >= killed);
     let gap = around.map(|pair| pair[1] - pair[0]).max().ok_or("no image was accepted after the kill")?;
     Ok((gap, outcome.audit))

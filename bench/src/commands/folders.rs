@@ -7,19 +7,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use client::{Client, Options, Routing, Rules};
 use cluster::Shape;
 use cluster::ledger::bytes_of;
 use serde_json::json;
 
 use crate::failure::failed;
-use crate::harness::node;
+use crate::harness::programs;
+use crate::harness::testbed::{AS_DEPLOYED, Layout, RECEIVER, Testbed};
 use crate::report::numbers::{median, table};
 use crate::report::{progress, shape};
 use crate::traffic::stream::{self, Plan};
 
-const PATIENCE: Duration = Duration::from_secs(60);
-const RECEIVER: &str = "bench";
 const POOL: &str = "bench-pool";
 /// How long the rate of `bench images` is measured in each round.
 const STREAM_TIME: Duration = Duration::from_secs(2);
@@ -46,19 +44,17 @@ pub struct FoldersArguments {
     /// Directory for the files and the nodes' data, which are removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
     dir: PathBuf,
-    #[arg(long, help = node::AS_DEPLOYED)]
+    #[arg(long, help = AS_DEPLOYED)]
     as_deployed: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
 }
 
-/// Runs commands beside one cluster.
-struct Ground {
+/// Runs the measured commands.
+struct Turns {
     helio: PathBuf,
-    folder: PathBuf,
-    options: Options,
-    key: Option<PathBuf>,
+    testbed: Testbed,
 }
 
 /// A folder of pictures.
@@ -70,41 +66,34 @@ struct Source {
 
 /// Measures and prints.
 pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
-    let helio = node::helio(arguments.helio.as_deref())?;
-    let started = node::start_as(node::setup(&arguments.dir, 1)?, arguments.as_deployed)?;
-    let cluster = &started.cluster;
-    let ground = Ground {
-        helio,
-        folder: cluster.folder().to_owned(),
-        options: cluster.options(Routing::Home, PATIENCE),
-        key: cluster.key_file("admin.pem"),
-    };
-    let mut client = Client::new(ground.options.clone()).map_err(|error| error.to_string())?;
-    client.register(RECEIVER).map_err(|error| error.to_string())?;
-    client.configure(POOL, true, Rules::default(), "").map_err(failed("registering"))?;
-    let small = ground.source("small", arguments.files, 16 << 10)?;
-    let large = ground.source("large", arguments.files / 5, 256 << 10)?;
-    ground.stream(&large)?; // Files, connections and caches are ready after this.
+    let helio = programs::helio(arguments.helio.as_deref())?;
+    let testbed = Layout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed).start()?;
+    testbed.register(&[RECEIVER])?;
+    testbed.register_pool(POOL)?;
+    let turns = Turns { helio, testbed };
+    let small = turns.source("small", arguments.files, 16 << 10)?;
+    let large = turns.source("large", arguments.files / 5, 256 << 10)?;
+    turns.stream(&large)?; // Files, connections and caches are ready after this.
 
     let mut rates: [[Vec<f64>; 2]; ROUTES.len()] = Default::default();
     for round in 0..arguments.rounds {
         progress::stage(format!("round {} of {}", round + 1, arguments.rounds));
-        ground.send(RECEIVER, &small, &[])?;
-        let (received, copied) = (ground.receive(RECEIVER, &small)?, ground.copy(&small)?);
-        let sent = ground.send(RECEIVER, &large, &[])?;
-        ground.receive(RECEIVER, &large)?;
-        let keyed = ground.send(RECEIVER, &large, &["--idempotency-key", &format!("round-{round}")])?;
-        let ordered = ground.receive(RECEIVER, &large)?;
-        ground.send(POOL, &large, &[])?;
-        let pooled = ground.receive(POOL, &large)?;
+        turns.send(RECEIVER, &small, &[])?;
+        let (received, copied) = (turns.receive(RECEIVER, &small)?, turns.copy(&small)?);
+        let sent = turns.send(RECEIVER, &large, &[])?;
+        turns.receive(RECEIVER, &large)?;
+        let keyed = turns.send(RECEIVER, &large, &["--idempotency-key", &format!("round-{round}")])?;
+        let ordered = turns.receive(RECEIVER, &large)?;
+        turns.send(POOL, &large, &[])?;
+        let pooled = turns.receive(POOL, &large)?;
         for ([own, limit], found) in
-            rates.iter_mut().zip([(received, copied), (sent, ground.stream(&large)?), (keyed, sent), (pooled, ordered)])
+            rates.iter_mut().zip([(received, copied), (sent, turns.stream(&large)?), (keyed, sent), (pooled, ordered)])
         {
             own.push(found.0);
             limit.push(found.1);
         }
     }
-    print(arguments, started.shape, rates.map(|both| both.map(|mut rates| median(&mut rates))));
+    print(arguments, turns.testbed.shape, rates.map(|both| both.map(|mut rates| median(&mut rates))));
     Ok(())
 }
 
@@ -123,9 +112,9 @@ fn print(arguments: &FoldersArguments, shape: Shape, rates: [[f64; 2]; ROUTES.le
     say!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
 }
 
-impl Ground {
+impl Turns {
     fn source(&self, name: &str, files: u64, bytes: usize) -> Result<Source, String> {
-        let path = self.folder.join(name);
+        let path = self.testbed.cluster.folder().join(name);
         fs::create_dir(&path).map_err(failed(name))?;
         for number in 0..files {
             fs::write(path.join(format!("{number:06}.png")), &*bytes_of(number, bytes)).map_err(failed(name))?;
@@ -134,13 +123,14 @@ impl Ground {
     }
 
     fn send(&self, name: &str, source: &Source, flags: &[&str]) -> Result<f64, String> {
-        self.rate(source, [self.helio(&["send", "--to", name]).args(flags).arg(&source.path)])
+        self.rate(source, [self.testbed.helio(&self.helio, &["send", "--to", name]).args(flags).arg(&source.path)])
     }
 
     /// Also compares what arrived, in its order, with the source.
     fn receive(&self, name: &str, source: &Source) -> Result<f64, String> {
-        let out = self.folder.join("received");
-        let rate = self.rate(source, [self.helio(&["inbox", name, "--wait", "0", "--out"]).arg(&out)])?;
+        let out = self.testbed.cluster.folder().join("received");
+        let rate =
+            self.rate(source, [self.testbed.helio(&self.helio, &["inbox", name, "--wait", "0", "--out"]).arg(&out)])?;
         let entries = fs::read_dir(&out).map_err(failed("received files"))?.flatten();
         let mut names: Vec<_> = entries.map(|entry| entry.file_name()).collect();
         names.retain(|name| !name.as_encoded_bytes().starts_with(b"."));
@@ -157,7 +147,7 @@ impl Ground {
     }
 
     fn copy(&self, source: &Source) -> Result<f64, String> {
-        let out = self.folder.join("copied");
+        let out = self.testbed.cluster.folder().join("copied");
         let rate = self.rate(source, [Command::new("cp").arg("-r").args([&source.path, &out]), &mut self.sync()])?;
         remove(&out).map(|()| rate)
     }
@@ -176,7 +166,7 @@ impl Ground {
             backlog_max: None,
         };
         finish(&mut self.sync())?;
-        let outcome = stream::run(&self.options, &plan)?;
+        let outcome = stream::run(&self.testbed.options, &plan)?;
         match outcome.times.last() {
             Some(last) if outcome.audit.is_good() => Ok(outcome.times.len() as f64 / last.as_secs_f64()),
             _ => Err(outcome.audit.to_string()),
@@ -191,16 +181,9 @@ impl Ground {
         Ok(source.files as f64 / start.elapsed().as_secs_f64())
     }
 
-    fn helio(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(&self.helio);
-        command.args(arguments).env_clear().env("HELIO_NODES", self.options.nodes.join(",")).env("HOME", &self.folder);
-        command.envs(self.key.iter().map(|key| ("HELIO_KEY", key)));
-        command
-    }
-
     fn sync(&self) -> Command {
         let mut command = Command::new("sync");
-        command.arg("--file-system").arg(&self.folder);
+        command.arg("--file-system").arg(self.testbed.cluster.folder());
         command
     }
 }

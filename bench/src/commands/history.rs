@@ -5,12 +5,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use client::{Client, Details, Forward, FoundImage, Inbox, Options, Query, Retention, Routing};
-use cluster::{Cluster, Shape};
+use client::{Client, Details, Forward, FoundImage, Inbox, Query, Retention};
+use cluster::Shape;
 use proto::ids::InboxSeq;
 
 use crate::failure::failed;
-use crate::harness::node;
+use crate::harness::testbed::{Layout, Testbed};
+use crate::measure::load;
 use crate::report::numbers::{median, table};
 use crate::report::{progress, shape};
 use crate::traffic::filling::Filling;
@@ -41,11 +42,11 @@ pub struct HistoryArguments {
     dir: PathBuf,
 }
 
-struct Site {
+/// The inbox `ARCHIVE`, and the turns that use it.
+struct History {
     /// Asks the leader, where a search disturbs most.
     client: Client,
-    options: Options,
-    cluster: Cluster,
+    testbed: Testbed,
     images: u64,
 }
 
@@ -56,40 +57,39 @@ pub fn run(arguments: &HistoryArguments) -> Result<(), String> {
     if ::disk::machine::free_bytes(&arguments.dir).map_err(failed("--dir"))? < needed {
         return Err(format!("this needs {} MiB of free space: name another --dir, or fewer --images", needed >> 20));
     }
-    let mut site = Site::start(arguments)?;
+    let mut history = History::start(arguments)?;
     // The measured inbox has a retention of its own.
     shape::print(Shape { has_history: true, ..shape::plain(1) });
-    let archive = site.client.inbox(ARCHIVE).map_err(failed(ARCHIVE))?;
+    let archive = history.client.inbox(ARCHIVE).map_err(failed(ARCHIVE))?;
     let retention = Retention::new(None, Some(images * SMALL.size as u64));
-    site.client.retain(&archive, Some(retention)).map_err(failed(ARCHIVE))?;
-    let rate = site.pass(images)?;
-    let memory_kib = |number| crate::measure::load::figure(site.cluster.process(number).id(), "status", "RssAnon:");
-    let memory = (1..=3).map(memory_kib).max().unwrap_or(0) >> 10;
+    history.client.retain(&archive, Some(retention)).map_err(failed(ARCHIVE))?;
+    let rate = history.pass(images)?;
+    let memory = history.testbed.process_ids().into_iter().map(load::memory_kib).max().unwrap_or(0) >> 10;
     say!("{images} images were sent, received and retained at {rate:.0}/s; a node takes up to {memory} MB");
     progress::stage("searching");
-    site.ranges()?;
-    site.scans()?;
+    history.ranges()?;
+    history.scans()?;
     progress::stage("replaying");
-    site.replays()?;
+    history.replays()?;
     progress::stage("sending with and without a history");
-    let plain = Site::start(arguments)?;
+    let plain = History::start(arguments)?;
     // Until both have their files, and the history is being trimmed.
-    plain.pass(site.batch()).and_then(|_| site.pass(site.batch()))?;
-    let [without, with] = medians(|_| Ok([plain.pass(site.batch())?, site.pass(site.batch())?]))?;
+    plain.pass(history.batch()).and_then(|_| history.pass(history.batch()))?;
+    let [without, with] = medians(|_| Ok([plain.pass(history.batch())?, history.pass(history.batch())?]))?;
     say!(
         "sending and receiving: {with:.0}/s with a full history, {without:.0}/s without: {:.0} %",
         100.0 * with / without
     );
-    site.cluster.check_alive().map_err(failed("nodes"))
+    history.testbed.check_alive().map_err(failed("nodes"))
 }
 
-impl Site {
-    fn start(arguments: &HistoryArguments) -> Result<Site, String> {
-        let mut cluster = node::start(node::setup(&arguments.dir, 1)?)?;
-        let leader = cluster.wait_leader(PATIENCE).map_err(failed("nodes"))?;
-        let mut client = Client::new(cluster.options_of(leader.0, PATIENCE)).map_err(failed("client"))?;
-        [ARCHIVE, TARGET].iter().try_for_each(|name| client.register(name).map(drop)).map_err(failed("register"))?;
-        Ok(Site { client, options: cluster.options(Routing::Home, PATIENCE), cluster, images: arguments.images })
+impl History {
+    fn start(arguments: &HistoryArguments) -> Result<History, String> {
+        let mut testbed = Layout { timeout: PATIENCE, ..Layout::new(&arguments.dir, 1)? }.start()?;
+        testbed.register(&[ARCHIVE, TARGET])?;
+        let leader = testbed.wait_ready()?;
+        let client = Client::new(testbed.cluster.options_of(leader, PATIENCE)).map_err(failed("client"))?;
+        Ok(History { client, testbed, images: arguments.images })
     }
 
     /// Images in one round of a comparison.
@@ -99,7 +99,7 @@ impl Site {
 
     /// Sends so many images while they are received. Returns their rate.
     fn pass(&self, images: u64) -> Result<f64, String> {
-        let mut inbox = Inbox::open(self.options.clone(), ARCHIVE).map_err(failed("receiving"))?;
+        let mut inbox = Inbox::open(self.testbed.options.clone(), ARCHIVE).map_err(failed("receiving"))?;
         let started = Instant::now();
         let receiver = thread::spawn(move || {
             for _ in 0..images {
@@ -108,7 +108,7 @@ impl Site {
             }
             inbox.flush(PATIENCE).map_err(failed("receiving"))
         });
-        SMALL.send(&self.options, &[ARCHIVE.to_owned()], images)?;
+        SMALL.send(&self.testbed.options, &[ARCHIVE.to_owned()], images)?;
         receiver.join().map_err(|_| "the receiver panicked")??;
         Ok(images as f64 / started.elapsed().as_secs_f64())
     }
@@ -145,7 +145,7 @@ impl Site {
     fn scans(&mut self) -> Result<(), String> {
         let image = self.image_at(self.images / 2)?;
         let rate = self.images as f64 / self.find_by_labels(Query::of(ARCHIVE), &image)?;
-        let options = self.options.clone();
+        let options = self.testbed.options.clone();
         let images = self.batch() / 3;
         let send = || STEADY.send(&options, &[TARGET.to_owned()], images).map(|(_, p99)| p99);
         let [alone, beside, rate_beside] = medians(|_| {
@@ -191,7 +191,8 @@ impl Site {
                 self.client.continue_replay(&mut replay).map_err(failed("replay"))?;
             }
             let replayed = images as f64 / started.elapsed().as_secs_f64();
-            let (sent, _) = Filling { size: 4096, ..SMALL }.send(&self.options, &[TARGET.to_owned()], images)?;
+            let (sent, _) =
+                Filling { size: 4096, ..SMALL }.send(&self.testbed.options, &[TARGET.to_owned()], images)?;
             self.clear_target(2 * images)?;
             Ok([replayed, sent])
         })?;

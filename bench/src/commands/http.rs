@@ -3,19 +3,24 @@
 //! Every turn ends with an empty inbox, so that all begin with the same room. The first round only warms up.
 
 mod receiving;
+mod turns;
 mod waiting;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use ::node::units;
 use clap::{Args, ValueEnum};
 use cluster::Shape;
+use cluster::ledger::bytes_of;
 use serde_json::{Value, json};
 
+use self::turns::Turn;
+use crate::harness::keys;
+use crate::harness::testbed::{Gateways, Layout, RECEIVER, Testbed};
 use crate::report::numbers::{median, round, table};
 use crate::report::{progress, shape};
-use crate::traffic::ground::{Ground, Turn};
-use crate::traffic::sending;
+use crate::traffic::sending::{self, Workload};
 use crate::traffic::stream::Audit;
 
 /// Part of the client's rate that sending by HTTP must reach.
@@ -105,6 +110,12 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
     let (mut rows, mut omitted) = (Vec::new(), Vec::new());
     let clients = arguments.waiting.unwrap_or(arguments.in_flight.saturating_mul(160).clamp(1, 10_000) as u32);
     let mut waited = None;
+    let load = Workload {
+        image: bytes_of(1, arguments.size.max(1)),
+        in_flight: arguments.in_flight.max(1),
+        duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
+        python: arguments.python.clone(),
+    };
     for &route in &arguments.routes {
         progress::stage(format!("route {route:?}"));
         let is_possible = match route {
@@ -116,14 +127,13 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
             omitted.push(why);
             continue;
         }
-        let ground = Ground::start(
-            &arguments.dir,
-            route == Route::Cameras,
-            (arguments.size, arguments.in_flight, arguments.seconds),
-        )?;
+        let has_keys = route == Route::Cameras;
+        let testbed =
+            Layout { has_keys, gateways: Gateways::InThisProcess, ..Layout::new(&arguments.dir, 1)? }.start()?;
+        testbed.register(&[RECEIVER])?;
         match route {
-            Route::Waiting => waited = Some(waiting::measure(&ground, clients)?),
-            _ => rows.push(measure(arguments, route, &ground)?),
+            Route::Waiting => waited = Some(waiting::measure(&testbed, &load, clients)?),
+            _ => rows.push(measure(arguments, route, &testbed, &load)?),
         }
     }
     if arguments.json {
@@ -159,7 +169,7 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
     }
 }
 
-fn measure(arguments: &HttpArguments, route: Route, ground: &Ground) -> Result<Row, String> {
+fn measure(arguments: &HttpArguments, route: Route, testbed: &Testbed, load: &Workload) -> Result<Row, String> {
     // `turns` gives that of the yardstick first.
     let compare = |what: String, bar, yardstick, turns: &dyn Fn() -> Result<[Turn; 2], String>| {
         let (mut figures, mut audit) = ([Vec::new(), Vec::new()], Audit::default());
@@ -175,26 +185,28 @@ fn measure(arguments: &HttpArguments, route: Route, ground: &Ground) -> Result<R
         Ok(Row { route, what, found, yardstick, beside, bar, audit })
     };
     let beside_images = |what, share, turn: &dyn Fn() -> _| {
-        compare(what, Bar::Share(share), "bench images", &|| Ok([ground.stream_rate()?, turn()?]))
+        compare(what, Bar::Share(share), "bench images", &|| Ok([turns::by_stream(testbed, load)?, turn()?]))
     };
     match route {
         Route::Waiting => unreachable!("it is compared with nothing"),
         Route::Send => {
-            let turns = || Ok([sending::by_client(ground)?, sending::by_http(ground)?]);
+            let turns = || Ok([turns::by_client(testbed, load)?, turns::by_http(testbed, load)?]);
             compare("sending".into(), Bar::Share(BAR), "our client", &turns)
         }
-        Route::Receive => beside_images("receiving".into(), 0.6, &|| receiving::backlog(ground)),
-        Route::Events => {
-            compare("events, p99".into(), Bar::Within(10.0), "delivery", &|| receiving::delivery_and_event_ms(ground))
-        }
+        Route::Receive => beside_images("receiving".into(), 0.6, &|| receiving::backlog(testbed, load)),
+        Route::Events => compare("events, p99".into(), Bar::Within(10.0), "delivery", &|| {
+            receiving::delivery_and_event_ms(testbed, load)
+        }),
         Route::Python => {
-            let what = format!("Python, {} threads", sending::PYTHON_THREADS);
-            beside_images(what, 0.6, &|| sending::by_python(ground, &arguments.python))
+            let what = format!("Python, {} threads", turns::PYTHON_THREADS);
+            beside_images(what, 0.6, &|| turns::by_python(testbed, load))
         }
         Route::Cameras => {
             let usual = arguments.in_flight.saturating_mul(CAMERAS.0).clamp(1, CAMERAS.1);
-            let tokens = ground.grant_cameras(arguments.cameras.map_or(usual, usize::from))?;
-            beside_images(format!("{} cameras with keys", tokens.len()), 0.7, &|| sending::by_cameras(ground, &tokens))
+            let tokens = keys::grant_cameras(&testbed.options, arguments.cameras.map_or(usual, usize::from), RECEIVER)?;
+            beside_images(format!("{} cameras with keys", tokens.len()), 0.7, &|| {
+                turns::by_cameras(testbed, load, &tokens)
+            })
         }
     }
 }

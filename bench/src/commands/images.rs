@@ -20,13 +20,13 @@ use seal::Keys;
 use serde_json::{Value, json};
 
 use self::counts::Counts;
-use crate::failure::failed;
+use crate::failure::{failed, text};
 use crate::harness::keys;
 use crate::harness::names::{Kind, Names};
-use crate::harness::node::{self, Started};
+use crate::harness::testbed::{AS_DEPLOYED, Layout, Testbed};
 use crate::measure::ceiling::{self, Blocks};
 use crate::measure::leader::{self, Leader, Role};
-use crate::measure::load::{Load, Snapshot};
+use crate::measure::load::{self, Load, Snapshot};
 use crate::measure::threads::Threads;
 use crate::measure::{loopback, system_calls};
 use crate::report::chart::Style;
@@ -73,7 +73,7 @@ pub struct ImagesArguments {
     /// Receivers; each image goes to one of them, in turn.
     #[arg(long, default_value_t = 1, value_name = "N")]
     receivers: usize,
-    #[arg(long, help = node::AS_DEPLOYED, conflicts_with_all = ["nodes", "keys", "history", "cores"])]
+    #[arg(long, help = AS_DEPLOYED, conflicts_with_all = ["nodes", "keys", "history", "cores"])]
     as_deployed: bool,
     /// Encrypt all connections of the started nodes, with the keys that `helio keys init --nodes 3 --dir DIR` made.
     #[arg(long, value_name = "DIR", conflicts_with = "nodes")]
@@ -174,7 +174,7 @@ impl ImagesArguments {
 pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     arguments.check()?;
     let contents = Arc::new(pictures(arguments)?);
-    let (mut started, options) = subject(arguments)?;
+    let (started, options) = subject(arguments)?;
     let shape = match &started {
         Some(started) => started.shape,
         None => shape::of_cluster(&options).map_err(failed("--nodes"))?,
@@ -183,10 +183,8 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
         Some(_) => Names::fixed(&options)?,
         None => Names::temporary(&options, shape.has_history)?,
     };
-    let mut processes = vec![std::process::id()];
-    if let Some(Started { cluster, .. }) = &mut started {
-        processes.extend(cluster.numbers().into_iter().map(|number| cluster.process(number).id()));
-    }
+    let processes = load::own_and(&started.as_ref().map(Testbed::process_ids).unwrap_or_default());
+
     if arguments.pool {
         pool::compare(&options, &names, shape, &contents, (arguments.workers, arguments.seconds), arguments.json)?;
     } else {
@@ -205,7 +203,7 @@ fn measure(
     processes: &[u32],
 ) -> Result<(), String> {
     let mean = contents.iter().map(|content| content.len()).sum::<usize>() / contents.len();
-    let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;
+    let mut client = Client::new(options.clone()).map_err(text)?;
     let receivers = leader::receivers(&mut client, names, arguments.receivers.max(1), arguments.leader)?;
     let keys = arguments.sealed.then(|| Arc::new(Keys::generate()));
     let public = keys.as_ref().map(|keys| keys.public());
@@ -312,28 +310,23 @@ fn pictures(arguments: &ImagesArguments) -> Result<Vec<Arc<Vec<u8>>>, String> {
     if contents.is_empty() { Err(format!("{name}: has no .jpg, .png or .webp files")) } else { Ok(contents) }
 }
 
-fn subject(arguments: &ImagesArguments) -> Result<(Option<Started>, Options), String> {
+fn subject(arguments: &ImagesArguments) -> Result<(Option<Testbed>, Options), String> {
     if !arguments.nodes.is_empty() {
         let options = keys::options_for(&arguments.nodes);
         crate::report::incidents::watch_running(&options);
         return Ok((None, options));
     }
-    let program = arguments.helio.as_deref().map(|named| node::helio(Some(named))).transpose()?;
-    let (started, options) = start(arguments, program)?;
-    Ok((Some(started), options))
+    let testbed = start(arguments, arguments.helio.as_deref())?;
+    let options = testbed.options.clone();
+    Ok((Some(testbed), options))
 }
 
 /// Nodes of `program`, or else of this one.
-fn start(arguments: &ImagesArguments, program: Option<PathBuf>) -> Result<(Started, Options), String> {
-    let mut setup = node::setup(&arguments.dir, arguments.cores)?;
-    setup.keys = arguments.keys.as_ref().map(std::path::absolute).transpose().map_err(failed("--keys"))?;
-    setup.has_history = arguments.history;
-    if let Some(program) = program {
-        setup.program = program;
-    }
-    let started = node::start_as(setup, arguments.as_deployed)?;
-    let options = started.cluster.options(client::Routing::Home, Duration::from_secs(60));
-    Ok((started, options))
+fn start(arguments: &ImagesArguments, program: Option<&Path>) -> Result<Testbed, String> {
+    let mut layout = Layout::new(&arguments.dir, arguments.cores)?.run_by(program)?;
+    layout.setup.keys = arguments.keys.as_ref().map(std::path::absolute).transpose().map_err(failed("--keys"))?;
+    layout.setup.has_history = arguments.history;
+    layout.deployed(arguments.as_deployed).start()
 }
 
 fn baseline(dir: &Path, image_bytes: usize) -> Result<Costs, String> {

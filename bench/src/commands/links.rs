@@ -5,25 +5,22 @@
 //! ```
 //! Both clusters run on this machine, and each writes every image, so half of the local rate is the most that can be expected.
 
-use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ::node::units;
 use clap::Args;
-use client::{Client, Options, Routing, find_link};
-use cluster::Cluster;
+use client::{Options, find_link};
 use proto::links::LinkAction;
 use serde_json::json;
 
-use crate::failure::failed;
-use crate::harness::{delay, node};
+use crate::failure::text;
+use crate::harness::testbed::{Layout, PATIENCE};
 use crate::report::numbers::table;
 use crate::report::{progress, shape};
 use crate::traffic::stream::{self, Outcome, Plan, There};
 
-const PATIENCE: Duration = Duration::from_secs(60);
 const RECEIVERS: usize = 4;
 /// Images under way of each sender.
 const IN_FLIGHT: usize = 4;
@@ -76,32 +73,31 @@ pub fn run(arguments: &LinksArguments) -> Result<(), String> {
         there: None,
         backlog_max: None,
     };
-    let west = prepare(arguments)?;
-    let west = start(west)?;
-    let options = west.options(Routing::Home, PATIENCE);
-    register(&options, &plan(1).receivers)?;
+    let west = Layout::new(&arguments.dir, 1)?.start()?;
+    let options = &west.options;
+    let receivers = plan(1).receivers;
+    west.register(&receivers)?;
     let counts = [arguments.senders.max(1), 1];
     let mut steps = Vec::new();
     for senders in counts {
         progress::stage(format!("within a cluster, senders: {senders}"));
-        warm_up(&options, &plan(senders))?;
-        let outcome = stream::run(&options, &plan(senders))?;
+        warm_up(options, &plan(senders))?;
+        let outcome = stream::run(options, &plan(senders))?;
         steps.push(Step { what: "local".to_owned(), senders, outcome, bar: None });
     }
     for (at, round_trip) in [0, arguments.round_trip_ms].into_iter().enumerate() {
-        let mut east = prepare(arguments)?;
-        if round_trip > 0 {
-            delay(&east, Duration::from_millis(round_trip) / 2)?;
-        }
-        east = start(east)?;
-        let there = There { options: east.options(Routing::Home, PATIENCE), link: format!("east{at}") };
-        register(&there.options, &plan(1).receivers)?;
-        link(&options, &there, &plan(1).receivers)?;
+        let delay = Duration::from_millis(round_trip) / 2;
+        let east = Layout { delay, ..Layout::new(&arguments.dir, 1)? }.start()?;
+        let there = There { options: east.options.clone(), link: format!("east{at}") };
+        east.register(&receivers)?;
+        let link = find_link(&there.link, &there.options.nodes[0], "", PATIENCE).map_err(text)?;
+        west.client()?.change_link(LinkAction::Add, link).map_err(text)?;
+        west.register(&Vec::from_iter(receivers.iter().map(|name| format!("{name}@{}", there.link))))?;
         for (senders, bar) in counts.into_iter().zip([Some(BARS[at]), None]) {
             progress::stage(format!("over a link with a round trip of {round_trip} ms, senders: {senders}"));
             let plan = Plan { there: Some(there.clone()), ..plan(senders) };
-            warm_up(&options, &plan)?;
-            let outcome = stream::run(&options, &plan)?;
+            warm_up(options, &plan)?;
+            let outcome = stream::run(options, &plan)?;
             steps.push(Step { what: format!("link, {round_trip} ms"), senders, outcome, bar });
         }
     }
@@ -114,28 +110,6 @@ pub fn run(arguments: &LinksArguments) -> Result<(), String> {
 
 fn warm_up(options: &Options, plan: &Plan) -> Result<(), String> {
     stream::run(options, &Plan { duration: plan.duration / 4, ..plan.clone() }).map(|_| ())
-}
-
-fn prepare(arguments: &LinksArguments) -> Result<Cluster, String> {
-    let setup = node::setup(&arguments.dir, 1)?;
-    Cluster::prepare(setup).map_err(|problem| problem.to_string())
-}
-
-fn start(mut cluster: Cluster) -> Result<Cluster, String> {
-    let ready = cluster.start_all().and_then(|()| cluster.wait_ready(PATIENCE));
-    ready.map(|_| cluster).map_err(|problem| problem.to_string())
-}
-
-fn register(options: &Options, names: &[String]) -> Result<(), String> {
-    let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;
-    names.iter().try_for_each(|name| client.register(name).map(|_| ()).map_err(|error| error.to_string()))
-}
-
-fn link(options: &Options, there: &There, receivers: &[String]) -> Result<(), String> {
-    let mut client = Client::new(options.clone()).map_err(|error| error.to_string())?;
-    let link = find_link(&there.link, &there.options.nodes[0], "", PATIENCE).map_err(|error| error.to_string())?;
-    client.change_link(LinkAction::Add, link).map_err(|error| error.to_string())?;
-    register(options, &receivers.iter().map(|name| format!("{name}@{}", there.link)).collect::<Vec<_>>())
 }
 
 fn report(arguments: &LinksArguments, steps: &[Step]) {
@@ -164,23 +138,4 @@ fn report(arguments: &LinksArguments, steps: &[Step]) {
     });
     let head = ["", "senders", "images/s", "MB/s", "of local", "audit"];
     say!("{}", table(&head, &rows.collect::<Vec<_>>()));
-}
-
-/// Puts a delay in front of each node: the cluster tells its clients these addresses instead of its own.
-fn delay(cluster: &Cluster, by: Duration) -> Result<(), String> {
-    let fronts = cluster.numbers().into_iter().map(|number| {
-        let own = cluster.address(number).client.clone();
-        Ok((own.clone(), delay::front_of(own, by)?))
-    });
-    let fronts = fronts.collect::<Result<Vec<_>, String>>()?;
-    for number in cluster.numbers() {
-        let path = cluster.config_path(number);
-        let text = fs::read_to_string(&path).map_err(failed("configuration"))?;
-        let (head, mut members) = text.split_once("[[members]]").map(|(a, b)| (a, b.to_owned())).ok_or("no members")?;
-        for (own, front) in &fronts {
-            members = members.replace(own.as_str(), front);
-        }
-        fs::write(&path, format!("{head}[[members]]{members}")).map_err(failed("configuration"))?;
-    }
-    Ok(())
 }

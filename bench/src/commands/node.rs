@@ -8,7 +8,7 @@ use ::node::{NodeConfig, StopHandle};
 use clap::Args;
 use signal_hook::consts::{SIGINT, SIGTERM};
 
-use crate::failure::failed;
+use crate::failure::{failed, text};
 
 #[derive(Args, Debug)]
 pub struct NodeArguments {
@@ -26,7 +26,7 @@ pub struct NodeArguments {
 pub fn run(arguments: &NodeArguments) -> Result<(), String> {
     let filter = tracing_subscriber::EnvFilter::try_new(&arguments.log).map_err(failed("--log"))?;
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
-    let mut config = NodeConfig::load(&arguments.config).map_err(|error| error.to_string())?;
+    let mut config = NodeConfig::load(&arguments.config).map_err(text)?;
     if !arguments.join.is_empty() {
         config.join.clone_from(&arguments.join);
     }
@@ -41,5 +41,5 @@ pub fn run(arguments: &NodeArguments) -> Result<(), String> {
             std::process::exit(1);
         });
     }
-    ::node::run(config, stop).map_err(|error| error.to_string())
+    ::node::run(config, stop).map_err(text)
 }

@@ -14,8 +14,9 @@ use cluster::ledger::{Findings, bytes_of, receive_some};
 use cluster::{Cluster, Ledger, Problem, Shape, problem};
 use proto::description::Description;
 
-use crate::harness::node;
-use crate::measure::load::{Snapshot, figure};
+use crate::failure::text;
+use crate::harness::testbed::Layout;
+use crate::measure::load::{self, Snapshot};
 use crate::report::numbers::{median, shown, table};
 use crate::report::{progress, shape};
 
@@ -41,12 +42,12 @@ pub struct NodesArguments {
 
 /// Measures and prints.
 pub fn run(arguments: &NodesArguments) -> Result<(), String> {
-    let mut setup = node::setup(&arguments.dir, 1)?;
-    setup.spare = arguments.count - FOUNDERS;
+    let mut layout = Layout::new(&arguments.dir, 1)?;
+    layout.setup.spare = arguments.count - FOUNDERS;
     // Small segments, so that new nodes need a snapshot.
-    setup.settings.extend(["segment_bytes = 1048576".to_owned(), "cache_bytes = 4194304".to_owned()]);
+    layout.setup.settings.extend(["segment_bytes = 1048576".to_owned(), "cache_bytes = 4194304".to_owned()]);
     shape::print(Shape { nodes: arguments.count, ..shape::plain(1) });
-    measure(&mut node::start(setup)?, arguments).map_err(|problem| problem.0)
+    measure(&mut layout.start()?.cluster, arguments).map_err(text)
 }
 
 fn measure(cluster: &mut Cluster, arguments: &NodesArguments) -> Result<(), Problem> {
@@ -127,7 +128,7 @@ fn print_costs(cluster: &mut Cluster) -> Result<(), Problem> {
         let middle = |of: &dyn Fn(u32) -> u64| {
             median(&mut processes.iter().map(|process| of(*process) as f64).collect::<Vec<_>>())
         };
-        let memory = middle(&|process| figure(process, "status", "RssAnon:") >> 10);
+        let memory = middle(&|process| load::memory_kib(process) >> 10);
         let files =
             middle(&|process| std::fs::read_dir(format!("/proc/{process}/fd")).map_or(0, |all| all.count() as u64));
         rows.push(vec![what.to_owned(), format!("{memory:.0}"), format!("{files:.0}"), shown(Some(percent), 1)]);

@@ -9,13 +9,15 @@ use std::time::Duration;
 
 use ::node::units;
 use clap::Args;
+use cluster::ledger::bytes_of;
 use serde_json::json;
 
 use self::turns::Turns;
-use crate::harness::{delay, node};
+use crate::harness::testbed::{Gateways, Layout};
+use crate::harness::{delay, programs};
 use crate::report::numbers::{median, table};
 use crate::report::{progress, shape};
-use crate::traffic::ground::Ground;
+use crate::traffic::sending::Workload;
 
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 /// Each stage, and what it is compared with.
@@ -61,10 +63,16 @@ pub fn run(arguments: &PipelineArguments) -> Result<(), String> {
     if arguments.size < turns::RESULT_BYTES {
         return Err(format!("--size is at least {}", turns::RESULT_BYTES));
     }
-    let helio = node::helio(arguments.helio.as_deref())?;
-    let ground = Ground::start(&arguments.dir, false, (arguments.size, 64, 2.0))?;
-    let turns = Turns::new(&ground, arguments.images, &arguments.python)?;
-    let near = ground.door.address().to_string();
+    let helio = programs::helio(arguments.helio.as_deref())?;
+    let testbed = Layout { gateways: Gateways::InThisProcess, ..Layout::new(&arguments.dir, 1)? }.start()?;
+    let load = Workload {
+        image: bytes_of(1, arguments.size),
+        in_flight: 64,
+        duration: Duration::from_secs(2),
+        python: arguments.python.clone(),
+    };
+    let turns = Turns::new(&testbed, load, arguments.images)?;
+    let near = testbed.gateways[0].to_string();
     let far = delay::front_of(near.clone(), ROUND_TRIP / 2)?;
     turns.engine()?; // Files, connections and caches are ready after this.
     let mut rounds = Vec::new();

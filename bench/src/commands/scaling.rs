@@ -6,10 +6,11 @@
 mod cameras;
 mod case;
 mod costs;
+mod deployment;
 mod limited;
 mod report;
 mod results;
-mod subject;
+
 mod trial;
 
 use std::collections::BTreeSet;
@@ -25,7 +26,8 @@ use self::case::{Case, Destination, Language};
 use self::report::Report;
 use self::results::{Point, Results};
 use self::trial::Trial;
-use crate::harness::node;
+use crate::harness::testbed::check_size;
+use crate::harness::{namespace, programs};
 use crate::report::{chart, output, progress};
 use crate::traffic::sending::check_python;
 
@@ -107,13 +109,13 @@ pub struct ScalingArguments {
 
 /// Measures and prints. After a failure, it still prints the combinations that were complete.
 pub fn run(arguments: &ScalingArguments) -> Result<(), String> {
-    node::check_size(arguments.size)?;
+    check_size(arguments.size)?;
     if arguments.bandwidth.is_none()
         && arguments.to.iter().any(|to| matches!(to, Destination::Inboxes | Destination::Workers))
     {
         return Err("--to inboxes and --to workers need --bandwidth".to_owned());
     }
-    let programs = node::builds(arguments.helio.as_deref(), arguments.beside.as_deref())?;
+    let programs = programs::builds(arguments.helio.as_deref(), arguments.beside.as_deref())?;
     if arguments.from.contains(&Language::Python) {
         check_python(&arguments.python).map_err(|text| format!("{text}; --from rust needs no Python"))?;
     }
@@ -161,7 +163,7 @@ fn measure_rates(arguments: &ScalingArguments, bits_per_second: u64, programs: &
         dir: arguments.dir.clone(),
     };
     trial.check(&cases(arguments))?;
-    limited::enter_namespace()?;
+    namespace::enter_network()?;
     let (points, outcome) = measure(arguments, programs, |case, program| trial.run(case, program));
     if !points.is_empty() {
         publish(arguments, &limited::Rates { trial: &trial, programs, rounds: arguments.rounds.into(), points })?;

@@ -1,22 +1,18 @@
 //! `bench uploads`: single HTTP requests to the gateway of one node, as one measures an object store.
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ::node::units;
 use clap::{Args, value_parser};
-use client::{Client, Routing};
-use cluster::address::{free_ports, own_address};
-use cluster::{Cluster, Problem, Setup, Shape, problem};
+use cluster::Shape;
 use serde_json::json;
 
-use crate::failure::failed;
-use crate::harness::node;
+use crate::harness::programs;
+use crate::harness::testbed::{Gateways, Layout, RECEIVER, Testbed, check_size};
 use crate::measure::load::Snapshot;
 use crate::report::numbers::{median, round, table};
 use crate::report::{progress, shape};
-use crate::traffic::ground::{PATIENCE, RECEIVER};
 use crate::traffic::sending::post_to;
 use crate::traffic::tally::beside_receiver;
 
@@ -50,27 +46,21 @@ pub struct UploadsArguments {
     json: bool,
 }
 
-/// A node that is ready.
-struct Subject {
-    cluster: Cluster,
-    gateway: SocketAddr,
-}
-
 /// Measures and prints.
 pub fn run(arguments: &UploadsArguments) -> Result<(), String> {
-    arguments.size.iter().try_for_each(|&size| node::check_size(size))?;
-    let programs = node::builds(arguments.helio.as_deref(), arguments.beside.as_deref())?;
-    let subjects: Vec<Subject> =
-        programs.iter().map(|program| Subject::start(program, &arguments.dir)).collect::<Result<_, _>>()?;
+    arguments.size.iter().try_for_each(|&size| check_size(size))?;
+    let programs = programs::builds(arguments.helio.as_deref(), arguments.beside.as_deref())?;
+    let testbeds: Vec<Testbed> =
+        programs.iter().map(|program| start(program, &arguments.dir)).collect::<Result<_, _>>()?;
     let (mut rows, mut results) = (Vec::new(), Vec::new());
     for &size in &arguments.size {
         let image = cluster::ledger::bytes_of(1, size);
-        let mut turns = vec![Vec::new(); subjects.len()];
+        let mut turns = vec![Vec::new(); testbeds.len()];
         for number in 0..=arguments.rounds {
             progress::stage(format!("{size} bytes, round {number} of {}", arguments.rounds));
             // The builds take turns at going first.
-            for build in (0..subjects.len()).map(|turn| (turn + usize::from(number)) % subjects.len()) {
-                turns[build].push(subjects[build].turn(arguments, &image)?);
+            for build in (0..testbeds.len()).map(|turn| (turn + usize::from(number)) % testbeds.len()) {
+                turns[build].push(turn(&testbeds[build], arguments, &image)?);
             }
         }
         for (build, turns) in ["this", "other"].into_iter().zip(turns) {
@@ -92,32 +82,23 @@ pub fn run(arguments: &UploadsArguments) -> Result<(), String> {
     Ok(())
 }
 
-impl Subject {
-    fn start(program: &Path, dir: &Path) -> Result<Subject, String> {
-        let program = std::path::absolute(program).map_err(failed("the program"))?;
-        let setup = Setup { program, nodes: 1, ..node::setup(dir, 1)? };
-        let start = || -> Result<Subject, Problem> {
-            let mut cluster = Cluster::prepare(setup)?;
-            let ip = own_address();
-            let gateway = SocketAddr::from((ip, free_ports(ip, 1).map_err(problem("a port for HTTP"))?[0]));
-            cluster.start_node_with(1, &["--http", &gateway.to_string()])?;
-            cluster.wait_ready(PATIENCE)?;
-            let client = Client::new(cluster.options(Routing::Home, PATIENCE));
-            client.and_then(|mut client| client.register(RECEIVER)).map_err(problem("register"))?;
-            Ok(Subject { cluster, gateway })
-        };
-        start().map_err(|problem| problem.0)
-    }
+fn start(program: &Path, dir: &Path) -> Result<Testbed, String> {
+    let mut layout = Layout::new(dir, 1)?.run_by(Some(program))?;
+    layout.setup.nodes = 1;
+    layout.gateways = Gateways::InNodes;
+    let testbed = layout.start()?;
+    testbed.register(&[RECEIVER])?;
+    Ok(testbed)
+}
 
-    /// Uploads a second, and the node's microseconds of CPU time for each. Afterwards all images are received.
-    fn turn(&self, arguments: &UploadsArguments, image: &[u8]) -> Result<[f64; 2], String> {
-        let process = Vec::from_iter(self.cluster.process_id(1));
-        let senders = vec![("bench".to_owned(), None); arguments.connections.into()];
-        let before = Snapshot::now(&process);
-        let sent =
-            post_to(self.gateway, senders, image, Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)))?;
-        let figures = [sent.rate(), before.own_us_until(Snapshot::now(&process)) / sent.images() as f64];
-        let (_, audit) = beside_receiver(&self.cluster.options(Routing::Home, PATIENCE), image, || Ok(sent))?;
-        if audit.is_good() { Ok(figures) } else { Err(audit.to_string()) }
-    }
+/// Uploads a second, and the node's microseconds of CPU time for each. Afterwards all images are received.
+fn turn(testbed: &Testbed, arguments: &UploadsArguments, image: &[u8]) -> Result<[f64; 2], String> {
+    let process = testbed.process_ids();
+    let senders = vec![("bench".to_owned(), None); arguments.connections.into()];
+    let before = Snapshot::now(&process);
+    let sent =
+        post_to(testbed.gateways[0], senders, image, Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)))?;
+    let figures = [sent.rate(), before.own_us_until(Snapshot::now(&process)) / sent.images() as f64];
+    let (_, audit) = beside_receiver(&testbed.options, image, || Ok(sent))?;
+    if audit.is_good() { Ok(figures) } else { Err(audit.to_string()) }
 }

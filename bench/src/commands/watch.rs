@@ -8,18 +8,17 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use client::{Client, Routing};
+use client::Client;
+use cluster::Process;
 use cluster::ledger::bytes_of;
-use cluster::{Cluster, Process};
 use proto::ids::InboxSeq;
 
 use crate::failure::failed;
-use crate::harness::node;
+use crate::harness::programs;
+use crate::harness::testbed::{AS_DEPLOYED, Layout, PATIENCE, RECEIVER, Testbed};
 use crate::report::numbers::{median, table};
 use crate::report::{progress, shape};
 
-const PATIENCE: Duration = Duration::from_secs(60);
-const RECEIVER: &str = "bench";
 const SETTLE: Duration = Duration::from_millis(200);
 const NEW_FILES: u64 = 50;
 const DROP_EVERY: usize = 20_000;
@@ -47,13 +46,14 @@ pub struct WatchArguments {
     /// Directory for the files and the nodes' data, which are removed afterwards.
     #[arg(long, default_value = ".", value_name = "DIR", value_parser = crate::supervisor::dir())]
     dir: PathBuf,
-    #[arg(long, help = node::AS_DEPLOYED)]
+    #[arg(long, help = AS_DEPLOYED)]
     as_deployed: bool,
 }
 
-struct Ground {
+/// Runs the measured commands.
+struct Turns {
     helio: PathBuf,
-    cluster: Cluster,
+    testbed: Testbed,
     client: Client,
 }
 
@@ -65,27 +65,25 @@ struct Sending {
 
 /// Measures and prints.
 pub fn run(arguments: &WatchArguments) -> Result<(), String> {
-    let helio = node::helio(arguments.helio.as_deref())?;
-    let started = node::start_as(node::setup(&arguments.dir, 1)?, arguments.as_deployed)?;
-    shape::print(started.shape);
-    let cluster = started.cluster;
-    let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(failed("client"))?;
-    client.register(RECEIVER).map_err(failed(RECEIVER))?;
-    let mut ground = Ground { helio, cluster, client };
+    let helio = programs::helio(arguments.helio.as_deref())?;
+    let testbed = Layout::new(&arguments.dir, 1)?.deployed(arguments.as_deployed).start()?;
+    shape::print(testbed.shape);
+    testbed.register(&[RECEIVER])?;
+    let mut turns = Turns { helio, client: testbed.client()?, testbed };
     let mut rates: [Vec<f64>; 3] = Default::default();
     for round in 0..=arguments.rounds {
         progress::stage(format!("a backlog, round {round} of {}", arguments.rounds));
-        let source = ground.write(&format!("backlog-{round}"), 0..arguments.files, 256 << 10)?;
+        let source = turns.write(&format!("backlog-{round}"), 0..arguments.files, 256 << 10)?;
         for (rates, flags) in rates.iter_mut().zip([&[][..], &["--watch"], &["--watch", "--remove"]]) {
             let (since, mut sending) =
-                (Instant::now(), ground.send(&source, &format!("journal-{round}-{}", flags.len()), flags)?);
+                (Instant::now(), turns.send(&source, &format!("journal-{round}-{}", flags.len()), flags)?);
             sending.wait_for(arguments.files)?;
             while flags.contains(&"--remove") && has_files(&source) && since.elapsed() < PATIENCE {
                 sleep(Duration::from_millis(1));
             }
             // The first round prepares files, connections and caches.
             rates.extend((round > 0).then(|| arguments.files as f64 / since.elapsed().as_secs_f64()));
-            ground.empty_inbox(arguments.files)?;
+            turns.empty_inbox(arguments.files)?;
         }
     }
     let [plain, watched, removed] = rates.map(|mut rates| median(&mut rates));
@@ -99,7 +97,7 @@ pub fn run(arguments: &WatchArguments) -> Result<(), String> {
         )
     );
     progress::stage("new files, and files that stay");
-    let mut delays = ground.delays()?;
+    let mut delays = turns.delays()?;
     let longest = delays.iter().copied().fold(0.0, f64::max);
     say!(
         "{NEW_FILES} new files were accepted {:.0} ms after the settling time, at most {longest:.0} ms\n",
@@ -110,17 +108,21 @@ pub fn run(arguments: &WatchArguments) -> Result<(), String> {
     let earlier = [0].into_iter().chain(staying.clone());
     let rows = earlier
         .zip(staying)
-        .map(|(had, count)| ground.stay(had..count, arguments.scans))
+        .map(|(had, count)| turns.stay(had..count, arguments.scans))
         .collect::<Result<Vec<_>, _>>()?;
     say!("{}", table(&["files that stay", "memory, MiB", "bytes each", "scan, s", "µs each", "idle CPU"], &rows));
     say!("lost 0, duplicates 0");
     Ok(())
 }
 
-impl Ground {
+impl Turns {
+    fn path(&self, name: &str) -> PathBuf {
+        self.testbed.cluster.folder().join(name)
+    }
+
     /// Returns when they have settled, and are on the disk.
     fn write(&self, name: &str, numbers: std::ops::Range<u64>, bytes: usize) -> Result<PathBuf, String> {
-        let source = self.cluster.folder().join(name);
+        let source = self.path(name);
         for number in numbers {
             let folder = source.join((number / 1000).to_string());
             fs::create_dir_all(&folder)
@@ -135,18 +137,13 @@ impl Ground {
     }
 
     fn send(&self, source: &Path, journal: &str, flags: &[&str]) -> Result<Sending, String> {
-        let mut command = Command::new(&self.helio);
-        command.args(["send", "-r", "--to", RECEIVER]).arg(source).args(flags).env_clear();
-        command.env("HELIO_NODES", self.cluster.client_addresses().join(",")).env("HOME", self.cluster.folder());
-        command.envs(self.cluster.key_file("admin.pem").map(|key| ("HELIO_KEY", key)));
+        let mut command = self.testbed.helio(&self.helio, &["send", "-r", "--to", RECEIVER]);
+        command.arg(source).args(flags);
         if !flags.is_empty() {
-            command
-                .arg(format!("--settle={}ms", SETTLE.as_millis()))
-                .arg("--journal")
-                .arg(self.cluster.folder().join(journal));
+            command.arg(format!("--settle={}ms", SETTLE.as_millis())).arg("--journal").arg(self.path(journal));
         }
         let (reader, writer) = std::io::pipe().map_err(failed("pipe"))?;
-        command.stderr(fs::File::create(self.cluster.folder().join("said")).map_err(failed("folder"))?);
+        command.stderr(fs::File::create(self.path("said")).map_err(failed("folder"))?);
         let process = Process::spawn(command.stdout(writer)).map_err(failed("helio"))?;
         Ok(Sending { process, lines: BufReader::new(reader).lines() })
     }
@@ -194,7 +191,7 @@ impl Ground {
             sending.wait_for((count - numbers.start - done).min(DROP_EVERY as u64))?;
         }
         drop(sending);
-        let metrics = self.cluster.folder().join("journal-staying/metrics.prom");
+        let metrics = self.path("journal-staying/metrics.prom");
         fs::remove_file(&metrics).map_err(failed("metrics"))?;
         let sending = self.send(&source, "journal-staying", &["--watch"])?;
         let process = PathBuf::from(format!("/proc/{}", sending.process.id()));

@@ -3,8 +3,10 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, sync_channel};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use cluster::Cluster;
 
 use crate::failure::failed;
 
@@ -23,6 +25,25 @@ pub fn front_of(target: String, by: Duration) -> Result<String, String> {
         }
     });
     Ok(front.to_string())
+}
+
+/// Puts a delay in front of each node: the cluster tells its clients these addresses instead of its own.
+pub fn put_before_nodes(cluster: &Cluster, by: Duration) -> Result<(), String> {
+    let fronts = cluster.numbers().into_iter().map(|number| {
+        let own = cluster.address(number).client.clone();
+        Ok((own.clone(), front_of(own, by)?))
+    });
+    let fronts = fronts.collect::<Result<Vec<_>, String>>()?;
+    for number in cluster.numbers() {
+        let path = cluster.config_path(number);
+        let text = fs::read_to_string(&path).map_err(failed("configuration"))?;
+        let (head, mut members) = text.split_once("[[members]]").map(|(a, b)| (a, b.to_owned())).ok_or("no members")?;
+        for (own, front) in &fronts {
+            members = members.replace(own.as_str(), front);
+        }
+        fs::write(&path, format!("{head}[[members]]{members}")).map_err(failed("configuration"))?;
+    }
+    Ok(())
 }
 
 /// Passes on what one end says, each byte after `by`. Two threads, until either end closes.

@@ -7,16 +7,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ::node::keys::key_id;
+use admin::keys::authority::Folder;
 use client::credentials::KeySource;
 use client::{Client, Options};
 use proto::grants::Grant;
 use proto::ids::NodeId;
 use proto::members::ClusterChange;
-use proto::tunnel::{ADMINISTRATOR, ANY_NODE, name_of_node};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256};
 use tempfile::TempDir;
 
-use crate::failure::failed;
+use crate::failure::{failed, text};
+
+const VALID_DAYS: u32 = 365;
 
 /// For a running cluster. It has the key that `HELIO_KEY` names, unless the cluster answers without one.
 pub fn options_for(nodes: &[String]) -> Options {
@@ -36,27 +37,17 @@ pub fn make(nodes: u64) -> Result<TempDir, String> {
         .permissions(Permissions::from_mode(0o700))
         .tempdir()
         .map_err(failed("a folder for keys"))?;
-    let mut params = CertificateParams::default();
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.distinguished_name.push(DnType::CommonName, "Authority of a benchmark");
-    let authority =
-        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).and_then(|pair| CertifiedIssuer::self_signed(params, pair));
-    let authority = authority.map_err(failed("make an authority"))?;
-    let text = |names: Vec<String>| {
-        let own = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let certificate = CertificateParams::new(names)?.signed_by(&own, &authority)?;
-        Ok::<_, rcgen::Error>([certificate.pem(), own.serialize_pem(), authority.pem()].concat())
-    };
-    let of_node = |node| (format!("node-{node}.pem"), vec![name_of_node(NodeId(node)), ANY_NODE.to_owned()]);
-    for (file, names) in (1..=nodes).map(of_node).chain([("admin.pem".to_owned(), vec![ADMINISTRATOR.to_owned()])]) {
-        write_secret(&folder.path().join(&file), &text(names).map_err(failed(&file))?).map_err(failed(&file))?;
+    let authority = Folder::create(folder.path()).map_err(text)?;
+    for node in 1..=nodes {
+        authority.make_node(NodeId(node), None, VALID_DAYS).map_err(text)?;
     }
+    authority.make_administrator(VALID_DAYS).map_err(text)?;
     Ok(folder)
 }
 
 /// Makes keys that may send to one name, as `camera-0` and so on. Returns their tokens.
 pub fn grant_cameras(options: &Options, count: usize, to: &str) -> Result<Vec<String>, String> {
-    let mut administrator = Client::new(options.clone()).map_err(|error| error.to_string())?;
+    let mut administrator = Client::new(options.clone()).map_err(text)?;
     let grant = |number: usize| {
         let mut token = [0; client::credentials::TOKEN_BYTES];
         getrandom::fill(&mut token).map_err(failed("random numbers"))?;
@@ -69,12 +60,12 @@ pub fn grant_cameras(options: &Options, count: usize, to: &str) -> Result<Vec<St
     (0..count).map(grant).collect()
 }
 
-/// Adds a key file for each of these tokens to a folder of `make`.
-pub fn write_camera_files(folder: &Path, tokens: &[String]) -> Result<Vec<PathBuf>, String> {
-    let administrator = fs::read_to_string(folder.join("admin.pem")).map_err(failed("admin.pem"))?;
+/// Writes a key file for each of these tokens beside the administrator's.
+pub fn write_camera_files(beside: &Path, tokens: &[String]) -> Result<Vec<PathBuf>, String> {
+    let administrator = fs::read_to_string(beside).map_err(failed("admin.pem"))?;
     let authority = &administrator[administrator.rfind("-----BEGIN").ok_or("admin.pem has no certificate")?..];
     let files = tokens.iter().enumerate().map(|(number, token)| {
-        let path = folder.join(format!("camera-{number}.pem"));
+        let path = beside.with_file_name(format!("camera-{number}.pem"));
         write_secret(&path, &format!("Token: {token}\n{authority}")).map_err(failed("a camera's key"))?;
         Ok(path)
     });

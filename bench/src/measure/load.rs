@@ -36,16 +36,26 @@ pub fn figure(process: u32, file: &str, key: &str) -> u64 {
     text.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse().ok()).unwrap_or(0)
 }
 
+/// The memory of a process that no file backs.
+pub fn memory_kib(process: u32) -> u64 {
+    figure(process, "status", "RssAnon:")
+}
+
+/// The CPU time of a process; `None` if it has ended.
+pub fn ticks(process: u32) -> Option<u64> {
+    process_ticks(&fs::read_to_string(format!("/proc/{process}/stat")).ok()?)
+}
+
+/// This process, and then these.
+pub fn own_and(nodes: &[u32]) -> Vec<u32> {
+    [&[std::process::id()], nodes].concat()
+}
+
 impl Snapshot {
     /// The times now. `ours` are this process and its nodes on this machine.
     pub fn now(ours: &[u32]) -> Snapshot {
         let (total, busy) = fs::read_to_string("/proc/stat").ok().and_then(|text| machine(&text)).unwrap_or_default();
-        let ours = ours
-            .iter()
-            .filter_map(|process| fs::read_to_string(format!("/proc/{process}/stat")).ok())
-            .filter_map(|text| process_ticks(&text))
-            .sum();
-        Snapshot { total, busy, ours }
+        Snapshot { total, busy, ours: ours.iter().copied().filter_map(ticks).sum() }
     }
 
     /// Microseconds of CPU time that our processes used until `later`.

@@ -3,8 +3,8 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use super::ground::PATIENCE;
 use crate::failure::failed;
+use crate::harness::testbed::PATIENCE;
 
 /// See the top of this file.
 pub struct Line {

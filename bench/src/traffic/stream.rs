@@ -18,6 +18,7 @@ use hdrhistogram::Histogram;
 use proto::checksum::crc64;
 use seal::Keys;
 
+use crate::failure::text;
 use crate::report::numbers::{histogram, record};
 
 /// How long receivers wait for what is still missing after the last image was accepted.
@@ -29,11 +30,13 @@ const LINK_QUIET: Duration = Duration::from_secs(3);
 /// How often a sender that is too far ahead looks at the backlog.
 const BACKLOG_PAUSE: Duration = Duration::from_micros(200);
 
+pub type Contents = Arc<Vec<Arc<Vec<u8>>>>;
+
 /// What is sent.
 #[derive(Clone)]
 pub struct Plan {
     /// The pictures, in turn.
-    pub contents: Arc<Vec<Arc<Vec<u8>>>>,
+    pub contents: Contents,
     /// Sessions that send at the same time.
     pub senders: usize,
     /// Registered names; each image goes to one of them, in turn.
@@ -51,6 +54,23 @@ pub struct Plan {
     /// Senders pause while so many images are not received yet, beyond twice those in flight. Waiting images take room
     /// from the history of a cluster's users.
     pub backlog_max: Option<usize>,
+}
+
+impl Plan {
+    /// One sender, as fast as its images are accepted.
+    pub fn new(contents: Contents, receivers: &[impl ToString], in_flight: usize, duration: Duration) -> Plan {
+        Plan {
+            contents,
+            senders: 1,
+            receivers: receivers.iter().map(ToString::to_string).collect(),
+            in_flight: in_flight.max(1),
+            rate: None,
+            duration,
+            keys: None,
+            there: None,
+            backlog_max: None,
+        }
+    }
 }
 
 /// Images that are sent and not yet received.
@@ -171,7 +191,16 @@ pub fn run(options: &Options, plan: &Plan) -> Result<Outcome, String> {
     run_timing(options, plan, Duration::ZERO)
 }
 
-/// The same, but latencies count only for images that are due from `timed` on. The audit covers all.
+/// Images a second. Fails if the audit does.
+pub fn rate(options: &Options, plan: &Plan) -> Result<f64, String> {
+    let outcome = run(options, plan)?;
+    match outcome.times.last() {
+        Some(last) if outcome.audit.is_good() => Ok(outcome.times.len() as f64 / last.as_secs_f64()),
+        _ => Err(outcome.audit.to_string()),
+    }
+}
+
+/// The same as `run`, but latencies count only for images that are due from `timed` on. The audit covers all.
 pub fn run_timing(options: &Options, plan: &Plan, timed: Duration) -> Result<Outcome, String> {
     let address = |_, name: &str, to: &str| {
         let to = plan.there.as_ref().map_or_else(|| to.to_owned(), |there| format!("{to}@{}", there.link));
@@ -213,11 +242,11 @@ fn judge(sent: Vec<Sent>, received: Vec<Received>) -> Result<Outcome, String> {
     let (mut times, mut bytes, mut audit) = (Vec::new(), 0, Audit::default());
     let delivered_in = received.iter().map(|one| one.last).max().unwrap_or_default();
     for one in &received {
-        delivered.add(&one.latencies).map_err(|error| error.to_string())?;
+        delivered.add(&one.latencies).map_err(text)?;
         audit.add(one.audit);
     }
     for one in sent {
-        accepted.add(&one.latencies).map_err(|error| error.to_string())?;
+        accepted.add(&one.latencies).map_err(text)?;
         audit.failed += one.failed;
         bytes += one.bytes;
         for (id, receiver, at) in one.accepted {
@@ -256,7 +285,7 @@ fn send(
     number: usize,
     (begin, timed): (Instant, Duration),
 ) -> Result<Sent, String> {
-    let sender = Sender::connect(options.clone(), &format!("bench-{number}")).map_err(|error| error.to_string())?;
+    let sender = Sender::connect(options.clone(), &format!("bench-{number}")).map_err(text)?;
     let interval = plan.rate.map(|rate| Duration::from_secs_f64(plan.senders as f64 / rate.max(1e-3)));
     let mut sent = Sent { latencies: histogram(), accepted: Vec::new(), bytes: 0, failed: 0 };
     thread::scope(|scope| {
@@ -285,7 +314,7 @@ fn send(
             let source = Arc::new(MemorySource(plan.contents[content].clone()));
             let name = format!("{number}.{turn}.{content}.{}", due.as_nanos());
             let (description, to) = address(turn, &name, &plan.receivers[receiver]);
-            let pending = sender.submit_described(source, &description, &[to]).map_err(|error| error.to_string())?;
+            let pending = sender.submit_described(source, &description, &[to]).map_err(text)?;
             let flying = ((number, turn), receiver, due, pending);
             if plan.in_flight <= 1 {
                 alone.settle(flying, (begin, timed));
@@ -308,7 +337,7 @@ fn receive(
     (begin, timed): (Instant, Duration),
     is_over: &AtomicBool,
 ) -> Result<Received, String> {
-    let mut inbox = Inbox::open(options.clone(), name).map_err(|error| error.to_string())?;
+    let mut inbox = Inbox::open(options.clone(), name).map_err(text)?;
     let checksums: Vec<u64> = plan.contents.iter().map(|content| crc64(content)).collect();
     let mut received =
         Received { latencies: histogram(), ids: BTreeSet::new(), last: Duration::ZERO, audit: Audit::default() };
@@ -317,7 +346,7 @@ fn receive(
     // Hundreds of receivers that look ten times a second would be a load of their own.
     let look = Duration::from_millis(2 * plan.receivers.len().clamp(50, 500) as u64);
     loop {
-        let Some(delivery) = inbox.receive(look).map_err(|error| error.to_string())? else {
+        let Some(delivery) = inbox.receive(look).map_err(text)? else {
             if is_over.load(Ordering::Acquire) {
                 let since = *over_since.get_or_insert_with(Instant::now);
                 // From another cluster, images may still come.
@@ -332,7 +361,7 @@ fn receive(
         over_since = None;
         backlog.remove();
         let delivery = match &plan.keys {
-            Some(keys) => delivery.open(keys).map_err(|error| error.to_string())?,
+            Some(keys) => delivery.open(keys).map_err(text)?,
             None => delivery,
         };
         let at = begin.elapsed();
@@ -349,9 +378,9 @@ fn receive(
             received.audit.out_of_order += u64::from(is_new && before.is_some_and(|before| before > turn));
             received.audit.wrong_bytes += u64::from(checksums.get(content as usize) != Some(&crc64(&delivery.bytes)));
         }
-        inbox.acknowledge(delivery.head.seq).map_err(|error| error.to_string())?;
+        inbox.acknowledge(delivery.head.seq).map_err(text)?;
     }
-    inbox.flush(Duration::from_secs(10)).map_err(|error| error.to_string())?;
+    inbox.flush(Duration::from_secs(10)).map_err(text)?;
     Ok(received)
 }
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use client::{Inbox, Options};
 
-use super::ground::{Ground, PATIENCE, RECEIVER, Turn};
 use super::stream::Audit;
 use crate::failure::failed;
+use crate::harness::testbed::{PATIENCE, RECEIVER};
 
 /// What the senders of a turn have done.
 pub struct Sent {
@@ -66,12 +66,7 @@ impl Tally {
     }
 }
 
-/// Lets our own client receive while `send` runs, as in `bench images`.
-pub fn received_meanwhile(ground: &Ground, send: impl FnOnce() -> Result<Sent, String>) -> Result<Turn, String> {
-    beside_receiver(&ground.options, &ground.image, send).map(|(sent, audit)| (sent.rate(), audit))
-}
-
-/// The same in any cluster that has the inbox `RECEIVER`.
+/// Lets our own client receive from the inbox `RECEIVER` while `send` runs, as in `bench images`.
 pub fn beside_receiver(
     options: &Options,
     image: &[u8],
@@ -87,11 +82,6 @@ pub fn beside_receiver(
         let audit = tally?.judge(&sent.counts);
         Ok((sent, audit))
     })
-}
-
-/// Lets it receive what was sent.
-pub fn received_afterwards(ground: &Ground, sent: &Sent) -> Result<Turn, String> {
-    Ok((sent.rate(), receive(&ground.options, &ground.image, &AtomicBool::new(true))?.judge(&sent.counts)))
 }
 
 fn receive(options: &Options, image: &[u8], is_over: &AtomicBool) -> Result<Tally, String> {

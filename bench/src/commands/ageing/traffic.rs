@@ -12,10 +12,10 @@ use hdrhistogram::Histogram;
 use proto::error::Refusal;
 
 use super::images::Images;
-use super::site::Look;
+use super::store::Look;
 use crate::failure::failed;
+use crate::harness::testbed::PATIENCE;
 use crate::report::numbers::{histogram, record};
-use crate::traffic::ground::PATIENCE;
 use crate::traffic::line::Line;
 
 /// Each retains half of the store. Once that is full, the first one gets four images of five.

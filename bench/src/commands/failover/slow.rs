@@ -4,24 +4,22 @@
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use ::node::units;
 use clap::ValueEnum;
-use client::{Client, Options, Routing};
-use cluster::Cluster;
+use client::Options;
 use cluster::drive::Volume;
 use cluster::nodes::Place;
 use hdrhistogram::Histogram;
 use serde_json::json;
 
-use crate::failure::failed;
-use crate::harness::node;
+use crate::failure::{failed, text};
+use crate::harness::namespace;
+use crate::harness::testbed::{Layout, Testbed};
 use crate::report::numbers::{at_us, histogram, percentiles_json, round, table};
 use crate::report::{progress, shape};
 use crate::traffic::stream::{self, Audit, Plan};
@@ -38,8 +36,6 @@ const BETWEEN_PAUSES: Duration = Duration::from_millis(20);
 const FLUSH: Duration = Duration::from_millis(100);
 /// The file of each drive is sparse.
 const DRIVE_BYTES: u64 = 2 << 30;
-/// Set once this program runs in a mount namespace of its own.
-const INSIDE: &str = "HELIO_BENCH_HAS_OWN_MOUNTS";
 
 /// How a node is slowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -89,7 +85,8 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 /// Measures and prints.
 pub fn run(arguments: &Arguments) -> Result<(), String> {
     if arguments.slow.contains(&Way::Disk) {
-        take_own_mounts()?;
+        let needs = "a slow disk needs root and the program `unshare`; without them, use --slow pauses";
+        namespace::enter_mounts(&[]).map_err(|_| needs)?;
     }
     let cases = arguments.slow.iter().flat_map(|&way| [(way, false), (way, true)]);
     let series: Vec<Series> = cases.map(|(way, leads)| measure(arguments, way, leads)).collect::<Result<_, _>>()?;
@@ -99,44 +96,29 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
     if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
 }
 
-/// Starts this program again in a mount namespace of its own, so that no mount outlives it.
-fn take_own_mounts() -> Result<(), String> {
-    if std::env::var_os(INSIDE).is_some() {
-        return Ok(());
-    }
-    let unshare = || {
-        let mut command = Command::new("unshare");
-        command.args(["--mount", "--"]).env(INSIDE, "1");
-        command
-    };
-    if !unshare().arg("true").stderr(Stdio::null()).status().is_ok_and(|status| status.success()) {
-        return Err("a slow disk needs root and the program `unshare`; without them, use --slow pauses".to_owned());
-    }
-    let program = std::env::current_exe().map_err(failed("own executable"))?;
-    Err(failed("unshare")(unshare().arg(program).args(std::env::args_os().skip(1)).exec()))
-}
-
 /// Measures a new cluster: healthy, and then with its leader or a follower slowed.
 fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, String> {
     progress::stage(format!("a slow {} ({way:?})", if leads { "leader" } else { "follower" }));
-    let text = |problem: cluster::Problem| problem.to_string();
+
     let dir = std::path::absolute(&arguments.dir).map_err(failed("--dir"))?;
     let folder = tempfile::Builder::new()
         .prefix("heliograph-")
         .permissions(Permissions::from_mode(0o700))
         .tempdir_in(dir)
         .map_err(failed("--dir"))?;
-    let (mut setup, mut volumes) = (node::setup(folder.path(), arguments.cores)?, Vec::new());
-    for number in (1..=setup.nodes).filter(|_| way == Way::Disk) {
+    let mut layout = Layout { timeout: PATIENCE, ..Layout::new(folder.path(), arguments.cores)? };
+    let mut volumes = Vec::new();
+    for number in (1..=layout.setup.nodes).filter(|_| way == Way::Disk) {
         let (volume, place) = drive(folder.path(), number).map_err(text)?;
         volumes.push(volume);
-        setup.places.push(place);
+        layout.setup.places.push(place);
     }
-    let mut cluster = node::start(setup)?;
-    let (options, receivers) = (cluster.options(Routing::Home, PATIENCE), register(&cluster)?);
+    let mut testbed = layout.start()?;
+    let options = testbed.options.clone();
+    let receivers = register(&testbed)?;
     let healthy = flow(arguments, &options, &receivers, WARM_UP)?;
 
-    let leader = cluster.wait_ready(PATIENCE).map_err(text)?.0;
+    let leader = testbed.wait_ready()?;
     let (victim, witness) = if leads { (leader, leader % 3 + 1) } else { (leader % 3 + 1, leader) };
     let slowed = thread::scope(|scope| {
         let load = scope.spawn(|| flow(arguments, &options, &receivers, WARM_UP + GRACE));
@@ -144,7 +126,7 @@ fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, Strin
         match way {
             Way::Disk => volumes[victim as usize - 1].drive().delay_flushes(FLUSH),
             Way::Pauses => {
-                let process = cluster.process(victim);
+                let process = testbed.cluster.process(victim);
                 while !load.is_finished() {
                     process.pause_for(PAUSE).map_err(failed("pause"))?;
                     thread::sleep(BETWEEN_PAUSES);
@@ -153,9 +135,9 @@ fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, Strin
         }
         load.join().map_err(|_| "the stream panicked".to_owned())?
     })?;
-    let is_marked = cluster.status(witness).map_err(text)?.slow.iter().map(|node| node.0).eq([victim]);
+    let is_marked = testbed.status(witness)?.slow.iter().map(|node| node.0).eq([victim]);
     volumes.iter().for_each(|volume| volume.drive().delay_flushes(Duration::ZERO));
-    cluster.kill_together(&cluster.running()).map_err(text)?;
+    testbed.cluster.kill_together(&testbed.cluster.running()).map_err(text)?;
     volumes.into_iter().try_for_each(Volume::unmount).map_err(text)?;
     let (victim, way) = (if leads { "leader" } else { "follower" }, if way == Way::Disk { "disk" } else { "pauses" });
     Ok(Series { victim, way, is_marked, healthy, slowed })
@@ -169,17 +151,15 @@ fn drive(folder: &Path, number: u64) -> Result<(Volume, Place), cluster::Problem
 }
 
 /// Registers one receiver for each node.
-fn register(cluster: &Cluster) -> Result<Vec<String>, String> {
-    let ring = cluster.status(1).map_err(|problem| problem.to_string())?.ring;
-    let mut client = Client::new(cluster.options(Routing::Home, PATIENCE)).map_err(|error| error.to_string())?;
+fn register(testbed: &Testbed) -> Result<Vec<String>, String> {
+    let ring = testbed.status(1)?.ring;
     let at = |node: u64| {
         let mut names = (0..1000).map(|number| format!("bench-{number}"));
         let name = names.find(|name| ring.home(name).is_some_and(|home| home.node.0 == node));
-        let name = name.ok_or(format!("node {node} is the home of no receiver"))?;
-        client.register(&name).map_err(|error| error.to_string())?;
-        Ok(name)
+        name.ok_or(format!("node {node} is the home of no receiver"))
     };
-    cluster.numbers().into_iter().map(at).collect()
+    let names: Vec<String> = testbed.cluster.numbers().into_iter().map(at).collect::<Result<_, _>>()?;
+    testbed.register(&names).map(|()| names)
 }
 
 /// Sends a stream to each receiver, and times it from `timed` on.

@@ -11,19 +11,20 @@ use proto::checksum::crc64;
 use proto::ids::InboxSeq;
 use serde_json::Value;
 
+use super::turns::{Turn, fill};
 use crate::failure::failed;
+use crate::harness::testbed::{PATIENCE, RECEIVER, Testbed};
 use crate::report::numbers::{at_us, histogram, record};
-use crate::traffic::ground::{Ground, PATIENCE, RECEIVER, Turn};
 use crate::traffic::line::Line;
-use crate::traffic::sending::fill;
+use crate::traffic::sending::Workload;
 use crate::traffic::tally::Tally;
 
 /// Images a second while latencies are measured.
 const RATE: f64 = 100.0;
 
 /// Images a second of a receiver that works as the modules do: it lists, reads each image, and acknowledges.
-pub fn backlog(ground: &Ground) -> Result<Turn, String> {
-    let (sent, mut line) = (fill(ground)?, Line::open(ground.door.address(), None)?);
+pub fn backlog(testbed: &Testbed, load: &Workload) -> Result<Turn, String> {
+    let (sent, mut line) = (fill(testbed, load)?, Line::open(testbed.gateways[0], None)?);
     let (start, mut tally) = (Instant::now(), Tally::default());
     loop {
         let list = line.ask(&format!("GET /v1/inboxes/{RECEIVER}"), b"")?;
@@ -31,7 +32,7 @@ pub fn backlog(ground: &Ground) -> Result<Turn, String> {
         let images = list["images"].as_array().map_or(&[][..], Vec::as_slice);
         for image in images {
             let bytes = line.ask(&format!("GET {}", text(&image["href"])), b"")?;
-            tally.note(text(&image["name"]), bytes == *ground.image);
+            tally.note(text(&image["name"]), bytes == *load.image);
         }
         let Some(last) = images.last() else {
             return Ok((sent.counts[0] as f64 / start.elapsed().as_secs_f64(), tally.judge(&sent.counts)));
@@ -42,21 +43,21 @@ pub fn backlog(ground: &Ground) -> Result<Turn, String> {
 
 /// The 99th percentile of the time from when an image is due until our own client has received it, and until its event has arrived.
 /// Both get the same images, so a pause of the disk or the machine counts for both.
-pub fn delivery_and_event_ms(ground: &Ground) -> Result<[Turn; 2], String> {
-    let events = Line::open(ground.door.address(), None)?.listen(&format!("GET /v1/inboxes/{RECEIVER}/events"))?;
-    let inbox = Inbox::open(ground.options.clone(), RECEIVER).map_err(failed("open the inbox"))?;
-    let sender = Sender::connect(ground.options.clone(), "bench").map_err(failed("connect"))?;
-    let (count, start) = ((ground.duration.as_secs_f64() * RATE) as u64, Instant::now());
+pub fn delivery_and_event_ms(testbed: &Testbed, load: &Workload) -> Result<[Turn; 2], String> {
+    let events = Line::open(testbed.gateways[0], None)?.listen(&format!("GET /v1/inboxes/{RECEIVER}/events"))?;
+    let inbox = Inbox::open(testbed.options.clone(), RECEIVER).map_err(failed("open the inbox"))?;
+    let sender = Sender::connect(testbed.options.clone(), "bench").map_err(failed("connect"))?;
+    let (count, start) = ((load.duration.as_secs_f64() * RATE) as u64, Instant::now());
     let due = |number: u64| start + Duration::from_secs_f64(number as f64 / RATE);
     let submit = |number: u64| {
         thread::sleep(due(number).saturating_duration_since(Instant::now()));
-        sender.submit(Arc::new(MemorySource(ground.image.clone())), &format!("0.{number}"), &[RECEIVER.to_owned()])
+        sender.submit(Arc::new(MemorySource(load.image.clone())), &format!("0.{number}"), &[RECEIVER.to_owned()])
     };
     let send = || (0..count).map(submit).collect::<Vec<_>>().into_iter().try_for_each(|sent| sent?.wait().map(drop));
-    let checksum = format!("{:016x}", crc64(&ground.image));
+    let checksum = format!("{:016x}", crc64(&load.image));
     thread::scope(|scope| {
         let (tell, told) = mpsc::channel();
-        let (sending, receiving) = (scope.spawn(send), scope.spawn(move || receive(ground, inbox, count, due, told)));
+        let (sending, receiving) = (scope.spawn(send), scope.spawn(move || receive(load, inbox, count, due, told)));
         let mut times = Times::new(due);
         // A quiet stream has comments, so this ends even if events are missing.
         let events = events.take_while(|_| Instant::now() < due(count) + PATIENCE);
@@ -75,7 +76,7 @@ pub fn delivery_and_event_ms(ground: &Ground) -> Result<[Turn; 2], String> {
 
 /// Acknowledges an image only after its event, since one that is gone has none.
 fn receive(
-    ground: &Ground,
+    load: &Workload,
     mut inbox: Inbox,
     count: u64,
     due: impl Fn(u64) -> Instant,
@@ -84,7 +85,7 @@ fn receive(
     let (mut times, mut received, mut told_upto) = (Times::new(due), VecDeque::new(), InboxSeq(0));
     for _ in 0..count {
         let Some(delivery) = inbox.receive(PATIENCE)? else { break };
-        times.note(&delivery.head.name, delivery.bytes == *ground.image);
+        times.note(&delivery.head.name, delivery.bytes == *load.image);
         received.push_back(delivery.head.seq);
         told_upto = told.try_iter().last().unwrap_or(told_upto);
         while let Some(seq) = received.pop_front_if(|seq| *seq <= told_upto) {

@@ -17,7 +17,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
 use crate::failure::failed;
-use crate::traffic::ground::{Ground, PATIENCE};
+use crate::harness::testbed::{PATIENCE, Testbed};
+use crate::traffic::sending::Workload;
 
 const POOL: &str = "waiting";
 /// Clients that begin at the same time.
@@ -54,22 +55,29 @@ pub fn check(clients: u32) -> Result<(), String> {
         .map_err(|limit| format!("{clients} waiting clients need {needed} open files, and the limit is {limit}"))
 }
 
-pub fn measure(ground: &Ground, clients: u32) -> Result<Waiting, String> {
+pub fn measure(testbed: &Testbed, load: &Workload, clients: u32) -> Result<Waiting, String> {
     let (printed, output) = std::io::pipe().map_err(failed("pipe"))?;
     let program = std::env::current_exe().map_err(failed("own executable"))?;
     let gateway = Process::spawn(
-        Command::new(program).arg("gateway").args(&ground.options.nodes).stdin(Stdio::piped()).stdout(output),
+        Command::new(program).arg("gateway").args(&testbed.options.nodes).stdin(Stdio::piped()).stdout(output),
     );
     let gateway = gateway.map_err(failed("start a gateway"))?;
     let address =
         BufReader::new(printed).lines().find_map(|line| line.ok()?.parse().ok()).ok_or("the gateway did not start")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed("runtime"))?;
-    let measuring = async { tokio::time::timeout(5 * PATIENCE, crowd(ground, &gateway, address, clients)).await };
+    let measuring =
+        async { tokio::time::timeout(5 * PATIENCE, crowd(testbed, load, &gateway, address, clients)).await };
     runtime.block_on(measuring).map_err(failed("waiting clients"))?
 }
 
-async fn crowd(ground: &Ground, gateway: &Process, address: SocketAddr, clients: u32) -> Result<Waiting, String> {
-    let connection = SharedConnection::new(ground.options.clone()).map_err(failed("connect"))?;
+async fn crowd(
+    testbed: &Testbed,
+    load: &Workload,
+    gateway: &Process,
+    address: SocketAddr,
+    clients: u32,
+) -> Result<Waiting, String> {
+    let connection = SharedConnection::new(testbed.options.clone()).map_err(failed("connect"))?;
     connection.client().configure(POOL, true, Rules::default(), "").await.map_err(failed("register"))?;
     let starts = Arc::new(Semaphore::new(STARTS_MAX as usize));
     let mut waiting = JoinSet::new();
@@ -82,7 +90,7 @@ async fn crowd(ground: &Ground, gateway: &Process, address: SocketAddr, clients:
         });
     }
     drop(starts.acquire_many(STARTS_MAX).await);
-    tokio::time::sleep(IDLE.min(2 * ground.duration)).await;
+    tokio::time::sleep(IDLE.min(2 * load.duration)).await;
     if let Some(early) = waiting.try_join_next() {
         return Err(format!("a client has stopped waiting: {early:?}"));
     }
@@ -93,7 +101,7 @@ async fn crowd(ground: &Ground, gateway: &Process, address: SocketAddr, clients:
             status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse::<u64>().ok());
         value.ok_or_else(|| format!("the gateway's status has no {name}"))
     };
-    let sender = AsyncSender::connect(ground.options.clone(), "bench").await.map_err(failed("connect"))?;
+    let sender = AsyncSender::connect(testbed.options.clone(), "bench").await.map_err(failed("connect"))?;
     // With its fingerprint, the sender need not ask for the public key of each receiver.
     let bytes = vec![1; 100];
     let fingerprint = proto::ids::Fingerprint { length: bytes.len() as u64, checksum: proto::checksum::crc64(&bytes) };

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::thread;
 
 use clap::ValueEnum;
-use client::{Client, Options};
 use serde_json::{Value, json};
 
 use super::counts::Counts;
 use super::{ImagesArguments, pictures, plan, start};
 use crate::failure::failed;
 use crate::harness::names::{Kind, Names};
-use crate::harness::node::{self, Started};
+use crate::harness::programs;
+use crate::harness::testbed::Testbed;
 use crate::measure::leader::{self, Role};
 use crate::report::numbers::{measured_us, shown, table};
 use crate::report::{progress, shape};
@@ -43,9 +43,7 @@ type Turn = [Option<f64>; FIGURES.len()];
 /// The cluster of one program.
 struct Build {
     program: PathBuf,
-    started: Started,
-    options: Options,
-    processes: Vec<u32>,
+    testbed: Testbed,
     /// For each role of the leader. The last one is the light sender's.
     receivers: Vec<Vec<String>>,
 }
@@ -60,7 +58,7 @@ struct Step {
 pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     arguments.check()?;
     let contents = &Arc::new(pictures(arguments)?);
-    let programs = node::builds(arguments.helio.as_deref(), arguments.beside.iter().map(PathBuf::as_path))?;
+    let programs = programs::builds(arguments.helio.as_deref(), arguments.beside.iter().map(PathBuf::as_path))?;
     let builds = programs.into_iter().map(|program| Build::start(arguments, program));
     let builds: Vec<Build> = builds.collect::<Result<_, _>>()?;
     let mut steps = Vec::new();
@@ -81,9 +79,9 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     }
     if arguments.json {
         let steps = Value::from_iter(steps.iter().map(|step| step.json(&builds)));
-        shape::print_json(builds[0].started.shape, json!({ "turns": arguments.turns, "steps": steps }));
+        shape::print_json(builds[0].testbed.shape, json!({ "turns": arguments.turns, "steps": steps }));
     } else {
-        shape::print(builds[0].started.shape);
+        shape::print(builds[0].testbed.shape);
         say!("medians of {} turns, and their range", arguments.turns);
         steps.iter().for_each(|step| step.print(&builds));
     }
@@ -103,29 +101,26 @@ fn light_plan(heavy: &Plan, receiver: &str) -> Plan {
 
 impl Build {
     fn start(arguments: &ImagesArguments, program: PathBuf) -> Result<Build, String> {
-        let (mut started, options) =
-            start(arguments, Some(program.clone())).map_err(failed(&program.display().to_string()))?;
-        let cluster = &mut started.cluster;
-        let processes = cluster.numbers().into_iter().map(|number| cluster.process(number).id()).collect();
-        let names = Names::fixed(&options)?;
-        let mut client = Client::new(options.clone()).map_err(failed("client"))?;
+        let testbed = start(arguments, Some(&program)).map_err(failed(&program.display().to_string()))?;
+        let names = Names::fixed(&testbed.options)?;
+        let mut client = testbed.client()?;
         let roles = arguments.leader.map_or_else(|| Role::value_variants().to_vec(), |role| vec![role]);
         let of_role = |role| leader::receivers(&mut client, &names, arguments.receivers.max(1) + 1, Some(role));
         let receivers: Vec<Vec<String>> = roles.into_iter().map(of_role).collect::<Result<_, _>>()?;
         receivers.iter().flatten().try_for_each(|name| names.register(name, Kind::Ordered))?;
-        Ok(Build { program, started, options, processes, receivers })
+        Ok(Build { program, testbed, receivers })
     }
 
     fn measure(&self, plan: &Plan, light: Option<&Plan>, dir: &Path) -> Result<Turn, String> {
         self.stream(&Plan { duration: plan.duration / 4, ..plan.clone() })?; // warms up
-        let before = Counts::now(&self.processes, dir);
+        let before = Counts::now(&self.testbed.process_ids(), dir);
         let (heavy, light) = thread::scope(|scope| {
             let light = light.map(|light| scope.spawn(|| self.stream(light)));
             (self.stream(plan), light.map(|light| light.join().unwrap_or_else(|_| Err("a thread panicked".to_owned()))))
         });
         let (heavy, light) = (heavy?, light.transpose()?);
         let images = heavy.times.len() as f64;
-        let [cpu, _, writes, flushes, _] = Counts::now(&self.processes, dir).since(before).each(images);
+        let [cpu, _, writes, flushes, _] = Counts::now(&self.testbed.process_ids(), dir).since(before).each(images);
         let counted = |each: f64| (each > 0.0 && each.is_finite()).then_some(each);
         let light_us = |percentile| measured_us(&light.as_ref()?.accepted, percentile);
         Ok([
@@ -141,7 +136,7 @@ impl Build {
     }
 
     fn stream(&self, plan: &Plan) -> Result<Outcome, String> {
-        let outcome = stream::run(&self.options, plan)?;
+        let outcome = stream::run(&self.testbed.options, plan)?;
         if outcome.audit.is_good() {
             Ok(outcome)
         } else {

@@ -9,10 +9,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Client, Image, Inbox, Outcome, PendingImage, Rules, Sender, Worker};
+use client::{Image, Inbox, Outcome, PendingImage, Sender, Worker};
 
 use crate::failure::failed;
-use crate::traffic::ground::{Ground, PATIENCE, RECEIVER};
+use crate::harness::testbed::{PATIENCE, RECEIVER, Testbed};
+use crate::traffic::sending::Workload;
+use crate::traffic::stream;
 
 /// A small result has so many of its image's first bytes.
 pub const RESULT_BYTES: usize = 16;
@@ -20,23 +22,20 @@ const POOLS: [&str; 3] = ["first", "second", "third"];
 
 /// See the top of this file.
 pub struct Turns<'a> {
-    ground: &'a Ground,
+    testbed: &'a Testbed,
+    load: Workload,
     images: u64,
-    python: &'a Path,
 }
 
 impl<'a> Turns<'a> {
-    pub fn new(ground: &'a Ground, images: u64, python: &'a Path) -> Result<Turns<'a>, String> {
-        let mut client = Client::new(ground.options.clone()).map_err(failed("client"))?;
-        for pool in POOLS {
-            client.configure(pool, true, Rules::default(), "").map_err(failed("registering"))?;
-        }
-        Ok(Turns { ground, images, python })
+    pub fn new(testbed: &'a Testbed, load: Workload, images: u64) -> Result<Turns<'a>, String> {
+        testbed.register(&[RECEIVER])?;
+        POOLS.into_iter().try_for_each(|pool| testbed.register_pool(pool))?;
+        Ok(Turns { testbed, load, images })
     }
 
     pub fn engine(&self) -> Result<f64, String> {
-        let (rate, audit) = self.ground.stream_rate()?;
-        if audit.is_good() { Ok(rate) } else { Err(audit.to_string()) }
+        stream::rate(&self.testbed.options, &self.load.plan())
     }
 
     pub fn python_worker(&self, gateway: &str) -> Result<f64, String> {
@@ -45,7 +44,7 @@ impl<'a> Turns<'a> {
     }
 
     pub fn python_sender(&self, gateway: &str) -> Result<f64, String> {
-        let size = self.ground.image.len();
+        let size = self.load.image.len();
         let arguments = [RECEIVER, &self.images.to_string(), &size.to_string(), &format!("http://{gateway}")];
         self.script(include_str!("stream.py"), &arguments, size)
     }
@@ -60,7 +59,7 @@ impl<'a> Turns<'a> {
         self.fill()?;
         let workers = POOLS.into_iter().zip([POOLS[1], POOLS[2], RECEIVER]).map(|(pool, to)| self.worker(pool, to));
         let pass_on = |bytes: &[u8]| Outcome::pass_on().label("bytes", bytes.len());
-        self.work(workers.collect::<Result<_, _>>()?, pass_on, self.ground.image.len())
+        self.work(workers.collect::<Result<_, _>>()?, pass_on, self.load.image.len())
     }
 
     pub fn command(&self, helio: &Path) -> Result<f64, String> {
@@ -70,7 +69,7 @@ impl<'a> Turns<'a> {
 
     /// The pool and the receiver of the results have the default history meanwhile.
     pub fn command_with_results(&self, helio: &Path) -> Result<f64, String> {
-        let mut client = Client::new(self.ground.options.clone()).map_err(failed("client"))?;
+        let mut client = self.testbed.client()?;
         client.retain_by_default(Duration::from_secs(86_400)).map_err(failed("the default history"))?;
         self.fill()?;
         let began = Instant::now();
@@ -79,7 +78,7 @@ impl<'a> Turns<'a> {
         if !output.status.success() {
             return Err(format!("helio work ended with {}", output.status));
         }
-        let size = format!("{} ", self.ground.image.len());
+        let size = format!("{} ", self.load.image.len());
         self.receive_all(|bytes| bytes.starts_with(size.as_bytes()))?;
         client.retain_by_default(Duration::ZERO).map_err(failed("the default history"))?;
         self.check_empty().map(|()| rate)
@@ -87,7 +86,7 @@ impl<'a> Turns<'a> {
 
     fn work_command(&self, helio: &Path, flags: &[&str]) -> Command {
         let mut command = Command::new(helio);
-        command.args(["work", POOLS[0], "--nodes", &self.ground.options.nodes.join(","), "--jobs", "4"]);
+        command.args(["work", POOLS[0], "--nodes", &self.testbed.options.nodes.join(","), "--jobs", "4"]);
         command.args(flags).args(["--", "wc", "-c", "{}"]).env_remove("HELIO_KEY");
         command
     }
@@ -97,7 +96,7 @@ impl<'a> Turns<'a> {
         let folder = tempfile::tempdir().map_err(failed("a folder"))?;
         let mut names = String::new();
         for number in 0..self.images {
-            std::fs::write(folder.path().join(number.to_string()), &*self.ground.image).map_err(failed("a file"))?;
+            std::fs::write(folder.path().join(number.to_string()), &*self.load.image).map_err(failed("a file"))?;
             names += &format!("{number}\n");
         }
         std::fs::write(folder.path().join("names"), names).map_err(failed("a file"))?;
@@ -110,7 +109,7 @@ impl<'a> Turns<'a> {
         let output = command.output().map_err(failed("the command"))?;
         let rate = self.rate_since(began);
         let printed = String::from_utf8_lossy(&output.stdout);
-        let size = format!("{} ", self.ground.image.len());
+        let size = format!("{} ", self.load.image.len());
         let lines = BTreeSet::from_iter(printed.lines().filter(|line| line.starts_with(&size)));
         if !output.status.success() || lines.len() as u64 != self.images {
             return Err(format!(
@@ -125,7 +124,7 @@ impl<'a> Turns<'a> {
 
     /// It says when it is ready, and begins after a line of input.
     fn script(&self, script: &str, arguments: &[&str], bytes: usize) -> Result<f64, String> {
-        let mut command = Command::new(self.python);
+        let mut command = Command::new(&self.load.python);
         command.args(["-B", "-c", script]).args(arguments).env_remove("HELIO_KEY");
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(failed("--python"))?;
         let mut said = BufReader::new(child.stdout.take().expect("it is piped")).lines();
@@ -143,7 +142,7 @@ impl<'a> Turns<'a> {
     }
 
     fn worker(&self, pool: &str, to: &str) -> Result<Worker, String> {
-        let worker = Worker::open(self.ground.options.clone(), pool).and_then(|worker| worker.with_name("bench"));
+        let worker = Worker::open(self.testbed.options.clone(), pool).and_then(|worker| worker.with_name("bench"));
         worker.and_then(|worker| worker.with_results_to(pool, &[to.to_owned()])).map_err(failed("worker"))
     }
 
@@ -163,14 +162,14 @@ impl<'a> Turns<'a> {
     }
 
     fn fill(&self) -> Result<(), String> {
-        let sender = Sender::connect(self.ground.options.clone(), "bench").map_err(failed("sender"))?;
+        let sender = Sender::connect(self.testbed.options.clone(), "bench").map_err(failed("sender"))?;
         let accepted = |pending: PendingImage| pending.wait().map(drop).map_err(failed("sending"));
         let mut flying = VecDeque::new();
         for number in 0..self.images {
-            let bytes = [&number.to_le_bytes(), &self.ground.image[8..]].concat();
+            let bytes = [&number.to_le_bytes(), &self.load.image[8..]].concat();
             flying
                 .push_back(sender.start(Image::from_bytes(bytes, "image").to([POOLS[0]])).map_err(failed("sending"))?);
-            flying.drain(..flying.len().saturating_sub(self.ground.in_flight)).try_for_each(accepted)?;
+            flying.drain(..flying.len().saturating_sub(self.load.in_flight)).try_for_each(accepted)?;
         }
         flying.into_iter().try_for_each(accepted)
     }
@@ -183,7 +182,7 @@ impl<'a> Turns<'a> {
 
     fn receive_all(&self, mut is_right: impl FnMut(&[u8]) -> bool) -> Result<f64, String> {
         let began = Instant::now();
-        let mut inbox = Inbox::open(self.ground.options.clone(), RECEIVER).map_err(failed("receiver"))?;
+        let mut inbox = Inbox::open(self.testbed.options.clone(), RECEIVER).map_err(failed("receiver"))?;
         for number in 0..self.images {
             let image = inbox.receive(PATIENCE).map_err(failed("receiver"))?;
             let image = image.ok_or_else(|| format!("image {number} did not come"))?;
@@ -197,9 +196,8 @@ impl<'a> Turns<'a> {
     }
 
     fn check_empty(&self) -> Result<(), String> {
-        let mut client = Client::new(self.ground.options.clone()).map_err(failed("client"))?;
         for name in POOLS.into_iter().chain([RECEIVER]) {
-            let left = client.inbox(name).map_err(failed("listing"))?.images;
+            let left = self.testbed.waiting(name)?;
             if left > 0 {
                 return Err(format!("{left} images are left in {name}"));
             }

@@ -3,21 +3,19 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use client::{Client, Options, RouteRule};
-use cluster::Setup;
+use client::{Options, RouteRule};
 use proto::limits::BLOCK_BYTES;
 
 use super::cameras::{Cameras, Plan};
 use super::case::{Case, Destination, Language};
 use super::costs::Costs;
-use super::subject::{self, Subject};
+use super::deployment;
 use crate::failure::failed;
-use crate::harness::keys;
 use crate::harness::names::{Kind, Names};
+use crate::harness::testbed::{RECEIVER, Testbed};
 use crate::measure::leader::Leader;
 use crate::measure::load::Snapshot;
 use crate::measure::threads::Threads;
-use crate::traffic::ground::RECEIVER;
 use crate::traffic::tally::{Sent, beside_receiver};
 
 pub const POOL: &str = "bench-pool";
@@ -33,10 +31,7 @@ pub struct Trial {
 
 impl Trial {
     pub fn run(&self, case: Case, program: &Path) -> Result<Costs, String> {
-        let folder = keys::make(case.nodes)?;
-        let setup =
-            Setup { parent: Some(self.dir.clone()), ..subject::setup(case, self.copies, program, folder.path())? };
-        let mut subject = Subject::start(case, setup).map_err(|problem| problem.0)?;
+        let mut testbed = deployment::start(case, self.copies, program, &self.dir, Vec::new())?;
         let (to, waiting_in): (_, &[&str]) = match case.to {
             Destination::Inbox => (RECEIVER, &[RECEIVER]),
             Destination::Receiver => (RECEIVER, &[]),
@@ -44,19 +39,17 @@ impl Trial {
             Destination::Route => (ROUTE, &[RECEIVER, POOL]),
             Destination::Inboxes | Destination::Workers => unreachable!("they need --bandwidth"),
         };
-        register(&subject.options)?;
-        let tokens = keys::grant_cameras(&subject.options, self.cameras.count, to)?;
-        let keys = keys::write_camera_files(folder.path(), &tokens)?;
+        register(&testbed.options)?;
+        let keys = testbed.camera_keys(self.cameras.count, to)?;
         let plan = Plan { keys: &keys, to, duration: self.duration, images_max: self.images_max(case)? };
         let warm_up = Plan { duration: plan.duration / 4, images_max: plan.images_max / 4, ..plan };
-        let earlier = self.send(case, &subject, &warm_up)?.images();
-        let costs = self.measure(case, &subject, &plan)?;
+        let earlier = self.send(case, &testbed, &warm_up)?.images();
+        let costs = self.measure(case, &testbed, &plan)?;
 
-        subject.cluster.check_alive().map_err(|problem| problem.0)?;
-        let mut client = Client::new(subject.options.clone()).map_err(failed("client"))?;
+        testbed.check_alive()?;
         let accepted = earlier + costs.images;
         for name in waiting_in {
-            let waiting = client.inbox(name).map_err(failed(name))?.images;
+            let waiting = testbed.waiting(name)?;
             if waiting != accepted {
                 return Err(format!("{accepted} images were accepted, but {waiting} wait in {name}"));
             }
@@ -73,30 +66,30 @@ impl Trial {
         Ok(free / 5 * 2 / copies / (stored * self.cameras.count) as u64)
     }
 
-    fn measure(&self, case: Case, subject: &Subject, plan: &Plan<'_>) -> Result<Costs, String> {
-        let nodes = subject.process_ids();
-        let leader = Leader::now(&subject.options);
+    fn measure(&self, case: Case, testbed: &Testbed, plan: &Plan<'_>) -> Result<Costs, String> {
+        let nodes = testbed.process_ids();
+        let leader = Leader::now(&testbed.options);
         let threads = Threads::now(&nodes);
         let before = Snapshot::now(&nodes);
-        let sent = self.send(case, subject, plan)?;
+        let sent = self.send(case, testbed, plan)?;
         let after = Snapshot::now(&nodes);
         let threads = Threads::now(&nodes).since(&threads);
         let images = sent.images();
-        let leader = leader.and_then(|leader| Leader::now(&subject.options)?.since(leader, &threads, images as f64));
+        let leader = leader.and_then(|leader| Leader::now(&testbed.options)?.since(leader, &threads, images as f64));
         let processes_us = before.own_us_until(after);
         Ok(Costs { case, images, seconds: sent.seconds, threads, processes_us, leader })
     }
 
     /// With a receiver, it returns when that has every image.
-    fn send(&self, case: Case, subject: &Subject, plan: &Plan<'_>) -> Result<Sent, String> {
+    fn send(&self, case: Case, testbed: &Testbed, plan: &Plan<'_>) -> Result<Sent, String> {
         let send = || match case.from {
-            Language::Rust => self.cameras.send_from_rust(&subject.options, plan),
-            Language::Python => self.cameras.send_from_python(&subject.gateways, plan),
+            Language::Rust => self.cameras.send_from_rust(&testbed.options, plan),
+            Language::Python => self.cameras.send_from_python(&testbed.urls(), plan),
         };
         if case.to != Destination::Receiver {
             return send();
         }
-        let (sent, audit) = beside_receiver(&subject.options, &self.cameras.image, send)?;
+        let (sent, audit) = beside_receiver(&testbed.options, &self.cameras.image, send)?;
         if audit.is_good() { Ok(sent) } else { Err(audit.to_string()) }
     }
 }

@@ -42,7 +42,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "local", "picture", "units", "archive", "admin", "server", "sources", "splitter", "terminal", "workers",
         ],
     ),
-    ("bench", &["node", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster"]),
+    ("bench", &["node", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster", "admin"]),
 ];
 
 /// Crates that must not depend on the runtime, not even indirectly: they decide, simulate, or are linked into other programs.

@@ -1,7 +1,7 @@
 //! Cameras and receivers that run until a measurement ends, and the check that every accepted image has arrived.
 
 use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,12 +13,10 @@ use client::{Client, Inbox, KeySource, MemorySource, Options, Sender, Worker};
 use super::load::{Acceptance, Load};
 use super::python::Python;
 use crate::commands::scaling::case::{Case, Destination, Language};
-use crate::commands::scaling::subject::Subject;
 use crate::commands::scaling::trial::POOL;
 use crate::failure::failed;
-use crate::harness::keys;
 use crate::harness::names::{Kind, Names};
-use crate::traffic::ground::PATIENCE;
+use crate::harness::testbed::{PATIENCE, Testbed};
 use crate::traffic::stream::Audit;
 use crate::traffic::tally::Tally;
 
@@ -49,15 +47,9 @@ struct Queue {
 }
 
 impl<'a> Traffic<'a> {
-    /// Registers the names, and makes the cameras' keys in `folder`.
-    pub fn prepare(
-        case: Case,
-        cameras: usize,
-        load: &'a Load,
-        subject: &Subject,
-        folder: &Path,
-    ) -> Result<Self, String> {
-        let names = Names::fixed(&subject.options)?;
+    /// Registers the names, and makes the cameras' keys.
+    pub fn prepare(case: Case, cameras: usize, load: &'a Load, testbed: &Testbed) -> Result<Self, String> {
+        let names = Names::fixed(&testbed.options)?;
         let queues = match case.to {
             Destination::Inboxes => Vec::from_iter((0..cameras).map(|camera| names.of(&camera.to_string()))),
             _ => vec![POOL.to_owned()],
@@ -65,13 +57,13 @@ impl<'a> Traffic<'a> {
         for name in &queues {
             names.register(name, if case.to == Destination::Inboxes { Kind::Ordered } else { Kind::Pool })?;
         }
-        let tokens = keys::grant_cameras(&subject.options, cameras, &names.of("*"))?;
+
         Ok(Traffic {
             case,
             load,
-            options: subject.options.clone(),
-            gateways: subject.gateways.clone(),
-            keys: keys::write_camera_files(folder, &tokens)?,
+            options: testbed.options.clone(),
+            gateways: testbed.urls(),
+            keys: testbed.camera_keys(cameras, &names.of("*"))?,
             queues: queues.into_iter().map(|name| Queue { name, backlog: AtomicU64::new(0) }).collect(),
             accepted: AtomicU64::new(0),
             received: AtomicU64::new(0),

@@ -5,15 +5,14 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cluster::Setup;
 use cluster::network::{NODES_MAX, Network};
 
 use super::load::Load;
 use super::traffic::Traffic;
 use crate::commands::scaling::case::{Case, Destination};
-use crate::commands::scaling::subject::{self, Subject};
-use crate::failure::failed;
-use crate::harness::keys;
+use crate::commands::scaling::deployment;
+use crate::failure::{failed, text};
+use crate::harness::testbed::Testbed;
 use crate::measure::leader::Leader;
 use crate::measure::load;
 
@@ -104,15 +103,12 @@ impl Trial {
     }
 
     pub fn run(&self, case: Case, program: &Path) -> Result<Measured, String> {
-        let folder = keys::make(case.nodes)?;
-        let network = Network::make(case.nodes).map_err(|problem| problem.0)?;
-        let setup = subject::setup(case, self.copies, program, folder.path())?;
-        let setup = Setup { parent: Some(self.dir.clone()), places: network.places(), ..setup };
-        let mut subject = Subject::start(case, setup).map_err(|problem| problem.0)?;
-        let traffic = Traffic::prepare(case, self.cameras_of(case), &self.load, &subject, folder.path())?;
-        network.limit(self.bits_per_second).map_err(|problem| problem.0)?;
-        let measured = traffic.run_beside(|| self.measure(&mut subject, &network, &traffic));
-        subject.cluster.check_alive().map_err(|problem| problem.0)?;
+        let network = Network::make(case.nodes).map_err(text)?;
+        let mut testbed = deployment::start(case, self.copies, program, &self.dir, network.places())?;
+        let traffic = Traffic::prepare(case, self.cameras_of(case), &self.load, &testbed)?;
+        network.limit(self.bits_per_second).map_err(text)?;
+        let measured = traffic.run_beside(|| self.measure(&mut testbed, &network, &traffic));
+        testbed.check_alive()?;
         measured
     }
 
@@ -120,11 +116,11 @@ impl Trial {
         WARM_UP.max(self.duration / 4)
     }
 
-    fn measure(&self, subject: &mut Subject, network: &Network, traffic: &Traffic<'_>) -> Result<Measured, String> {
+    fn measure(&self, testbed: &mut Testbed, network: &Network, traffic: &Traffic<'_>) -> Result<Measured, String> {
         traffic.await_flow();
         thread::sleep(self.warm_up());
         if self.restarts {
-            subject.restart().map_err(|problem| problem.0)?;
+            restart(testbed)?;
             thread::sleep(AFTER_RESTART);
         }
         let totals = || {
@@ -132,11 +128,11 @@ impl Trial {
                 at: Instant::now(),
                 accepted: traffic.accepted(),
                 received: traffic.received(),
-                entered_bytes: network.entered_bytes().map_err(|problem| problem.0)?,
-                written_bytes: subject.process_ids().into_iter().map(|id| load::figure(id, "io", "write_bytes:")).sum(),
+                entered_bytes: network.entered_bytes().map_err(text)?,
+                written_bytes: testbed.process_ids().into_iter().map(|id| load::figure(id, "io", "write_bytes:")).sum(),
             })
         };
-        let leader = Leader::now(&subject.options);
+        let leader = Leader::now(&testbed.options);
         let before = totals()?;
         thread::sleep(self.duration);
         let after = totals()?;
@@ -147,7 +143,18 @@ impl Trial {
             accepted_bytes: accepted * self.load.image.len() as u64,
             entered_bytes: after.entered_bytes - before.entered_bytes,
             written_bytes: after.written_bytes - before.written_bytes,
-            has_same_leader: leader.zip(Leader::now(&subject.options)).is_some_and(|(then, now)| now.is_still(then)),
+            has_same_leader: leader.zip(Leader::now(&testbed.options)).is_some_and(|(then, now)| now.is_still(then)),
         })
     }
+}
+
+/// Stops each node in turn, and starts it again when the others have noticed.
+fn restart(testbed: &mut Testbed) -> Result<(), String> {
+    for number in testbed.cluster.numbers() {
+        testbed.cluster.stop(number).map_err(text)?;
+        testbed.wait_ready()?;
+        testbed.start_node(number, &[])?;
+        testbed.wait_ready()?;
+    }
+    Ok(())
 }

@@ -1,22 +1,20 @@
 //! The cluster that ages: three nodes with four cores, keys, and three unequal drives each.
 
-use std::net::SocketAddr;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use client::health::{Findings, Health, State};
-use client::{Options, Routing, report_of};
-use cluster::address::{free_ports, own_address};
+use client::{Options, report_of};
 use cluster::drive::Mounted;
 use cluster::nodes::Place;
-use cluster::{Cluster, Problem, Setup, Shape, problem};
+use cluster::{Cluster, Problem, Shape};
 use tempfile::TempDir;
 
 use super::images::IMAGE_BYTES_MAX;
 use super::volumes;
-use crate::failure::failed;
-use crate::harness::{keys, node};
+use crate::failure::{failed, text};
+use crate::harness::testbed::{Gateways, Layout, PATIENCE, Testbed};
 use crate::measure::load;
-use crate::traffic::ground::PATIENCE;
 
 pub const SHAPE: Shape = Shape { nodes: 3, cores: 4, drives: 3, has_keys: true, has_history: true };
 pub const COPIES: usize = 2;
@@ -27,15 +25,12 @@ const RESERVE_BYTES: u64 = 4 * IMAGE_BYTES_MAX as u64;
 /// What a drive needs beside the images: the reserve, the filesystem's own blocks, and the rest after the last file.
 const OVERHEAD_BYTES: u64 = RESERVE_BYTES + (64 << 20);
 
-/// See the top of this file. The fields are dropped in this order.
-pub struct Site {
-    cluster: Cluster,
-    pub options: Options,
-    pub gateways: Vec<SocketAddr>,
+/// The nodes and their drives. The fields are dropped in this order.
+pub struct Store {
+    pub testbed: Testbed,
     ended_written: u64, // by processes that were killed
     _mounts: Vec<Mounted>,
     folder: TempDir,
-    _keys: TempDir,
 }
 
 /// What the nodes that answer say at one moment.
@@ -47,14 +42,15 @@ pub struct Look {
     pub stored_bytes: u64,
 }
 
-impl Site {
-    pub fn start(program: &Path, dir: &Path, store_bytes: u64, in_memory: bool) -> Result<Site, String> {
+impl Store {
+    pub fn start(program: &Path, dir: &Path, store_bytes: u64, in_memory: bool) -> Result<Store, String> {
         let dir = std::path::absolute(dir).map_err(failed("--dir"))?;
         let folder = tempfile::Builder::new().prefix("helio-ageing-").tempdir_in(&dir).map_err(failed("--dir"))?;
-        let keys = keys::make(SHAPE.nodes)?;
-        let mut setup =
-            Setup { has_history: true, keys: Some(keys.path().to_owned()), ..node::setup(&dir, SHAPE.cores)? };
-        setup.program = std::path::absolute(program).map_err(failed("the program"))?;
+        let mut layout = Layout::new(&dir, SHAPE.cores)?.run_by(Some(program))?;
+        layout.has_keys = true;
+        layout.gateways = Gateways::InNodes;
+        let setup = &mut layout.setup;
+        setup.has_history = true;
         setup.settings =
             Vec::from(["segment_bytes = \"4M\"", "cache_bytes = \"16M\"", "scrub_seconds = 60"].map(String::from));
         setup.settings.push(format!("reserve_bytes = {RESERVE_BYTES}"));
@@ -67,47 +63,28 @@ impl Site {
                 mounts.push(volumes::mount(point, store_bytes / 10 * tenths + OVERHEAD_BYTES, in_memory)?);
             }
             setup.places.push(Place { data: Some(drives[0].clone()), ..Place::default() });
+            let further = drives[1..].iter().flat_map(|drive| ["--drive".to_owned(), drive.display().to_string()]);
+            layout.flags.push(further.collect());
         }
-        let cluster = Cluster::prepare(setup).map_err(|problem| problem.0)?;
-        let ip = own_address();
-        let ports = free_ports(ip, SHAPE.nodes as usize).map_err(failed("ports for HTTP"))?;
-        let mut site = Site {
-            options: cluster.options(Routing::Home, PATIENCE),
-            cluster,
-            gateways: ports.into_iter().map(|port| (ip, port).into()).collect(),
-            ended_written: 0,
-            _mounts: mounts,
-            folder,
-            _keys: keys,
-        };
-        (1..=SHAPE.nodes).try_for_each(|number| site.start_node(number, &[])).map_err(|problem| problem.0)?;
-        site.wait_healthy()?;
-        Ok(site)
+        let mut store = Store { testbed: layout.start()?, ended_written: 0, _mounts: mounts, folder };
+        store.wait_healthy()?;
+        Ok(store)
     }
 
     /// Kills a node, and starts it again. If it `is_lost`, it rejoins with empty drives.
-    pub fn restart(&mut self, number: u64, is_lost: bool) -> Result<(), Problem> {
-        self.ended_written += load::figure(self.cluster.process(number).id(), "io", "write_bytes:");
-        self.cluster.kill(number)?;
+    pub fn restart(&mut self, number: u64, is_lost: bool) -> Result<(), String> {
+        self.ended_written += load::figure(self.testbed.cluster.process(number).id(), "io", "write_bytes:");
+        self.testbed.kill(number)?;
         if is_lost {
-            drives_of(self.folder.path(), number)
-                .iter()
-                .try_for_each(std::fs::remove_dir_all)
-                .map_err(problem("wiping"))?;
+            drives_of(self.folder.path(), number).iter().try_for_each(fs::remove_dir_all).map_err(failed("wiping"))?;
         }
-        self.start_node(number, if is_lost { &["--rejoin"] } else { &[] })
+        self.testbed.start_node(number, if is_lost { &["--rejoin"] } else { &[] })
     }
 
     pub fn wait_healthy(&mut self) -> Result<(), String> {
-        let look = |_: &mut Cluster| Look::at(&self.options).trouble.map_or(Ok(()), |text| Err(Problem(text)));
-        self.cluster
-            .wait_for("the cluster is healthy", 5 * PATIENCE, look)
-            .map_err(|problem| problem.0)
-            .inspect(|_| crate::report::incidents::observe(&self.cluster, cluster::nodes::Moment::Ready))
-    }
-
-    pub fn check_alive(&mut self) -> Result<(), String> {
-        self.cluster.check_alive().map_err(|problem| problem.0)
+        let Testbed { cluster, options, .. } = &mut self.testbed;
+        let look = |_: &mut Cluster| Look::at(options).trouble.map_or(Ok(()), |text| Err(Problem(text)));
+        cluster.wait_for("the cluster is healthy", 5 * PATIENCE, look).map_err(text)
     }
 
     /// What all nodes have written to devices so far.
@@ -121,14 +98,7 @@ impl Site {
     }
 
     fn figures(&self, file: &str, key: &str) -> impl Iterator<Item = u64> {
-        (1..=SHAPE.nodes).filter_map(move |number| Some(load::figure(self.cluster.process_id(number)?, file, key)))
-    }
-
-    fn start_node(&mut self, number: u64, flags: &[&str]) -> Result<(), Problem> {
-        let [_, second, third] = drives_of(self.folder.path(), number).map(|path| path.display().to_string());
-        let http = self.gateways[number as usize - 1].to_string();
-        self.cluster
-            .start_node_with(number, &[&["--http", &http, "--drive", &second, "--drive", &third], flags].concat())
+        self.testbed.process_ids().into_iter().map(move |process| load::figure(process, file, key))
     }
 }
 

@@ -1,0 +1,86 @@
+//! Turns in which images are sent as fast as they are accepted.
+
+use std::collections::VecDeque;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Instant;
+
+use client::{MemorySource, Sender};
+
+use crate::failure::failed;
+use crate::harness::testbed::{RECEIVER, Testbed};
+use crate::traffic::sending::{Workload, post_to};
+use crate::traffic::stream::{self, Audit};
+use crate::traffic::tally::{Sent, beside_receiver};
+
+pub const PYTHON_THREADS: usize = 16;
+
+/// A figure, and what was wrong with the images.
+pub type Turn = (f64, Audit);
+
+/// A turn of `bench images`.
+pub fn by_stream(testbed: &Testbed, load: &Workload) -> Result<Turn, String> {
+    let outcome = stream::run(&testbed.options, &load.plan())?;
+    Ok((outcome.times.len() as f64 / outcome.times.last().unwrap_or(&load.duration).as_secs_f64(), outcome.audit))
+}
+
+/// Our own client, without a receiver.
+pub fn by_client(testbed: &Testbed, load: &Workload) -> Result<Turn, String> {
+    received_afterwards(testbed, load, fill(testbed, load)?)
+}
+
+/// The same by HTTP, with one connection for each image in flight.
+pub fn by_http(testbed: &Testbed, load: &Workload) -> Result<Turn, String> {
+    received_afterwards(testbed, load, post(testbed, load, vec![("bench-http".to_owned(), None); load.in_flight])?)
+}
+
+/// One connection for each token, beside a receiver.
+pub fn by_cameras(testbed: &Testbed, load: &Workload, tokens: &[String]) -> Result<Turn, String> {
+    let cameras = tokens.iter().enumerate().map(|(number, token)| (format!("camera-{number}"), Some(token.as_str())));
+    received_meanwhile(testbed, load, || post(testbed, load, cameras.collect()))
+}
+
+/// The module for Python, beside a receiver.
+pub fn by_python(testbed: &Testbed, load: &Workload) -> Result<Turn, String> {
+    let mut image = tempfile::NamedTempFile::new().map_err(failed("a file for the image"))?;
+    std::io::Write::write_all(&mut image, &load.image).map_err(failed("a file for the image"))?;
+    let mut command = Command::new(&load.python);
+    command.args(["-B", "-c", include_str!("send.py"), &format!("http://{}", testbed.gateways[0]), RECEIVER]);
+    command.args([PYTHON_THREADS.to_string(), load.duration.as_secs_f64().to_string()]).arg(image.path());
+    received_meanwhile(testbed, load, || Sent::by_python(&mut command))
+}
+
+/// Sends with our own client for a turn.
+pub fn fill(testbed: &Testbed, load: &Workload) -> Result<Sent, String> {
+    let sender = Sender::connect(testbed.options.clone(), "bench").map_err(failed("connect"))?;
+    let (start, mut count, mut flying) = (Instant::now(), 0, VecDeque::new());
+    while start.elapsed() < load.duration || !flying.is_empty() {
+        while flying.len() < load.in_flight && start.elapsed() < load.duration {
+            let source = Arc::new(MemorySource(load.image.clone()));
+            flying.push_back(
+                sender.submit(source, &format!("0.{count}"), &[RECEIVER.to_owned()]).map_err(failed("send"))?,
+            );
+            count += 1;
+        }
+        flying.pop_front().map(|first| first.wait()).transpose().map_err(failed("send"))?;
+    }
+    Ok(Sent { counts: vec![count], seconds: start.elapsed().as_secs_f64() })
+}
+
+fn post(testbed: &Testbed, load: &Workload, senders: Vec<(String, Option<&str>)>) -> Result<Sent, String> {
+    post_to(testbed.gateways[0], senders, &load.image, load.duration)
+}
+
+/// Lets our own client receive while `send` runs, as in `bench images`.
+fn received_meanwhile(
+    testbed: &Testbed,
+    load: &Workload,
+    send: impl FnOnce() -> Result<Sent, String>,
+) -> Result<Turn, String> {
+    beside_receiver(&testbed.options, &load.image, send).map(|(sent, audit)| (sent.rate(), audit))
+}
+
+/// Lets it receive what was sent.
+fn received_afterwards(testbed: &Testbed, load: &Workload, sent: Sent) -> Result<Turn, String> {
+    Ok((sent.rate(), beside_receiver(&testbed.options, &load.image, || Ok(sent))?.1))
+}

@@ -1,0 +1,36 @@
+//! The cluster of one run of `bench scaling`, with keys and history.
+
+use std::path::Path;
+
+use cluster::nodes::Place;
+use cluster::{ensure, problem};
+
+use super::case::{Case, Language};
+use crate::failure::text;
+use crate::harness::testbed::{Gateways, Layout, PATIENCE, Testbed};
+use crate::report::shape;
+
+/// Returns once the cluster has enabled its newest version and its history.
+pub fn start(case: Case, copies: u8, program: &Path, dir: &Path, places: Vec<Place>) -> Result<Testbed, String> {
+    let mut layout = Layout::new(dir, case.cores)?.run_by(Some(program))?;
+    layout.has_keys = true;
+    layout.gateways = if case.from == Language::Python { Gateways::InNodes } else { Gateways::None };
+    layout.setup.nodes = case.nodes;
+    layout.setup.places = places;
+    layout.setup.has_history = true;
+    layout.setup.settings = vec![
+        format!("copies = {}", case.nodes.min(copies.into())),
+        // By default, a node has a core for every second CPU.
+        format!("machine_cpus = {}", 2 * case.cores),
+        format!("http_threads = {}", case.http_threads()),
+        "http = \"off\"".to_owned(),
+    ];
+    let mut testbed = layout.start()?;
+    let leader = testbed.wait_ready()?;
+    let enabled = testbed.cluster.wait_for("the newest version and the history are enabled", PATIENCE, |cluster| {
+        let status = cluster.status(leader)?;
+        let has_history = shape::of_cluster(&testbed.options).map_err(problem("the shape"))?.has_history;
+        ensure(status.enabled >= status.version && has_history, || "they are not".to_owned())
+    });
+    enabled.map(|()| testbed).map_err(text)
+}
