@@ -10,6 +10,7 @@ mod commands;
 mod failure;
 mod harness;
 mod measure;
+mod parallel;
 mod supervisor;
 mod traffic;
 

@@ -2,7 +2,9 @@
 
 pub mod filling;
 
+pub mod audit;
 pub mod line;
+pub mod python;
+pub mod receiving;
 pub mod sending;
 pub mod stream;
-pub mod tally;

@@ -21,6 +21,7 @@ use self::store::{COPIES, Look, SHAPE, Store};
 use self::traffic::{INBOXES, Traffic};
 use crate::failure::failed;
 use crate::harness::{keys, programs};
+use crate::parallel;
 use crate::report::numbers::{measured_us, shown};
 use crate::report::{chart, output, progress, shape};
 
@@ -158,8 +159,7 @@ impl Course<'_> {
             traffic.is_over.store(true, Ordering::Relaxed);
             outcome
         };
-        let join =
-            |thread: thread::ScopedJoinHandle<'_, _>| thread.join().unwrap_or(Err("a thread panicked".to_owned()));
+
         thread::scope(|scope| {
             let receivers = INBOXES.map(|name| scope.spawn(move || end(traffic.receive(name, is_sent))));
             let native = (0..SENDERS).map(|_| scope.spawn(move || end(traffic.send_natively())));
@@ -167,9 +167,9 @@ impl Course<'_> {
             let senders = Vec::from_iter(native.chain(by_http));
             let turnovers = (1..=count).map(|number| self.turn_over(number, count)).collect();
             traffic.is_over.store(true, Ordering::Relaxed);
-            let sent = Vec::from_iter(senders.into_iter().map(join));
+            let sent = parallel::join_all(senders);
             is_sent.store(true, Ordering::Relaxed);
-            let outcome: Result<(), String> = sent.into_iter().chain(receivers.map(join)).collect();
+            let outcome = sent.and(parallel::join_all(receivers.into()));
             self.store.testbed.check_alive().and(outcome).and(turnovers)
         })
     }

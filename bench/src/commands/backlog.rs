@@ -11,17 +11,19 @@ use std::time::{Duration, Instant};
 
 use ::node::units;
 use clap::Args;
-use client::{Inbox, ProbeLoad, ProbePlan};
+use client::{ProbeLoad, ProbePlan};
 use hdrhistogram::Histogram;
-use proto::client::{NodeStatus, Target};
+use proto::client::Target;
 
 use crate::failure::text;
 use crate::harness::testbed::{Layout, Testbed};
 use crate::measure::load::{self, Snapshot};
+use crate::parallel;
 use crate::report::numbers::{at_us, histogram, measured_us, median, record, round, shown, table};
 use crate::report::progress::Progress;
 use crate::report::shape;
 use crate::traffic::filling::Filling;
+use crate::traffic::receiving::Receiver;
 
 /// Time limit for a request to the cluster.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -29,6 +31,8 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const WINDOW: usize = 512;
 /// Time between two checks whether a snapshot is being made.
 const LOOK: Duration = Duration::from_millis(20);
+/// An inbox that delivers nothing for so long may be empty.
+const RECEIVE_LOOK: Duration = Duration::from_millis(500);
 /// Requests in flight while commits are measured.
 const IN_FLIGHT: usize = 64;
 const ROUNDS: u64 = 5;
@@ -175,31 +179,13 @@ fn drain(testbed: &Testbed, all: u64, names: &[String]) -> Result<(), String> {
     let progress = Progress::of("received", all, &count);
     let started = Instant::now();
     let lanes = 8.min(names.len());
-    let work = |lane: usize| {
-        let (options, count) = (testbed.options.clone(), count.clone());
-        let names: Vec<String> = names.iter().skip(lane).step_by(lanes).cloned().collect();
-        thread::spawn(move || -> Result<(), String> {
-            for name in names {
-                let mut inbox = Inbox::open(options.clone(), &name).map_err(text)?;
-                loop {
-                    let Some(delivery) = inbox.receive(Duration::from_millis(500)).map_err(text)? else {
-                        if inbox.is_caught_up(PATIENCE).map_err(text)? {
-                            break;
-                        }
-                        continue;
-                    };
-                    inbox.acknowledge(delivery.head.seq).map_err(text)?;
-                    count.fetch_add(1, Ordering::Relaxed);
-                }
-                inbox.flush(PATIENCE).map_err(text)?;
-            }
-            Ok(())
-        })
+    let count_one = |_: &str, _: &[u8]| {
+        count.fetch_add(1, Ordering::Relaxed);
+        Ok(())
     };
-    let threads: Vec<_> = (0..lanes).map(work).collect();
-    for thread in threads {
-        thread.join().map_err(|_| "a receiver panicked".to_owned())??;
-    }
+    let empty =
+        |name: &String| Receiver::open(&testbed.options, name)?.drain(RECEIVE_LOOK, &AtomicBool::new(true), count_one);
+    parallel::map(0..lanes, |lane| names.iter().skip(lane).step_by(lanes).try_for_each(empty))?;
     drop(progress);
     let (received, seconds) = (count.load(Ordering::Relaxed), started.elapsed().as_secs_f64());
     say!("{received} of {all} received and acknowledged in {seconds:.0} s: {:.0}/s", received as f64 / seconds);
@@ -239,31 +225,27 @@ fn files(folder: &Path, extension: &str) -> (u64, u64) {
 /// Compares the latency of commits with and without a snapshot being made at the same time.
 fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), String> {
     let leader = testbed.cluster.wait_leader(PATIENCE).map_err(text)?.0;
-    let (over, addresses) = (Arc::new(AtomicBool::new(false)), testbed.cluster.client_addresses());
-    let (is_over, begin) = (over.clone(), Instant::now());
+    let begin = Instant::now();
     // For each check: when it was, and whether any node was making a snapshot.
-    let looks = thread::spawn(move || {
+    let look = |is_over: &AtomicBool| {
         let mut looks: Vec<(Duration, bool)> = Vec::new();
         while !is_over.load(Ordering::Relaxed) {
-            let is_making = addresses.iter().any(|address| {
-                client::status_of(address, None, proto::ids::ClusterId::UNKNOWN, PATIENCE)
-                    .is_ok_and(|status: NodeStatus| status.snapshot_under_way)
-            });
+            let is_making = (1..=3).any(|node| testbed.status(node).is_ok_and(|status| status.snapshot_under_way));
             looks.push((begin.elapsed(), is_making));
             thread::sleep(LOOK);
         }
-        looks
-    });
+        Ok(looks)
+    };
     let mut probes = ProbeLoad::connect(&testbed.cluster.options_of(leader, PATIENCE), Target::Any).map_err(text)?;
     let duration = Duration::from_secs_f64(arguments.seconds.clamp(1.0, 3600.0));
     let plan = ProbePlan { in_flight: IN_FLIGHT, payload_bytes: 150, duration, count_max: None };
     let own = load::own_and(&testbed.process_ids());
     let (before, started) = (Snapshot::now(&own), begin.elapsed());
     let mut samples = Vec::new();
-    let report = probes.run(&plan, |sample| samples.push((started + sample.at, sample.latency))).map_err(text)?;
+    let commit = || probes.run(&plan, |sample| samples.push((started + sample.at, sample.latency))).map_err(text);
+    let (looks, report) = parallel::beside(look, commit)?;
     let machine = before.until(Snapshot::now(&own));
-    over.store(true, Ordering::Relaxed);
-    let looks = looks.join().map_err(|_| "the thread that looks for snapshots panicked".to_owned())?;
+
     let (mut quiet, mut busy) = (histogram(), histogram());
     for (at, latency) in samples {
         let next = looks.partition_point(|(look, _)| *look < at);
@@ -314,9 +296,7 @@ fn away(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), Strin
     let before = Snapshot::now(&load::own_and(&testbed.process_ids()));
     let begin = Instant::now();
     testbed.start_node(victim, &[])?;
-    let over = Arc::new(AtomicBool::new(false));
-    let is_over = over.clone();
-    let under_load = thread::spawn(move || -> Result<u64, String> {
+    let commit = |is_over: &AtomicBool| {
         let mut committed = 0;
         while !is_over.load(Ordering::Relaxed) {
             let plan =
@@ -324,20 +304,19 @@ fn away(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), Strin
             committed += probes.run(&plan, |_| {}).map_err(text)?.committed;
         }
         Ok(committed)
-    });
-    let level = loop {
+    };
+    let catch_up = || loop {
         let here = testbed.cluster.status(victim).map_or(0, |status| status.applied.0);
         let there = testbed.status(leader)?.applied.0;
         if here + 10_000 > there && here > 0 {
-            break begin.elapsed().as_secs_f64();
+            return Ok(begin.elapsed().as_secs_f64());
         }
         if begin.elapsed() > 4 * PATIENCE {
             return Err(format!("node {victim} has not caught up: it has applied {here} of {there} records"));
         }
         thread::sleep(Duration::from_millis(50));
     };
-    over.store(true, Ordering::Relaxed);
-    let committed = under_load.join().map_err(|_| "the load panicked".to_owned())??;
+    let (committed, level) = parallel::beside(commit, catch_up)?;
     let machine = before.until(Snapshot::now(&load::own_and(&testbed.process_ids())));
     say!(
         "node {victim} missed {} records and caught up in {level:.1} s, at {:.0} commits/s \

@@ -7,7 +7,6 @@
 //! ```
 //! The turns are short and alternate, since many disks become much slower after some gigabytes.
 
-use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
@@ -16,8 +15,9 @@ use std::time::{Duration, Instant};
 use ::disk::baseline::durable_bandwidths;
 use ::node::units;
 use clap::Args;
-use client::{Inbox, MemorySource, Options, Sender};
+use client::{MemorySource, Options, Sender};
 use cluster::ledger::bytes_of;
+use cluster::wait::poll;
 use proto::ids::NodeId;
 use proto::members::ClusterChange;
 use serde_json::json;
@@ -26,7 +26,10 @@ use crate::failure::failed;
 use crate::harness::testbed::{Layout, Testbed};
 use crate::report::numbers::{at_us, median, round, table};
 use crate::report::{progress, shape};
-use crate::traffic::stream::{self, Audit, Plan};
+use crate::traffic::audit::Audit;
+use crate::traffic::receiving::Receiver;
+use crate::traffic::sending::keep_in_flight;
+use crate::traffic::stream::{self, Plan};
 
 const PATIENCE: Duration = Duration::from_secs(600);
 /// The receiver of the images that wait.
@@ -140,7 +143,7 @@ pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
     let steps =
         arguments.in_flight.iter().zip(turns).map(|(&count, [alone, beside])| (count, middle(alone), middle(beside)));
     Report { disk: (write, copy), idle_bytes, steps: steps.collect() }.print(arguments, audit);
-    if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
+    audit.check()
 }
 
 /// The turn with the median p99.
@@ -176,14 +179,9 @@ impl Loss {
     }
 
     fn wait_for_more_than(&self, bytes: f64) -> Result<(), String> {
-        let until = Instant::now() + PATIENCE;
-        while self.stored()? <= bytes {
-            if Instant::now() >= until {
-                return Err("the copying does not get on".to_owned());
-            }
-            thread::sleep(LOOK);
-        }
-        Ok(())
+        let is_reached = || Ok(self.stored()? > bytes);
+        let is_reached: Result<bool, String> = poll(PATIENCE, LOOK, is_reached, |found| *found != Ok(false));
+        if is_reached? { Ok(()) } else { Err("the copying does not get on".to_owned()) }
     }
 
     /// Image bytes on the disk of the target.
@@ -203,31 +201,21 @@ fn waiting(arguments: &CopiesArguments) -> ([Arc<Vec<u8>>; 3], usize) {
 fn fill(arguments: &CopiesArguments, options: &Options) -> Result<Vec<u64>, String> {
     let sender = Sender::connect(options.clone(), "filler").map_err(failed("sender"))?;
     let (contents, count) = waiting(arguments);
-    let (mut flying, mut holders) = (VecDeque::new(), Vec::new());
-    for image in 0..count {
+    let submit = |image: usize| {
         let source = Arc::new(MemorySource(contents[image % contents.len()].clone()));
-        flying.push_back(sender.submit(source, &image.to_string(), &[ABSENT.to_owned()]).map_err(failed("filling"))?);
-        let kept = if image + 1 == count { 0 } else { 32 };
-        for pending in flying.drain(..flying.len().saturating_sub(kept)) {
-            holders = pending.wait().map_err(failed("filling"))?.holders;
-        }
-    }
+        sender.submit(source, &image.to_string(), &[ABSENT.to_owned()])
+    };
+    let mut holders = Vec::new();
+    keep_in_flight(32, (0..count).map(submit), |pending| pending.wait().map(|receipt| holders = receipt.holders))?;
     Ok(holders.iter().map(|holder| holder.address.node.0).collect())
 }
 
 /// Receives the images that waited, and checks their order and bytes.
 fn receive(arguments: &CopiesArguments, options: &Options) -> Result<(), String> {
-    let mut inbox = Inbox::open(options.clone(), ABSENT).map_err(failed("inbox"))?;
     let (contents, count) = waiting(arguments);
-    for image in 0..count {
-        let delivery = inbox.receive(PATIENCE).map_err(failed("receiving"))?;
-        let delivery = delivery.ok_or_else(|| format!("image {image} is lost"))?;
-        if delivery.head.name != image.to_string() || delivery.bytes != *contents[image % contents.len()] {
-            return Err(format!("expected image {image}, got {} or other bytes", delivery.head.name));
-        }
-        inbox.acknowledge(delivery.head.seq).map_err(failed("acknowledging"))?;
-    }
-    Ok(())
+    Receiver::open(options, ABSENT)?.take(count as u64, PATIENCE, |image, name, bytes| {
+        name == image.to_string() && bytes == *contents[image as usize % contents.len()]
+    })
 }
 
 /// Sends images that are received at once, so they add next to nothing to what the target stores.
@@ -238,17 +226,8 @@ fn send(
     rate: Option<f64>,
     seconds: f64,
 ) -> Result<Sending, String> {
-    let plan = Plan {
-        contents: Arc::new((0..16).map(|seed| bytes_of(seed, arguments.size.max(1))).collect()),
-        senders: 1,
-        receivers: vec!["bench-0".to_owned()],
-        in_flight: in_flight.max(1),
-        rate,
-        duration: Duration::from_secs_f64(seconds.clamp(0.01, 3600.0)),
-        keys: None,
-        there: None,
-        backlog_max: None,
-    };
+    let duration = Duration::from_secs_f64(seconds.clamp(0.01, 3600.0));
+    let plan = Plan { rate, ..Plan::new(stream::noise(16, arguments.size), &["bench-0"], in_flight, duration) };
     let (before, begin) = (loss.stored()?, Instant::now());
     let outcome = stream::run(&loss.testbed.options, &plan)?;
     Ok(Sending {
@@ -273,7 +252,7 @@ impl Report {
             let report = json!({
                 "disk": { "write_mb_per_second": round(write), "copy_mb_per_second": round(limit) },
                 "idle": { "copied_mb_per_second": round(idle), "met": idle >= BAR_SHARE * limit },
-                "steps": steps.collect::<Vec<_>>(), "audit": { "good": audit.is_good(), "text": audit.to_string() },
+                "steps": steps.collect::<Vec<_>>(), "audit": audit.json(),
             });
             return shape::print_json(shape::plain(1), report);
         }

@@ -2,7 +2,6 @@
 //! Beside a pinned node the load runs on another CPU.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -16,9 +15,11 @@ use serde_json::json;
 
 use crate::failure::{failed, text};
 use crate::harness::testbed::{Layout, Testbed};
+use crate::parallel;
 use crate::report::numbers::{at_us, histogram, measured_us, percentiles_json, record, shown, table};
 use crate::report::{progress, shape};
-use crate::traffic::stream::{self, Audit, Plan};
+use crate::traffic::audit::Audit;
+use crate::traffic::stream::{self, Plan};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Bytes of a record, as in `bench commit`.
@@ -88,11 +89,11 @@ pub fn run(arguments: &CoresArguments) -> Result<(), String> {
                 cpus::confine(load_cpus).map_err(failed("pinning the load"))?;
                 measure(arguments, &testbed, series)
             };
-            thread::scope(|scope| scope.spawn(load).join()).map_err(|_| "the load panicked")??;
+            thread::scope(|scope| parallel::join(scope.spawn(load)))?;
         }
     }
     print(arguments, &all);
-    all.iter().find(|series| !series.audit.is_good()).map_or(Ok(()), |series| Err(series.audit.to_string()))
+    all.iter().try_for_each(|series| series.audit.check())
 }
 
 fn measure(arguments: &CoresArguments, testbed: &Testbed, series: &mut Series) -> Result<(), String> {
@@ -101,17 +102,7 @@ fn measure(arguments: &CoresArguments, testbed: &Testbed, series: &mut Series) -
     testbed.register(&["bench-0"])?;
     let mut load = ProbeLoad::connect(options, Target::Any).map_err(text)?;
     let probes = ProbePlan { in_flight: 1, payload_bytes: RECORD_BYTES, duration, count_max: None };
-    let images = Plan {
-        contents: Arc::new((0..16).map(|seed| cluster::ledger::bytes_of(seed, arguments.size.max(1))).collect()),
-        senders: 1,
-        receivers: vec!["bench-0".to_owned()],
-        in_flight: 1,
-        rate: None,
-        duration,
-        keys: None,
-        there: None,
-        backlog_max: None,
-    };
+    let images = Plan::new(stream::noise(16, arguments.size), &["bench-0"], 1, duration);
     // Files, connections and caches are ready after this.
     stream::run(options, &Plan { duration: duration / 2, ..images.clone() })?;
     load.run(&probes, |sample| record(&mut series.commits, sample.latency)).map_err(text)?;
@@ -128,7 +119,7 @@ fn print(arguments: &CoresArguments, all: &[Series; 3]) {
     if arguments.json {
         let series = all.each_ref().map(|series| {
             json!({ "node": series.name, "commit": percentiles_json(&series.commits), "image": percentiles_json(&series.images),
-                "audit": { "good": series.audit.is_good(), "text": series.audit.to_string() } })
+                "audit": series.audit.json() })
         });
         let bars = bars.map(|(what, found)| json!({ "of": what, "found": found, "limit": BAR, "met": found <= BAR }));
         return shape::print_json(shape, json!({ "size": arguments.size, "series": series, "bars": bars }));
@@ -140,7 +131,7 @@ fn print(arguments: &CoresArguments, all: &[Series; 3]) {
         for latencies in [&series.commits, &series.images] {
             row.extend([50.0, 99.0].map(|percentile| shown(measured_us(latencies, percentile), 0)));
         }
-        row.push(if series.audit.is_good() { "good".into() } else { series.audit.to_string() });
+        row.push(series.audit.cell());
         row
     });
     say!("{}", table(&["node", "commit p50", "p99", "image p50", "p99", "audit"], &rows));

@@ -1,13 +1,11 @@
 //! `bench crowd`: many senders and receivers with one image in flight each, beside one sender with many, turn by turn.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use ::node::units;
 use clap::Args;
 use client::Options;
-use cluster::ledger::bytes_of;
 use serde_json::json;
 
 use crate::failure::failed;
@@ -61,17 +59,8 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
 
     let receivers: Vec<String> = (0..arguments.clients).map(|number| format!("bench-{number}")).collect();
     testbed.register(&receivers)?;
-    let one = Plan {
-        contents: Arc::new((0..16).map(|number| bytes_of(number, arguments.size.max(1))).collect()),
-        senders: 1,
-        receivers: receivers[..1].to_vec(),
-        in_flight: IN_FLIGHT,
-        rate: None,
-        duration: WARM_UP + Duration::from_secs_f64(arguments.seconds),
-        keys: None,
-        there: None,
-        backlog_max: None,
-    };
+    let duration = WARM_UP + Duration::from_secs_f64(arguments.seconds);
+    let one = Plan::new(stream::noise(16, arguments.size), &receivers[..1], IN_FLIGHT, duration);
     let crowd = Plan { senders: receivers.len(), receivers, in_flight: 1, ..one.clone() };
     let mut rates = [Vec::new(), Vec::new()];
     for number in 1..=arguments.rounds {
@@ -100,9 +89,7 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
 
 fn rate(options: &Options, plan: &Plan) -> Result<f64, String> {
     let outcome = stream::run(options, plan)?;
-    if !outcome.audit.is_good() {
-        return Err(outcome.audit.to_string());
-    }
+    outcome.audit.check()?;
     let counted = outcome.times.iter().filter(|&at| (WARM_UP..plan.duration).contains(at)).count();
     Ok(counted as f64 / (plan.duration - WARM_UP).as_secs_f64())
 }

@@ -5,7 +5,6 @@ mod camera;
 mod slow;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -17,8 +16,9 @@ use serde_json::json;
 use crate::harness::programs;
 use crate::harness::testbed::{AS_DEPLOYED, Gateways, Layout, RECEIVER, Testbed};
 use crate::report::{output, progress, shape};
-use crate::traffic::sending::check_python;
-use crate::traffic::stream::{self, Audit, Plan};
+use crate::traffic::audit::Audit;
+use crate::traffic::python;
+use crate::traffic::stream::{self, Plan};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long images flow before a kill.
@@ -112,13 +112,13 @@ pub fn run(arguments: &FailoverArguments) -> Result<(), String> {
     drop(testbed);
     let mut python = None;
     if arguments.silent {
-        match check_python(&arguments.python).and_then(|()| programs::helio(arguments.helio.as_deref())) {
+        match python::check(&arguments.python).and_then(|()| programs::helio(arguments.helio.as_deref())) {
             Ok(helio) => python = Some(python_series(arguments, &helio, &mut audit)?),
             Err(reason) => output::note(&format!("Python is not measured: {reason}")),
         }
     }
     print(arguments, shape, &series, python.as_ref(), audit);
-    if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
+    audit.check()
 }
 
 fn layout(arguments: &FailoverArguments) -> Result<Layout, String> {
@@ -153,17 +153,8 @@ fn kill(testbed: &mut Testbed, arguments: &FailoverArguments, victim: Victim) ->
     let receiver = names.into_iter().find(|name| home_of(name).is_some_and(|home| home != leader));
     let receiver = receiver.ok_or("no receiver has its home at a follower")?;
     let number = if victim == Victim::Leader { leader } else { home_of(&receiver).expect("it has a home") };
-    let plan = Plan {
-        contents: Arc::new((0..8).map(|seed| cluster::ledger::bytes_of(seed, arguments.size.max(1))).collect()),
-        senders: 1,
-        receivers: vec![receiver],
-        in_flight: arguments.in_flight.max(1),
-        rate: None,
-        duration: if arguments.silent { ALL_SILENT } else { ALL },
-        keys: None,
-        there: None,
-        backlog_max: None,
-    };
+    let duration = if arguments.silent { ALL_SILENT } else { ALL };
+    let plan = Plan::new(stream::noise(8, arguments.size), &[receiver], arguments.in_flight, duration);
     let options = testbed.options.clone();
     let stream = thread::spawn(move || stream::run(&options, &plan));
     let begin = Instant::now();
@@ -194,7 +185,7 @@ fn print(arguments: &FailoverArguments, shape: Shape, series: &[Series], python:
                 "gaps_ms": series.gaps.iter().map(|gap| ms(*gap)).collect::<Vec<_>>() })
         };
         let series = Vec::from_iter(series.iter().map(row));
-        let audit = json!({ "good": audit.is_good(), "text": audit.to_string() });
+        let audit = audit.json();
         return shape::print_json(shape, json!({ "series": series, "python": python.map(row), "audit": audit }));
     }
     shape::print(shape);

@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -154,23 +153,8 @@ impl Turns {
 
     /// The rate of `bench images` with 64 in flight.
     fn stream(&self, source: &Source) -> Result<f64, String> {
-        let plan = Plan {
-            contents: Arc::new(vec![bytes_of(0, source.bytes)]),
-            senders: 1,
-            receivers: vec![RECEIVER.to_owned()],
-            in_flight: 64,
-            rate: None,
-            duration: STREAM_TIME,
-            keys: None,
-            there: None,
-            backlog_max: None,
-        };
         finish(&mut self.sync())?;
-        let outcome = stream::run(&self.testbed.options, &plan)?;
-        match outcome.times.last() {
-            Some(last) if outcome.audit.is_good() => Ok(outcome.times.len() as f64 / last.as_secs_f64()),
-            _ => Err(outcome.audit.to_string()),
-        }
+        stream::rate(&self.testbed.options, &Plan::new(stream::noise(1, source.bytes), &[RECEIVER], 64, STREAM_TIME))
     }
 
     /// Files a second of these commands, from their start to their end. Earlier writes are on the disk before.

@@ -5,16 +5,18 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use client::{Client, Details, Forward, FoundImage, Inbox, Query, Retention};
+use client::{Client, Details, Forward, FoundImage, Query, Retention};
 use cluster::Shape;
 use proto::ids::InboxSeq;
 
 use crate::failure::failed;
 use crate::harness::testbed::{Layout, Testbed};
 use crate::measure::load;
+use crate::parallel;
 use crate::report::numbers::{median, table};
 use crate::report::{progress, shape};
 use crate::traffic::filling::Filling;
+use crate::traffic::receiving::Receiver;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The inbox with the history.
@@ -99,15 +101,10 @@ impl History {
 
     /// Sends so many images while they are received. Returns their rate.
     fn pass(&self, images: u64) -> Result<f64, String> {
-        let mut inbox = Inbox::open(self.testbed.options.clone(), ARCHIVE).map_err(failed("receiving"))?;
+        let mut receiver = Receiver::open(&self.testbed.options, ARCHIVE)?;
         let started = Instant::now();
-        let receiver = thread::spawn(move || {
-            for _ in 0..images {
-                let delivery = inbox.receive(PATIENCE).map_err(failed("receiving"))?.ok_or("no image came")?;
-                inbox.acknowledge(delivery.head.seq).map_err(failed("receiving"))?;
-            }
-            inbox.flush(PATIENCE).map_err(failed("receiving"))
-        });
+        let receiver =
+            thread::spawn(move || receiver.take(images, PATIENCE, |_, _, _| true).and_then(|()| receiver.close()));
         SMALL.send(&self.testbed.options, &[ARCHIVE.to_owned()], images)?;
         receiver.join().map_err(|_| "the receiver panicked")??;
         Ok(images as f64 / started.elapsed().as_secs_f64())
@@ -152,10 +149,10 @@ impl History {
             let alone = send()?;
             let (rate, beside) = thread::scope(|scope| {
                 let senders = scope.spawn(send);
-                (self.scan_until(&image, || senders.is_finished()), senders.join())
+                (self.scan_until(&image, || senders.is_finished()), parallel::join(senders))
             });
             self.clear_target(2 * images)?;
-            Ok([alone, beside.map_err(|_| "a sender panicked")??, rate?])
+            Ok([alone, beside?, rate?])
         })?;
         say!("labels are scanned at {rate:.0}/s alone, and at {rate_beside:.0}/s beside senders");
         say!("the senders' p99: {alone:.1} ms alone, {beside:.1} ms beside a scan: {:.2} times", beside / alone);

@@ -20,8 +20,9 @@ use crate::harness::keys;
 use crate::harness::testbed::{Gateways, Layout, RECEIVER, Testbed};
 use crate::report::numbers::{median, round, table};
 use crate::report::{progress, shape};
-use crate::traffic::sending::{self, Workload};
-use crate::traffic::stream::Audit;
+use crate::traffic::audit::Audit;
+use crate::traffic::python;
+use crate::traffic::sending::Workload;
 
 /// Part of the client's rate that sending by HTTP must reach.
 const BAR: f64 = 0.5;
@@ -119,7 +120,7 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
     for &route in &arguments.routes {
         progress::stage(format!("route {route:?}"));
         let is_possible = match route {
-            Route::Python => sending::check_python(&arguments.python),
+            Route::Python => python::check(&arguments.python),
             Route::Waiting => waiting::check(clients),
             _ => Ok(()),
         };
@@ -245,7 +246,7 @@ impl Row {
         json!({
             "route": self.route.to_possible_value().map(|value| value.get_name().to_owned()), "unit": unit,
             "found": round(self.found), "yardstick": self.yardstick, "beside": round(self.beside), "bar": bar,
-            "met": self.is_met(), "audit": { "good": self.audit.is_good(), "text": self.audit.to_string() },
+            "met": self.is_met(), "audit": self.audit.json(),
             "shape": shape::json(self.shape()),
         })
     }

@@ -5,10 +5,10 @@ mod pool;
 mod routes;
 pub mod turns;
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use std::{fs, thread};
 
 use ::disk::baseline::{FloorFile, flush_floor};
 use ::node::units;
@@ -29,10 +29,11 @@ use crate::measure::leader::{self, Leader, Role};
 use crate::measure::load::{self, Load, Snapshot};
 use crate::measure::threads::Threads;
 use crate::measure::{loopback, system_calls};
+use crate::parallel;
 use crate::report::chart::Style;
 use crate::report::numbers::{PERCENTILES, at_us, measured_us, percentiles_json, round, shown, table};
 use crate::report::{output, page, progress, shape};
-use crate::traffic::stream::{self, Outcome, Plan};
+use crate::traffic::stream::{self, Contents, Outcome, Plan};
 
 /// Durable writes of each baseline.
 const FLOOR_COUNT: usize = 300;
@@ -173,7 +174,7 @@ impl ImagesArguments {
 /// Measures and prints.
 pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     arguments.check()?;
-    let contents = Arc::new(pictures(arguments)?);
+    let contents = pictures(arguments)?;
     let (started, options) = subject(arguments)?;
     let shape = match &started {
         Some(started) => started.shape,
@@ -199,7 +200,7 @@ fn measure(
     options: &Options,
     names: &Names,
     shape: Shape,
-    contents: &Arc<Vec<Arc<Vec<u8>>>>,
+    contents: &Contents,
     processes: &[u32],
 ) -> Result<(), String> {
     let mean = contents.iter().map(|content| content.len()).sum::<usize>() / contents.len();
@@ -221,8 +222,7 @@ fn measure(
     for &in_flight in &arguments.in_flight {
         progress::stage(format!("step {} of {}: {in_flight} in flight", steps.len() + 1, arguments.in_flight.len()));
         let plan = plan_of(in_flight);
-        // Files, connections and caches are ready after this.
-        stream::run(options, &Plan { duration: plan.duration / 4, ..plan.clone() })?;
+        stream::warm_up(options, &plan)?;
         let leader = Leader::now(options);
         let threads = Threads::now(&processes[1..]);
         let (before, counts, begin) =
@@ -272,29 +272,16 @@ fn measure(
     }
 }
 
-fn plan(
-    arguments: &ImagesArguments,
-    contents: &Arc<Vec<Arc<Vec<u8>>>>,
-    receivers: &[String],
-    in_flight: usize,
-) -> Plan {
-    Plan {
-        contents: contents.clone(),
-        senders: arguments.senders.max(1),
-        receivers: receivers.to_vec(),
-        in_flight: in_flight.max(1),
-        rate: arguments.rate,
-        duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
-        keys: None,
-        there: None,
-        backlog_max: None,
-    }
+fn plan(arguments: &ImagesArguments, contents: &Contents, receivers: &[String], in_flight: usize) -> Plan {
+    let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
+    let plan = Plan::new(contents.clone(), receivers, in_flight, duration);
+    Plan { senders: arguments.senders.max(1), rate: arguments.rate, ..plan }
 }
 
 /// The images to send: photographs of a folder, or bytes that cannot be compressed.
-fn pictures(arguments: &ImagesArguments) -> Result<Vec<Arc<Vec<u8>>>, String> {
+fn pictures(arguments: &ImagesArguments) -> Result<Contents, String> {
     let Some(folder) = &arguments.pictures else {
-        return Ok((0..16).map(|number| cluster::ledger::bytes_of(number, arguments.size.max(1))).collect());
+        return Ok(stream::noise(16, arguments.size));
     };
     let name = folder.display().to_string();
     let mut paths: Vec<_> = fs::read_dir(folder)
@@ -307,7 +294,7 @@ fn pictures(arguments: &ImagesArguments) -> Result<Vec<Arc<Vec<u8>>>, String> {
     paths.sort();
     let read = |path: &PathBuf| fs::read(path).map(Arc::new).map_err(failed(&path.display().to_string()));
     let contents: Vec<Arc<Vec<u8>>> = paths.iter().map(read).collect::<Result<_, _>>()?;
-    if contents.is_empty() { Err(format!("{name}: has no .jpg, .png or .webp files")) } else { Ok(contents) }
+    if contents.is_empty() { Err(format!("{name}: has no .jpg, .png or .webp files")) } else { Ok(Arc::new(contents)) }
 }
 
 fn subject(arguments: &ImagesArguments) -> Result<(Option<Testbed>, Options), String> {
@@ -348,23 +335,20 @@ fn baseline(dir: &Path, image_bytes: usize) -> Result<Costs, String> {
 }
 
 /// Megabytes a second that the disk writes durably, to blocks that were written before.
-fn disk_limit(dir: &Path) -> std::io::Result<f64> {
-    let files = (0..LIMIT_WRITERS).map(|_| FloorFile::new(dir, 1 << 20)).collect::<Result<Vec<_>, _>>()?;
+fn disk_limit(dir: &Path) -> Result<f64, String> {
+    let files = (0..LIMIT_WRITERS).map(|_| FloorFile::new(dir, 1 << 20).map_err(text));
+    let mut files = files.collect::<Result<Vec<_>, _>>()?;
     let begin = Instant::now();
-    let write = |mut file: FloorFile| {
+    let write = |file: &mut FloorFile| {
         let mut writes = 0u32;
         while begin.elapsed() < LIMIT_TIME {
-            file.write()?;
+            file.write().map_err(text)?;
             writes += 1;
         }
-        Ok::<_, std::io::Error>((f64::from(writes) * f64::from(1 << 20) / 1e6 / begin.elapsed().as_secs_f64(), file))
+        Ok(f64::from(writes) * f64::from(1 << 20) / 1e6 / begin.elapsed().as_secs_f64())
     };
-    thread::scope(|scope| {
-        let writers: Vec<_> = files.into_iter().map(|file| scope.spawn(|| write(file))).collect();
-        // The files are removed only when all have ended.
-        let ended: Vec<_> = writers.into_iter().map(|writer| writer.join().expect("a write does not panic")).collect();
-        ended.into_iter().map(|ended| Ok(ended?.0)).sum()
-    })
+    // The files are removed only when all have ended.
+    Ok(parallel::map(&mut files, write)?.into_iter().sum())
 }
 
 impl Step {
@@ -462,7 +446,7 @@ impl Report<'_> {
                 row.insert(2, shown(costs[0].map(|us| us * 1e3 / self.mean as f64), 1));
                 row.push(shown(step.system_calls, 1));
                 row.extend([format!("{:.0}%", step.load.ours * 100.0), step.load.others_percent()]);
-                row.push(if step.outcome.audit.is_good() { "good".into() } else { step.outcome.audit.to_string() });
+                row.push(step.outcome.audit.cell());
                 row
             })
             .collect();
@@ -510,7 +494,7 @@ impl Report<'_> {
                 "each": { "node_cpu_us": cpu, "client_cpu_us": client, "disk_writes": writes, "disk_flushes": flushes, "packets": packets,
                     "node_system_calls": step.system_calls, "node_threads": step.threads.json(step.count()) },
                 "unmeasured": unmeasured,
-                "audit": { "good": step.outcome.audit.is_good(), "text": step.outcome.audit.to_string() },
+                "audit": step.outcome.audit.json(),
                 "ceiling_per_second": round(step.ceiling), "ceiling_share": (step.per_second() / step.ceiling * 1e3).round() / 1e3,
                 "leader": step.leader.map(leader::Cost::json),
                 "fresh_ceiling_per_second": step.fresh_ceiling.map(round),

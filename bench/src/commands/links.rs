@@ -6,12 +6,11 @@
 //! Both clusters run on this machine, and each writes every image, so half of the local rate is the most that can be expected.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use ::node::units;
 use clap::Args;
-use client::{Options, find_link};
+use client::find_link;
 use proto::links::LinkAction;
 use serde_json::json;
 
@@ -61,27 +60,19 @@ struct Step {
 
 /// Measures and prints.
 pub fn run(arguments: &LinksArguments) -> Result<(), String> {
-    let contents = Arc::new((0..16).map(|number| cluster::ledger::bytes_of(number, arguments.size.max(1))).collect());
-    let plan = |senders: usize| Plan {
-        contents: Arc::clone(&contents),
-        senders,
-        receivers: (0..RECEIVERS).map(|number| format!("bench-{number}")).collect(),
-        in_flight: IN_FLIGHT,
-        rate: None,
-        duration: Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)),
-        keys: None,
-        there: None,
-        backlog_max: None,
-    };
+    let receivers = Vec::from_iter((0..RECEIVERS).map(|number| format!("bench-{number}")));
+    let duration = Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0));
+    let single = Plan::new(stream::noise(16, arguments.size), &receivers, IN_FLIGHT, duration);
+    let plan = |senders: usize| Plan { senders, ..single.clone() };
     let west = Layout::new(&arguments.dir, 1)?.start()?;
     let options = &west.options;
-    let receivers = plan(1).receivers;
+
     west.register(&receivers)?;
     let counts = [arguments.senders.max(1), 1];
     let mut steps = Vec::new();
     for senders in counts {
         progress::stage(format!("within a cluster, senders: {senders}"));
-        warm_up(options, &plan(senders))?;
+        stream::warm_up(options, &plan(senders))?;
         let outcome = stream::run(options, &plan(senders))?;
         steps.push(Step { what: "local".to_owned(), senders, outcome, bar: None });
     }
@@ -96,7 +87,7 @@ pub fn run(arguments: &LinksArguments) -> Result<(), String> {
         for (senders, bar) in counts.into_iter().zip([Some(BARS[at]), None]) {
             progress::stage(format!("over a link with a round trip of {round_trip} ms, senders: {senders}"));
             let plan = Plan { there: Some(there.clone()), ..plan(senders) };
-            warm_up(options, &plan)?;
+            stream::warm_up(options, &plan)?;
             let outcome = stream::run(options, &plan)?;
             steps.push(Step { what: format!("link, {round_trip} ms"), senders, outcome, bar });
         }
@@ -106,10 +97,6 @@ pub fn run(arguments: &LinksArguments) -> Result<(), String> {
         Some(step) => Err(format!("{}, {} senders: {}", step.what, step.senders, step.outcome.audit)),
         None => Ok(()),
     }
-}
-
-fn warm_up(options: &Options, plan: &Plan) -> Result<(), String> {
-    stream::run(options, &Plan { duration: plan.duration / 4, ..plan.clone() }).map(|_| ())
 }
 
 fn report(arguments: &LinksArguments, steps: &[Step]) {
@@ -132,7 +119,7 @@ fn report(arguments: &LinksArguments, steps: &[Step]) {
     say!("images of {} bytes; a second ends when all are delivered", arguments.size);
     let rows = steps.iter().map(|step| {
         let mb = rate(step) * arguments.size as f64 / 1e6;
-        let audit = if step.outcome.audit.is_good() { "good".to_owned() } else { step.outcome.audit.to_string() };
+        let audit = step.outcome.audit.cell();
         let (senders, share) = (step.senders.to_string(), format!("{:.0} %", local(step) * 100.0));
         vec![step.what.clone(), senders, format!("{:.0}", rate(step)), format!("{mb:.0}"), share, audit]
     });

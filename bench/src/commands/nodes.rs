@@ -17,6 +17,7 @@ use proto::description::Description;
 use crate::failure::text;
 use crate::harness::testbed::Layout;
 use crate::measure::load::{self, Snapshot};
+use crate::parallel;
 use crate::report::numbers::{median, shown, table};
 use crate::report::{progress, shape};
 
@@ -55,16 +56,10 @@ fn measure(cluster: &mut Cluster, arguments: &NodesArguments) -> Result<(), Prob
     let names: Vec<String> = (0..RECEIVERS).map(|number| format!("receiver-{number}")).collect();
     let mut client = Client::new(options.clone()).map_err(problem("connecting"))?;
     names.iter().try_for_each(|name| client.register(name).map(drop)).map_err(problem("registering"))?;
-    let is_over = AtomicBool::new(false);
+
     progress::stage(format!("nodes join and are killed, for at least {} s", arguments.seconds));
-    let (kills, ledger) = thread::scope(|scope| {
-        let sender = scope.spawn(|| send(options.clone(), &names, &is_over));
-        let kills = disturb(cluster, arguments);
-        is_over.store(true, Ordering::Relaxed);
-        (kills, sender.join().expect("the sender does not panic"))
-    });
-    let kills = kills?;
-    let ledger = ledger?;
+    let send = |is_over: &AtomicBool| send(options.clone(), &names, is_over).map_err(text);
+    let (ledger, kills) = parallel::beside(send, || disturb(cluster, arguments).map_err(text)).map_err(Problem)?;
     progress::stage("measuring idle nodes, and comparing the images");
     print_costs(cluster)?;
     let mut findings = Findings::default();

@@ -20,6 +20,7 @@ use std::time::Duration;
 use ::node::units;
 use clap::builder::ArgPredicate::IsPresent;
 use clap::{Args, value_parser};
+use cluster::ledger::bytes_of;
 
 use self::cameras::Cameras;
 use self::case::{Case, Destination, Language};
@@ -29,7 +30,8 @@ use self::trial::Trial;
 use crate::harness::testbed::check_size;
 use crate::harness::{namespace, programs};
 use crate::report::{chart, output, progress};
-use crate::traffic::sending::check_python;
+use crate::traffic::python;
+use crate::traffic::sending::Workload;
 
 /// Without `--cameras` and `--bandwidth`.
 const CAMERAS: u16 = 16;
@@ -117,7 +119,7 @@ pub fn run(arguments: &ScalingArguments) -> Result<(), String> {
     }
     let programs = programs::builds(arguments.helio.as_deref(), arguments.beside.as_deref())?;
     if arguments.from.contains(&Language::Python) {
-        check_python(&arguments.python).map_err(|text| format!("{text}; --from rust needs no Python"))?;
+        python::check(&arguments.python).map_err(|text| format!("{text}; --from rust needs no Python"))?;
     }
     output::prepare_file(arguments.html.as_deref())?;
     output::prepare_file(arguments.svg.as_deref())?;
@@ -131,14 +133,9 @@ pub fn run(arguments: &ScalingArguments) -> Result<(), String> {
 
 fn measure_bounds(arguments: &ScalingArguments, programs: Vec<PathBuf>) -> Result<(), String> {
     let trial = Trial {
-        cameras: Cameras {
-            count: arguments.cameras.unwrap_or(CAMERAS).into(),
-            in_flight: arguments.in_flight.into(),
-            image: cluster::ledger::bytes_of(1, arguments.size),
-            python: arguments.python.clone(),
-        },
+        cameras: Cameras { count: arguments.cameras.unwrap_or(CAMERAS).into(), load: workload(arguments) },
         copies: arguments.copies,
-        duration: duration(arguments),
+
         dir: arguments.dir.clone(),
     };
     let (points, outcome) = measure(arguments, &programs, |case, program| trial.run(case, program));
@@ -152,14 +149,10 @@ fn measure_rates(arguments: &ScalingArguments, bits_per_second: u64, programs: &
     let trial = limited::Trial {
         bits_per_second,
         cameras: arguments.cameras.map(usize::from),
-        load: limited::Load {
-            image: cluster::ledger::bytes_of(1, arguments.size),
-            in_flight: arguments.in_flight.into(),
-            python: arguments.python.clone(),
-        },
+        load: workload(arguments),
         copies: arguments.copies,
         restarts: arguments.restart,
-        duration: duration(arguments),
+
         dir: arguments.dir.clone(),
     };
     trial.check(&cases(arguments))?;
@@ -171,8 +164,13 @@ fn measure_rates(arguments: &ScalingArguments, bits_per_second: u64, programs: &
     outcome
 }
 
-fn duration(arguments: &ScalingArguments) -> Duration {
-    Duration::from_secs_f64(arguments.seconds.clamp(0.05, 3600.0))
+fn workload(arguments: &ScalingArguments) -> Workload {
+    Workload {
+        image: bytes_of(1, arguments.size),
+        in_flight: arguments.in_flight.into(),
+        duration: Duration::from_secs_f64(arguments.seconds.clamp(0.05, 3600.0)),
+        python: arguments.python.clone(),
+    }
 }
 
 fn cases(arguments: &ScalingArguments) -> BTreeSet<Case> {

@@ -13,8 +13,8 @@ use crate::harness::testbed::{Gateways, Layout, RECEIVER, Testbed, check_size};
 use crate::measure::load::Snapshot;
 use crate::report::numbers::{median, round, table};
 use crate::report::{progress, shape};
+use crate::traffic::receiving::beside_receiver;
 use crate::traffic::sending::post_to;
-use crate::traffic::tally::beside_receiver;
 
 /// `bench uploads`. Exit code 1 if an image is missing or wrong.
 #[derive(Args, Debug)]
@@ -100,5 +100,5 @@ fn turn(testbed: &Testbed, arguments: &UploadsArguments, image: &[u8]) -> Result
         post_to(testbed.gateways[0], senders, image, Duration::from_secs_f64(arguments.seconds.clamp(0.1, 3600.0)))?;
     let figures = [sent.rate(), before.own_us_until(Snapshot::now(&process)) / sent.images() as f64];
     let (_, audit) = beside_receiver(&testbed.options, image, || Ok(sent))?;
-    if audit.is_good() { Ok(figures) } else { Err(audit.to_string()) }
+    audit.check().map(|()| figures)
 }

@@ -1,16 +1,16 @@
 //! Sends millions of small images, and keeps no list of them.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
 use std::time::Instant;
 
-use client::{Image, MemorySource, Options, PendingImage, Sender};
+use client::{Image, MemorySource, Options, Sender};
 use hdrhistogram::Histogram;
 use proto::description::{Description, Details, DetailsError};
 
-use crate::failure::failed;
+use super::sending::keep_in_flight;
+use crate::failure::{failed, text};
+use crate::parallel;
 use crate::report::numbers::{at_us, histogram, record};
 use crate::report::progress::Progress;
 
@@ -35,32 +35,25 @@ impl Filling {
         let work = |number: u64| -> Result<Histogram<u64>, String> {
             let images = all / senders + u64::from(number < all % senders);
             let sender = Sender::connect(options.clone(), &format!("sender-{number}")).map_err(failed("sending"))?;
-            let mut pending: VecDeque<(PendingImage, Instant)> = VecDeque::new();
-            let mut waits = histogram();
-            for image in 0..images {
+            let submit = |image: u64| -> Result<_, String> {
                 // Equal checksums would pack better than real ones.
                 let mut bytes = vec![number as u8; self.size.max(1)];
                 bytes.iter_mut().zip(image.to_le_bytes()).for_each(|(byte, other)| *byte ^= other);
-                let description = description_of(number, image, self.has_details).map_err(failed("sending"))?;
+                let description = description_of(number, image, self.has_details).map_err(text)?;
                 let name = &names[((number + image) % names.len() as u64) as usize];
                 let sent = Image::new(Arc::new(MemorySource(bytes.into()))).to([name]).description(description);
-                pending.push_back((sender.start(sent).map_err(failed("sending"))?, Instant::now()));
-                let left = if image + 1 < images { self.window - 1 } else { 0 };
-                for (pending, began) in pending.drain(..pending.len().saturating_sub(left)) {
-                    pending.wait().map_err(failed("sending"))?;
-                    record(&mut waits, began.elapsed());
-                    count.fetch_add(1, Ordering::Relaxed);
-                }
-            }
+                Ok((sender.start(sent).map_err(text)?, Instant::now()))
+            };
+            let mut waits = histogram();
+            keep_in_flight(self.window, (0..images).map(submit), |(pending, began)| {
+                pending.wait().map_err(text)?;
+                record(&mut waits, began.elapsed());
+                count.fetch_add(1, Ordering::Relaxed);
+                Ok(())
+            })?;
             Ok(waits)
         };
-        let mut waits = histogram();
-        thread::scope(|scope| {
-            let threads: Vec<_> = (0..senders).map(|number| scope.spawn(move || work(number))).collect();
-            threads.into_iter().try_for_each(|thread| {
-                waits.add(thread.join().map_err(|_| "a sender panicked")??).map_err(failed("sending"))
-            })
-        })?;
+        let waits = parallel::map(0..senders, work)?.into_iter().fold(histogram(), |all, waits| all + waits);
         Ok((all as f64 / started.elapsed().as_secs_f64(), at_us(&waits, 99.0) / 1000.0))
     }
 }

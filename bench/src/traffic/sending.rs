@@ -1,16 +1,36 @@
 //! Sends images as fast as they are accepted.
 
+use std::collections::VecDeque;
+use std::fmt::Display;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
+
+use client::{MemorySource, Sender};
 
 use super::line::Line;
 use super::stream::Plan;
-use super::tally::Sent;
+use crate::failure::failed;
 use crate::harness::testbed::RECEIVER;
+use crate::parallel;
+
+/// What the senders of a turn have done.
+pub struct Sent {
+    /// The accepted images of each.
+    pub counts: Vec<u64>,
+    pub seconds: f64,
+}
+
+impl Sent {
+    pub fn images(&self) -> u64 {
+        self.counts.iter().sum()
+    }
+
+    pub fn rate(&self) -> f64 {
+        self.images() as f64 / self.seconds
+    }
+}
 
 /// What a sender sends, again and again.
 #[derive(Clone)]
@@ -28,18 +48,35 @@ impl Workload {
     pub fn plan(&self) -> Plan {
         Plan::new(Arc::new(vec![self.image.clone()]), &[RECEIVER], self.in_flight, self.duration)
     }
+
+    /// Sends the images `NUMBER.0`, `NUMBER.1` and so on while `goes_on` accepts their count, and returns that count.
+    pub fn send(&self, sender: &Sender, number: usize, to: &str, goes_on: impl Fn(u64) -> bool) -> Result<u64, String> {
+        let receivers = [to.to_owned()];
+        let submit =
+            |count| sender.submit(Arc::new(MemorySource(self.image.clone())), &format!("{number}.{count}"), &receivers);
+        keep_in_flight(self.in_flight, (0..).take_while(|count| goes_on(*count)).map(submit), |pending| {
+            pending.wait().map(drop)
+        })
+    }
 }
 
-/// Why this program cannot send, if it cannot.
-pub fn check_python(python: &Path) -> Result<(), String> {
-    if Command::new(python).args(["-B", "-c", "import heliograph"]).output().is_ok_and(|output| output.status.success())
-    {
-        return Ok(());
+/// Takes the next of `submissions` whenever fewer than `in_flight` are under way. Returns how many were accepted.
+pub fn keep_in_flight<P, E: Display>(
+    in_flight: usize,
+    submissions: impl Iterator<Item = Result<P, E>>,
+    mut wait: impl FnMut(P) -> Result<(), E>,
+) -> Result<u64, String> {
+    let mut flying = VecDeque::new();
+    let mut count = 0;
+    for submitted in submissions {
+        flying.push_back(submitted.map_err(failed("sending"))?);
+        count += 1;
+        flying
+            .drain(..(flying.len() + 1).saturating_sub(in_flight))
+            .try_for_each(&mut wait)
+            .map_err(failed("sending"))?;
     }
-    Err(format!(
-        "{} cannot import heliograph: pip install ./net/python, or name another with --python",
-        python.display()
-    ))
+    flying.into_iter().try_for_each(wait).map(|()| count).map_err(failed("sending"))
 }
 
 /// Each sender has a name, perhaps a token, and a thread.
@@ -51,7 +88,7 @@ pub fn post_to(
 ) -> Result<Sent, String> {
     let lines: Vec<Line> = senders.iter().map(|(_, token)| Line::open(address, *token)).collect::<Result<_, _>>()?;
     let start = Instant::now();
-    let send = |number: usize, mut line: Line| {
+    let send = |(number, mut line): (usize, Line)| {
         let (from, mut count) = (&senders[number].0, 0);
         while start.elapsed() < duration {
             line.ask(&format!("POST /v1/images?from={from}&to={RECEIVER}&name={number}.{count}"), image)?;
@@ -59,10 +96,6 @@ pub fn post_to(
         }
         Ok(count)
     };
-    let counts = thread::scope(|scope| {
-        let threads: Vec<_> = (0..).zip(lines).map(|(number, line)| scope.spawn(move || send(number, line))).collect();
-        let joined = threads.into_iter().map(|thread| thread.join().map_err(|_| "a sender panicked".to_owned())?);
-        joined.collect::<Result<_, String>>()
-    })?;
+    let counts = parallel::map(lines.into_iter().enumerate(), send)?;
     Ok(Sent { counts, seconds: start.elapsed().as_secs_f64() })
 }

@@ -6,7 +6,6 @@
 //! ```
 //! The name of an image says which one it is and when it was due, so the threads share only a count.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::sync_channel;
@@ -14,11 +13,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::{Description, Inbox, MemorySource, Options, PendingImage, Sender};
+use cluster::ledger::bytes_of;
 use hdrhistogram::Histogram;
 use proto::checksum::crc64;
 use seal::Keys;
 
+use super::audit::{Audit, Tally};
 use crate::failure::text;
+use crate::parallel;
 use crate::report::numbers::{histogram, record};
 
 /// How long receivers wait for what is still missing after the last image was accepted.
@@ -31,6 +33,11 @@ const LINK_QUIET: Duration = Duration::from_secs(3);
 const BACKLOG_PAUSE: Duration = Duration::from_micros(200);
 
 pub type Contents = Arc<Vec<Arc<Vec<u8>>>>;
+
+/// So many different images that cannot be compressed.
+pub fn noise(count: u64, bytes: usize) -> Contents {
+    Arc::new((0..count).map(|seed| bytes_of(seed, bytes.max(1))).collect())
+}
 
 /// What is sent.
 #[derive(Clone)]
@@ -128,62 +135,37 @@ pub struct Outcome {
     pub audit: Audit,
 }
 
-/// Every image is compared. All of these must be 0.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Audit {
-    /// Accepted and never received.
-    pub lost: u64,
-    /// Received again.
-    pub duplicates: u64,
-    /// Received after a later image of its sender.
-    pub out_of_order: u64,
-    /// Received with other bytes.
-    pub wrong_bytes: u64,
-    /// Neither accepted nor refused in time.
-    pub failed: u64,
-}
-
-impl Audit {
-    /// Whether nothing is wrong.
-    pub fn is_good(&self) -> bool {
-        *self == Audit::default()
-    }
-
-    /// Adds the results of another stream.
-    pub fn add(&mut self, other: Audit) {
-        self.lost += other.lost;
-        self.duplicates += other.duplicates;
-        self.out_of_order += other.out_of_order;
-        self.wrong_bytes += other.wrong_bytes;
-        self.failed += other.failed;
+impl Outcome {
+    /// Accepted images a second; `None` if there were none.
+    pub fn rate(&self) -> Option<f64> {
+        Some(self.times.len() as f64 / self.times.last()?.as_secs_f64())
     }
 }
 
-impl std::fmt::Display for Audit {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Audit { lost, duplicates, out_of_order, wrong_bytes, failed } = self;
-        write!(
-            f,
-            "lost {lost}, duplicates {duplicates}, out of order {out_of_order}, wrong bytes {wrong_bytes}, failed {failed}"
-        )
-    }
+/// What the threads of one stream share.
+struct Stream<'a> {
+    options: &'a Options,
+    plan: &'a Plan,
+    address: Address<'a>,
+    backlog: Backlog,
+    begin: Instant,
+    timed: Duration,
 }
 
-/// An image as its name tells it.
-type Id = (usize, u64);
+/// Which image of a sender it is, who receives it, and when it was due.
+type Flying = (u64, usize, Duration, PendingImage);
 
 struct Sent {
     latencies: Histogram<u64>,
-    accepted: Vec<(Id, usize, Duration)>, // with the receiver, and when
+    accepted: Vec<(u64, usize, Duration)>, // the number, the receiver, and when
     bytes: u64,
     failed: u64,
 }
 
 struct Received {
     latencies: Histogram<u64>,
-    ids: BTreeSet<Id>,
+    tally: Tally,
     last: Duration,
-    audit: Audit,
 }
 
 /// Sends and receives until the plan is over and everything accepted was received.
@@ -194,10 +176,13 @@ pub fn run(options: &Options, plan: &Plan) -> Result<Outcome, String> {
 /// Images a second. Fails if the audit does.
 pub fn rate(options: &Options, plan: &Plan) -> Result<f64, String> {
     let outcome = run(options, plan)?;
-    match outcome.times.last() {
-        Some(last) if outcome.audit.is_good() => Ok(outcome.times.len() as f64 / last.as_secs_f64()),
-        _ => Err(outcome.audit.to_string()),
-    }
+    outcome.audit.check()?;
+    outcome.rate().ok_or_else(|| outcome.audit.to_string())
+}
+
+/// Runs a quarter of the plan. Files, connections and caches are ready after this.
+pub fn warm_up(options: &Options, plan: &Plan) -> Result<Audit, String> {
+    Ok(run(options, &Plan { duration: plan.duration / 4, ..plan.clone() })?.audit)
 }
 
 /// The same as `run`, but latencies count only for images that are due from `timed` on. The audit covers all.
@@ -214,174 +199,138 @@ pub type Address<'a> = &'a (dyn Fn(u64, &str, &str) -> (Description, String) + S
 
 /// The same, with details or through a route.
 pub fn run_addressed(options: &Options, plan: &Plan, timed: Duration, address: Address<'_>) -> Result<Outcome, String> {
-    let (begin, is_over) = (Instant::now(), AtomicBool::new(false));
-    let backlog = &Backlog::of(plan);
-    thread::scope(|scope| {
-        let there = plan.there.as_ref().map_or(options, |there| &there.options);
-        let receivers: Vec<_> = plan
-            .receivers
-            .iter()
-            .map(|name| scope.spawn(|| receive(there, plan, backlog, name, (begin, timed), &is_over)))
-            .collect();
-        let senders: Vec<_> = (0..plan.senders)
-            .map(|number| scope.spawn(move || send(options, plan, backlog, address, number, (begin, timed))))
-            .collect();
-        let sent: Vec<Result<Sent, String>> = senders.into_iter().map(join).collect();
-        is_over.store(true, Ordering::Release);
-        let received: Vec<Received> = receivers.into_iter().map(join).collect::<Result<_, _>>()?;
-        judge(sent.into_iter().collect::<Result<_, _>>()?, received)
-    })
+    let stream = Stream { options, plan, address, backlog: Backlog::of(plan), begin: Instant::now(), timed };
+    let receive = |is_over: &AtomicBool| parallel::map(&plan.receivers, |name| stream.receive(name, is_over));
+    let (received, sent) = parallel::beside(receive, || parallel::map(0..plan.senders, |number| stream.send(number)))?;
+    Ok(judge(sent, &received))
 }
 
-fn join<T>(thread: thread::ScopedJoinHandle<'_, Result<T, String>>) -> Result<T, String> {
-    thread.join().unwrap_or_else(|_| Err("a thread panicked".to_owned()))
-}
-
-fn judge(sent: Vec<Sent>, received: Vec<Received>) -> Result<Outcome, String> {
-    let (mut accepted, mut delivered) = (histogram(), histogram());
-    let (mut times, mut bytes, mut audit) = (Vec::new(), 0, Audit::default());
-    let delivered_in = received.iter().map(|one| one.last).max().unwrap_or_default();
-    for one in &received {
-        delivered.add(&one.latencies).map_err(text)?;
-        audit.add(one.audit);
+fn judge(sent: Vec<Sent>, received: &[Received]) -> Outcome {
+    let mut outcome = Outcome {
+        accepted: histogram(),
+        delivered: histogram(),
+        times: Vec::new(),
+        delivered_in: received.iter().map(|one| one.last).max().unwrap_or_default(),
+        bytes: 0,
+        audit: Audit::default(),
+    };
+    for one in received {
+        outcome.delivered += &one.latencies;
+        outcome.audit.add(one.tally.judge(&[]));
     }
-    for one in sent {
-        accepted.add(&one.latencies).map_err(text)?;
-        audit.failed += one.failed;
-        bytes += one.bytes;
-        for (id, receiver, at) in one.accepted {
-            audit.lost += u64::from(!received[receiver].ids.contains(&id));
-            times.push(at);
+    for (sender, one) in sent.into_iter().enumerate() {
+        outcome.accepted += one.latencies;
+        outcome.audit.failed += one.failed;
+        outcome.bytes += one.bytes;
+        for (number, receiver, at) in one.accepted {
+            outcome.audit.lost += u64::from(!received[receiver].tally.has(sender, number));
+            outcome.times.push(at);
         }
     }
-    times.sort_unstable();
-    Ok(Outcome { accepted, delivered, times, delivered_in, bytes, audit })
+    outcome.times.sort_unstable();
+    outcome
 }
 
-/// An image under way: which, to whom, when it was due.
-type Flying = (Id, usize, Duration, PendingImage);
-
-impl Sent {
-    fn settle(&mut self, (id, receiver, due, pending): Flying, (begin, timed): (Instant, Duration)) {
-        match pending.wait() {
-            Ok(receipt) => {
-                let at = begin.elapsed();
-                if due >= timed {
-                    record(&mut self.latencies, at.saturating_sub(due));
-                }
-                self.accepted.push((id, receiver, at));
-                self.bytes += receipt.fingerprint.length;
-            }
-            Err(_) => self.failed += 1,
-        }
-    }
-}
-
-fn send(
-    options: &Options,
-    plan: &Plan,
-    backlog: &Backlog,
-    address: Address<'_>,
-    number: usize,
-    (begin, timed): (Instant, Duration),
-) -> Result<Sent, String> {
-    let sender = Sender::connect(options.clone(), &format!("bench-{number}")).map_err(text)?;
-    let interval = plan.rate.map(|rate| Duration::from_secs_f64(plan.senders as f64 / rate.max(1e-3)));
-    let mut sent = Sent { latencies: histogram(), accepted: Vec::new(), bytes: 0, failed: 0 };
-    thread::scope(|scope| {
-        // Images are accepted in their order, so one thread can wait for all of them: for one, while the others are in the
-        // channel or on their way into it.
-        let (teller, outcomes) = sync_channel::<Flying>(plan.in_flight.saturating_sub(2));
-        let settled = &mut sent;
-        let waiter =
-            scope.spawn(move || outcomes.into_iter().for_each(|flying| settled.settle(flying, (begin, timed))));
-        let mut alone = Sent { latencies: histogram(), accepted: Vec::new(), bytes: 0, failed: 0 };
-        for turn in 0u64.. {
-            if !backlog.add(begin + plan.duration) {
-                break;
-            }
-            let mut due = begin.elapsed();
-            if let Some(interval) = interval {
-                let planned = interval.mul_f64(turn as f64);
-                thread::sleep(planned.saturating_sub(due));
-                due = planned;
-            }
-            if due >= plan.duration {
-                break;
-            }
+impl Stream<'_> {
+    fn send(&self, number: usize) -> Result<Sent, String> {
+        let plan = self.plan;
+        let sender = Sender::connect(self.options.clone(), &format!("bench-{number}")).map_err(text)?;
+        let mut submissions = (0u64..).map_while(|turn| Some((turn, self.wait_until_due(turn)?))).map(|(turn, due)| {
             let content = (turn as usize + number) % plan.contents.len();
             let receiver = (turn as usize + number) % plan.receivers.len();
             let source = Arc::new(MemorySource(plan.contents[content].clone()));
             let name = format!("{number}.{turn}.{content}.{}", due.as_nanos());
-            let (description, to) = address(turn, &name, &plan.receivers[receiver]);
-            let pending = sender.submit_described(source, &description, &[to]).map_err(text)?;
-            let flying = ((number, turn), receiver, due, pending);
-            if plan.in_flight <= 1 {
-                alone.settle(flying, (begin, timed));
-            } else if teller.send(flying).is_err() {
-                break;
-            }
+            let (description, to) = (self.address)(turn, &name, &plan.receivers[receiver]);
+            let pending = sender.submit_described(source, &description, &[to]);
+            pending.map(|pending| (turn, receiver, due, pending)).map_err(text)
+        });
+        let mut sent = Sent { latencies: histogram(), accepted: Vec::new(), bytes: 0, failed: 0 };
+        if plan.in_flight <= 1 {
+            submissions.try_for_each(|flying| flying.map(|flying| self.settle(flying, &mut sent)))?;
+            return Ok(sent);
         }
-        drop(teller);
-        waiter.join().map_err(|_| "a thread panicked".to_owned())?;
-        Ok::<Sent, String>(alone)
-    })
-    .map(|alone| if plan.in_flight <= 1 { alone } else { sent })
-}
-
-fn receive(
-    options: &Options,
-    plan: &Plan,
-    backlog: &Backlog,
-    name: &str,
-    (begin, timed): (Instant, Duration),
-    is_over: &AtomicBool,
-) -> Result<Received, String> {
-    let mut inbox = Inbox::open(options.clone(), name).map_err(text)?;
-    let checksums: Vec<u64> = plan.contents.iter().map(|content| crc64(content)).collect();
-    let mut received =
-        Received { latencies: histogram(), ids: BTreeSet::new(), last: Duration::ZERO, audit: Audit::default() };
-    let mut last: BTreeMap<usize, u64> = BTreeMap::new();
-    let mut over_since = None;
-    // Hundreds of receivers that look ten times a second would be a load of their own.
-    let look = Duration::from_millis(2 * plan.receivers.len().clamp(50, 500) as u64);
-    loop {
-        let Some(delivery) = inbox.receive(look).map_err(text)? else {
-            if is_over.load(Ordering::Acquire) {
-                let since = *over_since.get_or_insert_with(Instant::now);
-                // From another cluster, images may still come.
-                let mut is_done = || inbox.is_caught_up(Duration::from_secs(5)).unwrap_or(false);
-                let is_near = plan.there.is_none();
-                if is_near && is_done() || since.elapsed() > if is_near { MISSING_FOR } else { LINK_QUIET } {
-                    break;
-                }
-            }
-            continue;
-        };
-        over_since = None;
-        backlog.remove();
-        let delivery = match &plan.keys {
-            Some(keys) => delivery.open(keys).map_err(text)?,
-            None => delivery,
-        };
-        let at = begin.elapsed();
-        received.last = at;
-        let parts: Vec<u64> = delivery.head.name.split('.').filter_map(|part| part.parse().ok()).collect();
-        if let &[sender, turn, content, due] = &parts[..] {
-            let due = Duration::from_nanos(due);
-            if due >= timed {
-                record(&mut received.latencies, at.saturating_sub(due));
-            }
-            let is_new = received.ids.insert((sender as usize, turn));
-            let before = last.insert(sender as usize, turn);
-            received.audit.duplicates += u64::from(!is_new);
-            received.audit.out_of_order += u64::from(is_new && before.is_some_and(|before| before > turn));
-            received.audit.wrong_bytes += u64::from(checksums.get(content as usize) != Some(&crc64(&delivery.bytes)));
-        }
-        inbox.acknowledge(delivery.head.seq).map_err(text)?;
+        thread::scope(|scope| {
+            // Images are accepted in their order, so one thread can wait for all of them: for one, while the others are
+            // in the channel or on their way into it.
+            let (teller, outcomes) = sync_channel::<Flying>(plan.in_flight - 2);
+            scope.spawn(|| outcomes.into_iter().for_each(|flying| self.settle(flying, &mut sent)));
+            submissions.try_for_each(|flying| teller.send(flying?).map_err(text))
+        })?;
+        Ok(sent)
     }
-    inbox.flush(Duration::from_secs(10)).map_err(text)?;
-    Ok(received)
+
+    /// Returns when a sender's image of this number was due, or `None` if the plan is over.
+    fn wait_until_due(&self, turn: u64) -> Option<Duration> {
+        if !self.backlog.add(self.begin + self.plan.duration) {
+            return None;
+        }
+        let mut due = self.begin.elapsed();
+        if let Some(rate) = self.plan.rate {
+            let planned = Duration::from_secs_f64(self.plan.senders as f64 / rate.max(1e-3)).mul_f64(turn as f64);
+            thread::sleep(planned.saturating_sub(due));
+            due = planned;
+        }
+        (due < self.plan.duration).then_some(due)
+    }
+
+    fn settle(&self, (turn, receiver, due, pending): Flying, sent: &mut Sent) {
+        match pending.wait() {
+            Ok(receipt) => {
+                sent.accepted.push((turn, receiver, self.record(&mut sent.latencies, due)));
+                sent.bytes += receipt.fingerprint.length;
+            }
+            Err(_) => sent.failed += 1,
+        }
+    }
+
+    /// Records the latency of an image that was `due`, if it counts. Returns the time since the stream began.
+    fn record(&self, latencies: &mut Histogram<u64>, due: Duration) -> Duration {
+        let at = self.begin.elapsed();
+        if due >= self.timed {
+            record(latencies, at.saturating_sub(due));
+        }
+        at
+    }
+
+    fn receive(&self, name: &str, is_over: &AtomicBool) -> Result<Received, String> {
+        let plan = self.plan;
+        let options = plan.there.as_ref().map_or(self.options, |there| &there.options);
+        let mut inbox = Inbox::open(options.clone(), name).map_err(text)?;
+        let checksums: Vec<u64> = plan.contents.iter().map(|content| crc64(content)).collect();
+        let mut received = Received { latencies: histogram(), tally: Tally::default(), last: Duration::ZERO };
+        let mut over_since = None;
+        // Hundreds of receivers that look ten times a second would be a load of their own.
+        let look = Duration::from_millis(2 * plan.receivers.len().clamp(50, 500) as u64);
+        loop {
+            let Some(delivery) = inbox.receive(look).map_err(text)? else {
+                if is_over.load(Ordering::Acquire) {
+                    let since = *over_since.get_or_insert_with(Instant::now);
+                    // From another cluster, images may still come.
+                    let mut is_done = || inbox.is_caught_up(Duration::from_secs(5)).unwrap_or(false);
+                    let is_near = plan.there.is_none();
+                    if is_near && is_done() || since.elapsed() > if is_near { MISSING_FOR } else { LINK_QUIET } {
+                        break;
+                    }
+                }
+                continue;
+            };
+            over_since = None;
+            self.backlog.remove();
+            let delivery = match &plan.keys {
+                Some(keys) => delivery.open(keys).map_err(text)?,
+                None => delivery,
+            };
+            let parts: Vec<u64> = delivery.head.name.split('.').filter_map(|part| part.parse().ok()).collect();
+            if let &[sender, turn, content, due] = &parts[..] {
+                received.last = self.record(&mut received.latencies, Duration::from_nanos(due));
+                let is_right = checksums.get(content as usize) == Some(&crc64(&delivery.bytes));
+                received.tally.note_number(sender as usize, turn, is_right);
+            }
+            inbox.acknowledge(delivery.head.seq).map_err(text)?;
+        }
+        inbox.flush(Duration::from_secs(10)).map_err(text)?;
+        Ok(received)
+    }
 }
 
 #[cfg(test)]

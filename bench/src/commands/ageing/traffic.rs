@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use client::{Client, Inbox, MemorySource, Options, Query, SendError, Sender};
+use client::{Client, MemorySource, Options, Query, SendError, Sender};
 use hdrhistogram::Histogram;
 use proto::error::Refusal;
 
@@ -17,6 +17,7 @@ use crate::failure::failed;
 use crate::harness::testbed::PATIENCE;
 use crate::report::numbers::{histogram, record};
 use crate::traffic::line::Line;
+use crate::traffic::receiving::Receiver;
 
 /// Each retains half of the store. Once that is full, the first one gets four images of five.
 pub const INBOXES: [&str; 2] = ["ageing-short", "ageing-long"];
@@ -152,19 +153,14 @@ impl Traffic {
 
     /// Returns once `is_sent` is set, and the inbox is empty.
     pub fn receive(&self, name: &str, is_sent: &AtomicBool) -> Result<(), String> {
-        let mut inbox = Inbox::open(self.options.clone(), name).map_err(failed(name))?;
-        loop {
-            if let Some(delivery) = inbox.receive(RETRY_PAUSE).map_err(failed(name))? {
-                let number = delivery.head.name.parse().map_err(failed("the name of an image"))?;
-                if delivery.bytes != self.images.get(number) || !self.open().0.remove(&number) {
-                    return Err(format!("image {number} has other bytes, or came twice"));
-                }
-                self.open().1 -= delivery.bytes.len() as u64;
-                inbox.acknowledge(delivery.head.seq).map_err(failed(name))?;
-            } else if is_sent.load(Ordering::Relaxed) && inbox.is_caught_up(PATIENCE).map_err(failed(name))? {
-                return inbox.flush(PATIENCE).map(drop).map_err(failed(name));
+        Receiver::open(&self.options, name)?.drain(RETRY_PAUSE, is_sent, |name, bytes| {
+            let number = name.parse().map_err(failed("the name of an image"))?;
+            if bytes != self.images.get(number) || !self.open().0.remove(&number) {
+                return Err(format!("image {number} has other bytes, or came twice"));
             }
-        }
+            self.open().1 -= bytes.len() as u64;
+            Ok(())
+        })
     }
 
     /// Checks that all images have arrived. Reads those that are retained once more, and returns their number.

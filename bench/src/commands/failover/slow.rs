@@ -5,7 +5,6 @@
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -20,9 +19,11 @@ use serde_json::json;
 use crate::failure::{failed, text};
 use crate::harness::namespace;
 use crate::harness::testbed::{Layout, Testbed};
+use crate::parallel;
 use crate::report::numbers::{at_us, histogram, percentiles_json, round, table};
 use crate::report::{progress, shape};
-use crate::traffic::stream::{self, Audit, Plan};
+use crate::traffic::audit::Audit;
+use crate::traffic::stream::{self, Plan};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Images flow for this long before anything is timed or slowed.
@@ -93,7 +94,7 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
     let mut audit = Audit::default();
     series.iter().flat_map(|series| [&series.healthy, &series.slowed]).for_each(|phase| audit.add(phase.audit));
     print(arguments, &series, audit);
-    if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
+    audit.check()
 }
 
 /// Measures a new cluster: healthy, and then with its leader or a follower slowed.
@@ -133,7 +134,7 @@ fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, Strin
                 }
             }
         }
-        load.join().map_err(|_| "the stream panicked".to_owned())?
+        parallel::join(load)
     })?;
     let is_marked = testbed.status(witness)?.slow.iter().map(|node| node.0).eq([victim]);
     volumes.iter().for_each(|volume| volume.drive().delay_flushes(Duration::ZERO));
@@ -164,31 +165,17 @@ fn register(testbed: &Testbed) -> Result<Vec<String>, String> {
 
 /// Sends a stream to each receiver, and times it from `timed` on.
 fn flow(arguments: &Arguments, options: &Options, receivers: &[String], timed: Duration) -> Result<Phase, String> {
-    let contents = Arc::new((0..8).map(|seed| cluster::ledger::bytes_of(seed, arguments.size.max(1))).collect());
-    let plan = |receiver: &String| Plan {
-        contents: Arc::clone(&contents),
-        senders: 1,
-        receivers: vec![receiver.clone()],
-        in_flight: arguments.in_flight.max(1),
-        rate: Some(f64::from(arguments.rate) / receivers.len() as f64),
-        duration: timed + arguments.seconds,
-        keys: None,
-        there: None,
-        backlog_max: None,
-    };
-    thread::scope(|scope| {
-        let plans = receivers.iter().map(plan);
-        let streams: Vec<_> =
-            plans.map(|plan| scope.spawn(move || stream::run_timing(options, &plan, timed))).collect();
-        let mut phase = Phase { accepted: histogram(), delivered: histogram(), audit: Audit::default() };
-        for stream in streams {
-            let outcome = stream.join().map_err(|_| "the stream panicked".to_owned())??;
-            phase.accepted += outcome.accepted;
-            phase.delivered += outcome.delivered;
-            phase.audit.add(outcome.audit);
-        }
-        Ok(phase)
-    })
+    let contents = stream::noise(8, arguments.size);
+    let rate = Some(f64::from(arguments.rate) / receivers.len() as f64);
+    let plan = |receiver| Plan::new(contents.clone(), &[receiver], arguments.in_flight, timed + arguments.seconds);
+    let send = |receiver| stream::run_timing(options, &Plan { rate, ..plan(receiver) }, timed);
+    let mut phase = Phase { accepted: histogram(), delivered: histogram(), audit: Audit::default() };
+    for outcome in parallel::map(receivers, send)? {
+        phase.accepted += outcome.accepted;
+        phase.delivered += outcome.delivered;
+        phase.audit.add(outcome.audit);
+    }
+    Ok(phase)
 }
 
 impl Series {
@@ -212,7 +199,7 @@ fn print(arguments: &Arguments, series: &[Series], audit: Audit) {
             json!({ "node": series.victim, "by": series.way, "marked": series.is_marked, "met": series.is_met(),
                 "healthy": phase(&series.healthy), "slowed": phase(&series.slowed) })
         });
-        let audit = json!({ "good": audit.is_good(), "text": audit.to_string() });
+        let audit = audit.json();
         let series: Vec<_> = series.collect();
         return shape::print_json(shape, json!({ "slow": series, "rate": arguments.rate, "bar": BAR, "audit": audit }));
     }

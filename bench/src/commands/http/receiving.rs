@@ -14,10 +14,11 @@ use serde_json::Value;
 use super::turns::{Turn, fill};
 use crate::failure::failed;
 use crate::harness::testbed::{PATIENCE, RECEIVER, Testbed};
+use crate::parallel;
 use crate::report::numbers::{at_us, histogram, record};
+use crate::traffic::audit::Tally;
 use crate::traffic::line::Line;
 use crate::traffic::sending::Workload;
-use crate::traffic::tally::Tally;
 
 /// Images a second while latencies are measured.
 const RATE: f64 = 100.0;
@@ -57,7 +58,8 @@ pub fn delivery_and_event_ms(testbed: &Testbed, load: &Workload) -> Result<[Turn
     let checksum = format!("{:016x}", crc64(&load.image));
     thread::scope(|scope| {
         let (tell, told) = mpsc::channel();
-        let (sending, receiving) = (scope.spawn(send), scope.spawn(move || receive(load, inbox, count, due, told)));
+        let sending = scope.spawn(|| send().map_err(failed("send")));
+        let receiving = scope.spawn(move || receive(load, inbox, count, due, told).map_err(failed("receive")));
         let mut times = Times::new(due);
         // A quiet stream has comments, so this ends even if events are missing.
         let events = events.take_while(|_| Instant::now() < due(count) + PATIENCE);
@@ -68,8 +70,8 @@ pub fn delivery_and_event_ms(testbed: &Testbed, load: &Workload) -> Result<[Turn
             let _ = tell.send(InboxSeq(image["place"].as_u64().unwrap_or(0)));
         }
         drop(tell);
-        sending.join().map_err(|_| "the sender panicked".to_owned())?.map_err(failed("send"))?;
-        let delivery = receiving.join().map_err(|_| "the receiver panicked".to_owned())?.map_err(failed("receive"))?;
+        parallel::join(sending)?;
+        let delivery = parallel::join(receiving)?;
         Ok([delivery, times.turn(count)])
     })
 }

@@ -1,17 +1,15 @@
 //! Turns in which images are sent as fast as they are accepted.
 
-use std::collections::VecDeque;
-use std::process::Command;
-use std::sync::Arc;
 use std::time::Instant;
 
-use client::{MemorySource, Sender};
+use client::Sender;
 
 use crate::failure::failed;
 use crate::harness::testbed::{RECEIVER, Testbed};
-use crate::traffic::sending::{Workload, post_to};
-use crate::traffic::stream::{self, Audit};
-use crate::traffic::tally::{Sent, beside_receiver};
+use crate::traffic::audit::Audit;
+use crate::traffic::receiving::beside_receiver;
+use crate::traffic::sending::{Sent, Workload, post_to};
+use crate::traffic::{python, stream};
 
 pub const PYTHON_THREADS: usize = 16;
 
@@ -21,7 +19,7 @@ pub type Turn = (f64, Audit);
 /// A turn of `bench images`.
 pub fn by_stream(testbed: &Testbed, load: &Workload) -> Result<Turn, String> {
     let outcome = stream::run(&testbed.options, &load.plan())?;
-    Ok((outcome.times.len() as f64 / outcome.times.last().unwrap_or(&load.duration).as_secs_f64(), outcome.audit))
+    Ok((outcome.rate().unwrap_or(0.0), outcome.audit))
 }
 
 /// Our own client, without a receiver.
@@ -42,28 +40,18 @@ pub fn by_cameras(testbed: &Testbed, load: &Workload, tokens: &[String]) -> Resu
 
 /// The module for Python, beside a receiver.
 pub fn by_python(testbed: &Testbed, load: &Workload) -> Result<Turn, String> {
-    let mut image = tempfile::NamedTempFile::new().map_err(failed("a file for the image"))?;
-    std::io::Write::write_all(&mut image, &load.image).map_err(failed("a file for the image"))?;
-    let mut command = Command::new(&load.python);
-    command.args(["-B", "-c", include_str!("send.py"), &format!("http://{}", testbed.gateways[0]), RECEIVER]);
+    let image = python::file_with(&load.image)?;
+    let mut command = python::command(&load.python, include_str!("send.py"));
+    command.args([&format!("http://{}", testbed.gateways[0]), RECEIVER]);
     command.args([PYTHON_THREADS.to_string(), load.duration.as_secs_f64().to_string()]).arg(image.path());
-    received_meanwhile(testbed, load, || Sent::by_python(&mut command))
+    received_meanwhile(testbed, load, || python::send(&mut command))
 }
 
 /// Sends with our own client for a turn.
 pub fn fill(testbed: &Testbed, load: &Workload) -> Result<Sent, String> {
     let sender = Sender::connect(testbed.options.clone(), "bench").map_err(failed("connect"))?;
-    let (start, mut count, mut flying) = (Instant::now(), 0, VecDeque::new());
-    while start.elapsed() < load.duration || !flying.is_empty() {
-        while flying.len() < load.in_flight && start.elapsed() < load.duration {
-            let source = Arc::new(MemorySource(load.image.clone()));
-            flying.push_back(
-                sender.submit(source, &format!("0.{count}"), &[RECEIVER.to_owned()]).map_err(failed("send"))?,
-            );
-            count += 1;
-        }
-        flying.pop_front().map(|first| first.wait()).transpose().map_err(failed("send"))?;
-    }
+    let start = Instant::now();
+    let count = load.send(&sender, 0, RECEIVER, |_| start.elapsed() < load.duration)?;
     Ok(Sent { counts: vec![count], seconds: start.elapsed().as_secs_f64() })
 }
 

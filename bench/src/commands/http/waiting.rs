@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 
 use crate::failure::failed;
 use crate::harness::testbed::{PATIENCE, Testbed};
+use crate::measure::load;
 use crate::traffic::sending::Workload;
 
 const POOL: &str = "waiting";
@@ -94,13 +95,10 @@ async fn crowd(
     if let Some(early) = waiting.try_join_next() {
         return Err(format!("a client has stopped waiting: {early:?}"));
     }
-    let status =
-        std::fs::read_to_string(format!("/proc/{}/status", gateway.id())).map_err(failed("the gateway's status"))?;
-    let number = |name: &str| {
-        let value =
-            status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse::<u64>().ok());
-        value.ok_or_else(|| format!("the gateway's status has no {name}"))
-    };
+    let [threads, memory_kib] = ["Threads:", "VmHWM:"].map(|key| load::figure(gateway.id(), "status", key));
+    if threads == 0 {
+        return Err("the gateway has ended".to_owned());
+    }
     let sender = AsyncSender::connect(testbed.options.clone(), "bench").await.map_err(failed("connect"))?;
     // With its fingerprint, the sender need not ask for the public key of each receiver.
     let bytes = vec![1; 100];
@@ -114,12 +112,7 @@ async fn crowd(
     while let Some(ended) = waiting.join_next().await {
         ended.map_err(failed("a task"))??;
     }
-    Ok(Waiting {
-        clients,
-        threads: number("Threads:")?,
-        memory_bytes: number("VmHWM:")? * 1024,
-        served: began.elapsed(),
-    })
+    Ok(Waiting { clients, threads, memory_bytes: memory_kib * 1024, served: began.elapsed() })
 }
 
 fn inbox_of(number: u32) -> String {

@@ -1,18 +1,20 @@
 //! `bench images --pool`: workers of a pool beside one ordered receiver, turn by turn.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Inbox, MemorySource, Options, Sender, Worker};
+use client::{MemorySource, Options, Sender};
 use cluster::Shape;
 use serde_json::json;
 
 use crate::failure::failed;
 use crate::harness::names::{Kind, Names};
+use crate::parallel;
 use crate::report::numbers::{median, table};
 use crate::report::{progress, shape};
+use crate::traffic::receiving::take_until;
 
 const ROUNDS: usize = 3;
 /// Images between the sender and those who take them.
@@ -76,18 +78,12 @@ struct Turn<'a> {
 impl Turn<'_> {
     /// Milliseconds from sending to having, for each image that was taken within `time` after a warm-up.
     fn run(&self, in_flight: usize, time: Duration) -> Result<Vec<f64>, String> {
-        let ((teller, taken), is_over) = (mpsc::channel(), &AtomicBool::new(false));
-        thread::scope(|scope| {
-            let start = |number| {
-                let teller = teller.clone();
-                scope.spawn(move || self.take(number, &teller, is_over))
-            };
-            let takers: Vec<_> = (0..self.workers.max(1)).map(start).collect();
-            let times = self.send(in_flight, time, &taken);
-            is_over.store(true, Ordering::Release);
-            takers.into_iter().try_for_each(|taker| taker.join().expect("it returns its errors"))?;
-            taken.try_recv().map_or(times, |_| Err("an image came twice".to_owned()))
-        })
+        let (teller, taken) = mpsc::channel();
+        let take =
+            |is_over: &AtomicBool| parallel::map(0..self.workers.max(1), |number| self.take(number, &teller, is_over));
+        // A taker's error explains more than the images that did not come.
+        let (_, times) = parallel::beside(take, || Ok(self.send(in_flight, time, &taken)))?;
+        taken.try_recv().map_or(times, |_| Err("an image came twice".to_owned()))
     }
 
     fn send(&self, in_flight: usize, time: Duration, taken: &mpsc::Receiver<Taken>) -> Result<Vec<f64>, String> {
@@ -126,27 +122,10 @@ impl Turn<'_> {
                 (Instant::now(), |number: &usize| *self.contents[number % self.contents.len()] == bytes);
             teller.send(name.parse().ok().filter(is_right).map(|number| (number, at))).expect("the turn outlives this");
         };
-        if self.workers == 0 {
-            let mut inbox = Inbox::open(self.options.clone(), self.name).map_err(failed("receiver"))?;
-            while !is_over.load(Ordering::Acquire) {
-                let Some(image) = inbox.receive(LOOK).map_err(failed("receiver"))? else { continue };
-                tell(&image.head.name, &image.bytes);
-                inbox.acknowledge(image.head.seq).map_err(failed("receiver"))?;
-            }
-            return inbox.flush(PATIENCE).map(drop).map_err(failed("receiver"));
-        }
         // As on several machines: each has its own name, and they begin at different nodes.
         let mut options = self.options.clone();
         options.nodes.rotate_left(usize::from(number) % self.options.nodes.len());
-        let worker = Worker::open(options, self.name).and_then(|worker| worker.with_name(&format!("bench-{number}")));
-        let mut worker = worker.map_err(failed("worker"))?;
-        while !is_over.load(Ordering::Acquire) {
-            let worked = worker.run_until_idle(LOOK, |job, bytes| {
-                tell(&job.head.name, &bytes);
-                Ok(None)
-            });
-            worked.map_err(failed("worker"))?;
-        }
-        Ok(())
+        let worker = (self.workers > 0).then(|| format!("bench-{number}"));
+        take_until(&options, self.name, worker.as_deref(), LOOK, is_over, tell)
     }
 }

@@ -63,10 +63,8 @@ fn measure(options: &Options, plan: &Plan, ways: &[(&'static str, String)], rule
             (described(turn, name, rules).expect("these details are valid"), to.to_owned())
         };
         let outcome = stream::run_addressed(options, &Plan { duration, ..plan.clone() }, Duration::ZERO, &address)?;
-        match outcome.times.last().filter(|_| outcome.audit.is_good()) {
-            Some(last) => Ok(outcome.times.len() as f64 / last.as_secs_f64()),
-            None => Err(format!("{} images to {to}: {}", outcome.times.len(), outcome.audit)),
-        }
+        let rate = outcome.rate().filter(|_| outcome.audit.is_good());
+        rate.ok_or_else(|| format!("{} images to {to}: {}", outcome.times.len(), outcome.audit))
     };
     rate_of(&ways[0].1, plan.duration)?; // warms up
     let mut rates = vec![Vec::new(); ways.len()];

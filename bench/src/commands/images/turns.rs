@@ -4,7 +4,6 @@
 //! for the images, so the builds have the same role in each turn.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::thread;
 
 use clap::ValueEnum;
@@ -17,6 +16,7 @@ use crate::harness::names::{Kind, Names};
 use crate::harness::programs;
 use crate::harness::testbed::Testbed;
 use crate::measure::leader::{self, Role};
+use crate::parallel;
 use crate::report::numbers::{measured_us, shown, table};
 use crate::report::{progress, shape};
 use crate::traffic::stream::{self, Outcome, Plan};
@@ -57,7 +57,7 @@ struct Step {
 /// Measures and prints.
 pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
     arguments.check()?;
-    let contents = &Arc::new(pictures(arguments)?);
+    let contents = &pictures(arguments)?;
     let programs = programs::builds(arguments.helio.as_deref(), arguments.beside.iter().map(PathBuf::as_path))?;
     let builds = programs.into_iter().map(|program| Build::start(arguments, program));
     let builds: Vec<Build> = builds.collect::<Result<_, _>>()?;
@@ -89,14 +89,8 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
 }
 
 fn light_plan(heavy: &Plan, receiver: &str) -> Plan {
-    Plan {
-        contents: Arc::new(vec![cluster::ledger::bytes_of(0, LIGHT_BYTES)]),
-        senders: 1,
-        receivers: vec![receiver.to_owned()],
-        in_flight: LIGHT_IN_FLIGHT,
-        rate: Some(LIGHT_PER_SECOND),
-        ..heavy.clone()
-    }
+    let plan = Plan::new(stream::noise(1, LIGHT_BYTES), &[receiver], LIGHT_IN_FLIGHT, heavy.duration);
+    Plan { rate: Some(LIGHT_PER_SECOND), ..plan }
 }
 
 impl Build {
@@ -116,7 +110,7 @@ impl Build {
         let before = Counts::now(&self.testbed.process_ids(), dir);
         let (heavy, light) = thread::scope(|scope| {
             let light = light.map(|light| scope.spawn(|| self.stream(light)));
-            (self.stream(plan), light.map(|light| light.join().unwrap_or_else(|_| Err("a thread panicked".to_owned()))))
+            (self.stream(plan), light.map(parallel::join))
         });
         let (heavy, light) = (heavy?, light.transpose()?);
         let images = heavy.times.len() as f64;
@@ -124,7 +118,7 @@ impl Build {
         let counted = |each: f64| (each > 0.0 && each.is_finite()).then_some(each);
         let light_us = |percentile| measured_us(&light.as_ref()?.accepted, percentile);
         Ok([
-            heavy.times.last().map(|last| images / last.as_secs_f64()),
+            heavy.rate(),
             measured_us(&heavy.accepted, 50.0),
             measured_us(&heavy.accepted, 99.0),
             light_us(50.0),
@@ -137,11 +131,7 @@ impl Build {
 
     fn stream(&self, plan: &Plan) -> Result<Outcome, String> {
         let outcome = stream::run(&self.testbed.options, plan)?;
-        if outcome.audit.is_good() {
-            Ok(outcome)
-        } else {
-            Err(format!("{}: {}", self.program.display(), outcome.audit))
-        }
+        outcome.audit.check().map(|()| outcome).map_err(failed(&self.program.display().to_string()))
     }
 }
 

@@ -1,6 +1,6 @@
 //! One turn of each stage. It returns images a second. Every image and result begins with its number.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Image, Inbox, Outcome, PendingImage, Sender, Worker};
+use client::{Image, Outcome, Sender, Worker};
 
 use crate::failure::failed;
 use crate::harness::testbed::{PATIENCE, RECEIVER, Testbed};
-use crate::traffic::sending::Workload;
-use crate::traffic::stream;
+use crate::traffic::receiving::Receiver;
+use crate::traffic::sending::{Workload, keep_in_flight};
+use crate::traffic::{python, stream};
 
 /// A small result has so many of its image's first bytes.
 pub const RESULT_BYTES: usize = 16;
@@ -124,8 +125,8 @@ impl<'a> Turns<'a> {
 
     /// It says when it is ready, and begins after a line of input.
     fn script(&self, script: &str, arguments: &[&str], bytes: usize) -> Result<f64, String> {
-        let mut command = Command::new(&self.load.python);
-        command.args(["-B", "-c", script]).args(arguments).env_remove("HELIO_KEY");
+        let mut command = python::command(&self.load.python, script);
+        command.args(arguments).env_remove("HELIO_KEY");
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(failed("--python"))?;
         let mut said = BufReader::new(child.stdout.take().expect("it is piped")).lines();
         let rate = match said.next() {
@@ -163,15 +164,9 @@ impl<'a> Turns<'a> {
 
     fn fill(&self) -> Result<(), String> {
         let sender = Sender::connect(self.testbed.options.clone(), "bench").map_err(failed("sender"))?;
-        let accepted = |pending: PendingImage| pending.wait().map(drop).map_err(failed("sending"));
-        let mut flying = VecDeque::new();
-        for number in 0..self.images {
-            let bytes = [&number.to_le_bytes(), &self.load.image[8..]].concat();
-            flying
-                .push_back(sender.start(Image::from_bytes(bytes, "image").to([POOLS[0]])).map_err(failed("sending"))?);
-            flying.drain(..flying.len().saturating_sub(self.load.in_flight)).try_for_each(accepted)?;
-        }
-        flying.into_iter().try_for_each(accepted)
+        let image = |number: u64| Image::from_bytes([&number.to_le_bytes(), &self.load.image[8..]].concat(), "image");
+        let submissions = (0..self.images).map(|number| sender.start(image(number).to([POOLS[0]])));
+        keep_in_flight(self.load.in_flight, submissions, |pending| pending.wait().map(drop)).map(drop)
     }
 
     /// Expects each image once, with that length. Pools have no order.
@@ -182,17 +177,10 @@ impl<'a> Turns<'a> {
 
     fn receive_all(&self, mut is_right: impl FnMut(&[u8]) -> bool) -> Result<f64, String> {
         let began = Instant::now();
-        let mut inbox = Inbox::open(self.testbed.options.clone(), RECEIVER).map_err(failed("receiver"))?;
-        for number in 0..self.images {
-            let image = inbox.receive(PATIENCE).map_err(failed("receiver"))?;
-            let image = image.ok_or_else(|| format!("image {number} did not come"))?;
-            if !is_right(&image.bytes) {
-                return Err(format!("a wrong or repeated image came after {number} others"));
-            }
-            inbox.acknowledge(image.head.seq).map_err(failed("receiver"))?;
-        }
+        let mut receiver = Receiver::open(&self.testbed.options, RECEIVER)?;
+        receiver.take(self.images, PATIENCE, |_, _, bytes| is_right(bytes))?;
         let rate = self.rate_since(began);
-        inbox.flush(PATIENCE).map(|_| rate).map_err(failed("receiver"))
+        receiver.close().map(|()| rate)
     }
 
     fn check_empty(&self) -> Result<(), String> {

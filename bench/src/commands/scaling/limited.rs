@@ -3,13 +3,13 @@
 //! Each node has a network namespace, and so little bandwidth that a few CPUs can run a large cluster. Clients have no limit.
 
 mod bandwidth;
-mod load;
+
 mod python;
 mod report;
 mod traffic;
 mod trial;
 
 pub use self::bandwidth::bits_per_second;
-pub use self::load::Load;
+
 pub use self::report::Rates;
 pub use self::trial::Trial;

@@ -79,11 +79,11 @@ impl Results for Report {
     }
 
     fn json(&self) -> Value {
-        let Trial { cameras, copies, duration, .. } = &self.trial;
+        let Trial { cameras, copies, .. } = &self.trial;
         let programs = BUILDS.into_iter().zip(self.programs.iter().map(|path| path.display().to_string()));
         json!({
-            "cameras": cameras.count, "in_flight": cameras.in_flight, "image_bytes": cameras.image.len(),
-            "copies": copies, "seconds": duration.as_secs_f64(), "rounds": self.rounds,
+            "cameras": cameras.count, "in_flight": cameras.load.in_flight, "image_bytes": cameras.load.image.len(),
+            "copies": copies, "seconds": cameras.load.duration.as_secs_f64(), "rounds": self.rounds,
             "programs": Value::from_iter(programs), "points": Value::from_iter(self.points.iter().map(Point::json)),
         })
     }
@@ -129,8 +129,8 @@ impl Report {
         format!(
             "cameras={} in-flight={} size={} copies={copies} keys=on history=on rounds={}",
             cameras.count,
-            cameras.in_flight,
-            cameras.image.len(),
+            cameras.load.in_flight,
+            cameras.load.image.len(),
             self.rounds
         )
     }
@@ -156,7 +156,7 @@ impl Report {
         let programs = BUILDS.into_iter().zip(&self.programs);
         remarks.extend(programs.map(|(build, program)| format!("{build} build: {}", program.display())));
         for Point { case, builds } in &self.points {
-            if builds.iter().flatten().any(|run| run.seconds < self.trial.duration.as_secs_f64()) {
+            if builds.iter().flatten().any(|run| run.seconds < self.trial.cameras.load.duration.as_secs_f64()) {
                 remarks.push(format!("{case}: a run ended early, at half of the free disk space"));
             }
             if builds.iter().flatten().any(|run| run.leader.is_none()) {

@@ -1,7 +1,6 @@
 //! One run of `bench scaling`: a new cluster, a warm-up, the measured load, and a check that no image is missing.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use client::{Options, RouteRule};
 use proto::limits::BLOCK_BYTES;
@@ -16,7 +15,8 @@ use crate::harness::testbed::{RECEIVER, Testbed};
 use crate::measure::leader::Leader;
 use crate::measure::load::Snapshot;
 use crate::measure::threads::Threads;
-use crate::traffic::tally::{Sent, beside_receiver};
+use crate::traffic::receiving::beside_receiver;
+use crate::traffic::sending::Sent;
 
 pub const POOL: &str = "bench-pool";
 const ROUTE: &str = "bench-route";
@@ -25,7 +25,7 @@ const ROUTE: &str = "bench-route";
 pub struct Trial {
     pub cameras: Cameras,
     pub copies: u8,
-    pub duration: Duration,
+
     pub dir: PathBuf,
 }
 
@@ -41,7 +41,7 @@ impl Trial {
         };
         register(&testbed.options)?;
         let keys = testbed.camera_keys(self.cameras.count, to)?;
-        let plan = Plan { keys: &keys, to, duration: self.duration, images_max: self.images_max(case)? };
+        let plan = Plan { keys: &keys, to, duration: self.cameras.load.duration, images_max: self.images_max(case)? };
         let warm_up = Plan { duration: plan.duration / 4, images_max: plan.images_max / 4, ..plan };
         let earlier = self.send(case, &testbed, &warm_up)?.images();
         let costs = self.measure(case, &testbed, &plan)?;
@@ -62,7 +62,7 @@ impl Trial {
         let free = ::disk::machine::free_bytes(&self.dir).map_err(failed("--dir"))?;
         // Each target of a route may add a holder.
         let copies = u64::from(self.copies) + u64::from(case.to == Destination::Route);
-        let stored = self.cameras.image.len().next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES;
+        let stored = self.cameras.load.image.len().next_multiple_of(BLOCK_BYTES) + BLOCK_BYTES;
         Ok(free / 5 * 2 / copies / (stored * self.cameras.count) as u64)
     }
 
@@ -89,8 +89,8 @@ impl Trial {
         if case.to != Destination::Receiver {
             return send();
         }
-        let (sent, audit) = beside_receiver(&testbed.options, &self.cameras.image, send)?;
-        if audit.is_good() { Ok(sent) } else { Err(audit.to_string()) }
+        let (sent, audit) = beside_receiver(&testbed.options, &self.cameras.load.image, send)?;
+        audit.check().map(|()| sent)
     }
 }
 

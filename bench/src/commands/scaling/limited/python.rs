@@ -3,15 +3,19 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{Child, ChildStdin, Stdio};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
 
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use super::load::{Acceptance, Load};
 use crate::failure::failed;
+use crate::traffic::python;
+use crate::traffic::sending::Workload;
+
+/// Waits until an image is accepted.
+pub type Acceptance<'a> = Box<dyn FnOnce() -> Result<(), String> + 'a>;
 
 /// Who waits for the outcome of each image, by its name. `None` once the process has ended.
 type Waiting = Mutex<Option<BTreeMap<String, mpsc::Sender<String>>>>;
@@ -25,15 +29,14 @@ pub struct Python {
 }
 
 impl Python {
-    pub fn start(load: &Load, gateways: &[String], keys: &[PathBuf]) -> Result<Python, String> {
-        let mut image = NamedTempFile::new().map_err(failed("a file for the image"))?;
-        image.write_all(&load.image).map_err(failed("a file for the image"))?;
+    pub fn start(load: &Workload, gateways: &[String], keys: &[PathBuf]) -> Result<Python, String> {
+        let image = python::file_with(&load.image)?;
         let keys = Vec::from_iter(keys.iter().map(|path| path.to_string_lossy()));
         let threads = keys.len() * load.in_flight;
         let plan =
             json!({ "gateways": gateways, "keys": keys, "image": image.path().to_string_lossy(), "threads": threads });
-        let mut command = Command::new(&load.python);
-        command.args(["-B", "-c", include_str!("orders.py"), &plan.to_string()]).env("no_proxy", "*");
+        let mut command = python::command(&load.python, include_str!("orders.py"));
+        command.arg(plan.to_string());
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(failed("start Python"))?;
         let outcomes = BufReader::new(child.stdout.take().expect("piped above"));
         let waiting = Arc::new(Mutex::new(Some(BTreeMap::new())));

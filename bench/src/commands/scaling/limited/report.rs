@@ -51,11 +51,11 @@ impl Results for Rates<'_> {
     }
 
     fn json(&self) -> Value {
-        let Trial { bits_per_second, load, copies, restarts, duration, .. } = self.trial;
+        let Trial { bits_per_second, load, copies, restarts, .. } = self.trial;
         let programs = BUILDS.into_iter().zip(self.programs.iter().map(|path| path.display().to_string()));
         json!({
             "bits_per_second": bits_per_second, "in_flight": load.in_flight, "image_bytes": load.image.len(),
-            "copies": copies, "restart": restarts, "seconds": duration.as_secs_f64(), "rounds": self.rounds,
+            "copies": copies, "restart": restarts, "seconds": load.duration.as_secs_f64(), "rounds": self.rounds,
             "programs": Value::from_iter(programs),
             "points": Value::from_iter(self.points.iter().map(|point| self.point_json(point))),
         })

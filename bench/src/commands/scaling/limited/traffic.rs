@@ -5,20 +5,21 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::{self, ScopedJoinHandle};
+use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Client, Inbox, KeySource, MemorySource, Options, Sender, Worker};
+use client::{Client, KeySource, MemorySource, Options, Sender};
 
-use super::load::{Acceptance, Load};
-use super::python::Python;
+use super::python::{Acceptance, Python};
 use crate::commands::scaling::case::{Case, Destination, Language};
 use crate::commands::scaling::trial::POOL;
 use crate::failure::failed;
 use crate::harness::names::{Kind, Names};
 use crate::harness::testbed::{PATIENCE, Testbed};
-use crate::traffic::stream::Audit;
-use crate::traffic::tally::Tally;
+use crate::parallel;
+use crate::traffic::audit::{Audit, Tally};
+use crate::traffic::receiving::take_until;
+use crate::traffic::sending::Workload;
 
 const WORKERS_OF_A_NODE: usize = 2;
 /// How often a thread that waits looks whether the run is over.
@@ -28,7 +29,7 @@ const READER_LOOK: Duration = Duration::from_millis(500);
 /// See the top of this file.
 pub struct Traffic<'a> {
     case: Case,
-    load: &'a Load,
+    load: &'a Workload,
     options: Options,
     gateways: Vec<String>,
     keys: Vec<PathBuf>, // of each camera
@@ -48,7 +49,7 @@ struct Queue {
 
 impl<'a> Traffic<'a> {
     /// Registers the names, and makes the cameras' keys.
-    pub fn prepare(case: Case, cameras: usize, load: &'a Load, testbed: &Testbed) -> Result<Self, String> {
+    pub fn prepare(case: Case, cameras: usize, load: &'a Workload, testbed: &Testbed) -> Result<Self, String> {
         let names = Names::fixed(&testbed.options)?;
         let queues = match case.to {
             Destination::Inboxes => Vec::from_iter((0..cameras).map(|camera| names.of(&camera.to_string()))),
@@ -101,12 +102,12 @@ impl<'a> Traffic<'a> {
             let cameras = Vec::from_iter(cameras);
             let measured = measure();
             self.stops_sending.store(true, Relaxed);
-            let counts = join(cameras);
+            let counts = parallel::join_all(cameras);
             if self.has_readers() {
                 await_count(|| self.received(), self.accepted());
             }
             self.stops_reading.store(true, Relaxed);
-            join(readers).and_then(|_| Ok((measured?, counts?)))
+            parallel::join_all(readers).and_then(|_| Ok((measured?, counts?)))
         })?;
         self.check(&counts).map(|()| measured)
     }
@@ -130,7 +131,7 @@ impl<'a> Traffic<'a> {
         if self.case.to == Destination::Workers || self.case.from == Language::Python {
             audit.out_of_order = 0;
         }
-        if audit.is_good() { Ok(()) } else { Err(audit.to_string()) }
+        audit.check()
     }
 
     /// Returns how many of its images were accepted.
@@ -181,27 +182,8 @@ impl<'a> Traffic<'a> {
             self.received.fetch_add(1, Relaxed);
             _ = queue.backlog.fetch_update(Relaxed, Relaxed, |backlog| backlog.checked_sub(1));
         };
-        if self.case.to == Destination::Workers {
-            let worker =
-                Worker::open(self.options.clone(), POOL).and_then(|it| it.with_name(&format!("worker-{number}")));
-            let mut worker = worker.map_err(failed("a worker"))?;
-            while !self.stops_reading.load(Relaxed) {
-                let outcome = worker.run_until_idle(READER_LOOK, |job, bytes| {
-                    note(&job.head.name, &bytes);
-                    Ok(None)
-                });
-                outcome.map_err(failed("a worker"))?;
-            }
-            return Ok(());
-        }
-        let mut inbox = Inbox::open(self.options.clone(), &queue.name).map_err(failed(&queue.name))?;
-        while !self.stops_reading.load(Relaxed) {
-            if let Some(delivery) = inbox.receive(READER_LOOK).map_err(failed(&queue.name))? {
-                note(&delivery.head.name, &delivery.bytes);
-                inbox.acknowledge(delivery.head.seq).map_err(failed(&queue.name))?;
-            }
-        }
-        Ok(())
+        let worker = (self.case.to == Destination::Workers).then(|| format!("worker-{number}"));
+        take_until(&self.options, &queue.name, worker.as_deref(), READER_LOOK, &self.stops_reading, note)
     }
 }
 
@@ -216,11 +198,4 @@ fn await_count(count: impl Fn() -> u64, goal: u64) {
             progressed_at = Instant::now();
         }
     }
-}
-
-/// Waits for all, also after a failure.
-fn join<T>(threads: Vec<ScopedJoinHandle<'_, Result<T, String>>>) -> Result<Vec<T>, String> {
-    let outcomes =
-        threads.into_iter().map(|thread| thread.join().unwrap_or_else(|_| Err("a thread panicked".to_owned())));
-    Vec::from_iter(outcomes).into_iter().collect()
 }

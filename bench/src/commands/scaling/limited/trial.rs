@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use cluster::network::{NODES_MAX, Network};
 
-use super::load::Load;
 use super::traffic::Traffic;
 use crate::commands::scaling::case::{Case, Destination};
 use crate::commands::scaling::deployment;
@@ -15,6 +14,7 @@ use crate::failure::{failed, text};
 use crate::harness::testbed::Testbed;
 use crate::measure::leader::Leader;
 use crate::measure::load;
+use crate::traffic::sending::Workload;
 
 /// Unless `--cameras` is given.
 pub const CAMERAS_OF_A_NODE: usize = 4;
@@ -29,10 +29,10 @@ const AFTER_RESTART: Duration = Duration::from_secs(20);
 pub struct Trial {
     pub bits_per_second: u64,
     pub cameras: Option<usize>,
-    pub load: Load,
+    pub load: Workload,
     pub copies: u8,
     pub restarts: bool,
-    pub duration: Duration,
+
     pub dir: PathBuf,
 }
 
@@ -74,13 +74,13 @@ impl Trial {
             // Images that are under way at either end would distort the counts.
             let in_flight = self.cameras_of(*case) * self.load.in_flight;
             let seconds_min = IMAGES_MIN.max(in_flight) as f64 / self.allowed(*case);
-            if self.duration.as_secs_f64() < seconds_min {
+            if self.load.duration.as_secs_f64() < seconds_min {
                 return Err(format!(
                     "{case} would carry too few images to give a rate: use --seconds {} or more, or raise --bandwidth",
                     seconds_min.ceil()
                 ));
             }
-            let seconds = (self.warm_up() + self.duration).as_secs_f64();
+            let seconds = (self.warm_up() + self.load.duration).as_secs_f64();
             let bytes = seconds * (case.nodes * self.bits_per_second / 8) as f64;
             if bytes > (free / 2) as f64 {
                 let gib = bytes / f64::from(1 << 30);
@@ -113,7 +113,7 @@ impl Trial {
     }
 
     fn warm_up(&self) -> Duration {
-        WARM_UP.max(self.duration / 4)
+        WARM_UP.max(self.load.duration / 4)
     }
 
     fn measure(&self, testbed: &mut Testbed, network: &Network, traffic: &Traffic<'_>) -> Result<Measured, String> {
@@ -134,7 +134,7 @@ impl Trial {
         };
         let leader = Leader::now(&testbed.options);
         let before = totals()?;
-        thread::sleep(self.duration);
+        thread::sleep(self.load.duration);
         let after = totals()?;
         let accepted = after.accepted - before.accepted;
         Ok(Measured {

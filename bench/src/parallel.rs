@@ -1,0 +1,37 @@
+//! Threads that return their errors. A panic counts as one more error.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, ScopedJoinHandle};
+
+pub fn join<T>(thread: ScopedJoinHandle<'_, Result<T, String>>) -> Result<T, String> {
+    thread.join().unwrap_or_else(|_| Err("a thread panicked".to_owned()))
+}
+
+/// Waits for all, also after a failure.
+pub fn join_all<T>(threads: Vec<ScopedJoinHandle<'_, Result<T, String>>>) -> Result<Vec<T>, String> {
+    Vec::from_iter(threads.into_iter().map(join)).into_iter().collect()
+}
+
+/// Gives each item a thread. The results are in the order of the items.
+pub fn map<I: Send, T: Send>(
+    items: impl IntoIterator<Item = I>,
+    work: impl Fn(I) -> Result<T, String> + Sync,
+) -> Result<Vec<T>, String> {
+    let work = &work;
+    thread::scope(|scope| join_all(items.into_iter().map(|item| scope.spawn(move || work(item))).collect()))
+}
+
+/// Runs `background` until `work` has ended, which the flag tells it.
+pub fn beside<B: Send, T>(
+    background: impl FnOnce(&AtomicBool) -> Result<B, String> + Send,
+    work: impl FnOnce() -> Result<T, String>,
+) -> Result<(B, T), String> {
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let thread = scope.spawn(|| background(&is_over));
+        let worked = work();
+        is_over.store(true, Ordering::Release);
+        let joined = join(thread);
+        worked.and_then(|worked| Ok((joined?, worked)))
+    })
+}

@@ -1,0 +1,40 @@
+//! Runs the scripts that use the module for Python.
+
+use std::io::Write;
+use std::path::Path;
+use std::process::Command;
+
+use tempfile::NamedTempFile;
+
+use super::sending::Sent;
+use crate::failure::failed;
+
+/// Why this program cannot send, if it cannot.
+pub fn check(python: &Path) -> Result<(), String> {
+    if command(python, "import heliograph").output().is_ok_and(|output| output.status.success()) {
+        return Ok(());
+    }
+    Err(format!(
+        "{} cannot import heliograph: pip install ./net/python, or name another with --python",
+        python.display()
+    ))
+}
+
+pub fn command(python: &Path, script: &str) -> Command {
+    let mut command = Command::new(python);
+    command.args(["-B", "-c", script]).env("no_proxy", "*");
+    command
+}
+
+/// Hands an image to a script.
+pub fn file_with(image: &[u8]) -> Result<NamedTempFile, String> {
+    let mut file = NamedTempFile::new().map_err(failed("a file for the image"))?;
+    file.write_all(image).map(|()| file).map_err(failed("a file for the image"))
+}
+
+/// Runs a script that sends, and then prints the counts and the seconds.
+pub fn send(command: &mut Command) -> Result<Sent, String> {
+    let output = command.output().map_err(failed("start Python"))?;
+    let said = |_| format!("Python ended with {}: {}", output.status, String::from_utf8_lossy(&output.stderr));
+    serde_json::from_slice(&output.stdout).map(|(counts, seconds)| Sent { counts, seconds }).map_err(said)
+}

@@ -1,0 +1,118 @@
+//! Receivers and workers. Their callers get the name and the bytes of each image, before it is acknowledged.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use client::{Inbox, Options, Worker};
+
+use super::audit::{Audit, Tally};
+use super::sending::Sent;
+use crate::failure::failed;
+use crate::harness::testbed::{PATIENCE, RECEIVER};
+use crate::parallel;
+
+/// An open inbox.
+pub struct Receiver {
+    inbox: Inbox,
+    name: String,
+}
+
+impl Receiver {
+    pub fn open(options: &Options, name: &str) -> Result<Receiver, String> {
+        Ok(Receiver { inbox: Inbox::open(options.clone(), name).map_err(failed(name))?, name: name.to_owned() })
+    }
+
+    /// Takes the next image. Returns what `on_image` does, or `None` if none came in time.
+    pub fn next<T>(
+        &mut self,
+        timeout: Duration,
+        on_image: impl FnOnce(&str, &[u8]) -> Result<T, String>,
+    ) -> Result<Option<T>, String> {
+        let Some(delivery) = self.inbox.receive(timeout).map_err(failed(&self.name))? else { return Ok(None) };
+        let found = on_image(&delivery.head.name, &delivery.bytes)?;
+        self.inbox.acknowledge(delivery.head.seq).map(|()| Some(found)).map_err(failed(&self.name))
+    }
+
+    /// Takes so many images. `is_right` also gets the number of each, from 0.
+    pub fn take(
+        &mut self,
+        count: u64,
+        timeout: Duration,
+        mut is_right: impl FnMut(u64, &str, &[u8]) -> bool,
+    ) -> Result<(), String> {
+        (0..count).try_for_each(|number| match self.next(timeout, |name, bytes| Ok(is_right(number, name, bytes)))? {
+            Some(true) => Ok(()),
+            Some(false) => Err(format!("a wrong or repeated image came after {number} others")),
+            None => Err(format!("image {number} did not come")),
+        })
+    }
+
+    /// Takes images until `is_over` is set and the inbox is empty. It checks that after each `look` without an image.
+    pub fn drain(
+        mut self,
+        look: Duration,
+        is_over: &AtomicBool,
+        mut on_image: impl FnMut(&str, &[u8]) -> Result<(), String>,
+    ) -> Result<(), String> {
+        loop {
+            let is_last = self.next(look, &mut on_image)?.is_none() && is_over.load(Ordering::Acquire);
+            if is_last && self.inbox.is_caught_up(PATIENCE).map_err(failed(&self.name))? {
+                return self.close();
+            }
+        }
+    }
+
+    /// Waits until the cluster has confirmed the acknowledgements.
+    pub fn close(mut self) -> Result<(), String> {
+        let is_flushed = self.inbox.flush(PATIENCE).map_err(failed(&self.name))?;
+        if is_flushed { Ok(()) } else { Err("acknowledgements are not confirmed".to_owned()) }
+    }
+}
+
+/// Takes the images of `inbox` until `is_over` is set: as its receiver, or as the named worker of a pool.
+pub fn take_until(
+    options: &Options,
+    inbox: &str,
+    worker: Option<&str>,
+    look: Duration,
+    is_over: &AtomicBool,
+    note: impl Fn(&str, &[u8]),
+) -> Result<(), String> {
+    let Some(name) = worker else {
+        let mut receiver = Receiver::open(options, inbox)?;
+        while !is_over.load(Ordering::Acquire) {
+            receiver.next(look, |name, bytes| {
+                note(name, bytes);
+                Ok(())
+            })?;
+        }
+        return receiver.close();
+    };
+    let mut worker = Worker::open(options.clone(), inbox).and_then(|it| it.with_name(name)).map_err(failed(name))?;
+    while !is_over.load(Ordering::Acquire) {
+        let worked = worker.run_until_idle(look, |job, bytes| {
+            note(&job.head.name, &bytes);
+            Ok(None)
+        });
+        worked.map_err(failed(name))?;
+    }
+    Ok(())
+}
+
+/// Receives from the inbox `RECEIVER` while `send` runs, as in `bench images`. Each image must equal `image`.
+pub fn beside_receiver(
+    options: &Options,
+    image: &[u8],
+    send: impl FnOnce() -> Result<Sent, String>,
+) -> Result<(Sent, Audit), String> {
+    let mut tally = Tally::default();
+    let note = |name: &str, bytes: &[u8]| {
+        tally.note(name, bytes == image);
+        Ok(())
+    };
+    let receive =
+        |is_over: &AtomicBool| Receiver::open(options, RECEIVER)?.drain(Duration::from_millis(50), is_over, note);
+    let ((), sent) = parallel::beside(receive, send)?;
+    let audit = tally.judge(&sent.counts);
+    Ok((sent, audit))
+}
