@@ -1,4 +1,4 @@
-"""A FastAPI app under uvicorn, for check.py. Its routes send to a pool, on which it also works. The job is a JSON argument."""
+"""A FastAPI app under uvicorn, for test_asyncio.py. Its routes send to a pool, on which it also works. The job is a JSON argument."""
 
 import asyncio
 import contextlib

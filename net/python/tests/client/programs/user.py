@@ -1,4 +1,4 @@
-"""Does one job with the Python module, for check.py. The job is a JSON argument, and each line of the output is JSON."""
+"""Does one job with the Python module, for tests/clients. The job is a JSON argument, and each line of the output is JSON."""
 
 import asyncio
 import contextlib

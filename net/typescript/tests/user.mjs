@@ -1,4 +1,4 @@
-// Does one job with the TypeScript module, for check.py. The job is a JSON argument, and each line of the output is JSON.
+// Does one job with the TypeScript module, for tests/clients. The job is a JSON argument, and each line of the output is JSON.
 
 import assert from "node:assert/strict";
 import { Blob, Buffer } from "node:buffer";

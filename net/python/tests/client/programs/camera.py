@@ -1,4 +1,4 @@
-"""One client that lives through a test of addresses.py: camera.py python|asyncio SETTINGS
+"""One client that lives through a scenario of tests/clients/addresses.py: camera.py blocking|asyncio SETTINGS
 
 Each line of the input is an order, and gets a line of JSON as its answer, as does the start. Workers and receivers print
 what they handle.
@@ -86,4 +86,4 @@ async def main_on_loop():
                 say(status=error.status, error=str(error), stall=stall)
 
 
-main() if sys.argv[1] == "python" else asyncio.run(main_on_loop())
+main() if sys.argv[1] == "blocking" else asyncio.run(main_on_loop())

@@ -1,4 +1,4 @@
-"""Does one job with the client for asyncio, for check.py.
+"""Does one job with the client for asyncio, for tests/clients.
 
 Most jobs are those of user.py, which reach the client's event loop through `Bridge`. Those about handlers run on the loop itself.
 """

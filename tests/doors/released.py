@@ -20,8 +20,8 @@ import urllib.request
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[2]))
-from harness.checks import until, workspace  # noqa: E402
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness.checks import ROOT, until, workspace  # noqa: E402
 from harness.cluster import Cluster, token_of  # noqa: E402
 from harness.process import Process  # noqa: E402
 from shape import Shape  # noqa: E402
@@ -29,7 +29,7 @@ from shape import Shape  # noqa: E402
 helio, released, folder = sys.argv[1:]
 ip = f"127.253.{random.randrange(2, 250)}.{random.randrange(2, 250)}"  # Of this run alone.
 NODE, GATEWAY = f"http://{ip}:7480", f"http://{ip}:7481"
-USERS = [[sys.executable, Path(__file__).with_name("user.py")], ["node", Path(folder, "user.mjs")]]
+USERS = [[sys.executable, ROOT / "net/python/tests/client/programs/user.py"], ["node", Path(folder, "user.mjs")]]
 VERSION = subprocess.check_output([released, "--version"], text=True).split()[1]
 # 981ba18 has the version of the first release, but knows pools and details.
 IS_FIRST = VERSION == "0.1.0" and subprocess.run([released, "work", "--help"], capture_output=True).returncode != 0

@@ -1,4 +1,4 @@
-// One client that lives through a test of addresses.py, as camera.py does: camera.mjs SETTINGS
+// One client that lives through a scenario of tests/clients/addresses.py, as camera.py does: camera.mjs SETTINGS
 
 import { createInterface } from "node:readline";
 import { Heliograph, HeliographError } from "heliograph";

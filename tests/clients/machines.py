@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import os
 import random
+import signal
 import socket
 import threading
 
@@ -98,7 +99,8 @@ class Resolver:
 
     @contextlib.contextmanager
     def hanging(self):
-        """A lease makes each `open` wait. The process must ignore SIGIO."""
+        """A lease makes each `open` wait."""
+        signal.signal(signal.SIGIO, signal.SIG_IGN)  # It tells the lease's holder of each.
         with open(self._hosts, "r+") as file:
             fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
             yield

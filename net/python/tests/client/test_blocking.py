@@ -1,0 +1,81 @@
+"""The blocking client alone."""
+
+import json
+import subprocess
+
+import pytest
+from clients.ground import User
+from clients.lies import answer_is_lost, route_is_unknown
+from heliograph import Heliograph, HeliographError, Output, Result
+
+pytestmark = pytest.mark.parametrize("client", ["blocking"])
+
+
+def test_proxy_fails_a_picture_that_follows_another(ground):
+    lost = answer_is_lost
+    older = route_is_unknown
+    lies = []
+    proxy = ground.proxy(lambda exchange: "/after/" in exchange.route and lies and lies.pop(0)(exchange))
+    own = Heliograph(proxy.address, key_file=ground.site.key_file, patience=2)
+
+    def send(data, *told, to=ground.name):
+        lies[:] = told
+        try:
+            return own.send(data, sender="camera", to=to).image.split(".")[1]
+        except HeliographError as failure:
+            return failure.status
+
+    assert [send(b"a"), send(b"b"), send(b"c", lost), send(b"d", lost, older), send(b"e", older)] == list("12341")
+    assert [send(b"x", to="nobody"), send(b"f"), send(b"g", lost, *[older] * 99), send(b"h")] == [404, "1", 0, "1"]
+    assert b"".join(image.read() for image in ground.helio.waiting(ground.name)) == b"abcdefgh"
+
+
+def test_blocking_client_runs_coroutines_beside_a_running_loop(ground):
+    ground.send(count=2)
+    assert User(ground, "receive_in_loop").result() == 2
+
+
+def test_python_batch_may_use_its_buffer_and_labels_again(ground):
+    buffer, labels = bytearray(), {}
+
+    def handle(image):
+        buffer[:] = image.read()
+        labels["seen"] = buffer.decode()
+        return memoryview(buffer) if buffer.isdigit() else Result(buffer, labels=labels)
+
+    pool = ground.pool(b"a", b"b", b"1", b"2")
+    ground.helio.work(pool, lambda images: [handle(image) for image in images], result_to=ground.name, batch=2, forever=False)
+    found = {image.read(): image.labels.get("seen") for image in ground.helio.waiting(ground.name)}
+    assert found == {b"a": "a", b"b": "b", b"1": None, b"2": None}, found
+
+
+def test_python_batch_may_use_its_lists_again(ground):
+    outputs, to = [], []
+    inboxes = {b"a": ground.name, b"b": ground.pool()}
+
+    def handle(image):
+        data = image.read()
+        to[:] = [inboxes[data]]
+        outputs[:] = [Output(data * 2, to=to)]
+        return Result(data, outputs=outputs)
+
+    pool, results = ground.pool(*inboxes), ground.pool()
+    ground.helio.work(pool, lambda images: [handle(image) for image in images], result_to=results, batch=2, forever=False)
+    for data, inbox in inboxes.items():
+        assert [image.read() for image in ground.helio.waiting(inbox)] == [data * 2]
+
+
+def test_python_batch_counts_as_one_worker(ground):
+    pool, found = ground.pool(b"a", b"b", b"c"), []
+
+    def handle(images):
+        listed = subprocess.check_output(ground.site.command("list", pool, "--json"))
+        found.append(json.loads(listed)["pool"])
+
+    ground.helio.work(pool, handle, batch=3, forever=False)
+    assert [(pool["leased"], pool["workers"]) for pool in found] == [(3, 1)], found
+
+
+def test_blocking_client_shows_nothing_of_its_coroutines(ground):
+    ground.send()
+    User(ground, "receive_copies").result()

@@ -1,0 +1,4 @@
+import { describeScenarios } from "./scenarios.mjs";
+
+// They mostly wait.
+describeScenarios("scenarios", { fixture: "ground", slow: false, concurrency: 3 });

@@ -1,0 +1,236 @@
+"""Receiving loses and alters nothing, and a name has one receiver at a time."""
+
+import json
+import os
+import signal
+import stat
+
+from clients.ground import PATIENCE, User, until
+from clients.lies import answering
+
+
+def test_filter_goes_on_after_an_empty_page(ground):
+    for line in "3", "4", "3":
+        ground.helio.send(b"picture", sender="camera", to=ground.name, name=line, labels={"line": line})
+
+    def lie(exchange):
+        if "after=" not in exchange.path:
+            page = json.loads(exchange.fetch()[2])
+            exchange.answer(200, {}, json.dumps({**page, "images": [], "next_after": 1}).encode())
+
+    assert [image["name"] for image in User(ground, "waiting", ground.proxy(lie), labels={"line": "3"}).result()] == ["3"]
+
+
+def test_names_and_permissions_are_those_of_helio_inbox(ground):
+    codes = [*range(1, 0x3100), *range(0xFE00, 0x10000), *range(0x1F600, 0x1F640), 0x20000, 0xE0001, 0x10FFFF]
+    letters = [chr(code) for code in codes if chr(code) not in "/\\"]
+    names = {f"a{''.join(letters[at : at + 60])}z" for at in range(0, len(letters), 60)}
+    names |= {f"{blank}.{blank}b{blank}" for blank in letters if blank.isspace() or blank in "\u180e\u200b\ufeff"}
+    names |= {"...", " ", ".hidden", "a\\b.png", "a\\", "-rf", "x" * 199 + " " + "y" * 30, "x" * 190 + "." * 20 + "y" * 30}
+    for letter in "xü写😀":
+        for ending in "", ".jpg", "." + "e" * 15, "." + "e" * 16, ".tar.写真":
+            for length in 200, 204, 255:
+                names.add("n" + letter * ((length - 1 - len(ending.encode())) // len(letter.encode())) + ending)
+    paths = [ground.folder / name for name in sorted(names)]
+    for path in paths:
+        path.write_bytes(b"picture")
+    other = ground.register()
+    ground.run_native("send", *paths, "--to", f"{ground.name},{other}")
+    mask = os.umask(0o027)
+    try:
+        user = User(ground, "receive", way="save")
+        ground.run_native("inbox", other, "--out", ground.folder / "native")
+    finally:
+        os.umask(mask)
+    assert user.result() == len(names)
+
+    def listed(folder):
+        files = [(path.name.lstrip("0"), stat.S_IMODE(path.stat().st_mode)) for path in folder.iterdir()]
+        return {file for file in files if not file[0].startswith(".")}
+
+    ours, native = listed(user.folder), listed(ground.folder / "native")
+    assert len(native) == len(names) and ours == native, ours ^ native
+
+
+def test_claim_leaves_one_of_four_receivers(ground):
+    ground.send(count=20)
+    shifted = [ground.site.addresses[n:] + ground.site.addresses[:n] for n in range(4)]
+    users = [User(ground, "receive", forever=True, pause=0.02, addresses=addresses) for addresses in shifted]
+    until(lambda: sum(user.process.poll() is None for user in users) == 1 and not ground.waiting())
+    places = [place for user in users for place in user.places()]
+    # The image in a handler may come again, if the handler is slower than its successor.
+    assert set(places) == set(range(1, 21)) and len(places) <= 23, places
+    (last,) = [user for user in users if user.process.poll() is None]
+    ground.send(count=3)
+    until(lambda: last.places()[-3:] == [21, 22, 23])
+    for user in set(users) - {last}:
+        user.is_superseded()
+
+
+def test_claim_ends_helio_inbox_and_is_ended_by_it(ground):
+    native = ground.native("inbox", ground.name, "--follow", "--out", ground.folder / "first")
+    ground.send()
+    until(lambda: not ground.waiting())
+    user = User(ground, "receive", forever=True)
+    assert "newer" in native.communicate(timeout=PATIENCE)[1] and native.returncode != 0
+    ground.send()
+    until(lambda: not ground.waiting())
+    ground.run_native("inbox", ground.name, "--out", ground.folder / "second")
+    user.is_superseded()
+    assert user.places() == [2]
+
+
+def test_claim_of_a_frozen_or_dead_receiver_keeps_nobody_out(ground):
+    ground.send()
+    frozen = User(ground, "receive", forever=True)
+    until(lambda: not ground.waiting())
+    frozen.process.send_signal(signal.SIGSTOP)
+    ground.send()
+    dead = User(ground, "receive", forever=True)
+    until(lambda: not ground.waiting())
+    frozen.process.send_signal(signal.SIGCONT)
+    frozen.is_superseded()
+    ground.send()
+    until(lambda: not ground.waiting())
+    dead.process.kill()
+    ground.send()
+    assert User(ground, "receive").result() == 1
+    assert (frozen.places(), dead.places()) == ([1], [2, 3])
+
+
+def test_claim_of_a_slow_handler_is_taken_over(ground):
+    ground.send(count=4)
+    slow = User(ground, "receive", holds=2, way="none")
+    until(lambda: slow.places() == [1, 2] and ground.waiting() == [2, 3, 4])
+    newer = User(ground, "receive", holds=2)
+    until(newer.places)
+    slow.go_on()
+    slow.is_superseded()
+    # The image is gone now, so the newer receiver cannot read it.
+    newer.go_on()
+    assert newer.result() == 2 and slow.places() == [1, 2] and not ground.waiting()
+
+
+def test_proxy_breaks_the_claim_while_a_handler_runs(ground):
+    ground.send(count=2)
+    claims = []
+    proxy = ground.proxy(lambda exchange: exchange.route.endswith("/claim") and claims.append(exchange))
+    slow = User(ground, "receive", proxy, holds=1, way="none")
+    until(slow.places)
+    proxy.cut_streams()
+    until(lambda: len(claims) == 2 and claims[1].is_answered)
+    newer = User(ground, "receive", forever=True)
+    until(lambda: not ground.waiting())
+    slow.go_on()
+    slow.is_superseded()
+    assert slow.places() == [1] and newer.process.poll() is None
+
+
+def test_proxy_knows_no_claims_or_holds_them_back(ground):
+    def older(exchange):
+        if exchange.route.endswith("/claim"):
+            exchange.answer(405, {}, b'{"detail": "this resource does not know that method"}')
+
+    for lie in older, lambda exchange: exchange.answer(*exchange.fetch()):
+        user = User(ground, "receive", ground.proxy(lie), forever=True)
+        for _ in range(2):
+            ground.send()
+            until(lambda: not ground.waiting())
+        assert len(user.places()) == 2
+        user.process.kill()
+
+
+def test_proxy_breaks_a_download_and_mishandles_ranges(ground):
+    def ignored(exchange):
+        exchange.answer(*exchange.fetch(without=["range"]))
+
+    def earlier(exchange):
+        _, _, body = exchange.fetch(without=["range"])
+        exchange.answer(206, {"Content-Range": f"bytes 7-{len(body) - 1}/{len(body)}"}, body[7:])
+
+    def mislabelled(exchange):
+        status, headers, _ = exchange.fetch()
+        exchange.answer(status, headers, exchange.fetch(without=["range"])[2])
+
+    for then in ignored, earlier, mislabelled, lambda _exchange: None:
+        data, cuts = ground.send(length=100_000), [True]
+
+        def lie(exchange, then=then, cuts=cuts):
+            if exchange.is_download and cuts and cuts.pop():
+                status, headers, body = exchange.fetch()
+                exchange.answer(status, headers, body[:50_000], len(body))
+            elif exchange.is_download:
+                then(exchange)
+
+        user = User(ground, "receive", ground.proxy(lie), way="pieces")
+        assert user.result() == 1 and user.files() == [data], then
+
+
+def test_proxy_alters_a_download(ground):
+    ground.send(length=100_000)
+    changes = {
+        "save": lambda body: body[:-1] + bytes([body[-1] ^ 1]),
+        "pieces": lambda body: body[::-1],
+        "whole": lambda body: body + b"more",
+        "careless": lambda body: body[:-1],
+    }
+    for way, change in changes.items():
+
+        def lie(exchange, change=change):
+            if exchange.is_download:
+                exchange.answer(200, {}, change(exchange.fetch(without=["range"])[2]))
+
+        user = User(ground, "receive", ground.proxy(lie), way=way, patience=0.5)
+        user.fails(0, "proxy")
+        assert user.files() == [] and ground.waiting() == [1], way
+
+
+def test_handler_of_any_kind_runs_to_its_end_or_its_image_stays(ground):
+    User(ground, "receive_kinds").result()
+
+
+def test_handler_that_leaves_its_work_undone_is_refused(ground):
+    ground.send()
+    User(ground, "receive_undone", patience=0.5).result()
+    assert ground.waiting() == [1]
+
+
+def test_proxy_says_200_in_place_of_the_gateway(ground):
+    ground.send()
+    for ending, do, job in [
+        (ground.name, "register", {}),
+        (ground.name, "receive", {}),
+        ("/ack", "receive", {}),
+        ("/done", "work", {"name": ground.pool(b"nothing"), "to": []}),
+        ("/result", "work", {"name": ground.pool(b"picture"), "to": ground.name}),
+    ]:
+        User(ground, do, answering(ground, ending, 200, {"ok": True}), patience=0, **job).fails(0, "answered 200")
+
+
+def test_proxy_says_that_a_waiting_image_is_gone(ground):
+    ground.send()
+    # Another cluster, and a web framework.
+    for status, body in (404, {"status": 404, "detail": "unknown receiver"}), (410, {"detail": "Gone"}):
+        proxy = answering(ground, "/1", status, body)
+        User(ground, "receive", proxy, way="careless").fails(status, "not acknowledged")
+        pool = ground.pool(b"picture")
+        User(ground, "work_carelessly", proxy, name=pool, to=ground.name).fails(status, "not acknowledged")
+        assert ground.waiting() == [1] and len(ground.helio.waiting(pool)) == 1
+
+
+def test_proxy_fails_an_image_before_the_acknowledged_one(ground):
+    ground.send(count=3)
+    User(ground, "acknowledge_readable", answering(ground, "/2", 502, {}), patience=0).fails(502, "place 2")
+    assert ground.waiting() == [2, 3]
+
+
+def test_name_that_gets_another_inbox_loses_no_image(ground):
+    ground.send()
+    user = User(ground, "receive", holds=1, way="none")
+    until(user.places)
+    ground.run_native("unregister", ground.name, "--yes")
+    ground.helio.register(ground.name)
+    ground.send()
+    user.go_on()
+    user.fails(409, "another inbox")
+    assert ground.waiting() == [1]

@@ -1,0 +1,169 @@
+"""Sending loses and alters nothing, whatever a proxy does."""
+
+import json
+import os
+import subprocess
+import threading
+import uuid
+from pathlib import Path
+
+from clients.ground import DETAILS, PATIENCE, User, slow
+from clients.lies import PAGE
+
+
+def test_send_takes_every_kind_of_source_whole(ground):
+    path = ground.picture(200_001)
+    receipts = User(ground, "sources", path=path).result()
+    assert [image.read() for image in ground.helio.waiting(ground.name)] == [path.read_bytes()] * len(receipts)
+
+
+def test_send_of_a_large_picture_arrives_once(ground):
+    path = ground.picture(3_000_001)
+    receipts = [User(ground, "send", path=path, key=ground.name).result() for _ in range(2)]
+    assert receipts[0]["image"] == receipts[1]["image"]
+    user = User(ground, "receive", way="pieces")
+    assert user.result() == 1 and user.files() == [path.read_bytes()]
+
+
+def test_send_reports_refusals(ground):
+    path = ground.picture(2_000_000)
+    User(ground, "send", path=path, name="nobody-has-this-name").fails(404, "regist")
+    os.truncate(path, 70 << 20)
+    User(ground, "send", path=path, patience=0).fails(413, "bytes")
+
+
+def test_send_from_many_threads(ground):
+    User(ground, "many", count=32).result()
+
+
+def test_send_and_receive_keep_the_details(ground):
+    # A proxy may refuse so large a body.
+    path = ground.picture(1_500_000)
+    os.utime(path, (0, 1_000_000_000.25))
+    User(ground, "send", path=path, details=DETAILS).result()
+    User(ground, "send", path=path, details={"name": "b.jpg", "labels": {"line": "4"}}).result()
+    User(ground, "send_open", path=path).result()
+    User(ground, "send", path=path, details={"labels": {"no key": ""}}).fails(400, "label")
+    whole = {**DETAILS, "name": "a&b +%41.tif", "safe_path": "写真/C__.._x_/a&b +%41.tif", "is_known": True}
+    assert User(ground, "waiting", labels={"line": "3", "text": DETAILS["labels"]["text"]}).result() == [whole]
+    ground.helio.waiting(ground.name)[0].save(path, keep_time=True)
+    assert path.stat().st_mtime == DETAILS["modified"]
+    user = User(ground, "receive")
+    assert user.result() == 3
+    first, second, third = (image["details"] for image in user.images)
+    assert (first, second["content_type"], third["modified"]) == (whole, "image/jpeg", 1_000_000_000.25), user.images
+
+
+def test_name_in_another_encoding_is_sent_with_a_note(ground):
+    receipt = User(ground, "send", path=ground.picture(100), details={"name": os.fsdecode(b"M\xfcller.jpg")}).result()
+    assert "not UTF-8" in str(receipt["notes"]) and ground.helio.waiting(ground.name)[0].name == "M\ufffdller.jpg", receipt
+
+
+def test_key_file_may_have_been_saved_on_windows(ground):
+    text = Path(ground.site.key_file).read_text()
+    for encoding in "utf-8", "utf-16-le", "utf-16-be":
+        for start in text, "\ufeff" + text, "\ufeff" + text[text.index("Token:") :]:
+            saved = ground.folder / "saved.pem"
+            saved.write_bytes(start.replace("\n", "\r\n").encode(encoding))
+            assert User(ground, "waiting", key_file=saved, patience=0).result() == [], encoding
+
+
+def test_proxy_is_a_gateway_that_knows_no_labels(ground):
+    def older(exchange):
+        if exchange.route == "/v1/images/described":
+            return exchange.answer(404, {}, b'{"detail": "there is nothing here; see docs/http.md"}')
+        status, headers, body = exchange.fetch()
+        facts = {key: value for key, value in json.loads(body).items() if key != ("name" if status == 201 else "filter")}
+        exchange.answer(status, headers, json.dumps(facts).encode())
+
+    path, proxy = ground.picture(100), ground.proxy(older)
+    User(ground, "send", proxy, path=path, details=DETAILS).fails(501, "too old")
+    User(ground, "waiting", proxy, labels={"line": "3"}).fails(501, "too old")
+    assert not ground.waiting()
+    assert "too old" in str(User(ground, "send", proxy, path=path).result()["notes"])
+    User(ground, "send", path=path, details=DETAILS, addresses=[proxy.address, *ground.site.addresses]).result()
+    assert ground.helio.waiting(ground.name)[1].labels == DETAILS["labels"]
+
+
+def test_proxy_refusal_of_a_route_is_not_retried_under_a_new_key(ground):
+    def refuse_second(exchange):
+        if "/after/" in exchange.route:
+            exchange.read()
+            exchange.answer(422, {}, b'{"status": 422, "detail": "the image cannot be routed: no rule matches"}')
+
+    User(ground, "send_in_turn", ground.proxy(refuse_second), texts="ab").fails(422, "cannot be routed")
+    assert ground.waiting() == [1]
+
+
+def test_proxy_alters_an_upload(ground):
+    path = ground.picture(100_000)
+
+    def altered(exchange, without=()):
+        exchange.body = exchange.read()[::-1]
+        exchange.answer(*exchange.fetch(without))
+
+    User(ground, "send", ground.proxy(altered), path=path).fails(400, "")
+    assert not ground.waiting()
+    unchecked = ground.proxy(lambda exchange: altered(exchange, ["x-amz-checksum-crc64nvme"]))
+    User(ground, "send", unchecked, path=path).fails(0, "receipt")
+    portal = ground.proxy(lambda exchange: exchange.read() and exchange.answer(200, {}, PAGE % b"Please log in"))
+    User(ground, "send", portal, path=path, patience=0).fails(0, "Please log in")
+
+
+def test_proxy_answers_before_it_has_the_body(ground):
+    path, over = ground.picture(20 << 20), threading.Event()
+    ground.stack.callback(over.set)
+
+    def closes(exchange):
+        exchange.answer(403, {}, b'{"detail": "not this one"}')
+
+    def stalls(exchange):
+        closes(exchange)
+        over.wait(PATIENCE)
+
+    for lie in closes, stalls:
+        User(ground, "send", ground.proxy(lie), path=path, patience=0).fails(403, "not this one")
+    bad = ground.proxy(lambda exchange: exchange.answer(502, {}, PAGE % b"502 Bad Gateway"))
+    User(ground, "send", bad, path=path, patience=0).fails(502, "Bad Gateway")
+
+
+def test_proxy_limits_bodies_and_loses_pieces(ground):
+    path, pieces = ground.picture(2_500_000), []
+
+    def lie(exchange):
+        if exchange.length > 1 << 20:
+            exchange.answer(413, {}, PAGE % b"413 Request Entity Too Large")
+        elif exchange.command == "PATCH":
+            pieces.append(exchange)
+            is_last = int(exchange.headers["Upload-Offset"]) + exchange.length == 2_500_000
+            if len(pieces) == 2 or is_last:
+                exchange.fetch()
+                exchange.answer(502, {}, PAGE % b"502 Bad Gateway")
+        elif exchange.command == "HEAD" and len(pieces) == 2:
+            exchange.answer(404, {}, b"")
+
+    assert User(ground, "send", ground.proxy(lie), path=path, details=DETAILS).result()["bytes"] == 2_500_000
+    assert [(image.path, image.labels) for image in ground.helio.waiting(ground.name)] == [(DETAILS["path"], DETAILS["labels"])]
+    assert [image.read() for image in ground.helio.waiting(ground.name)] == [path.read_bytes()]
+
+
+@slow  # It needs `openssl`.
+def test_proxy_is_trusted_only_with_a_certificate_for_its_host(ground):
+    path = ground.picture(100)
+    for host, is_known, is_trusted in ("127.0.0.1", True, True), ("127.0.0.2", True, False), ("127.0.0.1", False, False):
+        file = str(ground.folder / f"{uuid.uuid4().hex}.pem")
+        make = f"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=proxy -addext subjectAltName=IP:{host}"
+        Path(file).write_bytes(subprocess.run([*make.split(), "-keyout", "-"], capture_output=True, check=True).stdout)
+        environment = {"SSL_CERT_FILE": file, "NODE_EXTRA_CA_CERTS": file} if is_known else {}
+        user = User(ground, "send", ground.proxy(lambda _exchange: None, file), environment, path=path)
+        if is_trusted:
+            user.result()
+        else:
+            user.fails(0, "not trusted")
+    assert ground.waiting() == [1]
+
+
+def test_proxy_is_a_source_that_gives_only_a_part(ground):
+    proxy = ground.proxy(lambda exchange: exchange.answer(200, {}, b"picture", 99 if exchange.route.endswith("cut") else None))
+    User(ground, "send_parts", url=f"{proxy.address}/v1", path=ground.picture(100)).result()
+    assert [image.read() for image in ground.helio.waiting(ground.name)] == [b"picture"]

@@ -1,0 +1,83 @@
+"""A worker gives its whole result once, or its image stays in the pool."""
+
+import os
+
+from clients.ground import PATIENCE, User
+
+
+def test_workers_share_a_pool_and_each_result_arrives_once(ground):
+    pool = f"{ground.name}-pool"
+    ground.helio.register_pool(pool)
+    pictures = [b"slow", *(os.urandom(100) for _ in range(20))]
+    inputs = {}
+    for data in [*pictures, b"reject", b"crash", b"nothing"]:
+        inputs[ground.helio.send(data, sender="camera", to=pool, path="a/b.jpg", labels={"line": "3"}).image] = data
+    User(ground, "work", name=pool, to="nobody-has-this-name").fails(404, "nobody-has-this-name")
+    users = [User(ground, "work", name=pool, to=ground.name) for _ in range(3)]
+    assert sum(user.result() for user in users) == len(pictures) + 1
+    attempts = sorted((image["place"], image["attempt"]) for user in users for image in user.images)
+    assert attempts == sorted([(23, 2), *((place, 1) for place in range(1, 25))]), attempts
+    results = ground.helio.waiting(ground.name)
+    assert sorted(image.read()[::-1] for image in results) == sorted(pictures)
+    for image in results:
+        assert (image.path, image.labels["line"], inputs[image.labels["input"]]) == ("a/b.jpg", "3", image.read()[::-1])
+    assert [(image.place, image.attempt) for image in ground.helio.waiting(pool)] == [(22, 1), (23, 2)]
+
+
+def test_workers_of_one_process_lose_no_image_to_one_that_crashes_it(ground):
+    pool = f"{ground.name}-pool"
+    ground.helio.register_pool(pool, attempts=3, retry_after_ms=10, lease_ms=1000)
+    for data in b"a", b"poison", b"b", b"c":
+        ground.helio.send(data, sender="camera", to=pool)
+    assert [User(ground, "work_side_by_side", name=pool).process.wait(PATIENCE) for _ in range(4)] == [9, 9, 9, 0]
+    assert [image.read() for image in ground.helio.waiting(pool)] == [b"poison"]
+
+
+def test_worker_of_any_kind_gives_its_whole_result_or_its_image_stays(ground):
+    pool = ground.pool()
+    count = User(ground, "work_kinds", name=pool, to=ground.name).result()
+    assert count and [image.read() for image in ground.helio.waiting(ground.name)] == [b"good"] * count
+    assert [image.read() for image in ground.helio.waiting(pool)] == [b"bad"] * count
+
+
+def test_worker_warns_of_no_result_and_fails_an_empty_one(ground):
+    pool = ground.pool(b"nothing", b"nothing", b"empty")
+    warnings = User(ground, "work_warnings", name=pool, to=ground.name).result()
+    assert len(warnings) == 1 and "returned nothing" in warnings[0], warnings
+    assert [image.read() for image in ground.helio.waiting(pool)] == [b"empty"]
+    assert User(ground, "work_warnings", name=ground.pool(b"nothing"), to=[]).result() == []
+
+
+def test_proxy_cuts_a_result_short(ground):
+    def lie(exchange):
+        if exchange.route.endswith("/result"):
+            exchange.body = exchange.read()[:-1]
+
+    pool = ground.pool(b"picture")
+    User(ground, "work", ground.proxy(lie), name=pool, to=ground.name).fails(400, "")
+    assert not ground.waiting() and len(ground.helio.waiting(pool)) == 1
+
+
+def test_handler_outcomes_arrive_once_and_bad_ones_fail_alone(ground):
+    pool = ground.pool()
+    ground.helio.register_pool(pool, attempts=2, retry_after_ms=100)
+    bad = ["long", "many", "key", "bare", "typo"]
+    for name in "pass", "crops", *bad:
+        ground.helio.send(b"cat", sender="camera", to=pool, name=name)
+    counted = User(ground, "work_outcomes", name=pool, to=ground.name).result()
+    assert counted == [2, ["camera"]], counted
+    images = ground.helio.waiting(ground.name)
+    expected = [("pass", b"cat"), ("crops-1", b"11"), ("crops-2", b"22"), ("boxes.json", b"{}")]
+    assert [(image.name, image.read()) for image in images] == expected
+    assert images[0].labels.items() > {"score": "0.9", "ok": "false", "text": "a=b&c +%41\n😀"}.items()
+    assert [(image.name, image.attempt) for image in ground.helio.waiting(pool)] == [(name, 2) for name in bad]
+
+
+def test_proxy_to_an_older_gateway_drops_no_label_of_a_result(ground):
+    def forget_route(exchange):
+        exchange.path = exchange.path.replace("/described?", "/unknown?")
+
+    pool = ground.pool()
+    ground.helio.send(b"cat", sender="camera", to=pool, name="pass")
+    User(ground, "work_outcomes", ground.proxy(forget_route), name=pool, to=ground.name, patience=0).fails(501, "upgrade")
+    assert ground.waiting() == [] and [image.attempt for image in ground.helio.waiting(pool)] == [0]
