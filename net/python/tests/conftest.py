@@ -11,6 +11,11 @@ from harness.cluster import Cluster  # noqa: E402
 from shape import chosen  # noqa: E402
 
 
+def pytest_xdist_auto_num_workers(config):
+    """The tests mostly wait. But some slow ones need an idle machine, and a few tests start sooner in one process."""
+    return 3 if config.option.markexpr == "not slow" and not config.option.keyword else 0
+
+
 @pytest.fixture(scope="session", autouse=True)
 def known_folders(tmp_path_factory):
     """The module's notes do not go to the user's home."""
