@@ -4,5 +4,6 @@ pub mod ceiling;
 pub mod leader;
 pub mod load;
 pub mod loopback;
+pub mod rounds;
 pub mod system_calls;
 pub mod threads;

@@ -4,6 +4,7 @@
 pub mod output;
 
 pub mod chart;
+pub mod comparison;
 pub mod incidents;
 pub mod numbers;
 pub mod page;

@@ -101,7 +101,7 @@ pub fn run(arguments: &AgeingArguments) -> Result<(), String> {
         shape::print_json(SHAPE, result);
     } else {
         shape::print(SHAPE);
-        say!("{}", report::text(&turnovers));
+        report::print(&turnovers);
         say!("the last turnover has {} % of the second one's rate", shown(percent, 0));
         say!(
             "refused for lack of room: {}; again while the status showed room: {}",

@@ -18,8 +18,9 @@ use proto::client::Target;
 use crate::failure::text;
 use crate::harness::testbed::{Layout, Testbed};
 use crate::measure::load::{self, Snapshot};
+use crate::measure::rounds;
 use crate::parallel;
-use crate::report::numbers::{at_us, histogram, measured_us, median, record, round, shown, table};
+use crate::report::numbers::{at_us, histogram, measured_us, print_table, record, round, shown};
 use crate::report::progress::Progress;
 use crate::report::shape;
 use crate::traffic::filling::Filling;
@@ -137,17 +138,14 @@ fn grow(testbed: &Testbed, arguments: &BacklogArguments, names: &[String]) -> Re
 fn beside_empty(testbed: &Testbed, arguments: &BacklogArguments, names: &[String]) -> Result<u64, String> {
     let empty = start(arguments, names)?;
     let images = (arguments.images / 100).max(1);
-    let mut turns = [Vec::new(), Vec::new()];
-    for _ in 0..ROUNDS {
-        turns[0].push(fill(&empty, arguments, names, images)?);
-        turns[1].push(fill(testbed, arguments, names, images)?);
-    }
-    let row = |(what, turns): (&str, Vec<(f64, f64)>)| {
-        let (mut rates, mut waits): (Vec<f64>, Vec<f64>) = turns.into_iter().unzip();
-        vec![what.to_owned(), format!("{:.0}", median(&mut rates)), format!("{:.0}", median(&mut waits))]
+    let turns = |_| {
+        let (new_rate, new_ms) = fill(&empty, arguments, names, images)?;
+        let (rate, ms) = fill(testbed, arguments, names, images)?;
+        Ok([new_rate, new_ms, rate, ms])
     };
-    let rows: Vec<_> = ["to a new cluster", "beside the backlog"].into_iter().zip(turns).map(row).collect();
-    say!("{}", table(&[&format!("sending, medians of {ROUNDS}"), "images/s", "p99 ms"], &rows));
+    let [new_rate, new_ms, rate, ms] = rounds::medians((0..ROUNDS).map(turns))?.map(|figure| format!("{figure:.0}"));
+    let rows = [vec!["to a new cluster".into(), new_rate, new_ms], vec!["beside the backlog".into(), rate, ms]];
+    print_table(&[&format!("sending, medians of {ROUNDS}"), "images/s", "p99 ms"], rows);
     Ok(ROUNDS * images)
 }
 
@@ -201,17 +199,19 @@ fn describe(testbed: &mut Testbed) -> Result<u64, String> {
         let folder = testbed.cluster.data_path(number);
         let (log, snapshots) = (files(&folder.join("log"), "seg"), files(&folder.join("snapshots"), "snap"));
         segments = log.0.max(segments);
-        rows.push(vec![
-            number.to_string(),
-            status.undelivered.to_string(),
-            (load::memory_kib(testbed.cluster.process(number).id()) >> 10).to_string(),
-            log.0.to_string(),
-            (log.1 >> 20).to_string(),
-            snapshots.0.to_string(),
-            (status.snapshot_bytes >> 20).to_string(),
-        ]);
+        let memory_kib = load::memory_kib(testbed.cluster.process(number).id());
+        let figures = [
+            number,
+            status.undelivered,
+            memory_kib >> 10,
+            log.0,
+            log.1 >> 20,
+            snapshots.0,
+            status.snapshot_bytes >> 20,
+        ];
+        rows.push(figures.map(|figure| figure.to_string()).to_vec());
     }
-    say!("{}", table(&head, &rows));
+    print_table(&head, rows);
     Ok(segments)
 }
 
@@ -269,7 +269,7 @@ fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), St
         machine.others_percent()
     );
     let head = ["", "commits", "p50", "p99", "p99.9", "max"];
-    say!("{}", table(&head, &[row("no snapshot", &quiet), row("during snapshots", &busy)]));
+    print_table(&head, [row("no snapshot", &quiet), row("during snapshots", &busy)]);
     if quiet.is_empty() || busy.is_empty() {
         say!("nothing to compare: no commit with a snapshot, or none without; try more --seconds");
         return Ok(());

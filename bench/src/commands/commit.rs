@@ -33,7 +33,7 @@ use crate::failure::{failed, text};
 use crate::harness::testbed::{Layout, Testbed};
 use crate::measure::load::{self, Snapshot};
 use crate::measure::loopback;
-use crate::report::numbers::at_us;
+use crate::report::numbers::{at_us, name_of};
 use crate::report::{incidents, output, progress, shape};
 
 /// Single flushes that are timed before and after the steps.
@@ -138,10 +138,7 @@ pub fn run(arguments: &CommitArguments) -> Result<(), String> {
     let report = Report {
         shape: subject.shape,
         size: arguments.size,
-        via: match arguments.via {
-            Via::Leader => "leader",
-            Via::Any => "any",
-        },
+        via: name_of(&arguments.via),
         seconds: arguments.seconds,
         has_started_nodes: subject.started.is_some(),
         costs: [before, single_operations(&arguments.dir)?],
@@ -167,12 +164,8 @@ fn single_operations(dir: &Path) -> Result<Costs, String> {
 
 fn start(arguments: &CommitArguments) -> Result<Subject, String> {
     let mut layout = Layout::new(&arguments.dir, arguments.cores)?.deployed(arguments.as_deployed);
-    let flush = match arguments.flush {
-        Flush::Auto => "auto",
-        Flush::Mmap => "mmap",
-        Flush::Direct => "direct",
-    };
-    layout.setup.settings.push(format!("flush = {flush:?}"));
+
+    layout.setup.settings.push(format!("flush = {:?}", name_of(&arguments.flush)));
     let started = layout.start()?;
     let processes = load::own_and(&started.process_ids());
     let options = started.cluster.options(Routing::Fixed, PATIENCE);

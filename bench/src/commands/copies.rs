@@ -24,8 +24,9 @@ use serde_json::json;
 
 use crate::failure::failed;
 use crate::harness::testbed::{Layout, Testbed};
-use crate::report::numbers::{at_us, median, round, table};
-use crate::report::{progress, shape};
+use crate::measure::rounds;
+use crate::report::numbers::{at_us, print_table, round};
+use crate::report::shape;
 use crate::traffic::audit::Audit;
 use crate::traffic::receiving::Receiver;
 use crate::traffic::sending::keep_in_flight;
@@ -103,17 +104,16 @@ struct Loss {
 
 /// Measures and prints.
 pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
-    let (mut rates, mut audit) = ([(); 3].map(|()| Vec::new()), Audit::default());
+    let mut audit = Audit::default();
     let mut turns: Vec<[Vec<Sending>; 2]> = arguments.in_flight.iter().map(|_| Default::default()).collect();
-    for number in 1..=arguments.rounds {
-        progress::stage(format!("round {number} of {}", arguments.rounds));
+    let [write, copy, idle_bytes] = rounds::measure(arguments.rounds, |_| {
         let (write, copy) =
             durable_bandwidths(&arguments.dir, arguments.stored as u64, 16).map_err(failed("disk baseline"))?;
         let mut loss = Loss::new(arguments)?;
         thread::sleep(QUIET);
         loss.give_up()?;
         let found = [write, copy, loss.copy(arguments)?];
-        rates.iter_mut().zip(found).for_each(|(rates, rate)| rates.push(rate));
+
         receive(arguments, &loss.testbed.options)?;
         drop(loss);
 
@@ -137,9 +137,8 @@ pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
         if loss.stored()? >= arguments.stored as f64 {
             return Err("the copying ended before the sender: raise --stored".to_owned());
         }
-        receive(arguments, &loss.testbed.options)?;
-    }
-    let [write, copy, idle_bytes] = rates.map(|mut rates| median(&mut rates));
+        receive(arguments, &loss.testbed.options).map(|()| found)
+    })?;
     let steps =
         arguments.in_flight.iter().zip(turns).map(|(&count, [alone, beside])| (count, middle(alone), middle(beside)));
     Report { disk: (write, copy), idle_bytes, steps: steps.collect() }.print(arguments, audit);
@@ -270,7 +269,7 @@ impl Report {
             numbers.map(|number| format!("{number:.0}")).to_vec()
         };
         let head = ["in flight", "images/s alone", "beside", "p99 alone", "beside", "copied MB/s"];
-        say!("{}", table(&head, &self.steps.iter().map(row).collect::<Vec<_>>()));
+        print_table(&head, self.steps.iter().map(row));
         say!("baseline: the disk writes {write:.0} MB/s durably; reading each byte first, it copies {limit:.0} MB/s");
         say!(
             "without load {idle:.0} MB/s, {:.0}% of that ({:.0}% of writing alone)",

@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::failure::{failed, text};
 use crate::harness::testbed::{Layout, Testbed};
 use crate::parallel;
-use crate::report::numbers::{at_us, histogram, measured_us, percentiles_json, record, shown, table};
+use crate::report::numbers::{at_us, histogram, measured_us, percentiles_json, print_table, record, shown};
 use crate::report::{progress, shape};
 use crate::traffic::audit::Audit;
 use crate::traffic::stream::{self, Plan};
@@ -134,7 +134,7 @@ fn print(arguments: &CoresArguments, all: &[Series; 3]) {
         row.push(series.audit.cell());
         row
     });
-    say!("{}", table(&["node", "commit p50", "p99", "image p50", "p99", "audit"], &rows));
+    print_table(&["node", "commit p50", "p99", "image p50", "p99", "audit"], rows);
     for (what, found) in bars {
         say!("polling lowers p50 of one {what} by {:.0}%", (1.0 - found) * 100.0);
     }

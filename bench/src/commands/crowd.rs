@@ -10,8 +10,9 @@ use serde_json::json;
 
 use crate::failure::failed;
 use crate::harness::testbed::{AS_DEPLOYED, Layout};
-use crate::report::numbers::{median, table};
-use crate::report::{progress, shape};
+use crate::measure::rounds;
+use crate::report::numbers::print_table;
+use crate::report::shape;
 use crate::traffic::stream::{self, Plan};
 
 /// The share of one sender's rate that the crowd should reach.
@@ -62,18 +63,11 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
     let duration = WARM_UP + Duration::from_secs_f64(arguments.seconds);
     let one = Plan::new(stream::noise(16, arguments.size), &receivers[..1], IN_FLIGHT, duration);
     let crowd = Plan { senders: receivers.len(), receivers, in_flight: 1, ..one.clone() };
-    let mut rates = [Vec::new(), Vec::new()];
-    for number in 1..=arguments.rounds {
-        progress::stage(format!("round {number} of {}", arguments.rounds));
-        rates[0].push(rate(&testbed.options, &crowd)?);
-        rates[1].push(rate(&testbed.options, &one)?);
-    }
-    let [many, single] = rates.map(|mut rates| median(&mut rates));
+    let options = &testbed.options;
+    let [many, single] = rounds::measure(arguments.rounds, |_| Ok([rate(options, &crowd)?, rate(options, &one)?]))?;
     if arguments.json {
-        shape::print_json(
-            testbed.shape,
-            json!({ "clients": arguments.clients, "per_s": many, "one_sender_per_s": single, "bar": BAR }),
-        );
+        let result = json!({ "clients": arguments.clients, "per_s": many, "one_sender_per_s": single, "bar": BAR });
+        shape::print_json(testbed.shape, result);
         return Ok(());
     }
     let rows = [
@@ -81,7 +75,7 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
         vec![format!("one sender with {IN_FLIGHT} in flight"), format!("{single:.0}")],
     ];
     shape::print(testbed.shape);
-    say!("{}", table(&["", "images/s"], &rows));
+    print_table(&["", "images/s"], rows);
     say!("the crowd reaches {:.0} % of one sender's rate", many / single * 100.0);
     say!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
     Ok(())

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::failure::failed;
 use crate::measure::load::{Load, Snapshot};
 use crate::measure::loopback;
-use crate::report::numbers::{self, at_us, percentiles_json, round, table};
+use crate::report::numbers::{PERCENTILES, at_us, percentiles_json, percentiles_json_of, print_table, round, shown};
 use crate::report::progress;
 
 /// Bytes moved to measure bandwidth.
@@ -121,17 +121,7 @@ fn method_name(method: FlushMethod) -> &'static str {
 }
 
 fn samples_json(samples: &Samples) -> Value {
-    let mut value = serde_json::Map::new();
-    for (name, percentile) in numbers::PERCENTILES {
-        value.insert(format!("{name}_us"), json!(micros(samples, percentile)));
-    }
-    value.insert("max_us".into(), json!(micros(samples, 100.0)));
-    value.insert("count".into(), json!(samples.ascending().len()));
-    Value::Object(value)
-}
-
-fn samples_cells(samples: &Samples) -> Vec<String> {
-    [50.0, 90.0, 99.0, 99.9, 100.0].map(|percent| format!("{:.1}", micros(samples, percent))).to_vec()
+    percentiles_json_of(samples.ascending().len() as u64, |percent| micros(samples, percent))
 }
 
 impl Limits {
@@ -154,19 +144,20 @@ impl Limits {
 
     fn print(&self) {
         let head = ["microseconds", "p50", "p90", "p99", "p99.9", "max", "records/s"];
+        let row = |name: &str, us_at: &dyn Fn(f64) -> f64, rate: Option<f64>| {
+            let cells = PERCENTILES.map(|(_, percent)| format!("{:.1}", us_at(percent)));
+            [&[name.to_owned()], &cells[..], &[shown(rate, 0)]].concat()
+        };
         let mut rows = vec![
-            [vec!["4 KiB append + fdatasync".into()], samples_cells(&self.fdatasync), vec!["-".into()]].concat(),
-            [vec!["4 KiB pwritev2, O_DIRECT, RWF_DSYNC".into()], samples_cells(&self.floor), vec!["-".into()]].concat(),
+            row("4 KiB append + fdatasync", &|percent| micros(&self.fdatasync, percent), None),
+            row("4 KiB pwritev2, O_DIRECT, RWF_DSYNC", &|percent| micros(&self.floor, percent), None),
         ];
         for run in &self.flushes {
             let name = format!("log {}, {} records a flush", method_name(run.method), run.batch);
-            let rate = format!("{:.0}", run.records_per_second);
-            rows.push([vec![name], samples_cells(&run.flushes), vec![rate]].concat());
+            rows.push(row(&name, &|percent| micros(&run.flushes, percent), Some(run.records_per_second)));
         }
-        let trips: Vec<String> =
-            [50.0, 90.0, 99.0, 99.9, 100.0].map(|percent| format!("{:.1}", at_us(&self.round_trips, percent))).to_vec();
-        rows.push([vec!["loopback round trip, 1 byte".into()], trips, vec!["-".into()]].concat());
-        say!("{}", table(&head, &rows));
+        rows.push(row("loopback round trip, 1 byte", &|percent| at_us(&self.round_trips, percent), None));
+        print_table(&head, rows);
         let Bandwidth { write, read } = self.bandwidth;
         say!(
             "O_DIRECT, 1 MiB, {BANDWIDTH_IN_FLIGHT} in flight: write {} MB/s, read {} MB/s",

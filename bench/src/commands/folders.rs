@@ -6,27 +6,22 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use cluster::Shape;
 use cluster::ledger::bytes_of;
 use serde_json::json;
 
 use crate::failure::failed;
 use crate::harness::programs;
 use crate::harness::testbed::{AS_DEPLOYED, Layout, RECEIVER, Testbed};
-use crate::report::numbers::{median, table};
-use crate::report::{progress, shape};
+use crate::measure::rounds;
+use crate::report::comparison::Comparison;
+use crate::report::shape;
 use crate::traffic::stream::{self, Plan};
 
 const POOL: &str = "bench-pool";
 /// How long the rate of `bench images` is measured in each round.
 const STREAM_TIME: Duration = Duration::from_secs(2);
-/// Each route, what it is compared with, and the share of that which it should reach.
-const ROUTES: [(&str, &str, f64); 4] = [
-    ("helio inbox, 16 KiB", "cp -r and sync", 0.5),
-    ("helio send, 256 KiB", "bench images", 0.8),
-    ("with --idempotency-key", "helio send", 0.8),
-    ("helio inbox of a pool, 256 KiB", "an ordered inbox", 0.8),
-];
+/// The share of its limit that each route should reach.
+const BARS: [f64; 4] = [0.5, 0.8, 0.8, 0.8];
 
 /// `bench folders`. Starts three nodes on loopback. Exit code 1 if a file was lost, changed, or came twice or out of order.
 #[derive(Args, Debug)]
@@ -74,9 +69,7 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
     let large = turns.source("large", arguments.files / 5, 256 << 10)?;
     turns.stream(&large)?; // Files, connections and caches are ready after this.
 
-    let mut rates: [[Vec<f64>; 2]; ROUTES.len()] = Default::default();
-    for round in 0..arguments.rounds {
-        progress::stage(format!("round {} of {}", round + 1, arguments.rounds));
+    let [received, copied, sent, streamed, keyed, ordered, pooled] = rounds::measure(arguments.rounds, |round| {
         turns.send(RECEIVER, &small, &[])?;
         let (received, copied) = (turns.receive(RECEIVER, &small)?, turns.copy(&small)?);
         let sent = turns.send(RECEIVER, &large, &[])?;
@@ -85,30 +78,24 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
         let ordered = turns.receive(RECEIVER, &large)?;
         turns.send(POOL, &large, &[])?;
         let pooled = turns.receive(POOL, &large)?;
-        for ([own, limit], found) in
-            rates.iter_mut().zip([(received, copied), (sent, turns.stream(&large)?), (keyed, sent), (pooled, ordered)])
-        {
-            own.push(found.0);
-            limit.push(found.1);
-        }
-    }
-    print(arguments, turns.testbed.shape, rates.map(|both| both.map(|mut rates| median(&mut rates))));
-    Ok(())
-}
-
-fn print(arguments: &FoldersArguments, shape: Shape, rates: [[f64; 2]; ROUTES.len()]) {
-    let (mut objects, mut rows) = (Vec::new(), Vec::new());
-    for ((route, beside, bar), [own, limit]) in ROUTES.into_iter().zip(rates) {
-        objects.push(json!({ "route": route, "per_s": own, "beside": beside, "beside_per_s": limit, "bar": bar }));
-        let share = format!("{:.0} %", own / limit * 100.0);
-        rows.push(vec![route.into(), format!("{own:.0}"), beside.into(), format!("{limit:.0}"), share]);
-    }
+        Ok([received, copied, sent, turns.stream(&large)?, keyed, ordered, pooled])
+    })?;
+    let routes = [
+        Comparison { names: ["helio inbox, 16 KiB", "cp -r and sync"], rates: [received, copied] },
+        Comparison { names: ["helio send, 256 KiB", "bench images"], rates: [sent, streamed] },
+        Comparison { names: ["with --idempotency-key", "helio send"], rates: [keyed, sent] },
+        Comparison { names: ["helio inbox of a pool, 256 KiB", "an ordered inbox"], rates: [pooled, ordered] },
+    ];
     if arguments.json {
-        return shape::print_json(shape, json!({ "routes": objects }));
+        let mut objects = routes.map(|route| route.json("route"));
+        objects.iter_mut().zip(BARS).for_each(|(object, bar)| object["bar"] = bar.into());
+        shape::print_json(turns.testbed.shape, json!({ "routes": objects }));
+    } else {
+        shape::print(turns.testbed.shape);
+        Comparison::print(&routes, "files/s");
+        say!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
     }
-    shape::print(shape);
-    say!("{}", table(&["", "files/s", "beside", "files/s", "share"], &rows));
-    say!("medians of {} rounds; lost 0, duplicates 0, out of order 0", arguments.rounds);
+    Ok(())
 }
 
 impl Turns {

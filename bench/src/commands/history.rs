@@ -11,9 +11,9 @@ use proto::ids::InboxSeq;
 
 use crate::failure::failed;
 use crate::harness::testbed::{Layout, Testbed};
-use crate::measure::load;
+use crate::measure::{load, rounds};
 use crate::parallel;
-use crate::report::numbers::{median, table};
+use crate::report::numbers::{median, print_table};
 use crate::report::{progress, shape};
 use crate::traffic::filling::Filling;
 use crate::traffic::receiving::Receiver;
@@ -129,12 +129,12 @@ impl History {
             }
             labels.push(self.find_by_labels(query, &image)?);
         }
-        let row = |what: String, mut seconds: Vec<f64>| {
+        let row = |what: String, seconds: Vec<f64>| {
             let most = seconds.iter().copied().fold(0.0, f64::max);
-            vec![what, format!("{:.1}", median(&mut seconds) * 1e3), format!("{:.1}", most * 1e3)]
+            vec![what, format!("{:.1}", median(seconds) * 1e3), format!("{:.1}", most * 1e3)]
         };
         let rows = [row(format!("its first {PAGE} images"), pages), row("a label in all of it".to_owned(), labels)];
-        say!("{}", table(&["a range of one second", "median ms", "max ms"], &rows));
+        print_table(&["a range of one second", "median ms", "max ms"], rows);
         Ok(())
     }
 
@@ -226,8 +226,6 @@ fn with_labels(mut query: Query, image: &FoundImage) -> Result<Query, String> {
     Ok(query)
 }
 
-/// The median of each figure over all rounds.
 fn medians<const N: usize>(round: impl FnMut(u64) -> Result<[f64; N], String>) -> Result<[f64; N], String> {
-    let rounds: Vec<[f64; N]> = (0..ROUNDS).map(round).collect::<Result<_, _>>()?;
-    Ok(std::array::from_fn(|figure| median(&mut Vec::from_iter(rounds.iter().map(|round| round[figure])))))
+    rounds::medians((0..ROUNDS).map(round))
 }

@@ -16,9 +16,11 @@ use cluster::ledger::bytes_of;
 use serde_json::{Value, json};
 
 use self::turns::Turn;
+use crate::failure::failed;
 use crate::harness::keys;
 use crate::harness::testbed::{Gateways, Layout, RECEIVER, Testbed};
-use crate::report::numbers::{median, round, table};
+use crate::measure::rounds;
+use crate::report::numbers::{name_of, print_table, round};
 use crate::report::{progress, shape};
 use crate::traffic::audit::Audit;
 use crate::traffic::python;
@@ -152,37 +154,29 @@ pub fn run(arguments: &HttpArguments) -> Result<(), String> {
             say!("shape for the cameras: {}", row.shape());
         }
         if !rows.is_empty() {
-            say!(
-                "images of {} bytes, {} in flight; medians of {} rounds",
-                arguments.size,
-                arguments.in_flight,
-                arguments.rounds
-            );
-            let cells: Vec<Vec<String>> = rows.iter().map(Row::cells).collect();
-            say!("{}", table(&["", "found", "beside", "", "result", "lost", "duplicates", "out of order"], &cells));
+            let HttpArguments { size, in_flight, rounds, .. } = arguments;
+            say!("images of {size} bytes, {in_flight} in flight; medians of {rounds} rounds");
+            let head = ["", "found", "beside", "", "result", "lost", "duplicates", "out of order"];
+            print_table(&head, rows.iter().map(Row::cells));
         }
         waited.iter().for_each(|waited| say!("{}", waited.text()));
         omitted.iter().for_each(|why| say!("not run: {why}"));
     }
-    match rows.iter().find(|row| !row.audit.is_good()) {
-        Some(row) => Err(format!("{}: {}", row.what, row.audit)),
-        None => Ok(()),
-    }
+    rows.iter().try_for_each(|row| row.audit.check().map_err(failed(&row.what)))
 }
 
 fn measure(arguments: &HttpArguments, route: Route, testbed: &Testbed, load: &Workload) -> Result<Row, String> {
     // `turns` gives that of the yardstick first.
     let compare = |what: String, bar, yardstick, turns: &dyn Fn() -> Result<[Turn; 2], String>| {
-        let (mut figures, mut audit) = ([Vec::new(), Vec::new()], Audit::default());
-        for round in 0..=arguments.rounds.max(1) {
-            progress::stage(format!("{what}, round {round} of {}", arguments.rounds.max(1)));
-            for (figures, (figure, faults)) in figures.iter_mut().zip(turns().map_err(|why| format!("{what}: {why}"))?)
-            {
-                figures.extend((round > 0).then_some(figure));
-                audit.add(faults);
-            }
-        }
-        let [beside, found] = figures.map(|mut figures| median(&mut figures));
+        let mut audit = Audit::default();
+        let mut run = |number| {
+            progress::stage(format!("{what}, round {number} of {}", arguments.rounds.max(1)));
+            let turns = turns().map_err(failed(&what))?;
+            turns.iter().for_each(|(_, faults)| audit.add(*faults));
+            Ok(turns.map(|(figure, _)| figure))
+        };
+        run(0)?;
+        let [beside, found] = rounds::medians((1..=arguments.rounds.max(1)).map(run))?;
         Ok(Row { route, what, found, yardstick, beside, bar, audit })
     };
     let beside_images = |what, share, turn: &dyn Fn() -> _| {
@@ -244,7 +238,7 @@ impl Row {
             Bar::Within(ms) => ("ms", ms),
         };
         json!({
-            "route": self.route.to_possible_value().map(|value| value.get_name().to_owned()), "unit": unit,
+            "route": name_of(&self.route), "unit": unit,
             "found": round(self.found), "yardstick": self.yardstick, "beside": round(self.beside), "bar": bar,
             "met": self.is_met(), "audit": self.audit.json(),
             "shape": shape::json(self.shape()),

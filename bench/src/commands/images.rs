@@ -31,7 +31,7 @@ use crate::measure::threads::Threads;
 use crate::measure::{loopback, system_calls};
 use crate::parallel;
 use crate::report::chart::Style;
-use crate::report::numbers::{PERCENTILES, at_us, measured_us, percentiles_json, round, shown, table};
+use crate::report::numbers::{PERCENTILES, at_us, measured_us, percentiles_json, print_table, round, shown};
 use crate::report::{output, page, progress, shape};
 use crate::traffic::stream::{self, Contents, Outcome, Plan};
 
@@ -266,10 +266,8 @@ fn measure(
     } else {
         report.print();
     }
-    match report.steps.iter().find(|step| !step.outcome.audit.is_good()) {
-        Some(step) => Err(format!("{} in flight: {}", step.in_flight, step.outcome.audit)),
-        None => Ok(()),
-    }
+    let check = |step: &Step| step.outcome.audit.check().map_err(failed(&format!("{} in flight", step.in_flight)));
+    report.steps.iter().try_for_each(check)
 }
 
 fn plan(arguments: &ImagesArguments, contents: &Contents, receivers: &[String], in_flight: usize) -> Plan {
@@ -412,17 +410,13 @@ impl Report<'_> {
             row.extend([step.per_second(), step.megabytes()].map(|rate| shown(Some(rate), 0)));
             let ms = |percentile| shown(measured_us(found, percentile).map(|us| us / 1e3), 2);
             row.extend(PERCENTILES.map(|(_, percentile)| ms(percentile)));
-            row.push(ms(100.0));
+
             row
         };
-        let rows: Vec<Vec<String>> = self
-            .steps
-            .iter()
-            .flat_map(|step| {
-                [row(step, "accepted", &step.outcome.accepted), row(step, "delivered", &step.outcome.delivered)]
-            })
-            .collect();
-        say!("{}", table(&head, &rows));
+        let rows = self.steps.iter().flat_map(|step| {
+            [row(step, "accepted", &step.outcome.accepted), row(step, "delivered", &step.outcome.delivered)]
+        });
+        print_table(&head, rows);
         let head = [
             "for each image",
             "node CPU us",
@@ -436,21 +430,17 @@ impl Report<'_> {
             "others",
             "audit",
         ];
-        let rows: Vec<Vec<String>> = self
-            .steps
-            .iter()
-            .map(|step| {
-                let mut row = vec![format!("{} in flight", step.in_flight)];
-                let costs = self.measured_costs(step);
-                row.extend(costs.map(|cost| shown(cost, 1)));
-                row.insert(2, shown(costs[0].map(|us| us * 1e3 / self.mean as f64), 1));
-                row.push(shown(step.system_calls, 1));
-                row.extend([format!("{:.0}%", step.load.ours * 100.0), step.load.others_percent()]);
-                row.push(step.outcome.audit.cell());
-                row
-            })
-            .collect();
-        say!("{}", table(&head, &rows));
+        let rows = self.steps.iter().map(|step| {
+            let mut row = vec![format!("{} in flight", step.in_flight)];
+            let costs = self.measured_costs(step);
+            row.extend(costs.map(|cost| shown(cost, 1)));
+            row.insert(2, shown(costs[0].map(|us| us * 1e3 / self.mean as f64), 1));
+            row.push(shown(step.system_calls, 1));
+            row.extend([format!("{:.0}%", step.load.ours * 100.0), step.load.others_percent()]);
+            row.push(step.outcome.audit.cell());
+            row
+        });
+        print_table(&head, rows);
         for step in &self.steps {
             step.threads.print(&format!("threads, {} in flight", step.in_flight), step.count());
             step.leader.into_iter().for_each(leader::Cost::print);

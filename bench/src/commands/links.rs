@@ -14,9 +14,9 @@ use client::find_link;
 use proto::links::LinkAction;
 use serde_json::json;
 
-use crate::failure::text;
+use crate::failure::{failed, text};
 use crate::harness::testbed::{Layout, PATIENCE};
-use crate::report::numbers::table;
+use crate::report::numbers::print_table;
 use crate::report::{progress, shape};
 use crate::traffic::stream::{self, Outcome, Plan, There};
 
@@ -93,10 +93,9 @@ pub fn run(arguments: &LinksArguments) -> Result<(), String> {
         }
     }
     report(arguments, &steps);
-    match steps.iter().find(|step| !step.outcome.audit.is_good()) {
-        Some(step) => Err(format!("{}, {} senders: {}", step.what, step.senders, step.outcome.audit)),
-        None => Ok(()),
-    }
+    let check =
+        |step: &Step| step.outcome.audit.check().map_err(failed(&format!("{}, {} senders", step.what, step.senders)));
+    steps.iter().try_for_each(check)
 }
 
 fn report(arguments: &LinksArguments, steps: &[Step]) {
@@ -124,5 +123,5 @@ fn report(arguments: &LinksArguments, steps: &[Step]) {
         vec![step.what.clone(), senders, format!("{:.0}", rate(step)), format!("{mb:.0}"), share, audit]
     });
     let head = ["", "senders", "images/s", "MB/s", "of local", "audit"];
-    say!("{}", table(&head, &rows.collect::<Vec<_>>()));
+    print_table(&head, rows);
 }

@@ -18,7 +18,7 @@ use crate::failure::text;
 use crate::harness::testbed::Layout;
 use crate::measure::load::{self, Snapshot};
 use crate::parallel;
-use crate::report::numbers::{median, shown, table};
+use crate::report::numbers::{median, print_table, shown};
 use crate::report::{progress, shape};
 
 const FOUNDERS: u64 = 3;
@@ -120,14 +120,12 @@ fn print_costs(cluster: &mut Cluster) -> Result<(), Problem> {
         let before = Snapshot::now(&processes);
         thread::sleep(AWAY);
         let percent = before.until(Snapshot::now(&processes)).ours * cpus * 100.0 / processes.len() as f64;
-        let middle = |of: &dyn Fn(u32) -> u64| {
-            median(&mut processes.iter().map(|process| of(*process) as f64).collect::<Vec<_>>())
-        };
+        let middle = |of: &dyn Fn(u32) -> u64| median(processes.iter().map(|process| of(*process) as f64));
         let memory = middle(&|process| load::memory_kib(process) >> 10);
         let files =
             middle(&|process| std::fs::read_dir(format!("/proc/{process}/fd")).map_or(0, |all| all.count() as u64));
         rows.push(vec![what.to_owned(), format!("{memory:.0}"), format!("{files:.0}"), shown(Some(percent), 1)]);
     }
-    say!("{}", table(&["", "memory MB", "open files", "idle, % of a CPU"], &rows));
+    print_table(&["", "memory MB", "open files", "idle, % of a CPU"], rows);
     Ok(())
 }

@@ -15,21 +15,12 @@ use serde_json::json;
 use self::turns::Turns;
 use crate::harness::testbed::{Gateways, Layout};
 use crate::harness::{delay, programs};
-use crate::report::numbers::{median, table};
-use crate::report::{progress, shape};
+use crate::measure::rounds;
+use crate::report::comparison::Comparison;
+use crate::report::shape;
 use crate::traffic::sending::Workload;
 
 const ROUND_TRIP: Duration = Duration::from_millis(20);
-/// Each stage, and what it is compared with.
-const STAGES: [(&str, &str); 7] = [
-    ("one Python worker with small results", "bench images"),
-    ("the same at a round trip of 20 ms", "on loopback"),
-    ("one Python thread sends", "bench images"),
-    ("one Rust worker with small results", "without prefetch"),
-    ("helio work --jobs 4 -- wc -c {}", "xargs -P4"),
-    ("the same with --result-to and history", "xargs -P4"),
-    ("three pools in a row that pass on", "bench images"),
-];
 
 /// `bench pipeline`. Starts three nodes and a gateway on loopback. Exit code 1 if an image was lost, changed, or came twice or out of
 /// order.
@@ -75,36 +66,35 @@ pub fn run(arguments: &PipelineArguments) -> Result<(), String> {
     let near = testbed.gateways[0].to_string();
     let far = delay::front_of(near.clone(), ROUND_TRIP / 2)?;
     turns.engine()?; // Files, connections and caches are ready after this.
-    let mut rounds = Vec::new();
-    for number in 1..=arguments.rounds {
-        progress::stage(format!("round {number} of {}", arguments.rounds));
-        let engine = turns.engine()?;
-        let python = turns.python_worker(&near)?;
-        let xargs = turns.xargs()?;
-        rounds.push([
-            [python, engine],
-            [turns.python_worker(&far)?, python],
-            [turns.python_sender(&near)?, engine],
-            [turns.rust_worker(client::limits::PREFETCH)?, turns.rust_worker(0)?],
-            [turns.command(&helio)?, xargs],
-            [turns.command_with_results(&helio)?, xargs],
-            [turns.three_pools()?, engine],
-        ]);
-    }
-    let mut objects = Vec::new();
-    let mut rows = Vec::new();
-    for (index, (stage, beside)) in STAGES.into_iter().enumerate() {
-        let [own, limit] =
-            [0, 1].map(|side| median(&mut Vec::from_iter(rounds.iter().map(|round| round[index][side]))));
-        objects.push(json!({ "stage": stage, "per_s": own, "beside": beside, "beside_per_s": limit }));
-        let share = format!("{:.0} %", own / limit * 100.0);
-        rows.push(vec![stage.into(), format!("{own:.0}"), beside.into(), format!("{limit:.0}"), share]);
-    }
+    let medians = rounds::measure(arguments.rounds, |_| {
+        Ok([
+            turns.engine()?,
+            turns.python_worker(&near)?,
+            turns.xargs()?,
+            turns.python_worker(&far)?,
+            turns.python_sender(&near)?,
+            turns.rust_worker(client::limits::PREFETCH)?,
+            turns.rust_worker(0)?,
+            turns.command(&helio)?,
+            turns.command_with_results(&helio)?,
+            turns.three_pools()?,
+        ])
+    })?;
+    let [engine, python, xargs, delayed, sender, rust, no_prefetch, command, results, pools] = medians;
+    let stages = [
+        Comparison { names: ["one Python worker with small results", "bench images"], rates: [python, engine] },
+        Comparison { names: ["the same at a round trip of 20 ms", "on loopback"], rates: [delayed, python] },
+        Comparison { names: ["one Python thread sends", "bench images"], rates: [sender, engine] },
+        Comparison { names: ["one Rust worker with small results", "without prefetch"], rates: [rust, no_prefetch] },
+        Comparison { names: ["helio work --jobs 4 -- wc -c {}", "xargs -P4"], rates: [command, xargs] },
+        Comparison { names: ["the same with --result-to and history", "xargs -P4"], rates: [results, xargs] },
+        Comparison { names: ["three pools in a row that pass on", "bench images"], rates: [pools, engine] },
+    ];
     if arguments.json {
-        shape::print_json(shape::plain(1), json!({ "stages": objects }));
+        shape::print_json(shape::plain(1), json!({ "stages": stages.map(|stage| stage.json("stage")) }));
     } else {
         shape::print(shape::plain(1));
-        say!("{}", table(&["", "images/s", "beside", "images/s", "share"], &rows));
+        Comparison::print(&stages, "images/s");
         say!("medians of {} rounds; lost 0, duplicates 0", arguments.rounds);
     }
     Ok(())

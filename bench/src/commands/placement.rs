@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use hdrhistogram::Histogram;
 use logic::group::state::State;
-use logic::seam::io::{Caller, ConnId, CoreNote, Effect, Input, Now, Room, View};
-use logic::seam::start::ShardStart;
+use logic::seam::io::{Caller, ConnId, CoreNote, Effect, Input, Now, View};
 use logic::shard::Shard;
 use proto::client::{ClientRequest, Target};
 use proto::ids::{ClusterId, CoreId, InboxSeq, Incarnation, LogIndex, NodeId};
@@ -17,8 +16,8 @@ use proto::members::Seat;
 use proto::record::{Record, RecordBody};
 use proto::ring::{Member, Ring};
 
-use crate::harness::shard::{ADDRESS, CORES, shard_config};
-use crate::report::numbers::{histogram, measured_us, record, shown, table};
+use crate::harness::shard::{self, ADDRESS, CORES};
+use crate::report::numbers::{histogram, measured_us, print_table, record, shown};
 
 /// Names whose look-up is measured, few enough to stay in the cache of the CPU.
 const SAMPLE: u64 = 4096;
@@ -71,9 +70,9 @@ pub fn run(arguments: &PlacementArguments) -> Result<(), String> {
         }
     }
     say!("{} clients on {nodes} nodes:\n", arguments.clients);
-    say!("{}", table(&["", "most loaded / fair", "moved when one is lost", "of others", "look-up ns"], &rows));
+    print_table(&["", "most loaded / fair", "moved when one is lost", "of others", "look-up ns"], rows);
     say!("\nHow long a change holds a core:\n");
-    say!("{}", table(&["", "steps", "p50 us", "p99 us", "max us"], &changes(nodes, arguments.receivers)?));
+    print_table(&["", "steps", "p50 us", "p99 us", "max us"], changes(nodes, arguments.receivers)?);
     Ok(())
 }
 
@@ -167,9 +166,8 @@ struct Core {
 impl Core {
     /// With receivers whose home it is.
     fn new(view: &Arc<View>, receivers: u64) -> Result<Core, String> {
-        let start = ShardStart { files: Vec::new(), room: Room { free_bytes: 0 }, group: None };
         let mut effects = Vec::new();
-        let shard = Shard::new(shard_config(), start, NOW, &mut effects).map_err(|error| error.text)?;
+        let shard = shard::start(NOW, &mut effects)?;
         let mut core = Core { shard, effects };
         core.step(Input::Core { from: CoreId(0), note: CoreNote::View(Arc::clone(view)) });
         let at_home = |name: &String| view.ring.home(name).is_some_and(|home| home.core_for(name) == ADDRESS);

@@ -25,11 +25,13 @@ use cluster::ledger::bytes_of;
 use self::cameras::Cameras;
 use self::case::{Case, Destination, Language};
 use self::report::Report;
-use self::results::{Point, Results};
+use self::results::{BUILDS, Point, Results};
 use self::trial::Trial;
 use crate::harness::testbed::check_size;
 use crate::harness::{namespace, programs};
-use crate::report::{chart, output, progress};
+use crate::measure::rounds;
+use crate::report::numbers::print_table;
+use crate::report::{chart, output, page, progress};
 use crate::traffic::python;
 use crate::traffic::sending::Workload;
 
@@ -140,7 +142,7 @@ fn measure_bounds(arguments: &ScalingArguments, programs: Vec<PathBuf>) -> Resul
     };
     let (points, outcome) = measure(arguments, &programs, |case, program| trial.run(case, program));
     if !points.is_empty() {
-        publish(arguments, &Report { trial, programs, rounds: arguments.rounds.into(), points })?;
+        publish(arguments, &programs, &Report { trial, rounds: arguments.rounds.into(), points })?;
     }
     outcome
 }
@@ -159,7 +161,7 @@ fn measure_rates(arguments: &ScalingArguments, bits_per_second: u64, programs: &
     namespace::enter_network()?;
     let (points, outcome) = measure(arguments, programs, |case, program| trial.run(case, program));
     if !points.is_empty() {
-        publish(arguments, &limited::Rates { trial: &trial, programs, rounds: arguments.rounds.into(), points })?;
+        publish(arguments, programs, &limited::Rates { trial: &trial, rounds: arguments.rounds.into(), points })?;
     }
     outcome
 }
@@ -198,8 +200,8 @@ fn measure<Run: Clone>(
     let mut run = 0;
     for (index, &case) in cases.iter().enumerate() {
         let mut point = Point { case, builds: vec![Vec::new(); builds] };
-        // The builds take turns at going first.
-        for build in (index..index + rounds).flat_map(|first| first..first + builds).map(|turn| turn % builds) {
+
+        for build in (index..index + rounds).flat_map(|round| rounds::order(round, builds)) {
             let what = format!("{case}, {}", programs[build].display());
             run += 1;
             progress::stage(format!("run {run} of {runs}: {what}"));
@@ -213,12 +215,27 @@ fn measure<Run: Clone>(
     (points, Ok(()))
 }
 
-fn publish(arguments: &ScalingArguments, results: &dyn Results) -> Result<(), String> {
+fn publish(arguments: &ScalingArguments, programs: &[PathBuf], results: &dyn Results) -> Result<(), String> {
+    let programs = BUILDS.into_iter().zip(programs.iter().map(|path| path.display().to_string()));
+    let head = [vec!["load", "nodes", "cores", "build"], results.head()].concat();
+    let mut remarks = Vec::from_iter(results.legend().iter().map(ToString::to_string));
+    remarks.extend(programs.clone().map(|(build, program)| format!("{build} build: {program}")));
+    remarks.extend(results.warnings());
     if arguments.json {
-        output::say_json(results.json());
+        let mut result = results.json();
+        result["in_flight"] = arguments.in_flight.into();
+        result["image_bytes"] = arguments.size.into();
+        result["copies"] = arguments.copies.into();
+        result["seconds"] = workload(arguments).duration.as_secs_f64().into();
+        result["rounds"] = arguments.rounds.into();
+        result["programs"] = programs.collect();
+        output::say_json(result);
     } else {
-        results.print();
+        say!("{}", results.title());
+        print_table(&head, results.rows());
+        say!("{}", remarks.join("\n"));
     }
-    output::write_file(arguments.html.as_deref(), || results.html())?;
+    let html = || page::html(&results.title(), &results.charts(), &head, &results.rows(), &remarks);
+    output::write_file(arguments.html.as_deref(), html)?;
     output::write_file(arguments.svg.as_deref(), || chart::svg(&results.charts()))
 }

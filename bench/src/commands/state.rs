@@ -21,7 +21,8 @@ use proto::versions::Version;
 
 use self::snapshots::Snapshots;
 use crate::failure::failed;
-use crate::report::numbers::{shown, table};
+use crate::measure::load;
+use crate::report::numbers::{print_table, shown};
 use crate::report::progress;
 
 const NODES: u64 = 3;
@@ -102,7 +103,7 @@ pub fn run(arguments: &StateArguments) -> Result<(), String> {
         snapshots.make(&mut growing.state).map_err(failed("a snapshot"))
     };
     measured(&mut rows, "undelivered images", arguments.images, |count| send(0..count))?;
-    say!("{}", table(&["what", "count", "bytes each", "MB", "seconds"], &rows));
+    print_table(&["what", "count", "bytes each", "MB", "seconds"], rows);
     let further = arguments.images.clamp(1, FURTHER);
     let (bytes, longest) = send(arguments.images..arguments.images + further)?;
     say!(
@@ -128,7 +129,7 @@ fn measured<T>(
     count: u64,
     grow: impl FnOnce(u64) -> Result<T, String>,
 ) -> Result<T, String> {
-    let resident = || crate::measure::load::figure(std::process::id(), "status", "RssAnon:") << 10;
+    let resident = || load::memory_kib(std::process::id()) << 10;
     progress::stage(what);
     let before = resident();
     let began = Instant::now();

@@ -11,7 +11,8 @@ use serde_json::json;
 use crate::harness::programs;
 use crate::harness::testbed::{Gateways, Layout, RECEIVER, Testbed, check_size};
 use crate::measure::load::Snapshot;
-use crate::report::numbers::{median, round, table};
+use crate::measure::rounds;
+use crate::report::numbers::{print_table, round};
 use crate::report::{progress, shape};
 use crate::traffic::receiving::beside_receiver;
 use crate::traffic::sending::post_to;
@@ -58,13 +59,13 @@ pub fn run(arguments: &UploadsArguments) -> Result<(), String> {
         let mut turns = vec![Vec::new(); testbeds.len()];
         for number in 0..=arguments.rounds {
             progress::stage(format!("{size} bytes, round {number} of {}", arguments.rounds));
-            // The builds take turns at going first.
-            for build in (0..testbeds.len()).map(|turn| (turn + usize::from(number)) % testbeds.len()) {
+
+            for build in rounds::order(number.into(), testbeds.len()) {
                 turns[build].push(turn(&testbeds[build], arguments, &image)?);
             }
         }
         for (build, turns) in ["this", "other"].into_iter().zip(turns) {
-            let [rate, cpu_us] = [0, 1].map(|at| median(&mut Vec::from_iter(turns[1..].iter().map(|turn| turn[at]))));
+            let [rate, cpu_us] = rounds::medians(turns.into_iter().skip(1).map(Ok))?;
             rows.push(vec![size.to_string(), build.to_owned(), format!("{rate:.0}"), format!("{cpu_us:.0}")]);
             results.push(json!({
                 "image_bytes": size, "build": build, "images_per_second": round(rate), "node_cpu_us": round(cpu_us),
@@ -77,7 +78,7 @@ pub fn run(arguments: &UploadsArguments) -> Result<(), String> {
     } else {
         shape::print(shape);
         say!("connections={} rounds={}", arguments.connections, arguments.rounds);
-        say!("{}", table(&["bytes", "build", "uploads/s", "CPU us of the node for each"], &rows));
+        print_table(&["bytes", "build", "uploads/s", "CPU us of the node for each"], rows);
     }
     Ok(())
 }

@@ -16,14 +16,13 @@ use proto::ids::InboxSeq;
 use crate::failure::failed;
 use crate::harness::programs;
 use crate::harness::testbed::{AS_DEPLOYED, Layout, PATIENCE, RECEIVER, Testbed};
-use crate::report::numbers::{median, table};
+use crate::measure::{load, rounds};
+use crate::report::numbers::{median, print_table};
 use crate::report::{progress, shape};
 
 const SETTLE: Duration = Duration::from_millis(200);
 const NEW_FILES: u64 = 50;
 const DROP_EVERY: usize = 20_000;
-/// Of the times in `/proc`.
-const TICKS_A_SECOND: f64 = 100.0;
 
 /// `bench watch`. Starts three nodes on loopback. Exit code 1 unless each file was accepted once.
 #[derive(Args, Debug)]
@@ -70,39 +69,18 @@ pub fn run(arguments: &WatchArguments) -> Result<(), String> {
     shape::print(testbed.shape);
     testbed.register(&[RECEIVER])?;
     let mut turns = Turns { helio, client: testbed.client()?, testbed };
-    let mut rates: [Vec<f64>; 3] = Default::default();
-    for round in 0..=arguments.rounds {
-        progress::stage(format!("a backlog, round {round} of {}", arguments.rounds));
-        let source = turns.write(&format!("backlog-{round}"), 0..arguments.files, 256 << 10)?;
-        for (rates, flags) in rates.iter_mut().zip([&[][..], &["--watch"], &["--watch", "--remove"]]) {
-            let (since, mut sending) =
-                (Instant::now(), turns.send(&source, &format!("journal-{round}-{}", flags.len()), flags)?);
-            sending.wait_for(arguments.files)?;
-            while flags.contains(&"--remove") && has_files(&source) && since.elapsed() < PATIENCE {
-                sleep(Duration::from_millis(1));
-            }
-            // The first round prepares files, connections and caches.
-            rates.extend((round > 0).then(|| arguments.files as f64 / since.elapsed().as_secs_f64()));
-            turns.empty_inbox(arguments.files)?;
-        }
-    }
-    let [plain, watched, removed] = rates.map(|mut rates| median(&mut rates));
-    let row =
-        |name: &str, rate: f64| vec![name.to_owned(), format!("{rate:.0}"), format!("{:.0} %", rate / plain * 100.0)];
-    say!(
-        "{}",
-        table(
-            &["backlog", "files/s", "share"],
-            &[row("helio send", plain), row("--watch", watched), row("--watch --remove", removed)]
-        )
-    );
+    turns.backlog(arguments, 0)?; // Files, connections and caches are ready after this.
+    let rates = rounds::medians((1..=arguments.rounds).map(|round| turns.backlog(arguments, round)))?;
+    let rows = ["helio send", "--watch", "--watch --remove"]
+        .into_iter()
+        .zip(rates)
+        .map(|(name, rate)| vec![name.to_owned(), format!("{rate:.0}"), format!("{:.0} %", rate / rates[0] * 100.0)]);
+    print_table(&["backlog", "files/s", "share"], rows);
     progress::stage("new files, and files that stay");
-    let mut delays = turns.delays()?;
+    let delays = turns.delays()?;
     let longest = delays.iter().copied().fold(0.0, f64::max);
-    say!(
-        "{NEW_FILES} new files were accepted {:.0} ms after the settling time, at most {longest:.0} ms\n",
-        median(&mut delays)
-    );
+    let middle = median(delays);
+    say!("{NEW_FILES} new files were accepted {middle:.0} ms after the settling time, at most {longest:.0} ms\n");
     let mut staying = arguments.staying.clone();
     staying.sort_unstable();
     let earlier = [0].into_iter().chain(staying.clone());
@@ -110,7 +88,7 @@ pub fn run(arguments: &WatchArguments) -> Result<(), String> {
         .zip(staying)
         .map(|(had, count)| turns.stay(had..count, arguments.scans))
         .collect::<Result<Vec<_>, _>>()?;
-    say!("{}", table(&["files that stay", "memory, MiB", "bytes each", "scan, s", "µs each", "idle CPU"], &rows));
+    print_table(&["files that stay", "memory, MiB", "bytes each", "scan, s", "µs each", "idle CPU"], rows);
     say!("lost 0, duplicates 0");
     Ok(())
 }
@@ -164,6 +142,23 @@ impl Turns {
         Ok(())
     }
 
+    /// Files a second of `helio send`, with `--watch`, and with `--watch --remove`.
+    fn backlog(&mut self, arguments: &WatchArguments, round: u64) -> Result<[f64; 3], String> {
+        progress::stage(format!("a backlog, round {round} of {}", arguments.rounds));
+        let source = self.write(&format!("backlog-{round}"), 0..arguments.files, 256 << 10)?;
+        let mut rate = |flags: &[&str]| {
+            let since = Instant::now();
+            let mut sending = self.send(&source, &format!("journal-{round}-{}", flags.len()), flags)?;
+            sending.wait_for(arguments.files)?;
+            while flags.contains(&"--remove") && has_files(&source) && since.elapsed() < PATIENCE {
+                sleep(Duration::from_millis(1));
+            }
+            let rate = arguments.files as f64 / since.elapsed().as_secs_f64();
+            self.empty_inbox(arguments.files).map(|()| rate)
+        };
+        Ok([rate(&[])?, rate(&["--watch"])?, rate(&["--watch", "--remove"])?])
+    }
+
     /// Milliseconds from the end of each file's settling to its acceptance.
     fn delays(&mut self) -> Result<Vec<f64>, String> {
         let source = self.write("new", 0..1, 1)?;
@@ -194,23 +189,21 @@ impl Turns {
         let metrics = self.path("journal-staying/metrics.prom");
         fs::remove_file(&metrics).map_err(failed("metrics"))?;
         let sending = self.send(&source, "journal-staying", &["--watch"])?;
-        let process = PathBuf::from(format!("/proc/{}", sending.process.id()));
+        let process = sending.process.id();
         let mut moments = Vec::new();
         for scan in [1, 1 + scans] {
             let since = Instant::now();
-            while number_in(&metrics, "heliograph_watch_scans_total", 1).is_none_or(|found| found < scan as f64) {
+            while number_in(&metrics, "heliograph_watch_scans_total").is_none_or(|found| found < scan as f64) {
                 if since.elapsed() > PATIENCE * 10 * scans as u32 {
                     return Err("the watcher does not scan".to_owned());
                 }
                 sleep(Duration::from_millis(100));
             }
-            let ticks: Option<f64> =
-                [13, 14].into_iter().map(|field| number_in(&process.join("stat"), "", field)).sum();
-            moments.push((Instant::now(), ticks.ok_or("the watcher has ended")?));
+            moments.push((Instant::now(), load::ticks(process).ok_or("the watcher has ended")? as f64));
         }
-        let share = (moments[1].1 - moments[0].1) / TICKS_A_SECOND / (moments[1].0 - moments[0].0).as_secs_f64();
-        let kib = number_in(&process.join("status"), "VmRSS:", 1).ok_or("the watcher has ended")?;
-        let scan = number_in(&metrics, "heliograph_watch_scan_seconds", 1).ok_or("the metrics are gone")?;
+        let share = (moments[1].1 - moments[0].1) * load::TICK_US / 1e6 / (moments[1].0 - moments[0].0).as_secs_f64();
+        let kib = load::figure(process, "status", "VmRSS:") as f64;
+        let scan = number_in(&metrics, "heliograph_watch_scan_seconds").ok_or("the metrics are gone")?;
         let dropped = self.client.inbox(RECEIVER).map_err(failed(RECEIVER))?.acked.0 - first;
         self.empty_inbox(count - numbers.start - dropped)?;
         let each = |all: f64| all / count as f64;
@@ -228,27 +221,16 @@ impl Turns {
 impl Sending {
     /// Until so many more files are reported as accepted.
     fn wait_for(&mut self, count: u64) -> Result<(), String> {
-        let found = self
-            .lines
-            .by_ref()
-            .map_while(Result::ok)
-            .filter(|line| line.contains(": accepted as "))
-            .take(count as usize)
-            .count();
+        let lines = self.lines.by_ref().map_while(Result::ok);
+        let found = lines.filter(|line| line.contains(": accepted as ")).take(count as usize).count();
         if found as u64 == count { Ok(()) } else { Err(format!("helio send ended after {found} of {count} files")) }
     }
 }
 
-/// A word of the first line that begins like that.
-fn number_in(file: &Path, start: &str, word: usize) -> Option<f64> {
-    fs::read_to_string(file)
-        .ok()?
-        .lines()
-        .find(|line| line.starts_with(start))?
-        .split_whitespace()
-        .nth(word)?
-        .parse()
-        .ok()
+/// The value of a metric in a file for Prometheus.
+fn number_in(file: &Path, metric: &str) -> Option<f64> {
+    let text = fs::read_to_string(file).ok()?;
+    text.lines().find(|line| line.starts_with(metric))?.split_whitespace().nth(1)?.parse().ok()
 }
 
 /// Whether a subfolder has any.

@@ -1,15 +1,17 @@
 //! One core of a node that runs inside this process, without a cluster.
 
-use logic::seam::start::{Beginning, ShardConfig};
+use logic::seam::io::{Effect, Now, Room};
+use logic::seam::start::{Beginning, ShardConfig, ShardStart};
+use logic::shard::Shard;
 use proto::ids::{Address, CoreId, NodeId};
 use proto::versions::Version;
 
 pub const ADDRESS: Address = Address { node: NodeId(1), core: CoreId(1) };
 pub const CORES: u16 = 2;
 
-/// That of a core without the replicated state.
-pub fn shard_config() -> ShardConfig {
-    ShardConfig {
+/// A core without the replicated state.
+pub fn start(now: Now, effects: &mut Vec<Effect>) -> Result<Shard, String> {
+    let config = ShardConfig {
         address: ADDRESS,
         cores: CORES,
         entropy: [1; 4],
@@ -29,5 +31,7 @@ pub fn shard_config() -> ShardConfig {
         beginning: Beginning::Forms,
         version: Version::OWN,
         directory: 0,
-    }
+    };
+    let start = ShardStart { files: Vec::new(), room: Room::default(), group: None };
+    Shard::new(config, start, now, effects).map_err(|error| error.text)
 }

@@ -19,7 +19,7 @@ use cluster::ledger::bytes_of;
 use proto::limits::{BLOCK_BYTES, CHUNK_BYTES_MAX};
 use rustix::fs::{FallocateFlags, OFlags, fallocate};
 
-use super::loopback::pair;
+use super::loopback::{pair, read_count, write_count};
 
 const FILE_BYTES: usize = 64 << 20;
 const FRESH_BYTES_MAX: usize = 1 << 30;
@@ -227,15 +227,6 @@ fn bytes_in(buffers: &[Filled<'_>]) -> usize {
 fn aligned(memory: &mut [u8]) -> &mut [u8] {
     let skipped = memory.as_ptr().align_offset(BLOCK_BYTES);
     &mut memory[skipped..]
-}
-
-fn write_count(mut socket: &TcpStream, count: usize) -> io::Result<()> {
-    socket.write_all(&count.to_ne_bytes())
-}
-
-fn read_count(mut socket: &TcpStream) -> io::Result<usize> {
-    let mut bytes = [0; size_of::<usize>()];
-    socket.read_exact(&mut bytes).map(|()| usize::from_ne_bytes(bytes))
 }
 
 #[cfg(test)]

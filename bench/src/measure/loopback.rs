@@ -85,3 +85,12 @@ pub fn pair() -> io::Result<(TcpStream, TcpStream)> {
 pub fn join<T>(thread: thread::JoinHandle<io::Result<T>>) -> io::Result<T> {
     thread.join().unwrap_or_else(|_| Err(io::Error::other("the other thread ended unexpectedly")))
 }
+
+pub fn write_count(mut socket: &TcpStream, count: usize) -> io::Result<()> {
+    socket.write_all(&count.to_ne_bytes())
+}
+
+pub fn read_count(mut socket: &TcpStream) -> io::Result<usize> {
+    let mut bytes = [0; size_of::<usize>()];
+    socket.read_exact(&mut bytes).map(|()| usize::from_ne_bytes(bytes))
+}

@@ -7,7 +7,7 @@ use std::ops::Add;
 
 use serde_json::{Value, json};
 
-use crate::report::numbers::{round, shown, table};
+use crate::report::numbers::{print_table, round, shown};
 
 /// Threads with less than one in so many parts of all time share a row of the table.
 const LISTED_PARTS: f64 = 200.0;
@@ -88,7 +88,7 @@ impl Threads {
             let us: f64 = others.iter().map(|cost| cost.us).sum();
             rows.push(vec![format!("{} others", others.len()), "-".to_owned(), shown(Some(us), 1)]);
         }
-        say!("{}", table(&[title, "id", "CPU us for each image"], &rows));
+        print_table(&[title, "id", "CPU us for each image"], rows);
         say!("the busiest thread bounds the rate at {:.0} images/s", 1e6 / busiest.us);
     }
 

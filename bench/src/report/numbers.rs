@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clap::ValueEnum;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
@@ -20,8 +21,9 @@ pub fn record(histogram: &mut Histogram<u64>, duration: Duration) {
     histogram.saturating_record(u64::try_from(duration.as_nanos()).unwrap_or(NANOS_MAX));
 }
 
-/// The percentiles that are shown.
-pub const PERCENTILES: [(&str, f64); 4] = [("p50", 50.0), ("p90", 90.0), ("p99", 99.0), ("p99.9", 99.9)];
+/// The percentiles that are shown, with the maximum.
+pub const PERCENTILES: [(&str, f64); 5] =
+    [("p50", 50.0), ("p90", 90.0), ("p99", 99.0), ("p99.9", 99.9), ("max", 100.0)];
 
 /// Microseconds at a percentile.
 pub fn at_us(histogram: &Histogram<u64>, percentile: f64) -> f64 {
@@ -45,19 +47,25 @@ pub fn shown(value: Option<f64>, decimals: usize) -> String {
 
 /// The percentiles and the maximum, in microseconds.
 pub fn percentiles_json(histogram: &Histogram<u64>) -> Value {
-    let mut value = serde_json::Map::new();
-    for (name, percentile) in PERCENTILES {
-        value.insert(format!("{name}_us"), json!(round(at_us(histogram, percentile))));
-    }
-    value.insert("max_us".into(), json!(round(histogram.max() as f64 / 1e3)));
-    value.insert("count".into(), json!(histogram.len()));
-    Value::Object(value)
+    percentiles_json_of(histogram.len(), |percentile| at_us(histogram, percentile))
 }
 
-/// The middle one of some rates.
-pub fn median(rates: &mut [f64]) -> f64 {
-    rates.sort_by(f64::total_cmp);
-    rates[rates.len() / 2]
+/// The same for so many samples that are kept in another way.
+pub fn percentiles_json_of(count: u64, us_at: impl Fn(f64) -> f64) -> Value {
+    let figures = PERCENTILES.map(|(name, percentile)| (format!("{name}_us"), json!(round(us_at(percentile)))));
+    figures.into_iter().chain([("count".to_owned(), json!(count))]).collect()
+}
+
+/// The middle one of some figures; not a number if there are none.
+pub fn median(figures: impl IntoIterator<Item = f64>) -> f64 {
+    let mut figures = Vec::from_iter(figures);
+    figures.sort_by(f64::total_cmp);
+    figures.get(figures.len() / 2).copied().unwrap_or(f64::NAN)
+}
+
+/// As on the command line.
+pub fn name_of(value: &impl ValueEnum) -> String {
+    value.to_possible_value().expect("no variant is skipped").get_name().to_owned()
 }
 
 /// Rounds to one decimal: measurements are no more precise.
@@ -65,8 +73,9 @@ pub fn round(value: f64) -> f64 {
     (value * 10.0).round() / 10.0
 }
 
-/// A table as text: the first column is aligned to the left, the others to the right.
-pub fn table(head: &[&str], rows: &[Vec<String>]) -> String {
+/// The first column is aligned to the left, the others to the right.
+pub fn print_table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
+    let rows = Vec::from_iter(rows);
     let width = |column: usize| {
         rows.iter().map(|row| row[column].chars().count()).chain([head[column].chars().count()]).max().unwrap_or(0)
     };
@@ -78,8 +87,8 @@ pub fn table(head: &[&str], rows: &[Vec<String>]) -> String {
         });
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };
-    let body = rows.iter().map(|row| line(row.iter().map(String::as_str).collect()));
-    std::iter::once(line(head.to_vec())).chain(body).collect::<Vec<_>>().join("\n")
+    say!("{}", line(head.to_vec()));
+    rows.iter().for_each(|row| say!("{}", line(row.iter().map(String::as_str).collect())));
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::report::chart::{Axis, Chart, Line, Style};
-use crate::report::numbers::{round, shown, table};
+use crate::report::numbers::{print_table, round, shown};
 
 /// Titles and keys of `Turnover::figures`.
 const FIGURES: [(&str, &str); 6] = [
@@ -22,13 +22,13 @@ pub struct Turnover {
     pub fault: &'static str,
 }
 
-pub fn text(turnovers: &[Turnover]) -> String {
+pub fn print(turnovers: &[Turnover]) {
     let head = Vec::from_iter(["turnover"].into_iter().chain(FIGURES.map(|(title, _)| title)).chain(["fault"]));
     let rows = (1..).zip(turnovers).map(|(number, Turnover { figures, fault }): (u32, _)| {
         let figures = figures.map(|figure| shown(figure, 0));
         [number.to_string()].into_iter().chain(figures).chain([(*fault).to_owned()]).collect()
     });
-    table(&head, &Vec::from_iter(rows))
+    print_table(&head, rows);
 }
 
 pub fn json(turnovers: &[Turnover]) -> Value {

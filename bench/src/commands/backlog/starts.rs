@@ -12,7 +12,7 @@ use proto::limits::SECTOR_BYTES;
 use rustix::fs::{Advice, fadvise};
 
 use crate::failure::failed;
-use crate::report::numbers::{shown, table};
+use crate::report::numbers::{print_table, shown};
 
 const PATIENCE: Duration = Duration::from_secs(600);
 
@@ -44,13 +44,8 @@ pub fn measure(cluster: &mut Cluster) -> Result<(), String> {
         let share = shown((read > 0).then(|| read as f64 * 100.0 / closed as f64), 2);
         rows.push(vec![number.to_string(), answers, serves, (closed >> 20).to_string(), share]);
     }
-    say!(
-        "{}",
-        table(
-            &["after kill -9, node", "answers, s", "has all images, s", "closed files, MB", "read of them, %"],
-            &rows
-        )
-    );
+    let head = ["after kill -9, node", "answers, s", "has all images, s", "closed files, MB", "read of them, %"];
+    print_table(&head, rows);
     cluster.wait_ready(PATIENCE).map(drop).map_err(failed("starting"))
 }
 

@@ -44,7 +44,7 @@ struct Log {
 
 struct Follower {
     stream: TcpStream,
-    durable_bytes: u64,
+    durable_bytes: usize,
 }
 
 impl Baseline {
@@ -76,7 +76,7 @@ impl Service for Baseline {
         // A socket's own timeout is rounded to the kernel's ticks.
         let timeout = Timespec::try_from(timeout).map_err(io::Error::other)?;
         if retry_on_intr(|| poll(&mut [PollFd::new(&self.leader, PollFlags::IN)], Some(&timeout)))? > 0 {
-            let committed = read_count(&self.leader)? / self.record_bytes as u64;
+            let committed = (loopback::read_count(&self.leader)? / self.record_bytes) as u64;
             answers.extend((self.answered_upto + 1..=committed).map(|id| Answer { id, refusal: None }));
             self.answered_upto = committed;
         }
@@ -113,9 +113,9 @@ fn serve(log: Log, mut source: TcpStream, mut followers: Vec<Follower>) -> io::R
             begin.send(()).map_err(io::Error::other)?;
             segment.write_only(bytes)?;
             finished.recv().map_err(io::Error::other)??;
-            durable_bytes += bytes as u64;
+            durable_bytes += bytes;
             wait_for_one(&mut followers, durable_bytes)?;
-            source.write_all(&durable_bytes.to_le_bytes())?;
+            loopback::write_count(&source, durable_bytes)?;
         }
         // Closing with an unread answer would reset the slower follower's connection.
         followers.chunks_mut(1).try_for_each(|follower| wait_for_one(follower, durable_bytes))
@@ -123,20 +123,14 @@ fn serve(log: Log, mut source: TcpStream, mut followers: Vec<Follower>) -> io::R
 }
 
 /// Waits until a follower has so many bytes on disk, unless there are no followers.
-fn wait_for_one(followers: &mut [Follower], bytes: u64) -> io::Result<()> {
+fn wait_for_one(followers: &mut [Follower], bytes: usize) -> io::Result<()> {
     while followers.iter().map(|follower| follower.durable_bytes).max().is_some_and(|most| most < bytes) {
         let mut sockets = Vec::from_iter(followers.iter().map(|follower| PollFd::new(&follower.stream, PollFlags::IN)));
         retry_on_intr(|| poll(&mut sockets, None))?;
         let events = Vec::from_iter(sockets.iter().map(PollFd::revents));
         for (follower, _) in followers.iter_mut().zip(events).filter(|(_, events)| !events.is_empty()) {
-            follower.durable_bytes = read_count(&follower.stream)?;
+            follower.durable_bytes = loopback::read_count(&follower.stream)?;
         }
     }
     Ok(())
-}
-
-fn read_count(mut stream: &TcpStream) -> io::Result<u64> {
-    let mut bytes = [0; 8];
-    stream.read_exact(&mut bytes)?;
-    Ok(u64::from_le_bytes(bytes))
 }

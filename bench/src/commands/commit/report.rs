@@ -8,7 +8,7 @@ use super::generator::{Outcome, Plan};
 use super::intervals;
 use crate::measure::load::Load;
 use crate::report::chart::{Axis, Line, Style};
-use crate::report::numbers::{PERCENTILES, at_us, measured_us, percentiles_json, round, shown, table};
+use crate::report::numbers::{PERCENTILES, at_us, measured_us, percentiles_json, print_table, round, shown};
 use crate::report::{page, shape};
 
 /// Bars are thresholds that only the JSON output has. This one: with 1 request in flight, p50 may be this many times
@@ -28,7 +28,7 @@ const HEAD: [&str; 12] =
 pub struct Report {
     pub shape: Shape,
     pub size: usize,
-    pub via: &'static str,
+    pub via: String,
     pub seconds: f64,
     pub has_started_nodes: bool,
     /// Before and after the steps.
@@ -95,7 +95,7 @@ impl Report {
     pub fn print(&self) {
         shape::print(self.shape);
         say!("{}; latencies in microseconds", self.title());
-        say!("{}", table(&HEAD, &self.rows()));
+        print_table(&HEAD, self.rows());
         say!("{}", self.remarks().join("\n"));
     }
 
@@ -173,7 +173,7 @@ impl Report {
             let mut row = vec![plan.to_string(), side.to_owned(), latencies.len().to_string()];
             row.push(shown(Some(outcome.per_second), 0));
             row.extend(PERCENTILES.map(|(_, percentile)| shown(measured_us(latencies, percentile), 0)));
-            row.push(shown(measured_us(latencies, 100.0), 0));
+
             row.extend([outcome.refused.to_string(), format!("{}%", round(load.ours * 100.0)), load.others_percent()]);
             row
         });

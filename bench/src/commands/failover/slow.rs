@@ -20,7 +20,7 @@ use crate::failure::{failed, text};
 use crate::harness::namespace;
 use crate::harness::testbed::{Layout, Testbed};
 use crate::parallel;
-use crate::report::numbers::{at_us, histogram, percentiles_json, round, table};
+use crate::report::numbers::{at_us, histogram, name_of, percentiles_json, print_table, round};
 use crate::report::{progress, shape};
 use crate::traffic::audit::Audit;
 use crate::traffic::stream::{self, Plan};
@@ -68,7 +68,7 @@ struct Phase {
 
 struct Series {
     victim: &'static str,
-    way: &'static str,
+    way: String,
     is_marked: bool, // the status names the node as slow, and no other
     healthy: Phase,
     slowed: Phase,
@@ -140,8 +140,7 @@ fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, Strin
     volumes.iter().for_each(|volume| volume.drive().delay_flushes(Duration::ZERO));
     testbed.cluster.kill_together(&testbed.cluster.running()).map_err(text)?;
     volumes.into_iter().try_for_each(Volume::unmount).map_err(text)?;
-    let (victim, way) = (if leads { "leader" } else { "follower" }, if way == Way::Disk { "disk" } else { "pauses" });
-    Ok(Series { victim, way, is_marked, healthy, slowed })
+    Ok(Series { victim: if leads { "leader" } else { "follower" }, way: name_of(&way), is_marked, healthy, slowed })
 }
 
 /// A filesystem for one node, on a drive that can be slowed.
@@ -219,6 +218,6 @@ fn print(arguments: &Arguments, series: &[Series], audit: Audit) {
         cells
     };
     let head = ["slowed", "accepted", "slowed", "times", "delivered", "slowed", "times", "in status"];
-    say!("{}", table(&head, &series.iter().map(row).collect::<Vec<_>>()));
+    print_table(&head, series.iter().map(row));
     say!("audit of every image: {audit}");
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::linux::fs::MetadataExt;
 use std::path::Path;
 
-use crate::measure::load::TICK_US;
+use crate::measure::load::{TICK_US, ticks};
 
 /// What the machine did during a step.
 #[derive(Clone, Copy, Default)]
@@ -18,11 +18,6 @@ pub(super) struct Counts {
 
 impl Counts {
     pub(super) fn now(nodes: &[u32], dir: &Path) -> Counts {
-        let ticks = |pid: &u32| {
-            let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-            let mut fields = text[text.rfind(')')? + 1..].split_whitespace().skip(11);
-            Some(fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?)
-        };
         let device = fs::metadata(dir).map_or(0, |found| found.st_dev());
         let (major, minor) = ((device >> 8) & 0xfff, (device & 0xff) | ((device >> 12) & 0xfff00));
         let numbers = |path: String| -> Vec<u64> {
@@ -32,8 +27,8 @@ impl Counts {
         let disk = numbers(format!("/sys/dev/block/{major}:{minor}/stat"));
         let loopback = numbers("/sys/class/net/lo/statistics/tx_packets".to_owned());
         Counts {
-            cpu_ticks: nodes.iter().filter_map(ticks).sum(),
-            client_ticks: ticks(&std::process::id()).unwrap_or(0),
+            cpu_ticks: nodes.iter().copied().filter_map(ticks).sum(),
+            client_ticks: ticks(std::process::id()).unwrap_or(0),
             writes: disk.get(4).copied().unwrap_or(0),
             flushes: disk.get(15).copied().unwrap_or(0),
             packets: loopback.first().copied().unwrap_or(0),

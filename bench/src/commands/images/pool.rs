@@ -11,12 +11,13 @@ use serde_json::json;
 
 use crate::failure::failed;
 use crate::harness::names::{Kind, Names};
+use crate::measure::rounds;
 use crate::parallel;
-use crate::report::numbers::{median, table};
-use crate::report::{progress, shape};
+use crate::report::numbers::{median, print_table};
+use crate::report::shape;
 use crate::traffic::receiving::take_until;
 
-const ROUNDS: usize = 3;
+const ROUNDS: u64 = 3;
 /// Images between the sender and those who take them.
 const IN_FLIGHT: usize = 64;
 /// The pool's share of the ordered rate, and how many times as long an idle worker may wait.
@@ -42,16 +43,17 @@ pub fn compare(
     names.register(&inboxes[0], Kind::Ordered)?;
     names.register(&inboxes[1], Kind::Pool)?;
     let time = Duration::from_secs_f64(seconds);
-    let mut found: [[Vec<f64>; 2]; 2] = Default::default();
-    for round in 1..=ROUNDS {
-        progress::stage(format!("round {round} of {ROUNDS}"));
-        for ((name, workers), [rates, times]) in inboxes.iter().zip([0, workers]).zip(&mut found) {
-            let turn = Turn { options, contents, name, workers };
-            rates.push(turn.run(IN_FLIGHT, time)?.len() as f64 / seconds);
-            times.push(median(&mut turn.run(1, time / 4)?));
-        }
-    }
-    let [ordered, pool] = found.map(|figures| figures.map(|mut figure| median(&mut figure)));
+    let rate_and_wait = |name, workers| {
+        let turn = Turn { options, contents, name, workers };
+        Ok::<_, String>((turn.run(IN_FLIGHT, time)?.len() as f64 / seconds, median(turn.run(1, time / 4)?)))
+    };
+    let [rate, ms, pool_rate, pool_ms] = rounds::measure(ROUNDS, |_| {
+        let (rate, ms) = rate_and_wait(&inboxes[0], 0)?;
+        let (pool_rate, pool_ms) = rate_and_wait(&inboxes[1], workers)?;
+        Ok([rate, ms, pool_rate, pool_ms])
+    })?;
+    let ordered = [rate, ms];
+    let pool = [pool_rate, pool_ms];
     if is_json {
         let of = |[per_s, idle_ms]: [f64; 2]| json!({ "per_s": per_s, "idle_p50_ms": idle_ms });
         shape::print_json(shape, json!({ "workers": workers, "ordered": of(ordered), "pool": of(pool), "bars": BARS }));
@@ -60,7 +62,7 @@ pub fn compare(
     let row = |who: String, [rate, ms]: [f64; 2]| vec![who, format!("{rate:.0}"), format!("{ms:.2}")];
     let rows = [row("one ordered receiver".to_owned(), ordered), row(format!("{workers} workers"), pool)];
     shape::print(shape);
-    say!("{}", table(&["", "images/s", "p50 ms until an idle one has it"], &rows));
+    print_table(&["", "images/s", "p50 ms until an idle one has it"], rows);
     let percent = pool[0] / ordered[0] * 100.0;
     let times = pool[1] / ordered[1];
     say!("the workers reach {percent:.0} % of the rate, and wait {times:.2} times as long");

@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 
 use crate::failure::failed;
 use crate::harness::names::Names;
-use crate::report::numbers::{median, round, table};
+use crate::measure::rounds;
+use crate::report::numbers::{median, print_table, round};
 use crate::report::{progress, shape};
 use crate::traffic::stream::{self, Plan};
 
@@ -68,13 +69,13 @@ fn measure(options: &Options, plan: &Plan, ways: &[(&'static str, String)], rule
     };
     rate_of(&ways[0].1, plan.duration)?; // warms up
     let mut rates = vec![Vec::new(); ways.len()];
-    for at in (0..ROUNDS).flat_map(|first| first..first + ways.len()).map(|at| at % ways.len()) {
+    for at in (0..ROUNDS).flat_map(|round| rounds::order(round, ways.len())) {
         progress::stage(format!("{} in flight, round {} of {ROUNDS}", plan.in_flight, rates[at].len() + 1));
         rates[at].push(rate_of(&ways[at].1, plan.duration)?);
     }
     let steps = ways.iter().zip(&rates).map(|((way, _), own)| {
-        let mut percents = Vec::from_iter(own.iter().zip(&rates[0]).map(|(own, direct)| 100.0 * own / direct));
-        Step { in_flight: plan.in_flight, way, rate: median(&mut own.clone()), percent: median(&mut percents) }
+        let percents = own.iter().zip(&rates[0]).map(|(own, direct)| 100.0 * own / direct);
+        Step { in_flight: plan.in_flight, way, rate: median(own.clone()), percent: median(percents) }
     });
     Ok(steps.collect())
 }
@@ -125,5 +126,5 @@ fn print(shape: Shape, steps: &[Step], rules: u16, is_json: bool) {
     });
     shape::print(shape);
     say!("{rules} rules, medians of {ROUNDS} rounds; the target is 90 % of the direct rate");
-    say!("{}", table(&["in flight", "", "images/s", "of direct"], &Vec::from_iter(rows)));
+    print_table(&["in flight", "", "images/s", "of direct"], rows);
 }

@@ -16,8 +16,9 @@ use crate::harness::names::{Kind, Names};
 use crate::harness::programs;
 use crate::harness::testbed::Testbed;
 use crate::measure::leader::{self, Role};
+use crate::measure::rounds;
 use crate::parallel;
-use crate::report::numbers::{measured_us, shown, table};
+use crate::report::numbers::{measured_us, print_table, shown};
 use crate::report::{progress, shape};
 use crate::traffic::stream::{self, Outcome, Plan};
 
@@ -66,7 +67,7 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
         let mut turns = vec![Vec::new(); builds.len()];
         for turn in 0..usize::from(arguments.turns) {
             progress::stage(format!("{in_flight} in flight, turn {} of {}", turn + 1, arguments.turns));
-            for at in (turn..turn + builds.len()).map(|at| at % builds.len()) {
+            for at in rounds::order(turn, builds.len()) {
                 let build = &builds[at];
                 let (light, receivers) =
                     build.receivers[turn % build.receivers.len()].split_last().expect("two or more");
@@ -159,7 +160,8 @@ impl Step {
             }
             Some(row)
         });
-        say!("\n{}", table(&Vec::from_iter(head.iter().map(String::as_str)), &Vec::from_iter(rows)));
+        say!("");
+        print_table(&Vec::from_iter(head.iter().map(String::as_str)), rows);
     }
 
     fn json(&self, builds: &[Build]) -> Value {

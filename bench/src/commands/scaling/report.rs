@@ -1,18 +1,14 @@
 //! The results of `bench scaling`: as text, JSON, a plot and a page.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
-use cluster::Shape;
 use serde_json::{Value, json};
 
-use super::case::{Case, name_of};
 use super::costs::Costs;
 use super::results::{self, BUILDS, Results};
 use super::trial::Trial;
 use crate::report::chart::{Axis, Chart, Line, Style};
-use crate::report::numbers::{median, round, shown, table};
-use crate::report::{page, shape};
+use crate::report::numbers::{round, shown};
 
 type Point = results::Point<Costs>;
 
@@ -34,32 +30,20 @@ struct Figure {
 
 pub struct Report {
     pub trial: Trial,
-    pub programs: Vec<PathBuf>,
+
     pub rounds: usize,
     /// In the order of their cases.
     pub points: Vec<Point>,
 }
 
 impl Point {
-    fn median(&self, build: usize, of: fn(&Costs) -> Option<f64>) -> Option<f64> {
-        let mut values = Vec::from_iter(self.builds.get(build)?.iter().filter_map(of));
-        (!values.is_empty()).then(|| median(&mut values))
-    }
-
     /// Of the other build's figure.
     fn percent(&self, figure: &Figure) -> Option<f64> {
         Some(100.0 * self.median(0, figure.of)? / self.median(1, figure.of)?)
     }
 
-    fn row(&self, build: &str, cell: impl Fn(&Figure) -> String) -> Vec<String> {
-        let case = [self.case.load(), self.case.nodes.to_string(), self.case.cores.to_string(), build.to_owned()];
-        case.into_iter().chain(FIGURES.iter().map(cell)).collect()
-    }
-
     fn json(&self) -> Value {
-        let Case { to, from, nodes, cores } = self.case;
-        let shape = shape::json(Shape { nodes, cores, has_keys: true, has_history: true, drives: 1 });
-        let mut point = json!({ "to": name_of(&to), "from": name_of(&from), "shape": shape });
+        let mut point = self.case_json();
         for (build, runs) in self.builds.iter().enumerate() {
             point[BUILDS[build]] = figures_json(|figure| self.median(build, figure.of));
             point[BUILDS[build]]["runs"] = runs.iter().map(run_json).collect();
@@ -72,24 +56,56 @@ impl Point {
 }
 
 impl Results for Report {
-    fn print(&self) {
-        say!("{}", self.title());
-        say!("{}", table(&head(), &self.rows()));
-        say!("{}", self.remarks().join("\n"));
+    fn title(&self) -> String {
+        let Trial { cameras, copies, .. } = &self.trial;
+        format!(
+            "cameras={} in-flight={} size={} copies={copies} keys=on history=on rounds={}",
+            cameras.count,
+            cameras.load.in_flight,
+            cameras.load.image.len(),
+            self.rounds
+        )
+    }
+
+    fn rows(&self) -> Vec<Vec<String>> {
+        let mut rows = Vec::new();
+        for point in &self.points {
+            for (build, name) in BUILDS.into_iter().enumerate().take(self.points[0].builds.len()) {
+                rows.push(point.row(name, FIGURES.map(|figure| shown(point.median(build, figure.of), 0))));
+            }
+            if self.points[0].builds.len() > 1 {
+                rows.push(point.row("% of other", FIGURES.map(|figure| shown(point.percent(&figure), 0))));
+            }
+        }
+        rows
+    }
+
+    fn head(&self) -> Vec<&'static str> {
+        FIGURES.map(|figure| figure.title).to_vec()
+    }
+
+    fn legend(&self) -> &'static [&'static str] {
+        &[
+            "cores and threads: microseconds of CPU time for each image; accepted/s: the rate on this machine",
+            "the bound is not a measured rate: it needs a CPU for each thread, and no limit by disks or network",
+        ]
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for Point { case, builds } in &self.points {
+            if builds.iter().flatten().any(|run| run.seconds < self.trial.cameras.load.duration.as_secs_f64()) {
+                warnings.push(format!("{case}: a run ended early, at half of the free disk space"));
+            }
+            if builds.iter().flatten().any(|run| run.leader.is_none()) {
+                warnings.push(format!("{case}: the leader changed during a run, so the bound may be too high"));
+            }
+        }
+        warnings
     }
 
     fn json(&self) -> Value {
-        let Trial { cameras, copies, .. } = &self.trial;
-        let programs = BUILDS.into_iter().zip(self.programs.iter().map(|path| path.display().to_string()));
-        json!({
-            "cameras": cameras.count, "in_flight": cameras.load.in_flight, "image_bytes": cameras.load.image.len(),
-            "copies": copies, "seconds": cameras.load.duration.as_secs_f64(), "rounds": self.rounds,
-            "programs": Value::from_iter(programs), "points": Value::from_iter(self.points.iter().map(Point::json)),
-        })
-    }
-
-    fn html(&self) -> String {
-        page::html(&self.title(), &self.charts(), &head(), &self.rows(), &self.remarks())
+        json!({ "cameras": self.trial.cameras.count, "points": Value::from_iter(self.points.iter().map(Point::json)) })
     }
 
     /// One for each load, all on the same scale, with a line for each number of nodes and each build.
@@ -115,7 +131,7 @@ impl Report {
         for (color, points) in points.chunk_by(|one, next| one.case.nodes == next.case.nodes).enumerate() {
             let nodes = points[0].case.nodes;
             let noun = if nodes == 1 { "node" } else { "nodes" };
-            for (build, suffix) in ["", ", other build"].into_iter().enumerate().take(self.programs.len()) {
+            for (build, suffix) in ["", ", other build"].into_iter().enumerate().take(self.points[0].builds.len()) {
                 let style = Style { label: format!("{nodes} {noun}{suffix}"), color, is_dashed: build > 0 };
                 let position = |point: &Point| Some((f64::from(point.case.cores), point.median(build, Costs::bound)?));
                 lines.push(Line { style, points: points.iter().filter_map(position).collect() });
@@ -123,52 +139,6 @@ impl Report {
         }
         lines
     }
-
-    fn title(&self) -> String {
-        let Trial { cameras, copies, .. } = &self.trial;
-        format!(
-            "cameras={} in-flight={} size={} copies={copies} keys=on history=on rounds={}",
-            cameras.count,
-            cameras.load.in_flight,
-            cameras.load.image.len(),
-            self.rounds
-        )
-    }
-
-    fn rows(&self) -> Vec<Vec<String>> {
-        let mut rows = Vec::new();
-        for point in &self.points {
-            for (build, name) in BUILDS.into_iter().enumerate().take(self.programs.len()) {
-                rows.push(point.row(name, |figure| shown(point.median(build, figure.of), 0)));
-            }
-            if self.programs.len() > 1 {
-                rows.push(point.row("% of other", |figure| shown(point.percent(figure), 0)));
-            }
-        }
-        rows
-    }
-
-    fn remarks(&self) -> Vec<String> {
-        let mut remarks = vec![
-            "cores and threads: microseconds of CPU time for each image; accepted/s: the rate on this machine".into(),
-            "the bound is not a measured rate: it needs a CPU for each thread, and no limit by disks or network".into(),
-        ];
-        let programs = BUILDS.into_iter().zip(&self.programs);
-        remarks.extend(programs.map(|(build, program)| format!("{build} build: {}", program.display())));
-        for Point { case, builds } in &self.points {
-            if builds.iter().flatten().any(|run| run.seconds < self.trial.cameras.load.duration.as_secs_f64()) {
-                remarks.push(format!("{case}: a run ended early, at half of the free disk space"));
-            }
-            if builds.iter().flatten().any(|run| run.leader.is_none()) {
-                remarks.push(format!("{case}: the leader changed during a run, so the bound may be too high"));
-            }
-        }
-        remarks
-    }
-}
-
-fn head() -> Vec<&'static str> {
-    ["load", "nodes", "cores", "build"].into_iter().chain(FIGURES.map(|figure| figure.title)).collect()
 }
 
 fn figures_json(value: impl Fn(&Figure) -> Option<f64>) -> Value {

@@ -2,20 +2,18 @@
 
 use logic::image::store::layout::FILE_BLOCKS;
 use logic::image::store::slot::{Slot, blocks_for};
-use logic::seam::io::{ChunkFileStart, Claim, CoreNote, Extent, FileId, Input, Now, Room};
-use logic::seam::start::ShardStart;
+use logic::seam::io::{ChunkFileStart, Claim, CoreNote, Extent, FileId, Input, Now};
 use logic::shard::Shard;
 use proto::ids::{CoreId, LogIndex, ObjectId};
 
-use crate::harness::shard::shard_config;
+use crate::harness::shard;
 
 const SIGNATURE: u64 = 7;
 
 /// The objects have one chunk each.
 pub fn core_with(objects: impl Iterator<Item = ObjectId>) -> Result<Shard, String> {
-    let start = ShardStart { files: Vec::new(), room: Room::default(), group: None };
     let mut effects = Vec::new();
-    let mut shard = Shard::new(shard_config(), start, Now::default(), &mut effects).map_err(|error| error.text)?;
+    let mut shard = shard::start(Now::default(), &mut effects)?;
     let mut objects = objects.zip(1..).peekable();
     let mut file = FileId(0);
     let mut bytes = 0;

@@ -1,24 +1,17 @@
 //! The results of `bench scaling --bandwidth`: as text, JSON, a plot and a page.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
-use cluster::Shape;
 use serde_json::{Value, json};
 
 use super::trial::{CAMERAS_OF_A_NODE, Measured, Trial};
-use crate::commands::scaling::case::{Case, Destination, name_of};
+use crate::commands::scaling::case::{Case, Destination};
 use crate::commands::scaling::results::{BUILDS, Point, Results};
 use crate::report::chart::{Axis, Chart, Line, Style};
-use crate::report::numbers::{median, round, shown, table};
-use crate::report::{page, shape};
-
-const HEAD: [&str; 10] =
-    ["load", "nodes", "cores", "build", "images/s", "growth", "allowed/s", "% of that", "enters nodes", "is written"];
+use crate::report::numbers::{round, shown};
 
 pub struct Rates<'a> {
     pub trial: &'a Trial,
-    pub programs: &'a [PathBuf],
     pub rounds: usize,
     /// In the order of their cases.
     pub points: Vec<Point<Measured>>,
@@ -44,25 +37,55 @@ impl Measured {
 }
 
 impl Results for Rates<'_> {
-    fn print(&self) {
-        say!("{}", self.title());
-        say!("{}", table(&HEAD, &self.rows()));
-        say!("{}", self.remarks().join("\n"));
+    fn title(&self) -> String {
+        let Trial { bits_per_second, cameras, load, copies, restarts, .. } = self.trial;
+        format!(
+            "bandwidth={}Mbit cameras={} in-flight={} size={} copies={copies} keys=on history=on rounds={}{}",
+            *bits_per_second as f64 / 1e6,
+            cameras.map_or(format!("{CAMERAS_OF_A_NODE}/node"), |count| count.to_string()),
+            load.in_flight,
+            load.image.len(),
+            self.rounds,
+            if *restarts { ", after a rolling restart" } else { "" },
+        )
+    }
+
+    fn rows(&self) -> Vec<Vec<String>> {
+        let mut rows = Vec::new();
+        for point in &self.points {
+            for (build, name) in BUILDS.into_iter().enumerate().take(point.builds.len()) {
+                let Figures { rate, growth, allowed, entered, written } = self.figures(point, build);
+                let mut row = point.row(name, []);
+                let decimals = usize::from(allowed < 20.0);
+                row.extend([shown(Some(rate), decimals), shown(Some(growth).filter(|it| it.is_finite()), 2)]);
+                row.extend([shown(Some(allowed), decimals), shown(Some(100.0 * rate / allowed), 0)]);
+                row.extend([shown(entered, 2), shown(written, 2)]);
+                rows.push(row);
+            }
+        }
+        rows
+    }
+
+    fn head(&self) -> Vec<&'static str> {
+        vec!["images/s", "growth", "allowed/s", "% of that", "enters nodes", "is written"]
+    }
+
+    fn legend(&self) -> &'static [&'static str] {
+        &[
+            "images/s: delivered, or accepted by a pool without workers; growth: relative to the smallest cluster",
+            "allowed/s: if each copy entered one node, and the network carried nothing else",
+            "enters nodes, is written: bytes on the network and on the disks, for each accepted byte",
+        ]
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let changed = self.points.iter().filter(|point| point.builds.iter().flatten().any(|run| !run.has_same_leader));
+        changed.map(|point| format!("{}: the leader changed during a run", point.case)).collect()
     }
 
     fn json(&self) -> Value {
-        let Trial { bits_per_second, load, copies, restarts, .. } = self.trial;
-        let programs = BUILDS.into_iter().zip(self.programs.iter().map(|path| path.display().to_string()));
-        json!({
-            "bits_per_second": bits_per_second, "in_flight": load.in_flight, "image_bytes": load.image.len(),
-            "copies": copies, "restart": restarts, "seconds": load.duration.as_secs_f64(), "rounds": self.rounds,
-            "programs": Value::from_iter(programs),
-            "points": Value::from_iter(self.points.iter().map(|point| self.point_json(point))),
-        })
-    }
-
-    fn html(&self) -> String {
-        page::html(&self.title(), &self.charts(), &HEAD, &self.rows(), &self.remarks())
+        let points = Value::from_iter(self.points.iter().map(|point| self.point_json(point)));
+        json!({ "bits_per_second": self.trial.bits_per_second, "restart": self.trial.restarts, "points": points })
     }
 
     /// One for each load, all on the same scale.
@@ -84,28 +107,21 @@ impl Results for Rates<'_> {
 
 impl Rates<'_> {
     fn figures(&self, point: &Point<Measured>, build: usize) -> Figures {
-        let middle = |point: &Point<Measured>, of: &dyn Fn(&Measured) -> Option<f64>| {
-            let mut values = Vec::from_iter(point.builds[build].iter().filter_map(of));
-            (!values.is_empty()).then(|| median(&mut values))
-        };
-        let rate_at = |point| middle(point, &|run| Some(run.rate())).unwrap_or(0.0);
+        let rate_at = |point: &Point<Measured>| point.median(build, |run| Some(run.rate())).unwrap_or(0.0);
         let is_alike = |other: &&Point<Measured>| Case { nodes: point.case.nodes, ..other.case } == point.case;
         Figures {
             rate: rate_at(point),
             growth: rate_at(point) / rate_at(self.points.iter().find(is_alike).unwrap_or(point)),
             allowed: self.trial.allowed(point.case),
-            entered: middle(point, &|run| run.times(run.entered_bytes)),
-            written: middle(point, &|run| run.times(run.written_bytes)),
+            entered: point.median(build, |run| run.times(run.entered_bytes)),
+            written: point.median(build, |run| run.times(run.written_bytes)),
         }
     }
 
     fn point_json(&self, point: &Point<Measured>) -> Value {
-        let Case { to, from, nodes, cores } = point.case;
-        let mut object = json!({
-            "to": name_of(&to), "from": name_of(&from), "cameras": self.trial.cameras_of(point.case),
-            "shape": shape::json(Shape { nodes, cores, has_keys: true, has_history: true, drives: 1 }),
-            "allowed_per_second": round(self.trial.allowed(point.case)),
-        });
+        let mut object = point.case_json();
+        object["cameras"] = self.trial.cameras_of(point.case).into();
+        object["allowed_per_second"] = round(self.trial.allowed(point.case)).into();
         for (build, runs) in point.builds.iter().enumerate() {
             let Figures { rate, growth, entered, written, .. } = self.figures(point, build);
             let runs = runs.iter().map(|run| {
@@ -129,7 +145,7 @@ impl Rates<'_> {
         let mut lines = vec![Line { style: Style { label, color: 2, is_dashed: true }, points: allowed.collect() }];
         let all_cores = BTreeSet::from_iter(points.iter().map(|point| point.case.cores));
         for &cores in &all_cores {
-            for (build, name) in ["measured", "other build"].into_iter().enumerate().take(self.programs.len()) {
+            for (build, name) in ["measured", "other build"].into_iter().enumerate().take(points[0].builds.len()) {
                 let label = if all_cores.len() > 1 { format!("{name}, cores={cores}") } else { name.to_owned() };
                 let color = lines.len() - usize::from(lines.len() <= 2);
                 let own = points.iter().filter(|point| point.case.cores == cores);
@@ -138,49 +154,6 @@ impl Rates<'_> {
             }
         }
         lines
-    }
-
-    fn title(&self) -> String {
-        let Trial { bits_per_second, cameras, load, copies, restarts, .. } = self.trial;
-        format!(
-            "bandwidth={}Mbit cameras={} in-flight={} size={} copies={copies} keys=on history=on rounds={}{}",
-            *bits_per_second as f64 / 1e6,
-            cameras.map_or(format!("{CAMERAS_OF_A_NODE}/node"), |count| count.to_string()),
-            load.in_flight,
-            load.image.len(),
-            self.rounds,
-            if *restarts { ", after a rolling restart" } else { "" },
-        )
-    }
-
-    fn rows(&self) -> Vec<Vec<String>> {
-        let mut rows = Vec::new();
-        for point @ Point { case, builds } in &self.points {
-            for (build, name) in BUILDS.into_iter().enumerate().take(builds.len()) {
-                let Figures { rate, growth, allowed, entered, written } = self.figures(point, build);
-                let mut row = vec![case.load(), case.nodes.to_string(), case.cores.to_string(), name.to_owned()];
-                let decimals = usize::from(allowed < 20.0);
-                row.extend([shown(Some(rate), decimals), shown(Some(growth).filter(|it| it.is_finite()), 2)]);
-                row.extend([shown(Some(allowed), decimals), shown(Some(100.0 * rate / allowed), 0)]);
-                row.extend([shown(entered, 2), shown(written, 2)]);
-                rows.push(row);
-            }
-        }
-        rows
-    }
-
-    fn remarks(&self) -> Vec<String> {
-        let mut remarks = vec![
-            "images/s: delivered, or accepted by a pool without workers; growth: relative to the smallest cluster"
-                .to_owned(),
-            "allowed/s: if each copy entered one node, and the network carried nothing else".to_owned(),
-            "enters nodes, is written: bytes on the network and on the disks, for each accepted byte".to_owned(),
-        ];
-        let programs = BUILDS.into_iter().zip(self.programs);
-        remarks.extend(programs.map(|(build, program)| format!("{build} build: {}", program.display())));
-        let changed = self.points.iter().filter(|point| point.builds.iter().flatten().any(|run| !run.has_same_leader));
-        remarks.extend(changed.map(|point| format!("{}: the leader changed during a run", point.case)));
-        remarks
     }
 }
 
