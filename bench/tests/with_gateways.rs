@@ -1,17 +1,37 @@
-//! The commands that need `helio`, in their shortest form. No speed is judged. `cargo test-long` builds both programs.
+//! The commands that need `helio` or many seconds, in their shortest form. No speed is judged.
+//!
+//! `cargo test-long` builds both programs. `commit`, `images` and `placement` run in `tests/commands`.
 
 #![allow(clippy::unwrap_used)]
 
 use serde_json::Value;
 
-fn bench(words: &str) -> Value {
+/// What a run prints. It must succeed, and leave no file.
+fn printed(words: &str) -> String {
     let dir = tempfile::tempdir().unwrap();
     let mut command = cluster::command(env!("CARGO_BIN_EXE_bench"));
     command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/../net/python"));
     let output = command.args(words.split(' ')).current_dir(&dir).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 0);
-    serde_json::from_slice(&output.stdout).unwrap()
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn bench(words: &str) -> Value {
+    printed(words).parse().unwrap()
+}
+
+fn check_text(words: &str, expected: &[&str]) {
+    let text = printed(words);
+    assert!(expected.iter().all(|part| text.contains(part)), "{expected:?}: {text}");
+}
+
+/// The list has so many rows, and each has these figures above zero.
+fn check_rows(list: &Value, rows: usize, keys: &[&str]) {
+    assert_eq!(list.as_array().unwrap().len(), rows, "{list}");
+    for row in list.as_array().unwrap() {
+        assert!(keys.iter().all(|key| row[key].as_f64() > Some(0.0)), "{row}");
+    }
 }
 
 #[test]
@@ -46,4 +66,95 @@ fn each_accepted_byte_enters_nodes_and_is_written_about_twice_on_a_full_network(
         let times = ["times_entered", "times_written"].map(|key| point["this"][key].as_f64().unwrap());
         assert!((1.8..2.3).contains(&times[0]) && (1.8..3.0).contains(&times[1]), "{point}");
     }
+}
+
+#[test]
+fn folders_are_sent_and_received_by_each_route() {
+    check_rows(&bench("folders --files 50 --rounds 1 --json")["routes"], 4, &["per_s", "beside_per_s", "bar"]);
+}
+
+#[test]
+fn each_stage_of_a_pipeline_passes_its_images_on() {
+    let result = bench("pipeline --images 8 --size 1K --rounds 1 --json");
+    check_rows(&result["stages"], 7, &["per_s", "beside_per_s"]);
+}
+
+#[test]
+fn watched_folder_sends_each_file_once() {
+    let expected = ["--watch --remove", "50 new files were accepted", "idle CPU", "lost 0, duplicates 0"];
+    check_text("watch --files 4 --rounds 1 --staying 10 --scans 1 --as-deployed", &expected);
+}
+
+#[test]
+fn images_of_a_lost_node_are_copied_beside_a_sender() {
+    let result = bench("copies --stored 128M --size 1K --in-flight 1 --seconds 0.05 --rounds 1 --json");
+    assert!(result["idle"]["copied_mb_per_second"].as_f64() > Some(0.0), "{result}");
+    assert_eq!(result["audit"]["good"], true);
+}
+
+#[test]
+fn history_is_searched_and_replayed() {
+    check_text("history --images 1000", &["1000 images were sent", "labels are scanned", "replay: ", "full history"]);
+}
+
+#[test]
+fn backlog_outlasts_starts_and_a_node_that_was_away() {
+    let expected = ["after kill -9", "during snapshots", "caught up", "210 of 210 received"];
+    check_text("backlog --images 200 --receivers 2 --senders 2 --seconds 1", &expected);
+}
+
+#[test]
+fn each_route_of_http_is_compared() {
+    let result = bench("http --size 1K --in-flight 2 --waiting 10 --rounds 1 --seconds 0.1 --json");
+    // On a busy machine, so short a turn may end before its first image.
+    check_rows(&result["routes"], 5, &["bar"]);
+    assert!(result["waiting"]["threads"].as_u64() > Some(0), "{result}");
+}
+
+#[test]
+fn images_cross_a_link_with_and_without_a_delay() {
+    let result = bench("links --size 1K --senders 2 --round-trip-ms 10 --seconds 0.3 --json");
+    check_rows(&result["steps"], 6, &["senders"]);
+    let delayed = &result["steps"].as_array().unwrap()[4..];
+    assert!(delayed.iter().any(|step| step["images_per_second"].as_f64() > Some(0.0)), "{result}");
+}
+
+#[test]
+fn python_cameras_reach_the_gateways_of_a_cluster_with_keys() {
+    let words = "scaling --nodes 1 --cores 1 --from python --to receiver --cameras 2 --size 4K --seconds 0.1 --json";
+    assert!(bench(words)["points"][0]["this"]["images_per_second"].as_f64() > Some(0.0));
+}
+
+#[test]
+fn pool_is_compared_with_an_ordered_inbox() {
+    check_text("images --pool --workers 2 --size 1K --seconds 1", &["2 workers", "lost 0, duplicates 0"]);
+}
+
+#[test]
+fn slow_follower_and_slow_leader_lose_no_image() {
+    let result = bench("failover --slow pauses --rate 6 --seconds 1 --size 1K --json");
+    assert_eq!(result["slow"].as_array().unwrap().len(), 2);
+    assert_eq!(result["audit"]["good"], true);
+}
+
+#[test]
+fn crowd_is_compared_with_one_sender() {
+    check_text("crowd --clients 2 --size 1K --seconds 0.2 --rounds 1", &["2 senders and 2 receivers", "lost 0"]);
+}
+
+#[test]
+fn pinned_and_polling_node_are_compared_with_the_default() {
+    check_text("cores --size 1K --seconds 0.1 --turns 1", &["pinned", "polling lowers p50 of one image"]);
+}
+
+#[test]
+fn node_joins_and_is_killed_under_load() {
+    check_text("nodes --count 4 --seconds 1", &["1 nodes joined", "lost 0, duplicates 0"]);
+}
+
+#[test]
+fn limits_of_the_machine_and_the_size_of_a_state_are_measured() {
+    check_rows(&bench("disk --seconds 0.05 --json")["log_flushes"], 6, &["records_per_second"]);
+    check_text("ceiling --size 1K --in-flight 2 --seconds 0.1", &["images/s"]);
+    check_text("state --images 100 --clients 10", &["undelivered images", "loading it takes"]);
 }

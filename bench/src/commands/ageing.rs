@@ -159,7 +159,6 @@ impl Course<'_> {
             traffic.is_over.store(true, Ordering::Relaxed);
             outcome
         };
-
         thread::scope(|scope| {
             let receivers = INBOXES.map(|name| scope.spawn(move || end(traffic.receive(name, is_sent))));
             let native = (0..SENDERS).map(|_| scope.spawn(move || end(traffic.send_natively())));

@@ -245,7 +245,6 @@ fn commits(testbed: &mut Testbed, arguments: &BacklogArguments) -> Result<(), St
     let commit = || probes.run(&plan, |sample| samples.push((started + sample.at, sample.latency))).map_err(text);
     let (looks, report) = parallel::beside(look, commit)?;
     let machine = before.until(Snapshot::now(&own));
-
     let (mut quiet, mut busy) = (histogram(), histogram());
     for (at, latency) in samples {
         let next = looks.partition_point(|(look, _)| *look < at);

@@ -164,7 +164,6 @@ fn single_operations(dir: &Path) -> Result<Costs, String> {
 
 fn start(arguments: &CommitArguments) -> Result<Subject, String> {
     let mut layout = Layout::new(&arguments.dir, arguments.cores)?.deployed(arguments.as_deployed);
-
     layout.setup.settings.push(format!("flush = {:?}", name_of(&arguments.flush)));
     let started = layout.start()?;
     let processes = load::own_and(&started.process_ids());

@@ -113,7 +113,6 @@ pub fn run(arguments: &CopiesArguments) -> Result<(), String> {
         thread::sleep(QUIET);
         loss.give_up()?;
         let found = [write, copy, loss.copy(arguments)?];
-
         receive(arguments, &loss.testbed.options)?;
         drop(loss);
 

@@ -57,7 +57,6 @@ pub fn run(arguments: &CrowdArguments) -> Result<(), String> {
     let testbed = layout.start()?;
     // Each of some thousand threads would fill megabytes of huge pages. The nodes have started, and keep theirs.
     rustix::thread::disable_transparent_huge_pages(true).map_err(failed("huge pages"))?;
-
     let receivers: Vec<String> = (0..arguments.clients).map(|number| format!("bench-{number}")).collect();
     testbed.register(&receivers)?;
     let duration = WARM_UP + Duration::from_secs_f64(arguments.seconds);

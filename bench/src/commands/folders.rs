@@ -68,7 +68,6 @@ pub fn run(arguments: &FoldersArguments) -> Result<(), String> {
     let small = turns.source("small", arguments.files, 16 << 10)?;
     let large = turns.source("large", arguments.files / 5, 256 << 10)?;
     turns.stream(&large)?; // Files, connections and caches are ready after this.
-
     let [received, copied, sent, streamed, keyed, ordered, pooled] = rounds::measure(arguments.rounds, |round| {
         turns.send(RECEIVER, &small, &[])?;
         let (received, copied) = (turns.receive(RECEIVER, &small)?, turns.copy(&small)?);

@@ -185,7 +185,6 @@ pub fn run(arguments: &ImagesArguments) -> Result<(), String> {
         None => Names::temporary(&options, shape.has_history)?,
     };
     let processes = load::own_and(&started.as_ref().map(Testbed::process_ids).unwrap_or_default());
-
     if arguments.pool {
         pool::compare(&options, &names, shape, &contents, (arguments.workers, arguments.seconds), arguments.json)?;
     } else {
@@ -410,7 +409,6 @@ impl Report<'_> {
             row.extend([step.per_second(), step.megabytes()].map(|rate| shown(Some(rate), 0)));
             let ms = |percentile| shown(measured_us(found, percentile).map(|us| us / 1e3), 2);
             row.extend(PERCENTILES.map(|(_, percentile)| ms(percentile)));
-
             row
         };
         let rows = self.steps.iter().flat_map(|step| {

@@ -66,7 +66,6 @@ pub fn run(arguments: &LinksArguments) -> Result<(), String> {
     let plan = |senders: usize| Plan { senders, ..single.clone() };
     let west = Layout::new(&arguments.dir, 1)?.start()?;
     let options = &west.options;
-
     west.register(&receivers)?;
     let counts = [arguments.senders.max(1), 1];
     let mut steps = Vec::new();

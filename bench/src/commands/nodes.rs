@@ -56,7 +56,6 @@ fn measure(cluster: &mut Cluster, arguments: &NodesArguments) -> Result<(), Prob
     let names: Vec<String> = (0..RECEIVERS).map(|number| format!("receiver-{number}")).collect();
     let mut client = Client::new(options.clone()).map_err(problem("connecting"))?;
     names.iter().try_for_each(|name| client.register(name).map(drop)).map_err(problem("registering"))?;
-
     progress::stage(format!("nodes join and are killed, for at least {} s", arguments.seconds));
     let send = |is_over: &AtomicBool| send(options.clone(), &names, is_over).map_err(text);
     let (ledger, kills) = parallel::beside(send, || disturb(cluster, arguments).map_err(text)).map_err(Problem)?;

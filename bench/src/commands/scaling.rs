@@ -137,7 +137,6 @@ fn measure_bounds(arguments: &ScalingArguments, programs: Vec<PathBuf>) -> Resul
     let trial = Trial {
         cameras: Cameras { count: arguments.cameras.unwrap_or(CAMERAS).into(), load: workload(arguments) },
         copies: arguments.copies,
-
         dir: arguments.dir.clone(),
     };
     let (points, outcome) = measure(arguments, &programs, |case, program| trial.run(case, program));
@@ -154,7 +153,6 @@ fn measure_rates(arguments: &ScalingArguments, bits_per_second: u64, programs: &
         load: workload(arguments),
         copies: arguments.copies,
         restarts: arguments.restart,
-
         dir: arguments.dir.clone(),
     };
     trial.check(&cases(arguments))?;
@@ -200,7 +198,6 @@ fn measure<Run: Clone>(
     let mut run = 0;
     for (index, &case) in cases.iter().enumerate() {
         let mut point = Point { case, builds: vec![Vec::new(); builds] };
-
         for build in (index..index + rounds).flat_map(|round| rounds::order(round, builds)) {
             let what = format!("{case}, {}", programs[build].display());
             run += 1;

@@ -59,7 +59,6 @@ pub fn run(arguments: &UploadsArguments) -> Result<(), String> {
         let mut turns = vec![Vec::new(); testbeds.len()];
         for number in 0..=arguments.rounds {
             progress::stage(format!("{size} bytes, round {number} of {}", arguments.rounds));
-
             for build in rounds::order(number.into(), testbeds.len()) {
                 turns[build].push(turn(&testbeds[build], arguments, &image)?);
             }

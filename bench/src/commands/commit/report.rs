@@ -173,7 +173,6 @@ impl Report {
             let mut row = vec![plan.to_string(), side.to_owned(), latencies.len().to_string()];
             row.push(shown(Some(outcome.per_second), 0));
             row.extend(PERCENTILES.map(|(_, percentile)| shown(measured_us(latencies, percentile), 0)));
-
             row.extend([outcome.refused.to_string(), format!("{}%", round(load.ours * 100.0)), load.others_percent()]);
             row
         });

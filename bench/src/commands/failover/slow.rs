@@ -100,7 +100,6 @@ pub fn run(arguments: &Arguments) -> Result<(), String> {
 /// Measures a new cluster: healthy, and then with its leader or a follower slowed.
 fn measure(arguments: &Arguments, way: Way, leads: bool) -> Result<Series, String> {
     progress::stage(format!("a slow {} ({way:?})", if leads { "leader" } else { "follower" }));
-
     let dir = std::path::absolute(&arguments.dir).map_err(failed("--dir"))?;
     let folder = tempfile::Builder::new()
         .prefix("heliograph-")

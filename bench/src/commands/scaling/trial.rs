@@ -45,7 +45,6 @@ impl Trial {
         let warm_up = Plan { duration: plan.duration / 4, images_max: plan.images_max / 4, ..plan };
         let earlier = self.send(case, &testbed, &warm_up)?.images();
         let costs = self.measure(case, &testbed, &plan)?;
-
         testbed.check_alive()?;
         let accepted = earlier + costs.images;
         for name in waiting_in {
