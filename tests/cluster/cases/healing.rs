@@ -33,6 +33,8 @@ fn a_node_with_a_rotten_log_heals_and_is_needed_for_the_next_majority() {
     for (round, thousandths) in [(1, 500), (2, 999)] {
         send_many(&cluster, &mut ledger, &format!("before-{round}"), 20, 2000);
         let (victim, other) = (2, 3);
+        // Damage in a round that the kill interrupts would rightly count as a torn write.
+        wait_settled(&mut cluster);
         cluster.kill(victim).unwrap();
         let data = cluster.data_path(victim).to_str().unwrap().to_owned();
         let before = helio("", &["log", "verify", &data]);
