@@ -148,6 +148,10 @@ class Heliograph:
         key_file: Union[str, "os.PathLike[str]", None] = None,
         patience: float = 60.0,
     ) -> None:
+        """`addresses` are the nodes' URLs. A cluster with keys needs a client's `key_file`, or its `token`.
+
+        A request that fails for now is repeated for `patience` seconds.
+        """
         self._door = Door(Blocking(), addresses, token, key_file, patience)
         self._uploader = Uploader(self._door)
 

@@ -133,6 +133,7 @@ class AsyncHeliograph:
         key_file: str | os.PathLike[str] | None = None,
         patience: float = 60.0,
     ) -> None:
+        """The arguments are those of `Heliograph`."""
         self._runtime = OnLoop()
         self._door = Door(self._runtime, addresses, token, key_file, patience)
         self._uploader = Uploader(self._door)

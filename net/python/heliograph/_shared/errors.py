@@ -14,6 +14,10 @@ class HeliographError(Exception):
         #: The HTTP status; 0 if there was no answer, or a wrong one.
         self.status = status
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """Lets it cross to another process. Pickle would call the constructor with `args`, which lack the status."""
+        return type(self).__new__, (type(self), *self.args), vars(self)
+
 
 class SupersededError(HeliographError):
     """A newer receiver took over the inbox."""
