@@ -11,6 +11,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("files", nargs="+", type=Path)
     files = parser.parse_args().files
+    if missing := [file for file in files if not file.is_file()]:
+        parser.error(f"{missing[0]} is no file, so nothing was sent")
 
     nodes = os.environ.get("HELIO_URLS", "http://127.0.0.1:7480").split(",")
     helio = Heliograph(nodes, key_file=os.environ.get("HELIO_KEY"))
@@ -24,5 +26,7 @@ def main() -> None:
 if __name__ == "__main__":
     try:
         main()
-    except (HeliographError, OSError) as error:
+    except (HeliographError, OSError, ValueError) as error:
         raise SystemExit(error) from None
+    except KeyboardInterrupt:
+        raise SystemExit(130) from None

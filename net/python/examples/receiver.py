@@ -30,5 +30,7 @@ def main() -> None:
 if __name__ == "__main__":
     try:
         main()
-    except (HeliographError, OSError) as error:
+    except (HeliographError, OSError, ValueError) as error:
         raise SystemExit(error) from None
+    except KeyboardInterrupt:
+        raise SystemExit(130) from None

@@ -28,7 +28,8 @@ class Classifier:
             data = image.read()
             try:
                 inputs[image] = self._input_of(data)
-            except (OSError, ValueError, PIL.Image.DecompressionBombError) as error:
+            except Exception as error:  # Pillow raises many kinds, even SyntaxError.
+                print(f"rejected {image.safe_name}: {error}", flush=True)
                 outcomes[image] = RejectedError(f"cannot decode it: {error}")
         if inputs:
             with torch.inference_mode():
@@ -41,7 +42,13 @@ class Classifier:
         return outcomes
 
     def _input_of(self, data: bytes) -> Any:
-        return self._prepare(PIL.ImageOps.exif_transpose(PIL.Image.open(io.BytesIO(data))).convert("RGB"))
+        picture = PIL.ImageOps.exif_transpose(PIL.Image.open(io.BytesIO(data)))
+        if picture.mode.startswith(("I", "F")):
+            # Grey with more than 8 bits. Converting it to RGB would turn nearly all of it white.
+            picture = picture.convert("F")
+            scale = 255 / (picture.getextrema()[1] or 1)
+            picture = picture.point(lambda value: value * scale)
+        return self._prepare(picture.convert("RGB"))
 
 
 def main() -> None:
@@ -49,6 +56,8 @@ def main() -> None:
     parser.add_argument("--model", default="resnet18.a1_in1k", help="an ImageNet model of timm (default: %(default)s)")
     parser.add_argument("--follow", action="store_true", help="wait for new images until Ctrl-C")
     options = parser.parse_args()
+    if not timm.is_model(options.model):
+        parser.error(f"timm has no model {options.model}: `timm.list_pretrained()` names them")
 
     nodes = os.environ.get("HELIO_URLS", "http://127.0.0.1:7480").split(",")
     helio = Heliograph(nodes, key_file=os.environ.get("HELIO_KEY"))
@@ -59,5 +68,7 @@ def main() -> None:
 if __name__ == "__main__":
     try:
         main()
-    except (HeliographError, OSError) as error:
+    except (HeliographError, OSError, ValueError) as error:
         raise SystemExit(error) from None
+    except KeyboardInterrupt:
+        raise SystemExit(130) from None
