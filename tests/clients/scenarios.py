@@ -51,8 +51,6 @@ def list_scenarios():
 
 
 def serve(fixture):
-    if not HELIO.exists():
-        sys.exit(f"{HELIO} is missing: run `cargo build`, or name the program in HELIO")
     with workspace("clients") as folder, contextlib.ExitStack() as stack:
         if fixture == "ground":
             started = stack.enter_context(site.running(HELIO, folder / "cluster"))
@@ -80,4 +78,6 @@ def run(served, name, *command):
 COMMANDS = {"list": list_scenarios, "serve": serve, "run": run}
 if len(sys.argv) < 2 or sys.argv[1] not in COMMANDS:
     sys.exit(__doc__)
+if not HELIO.is_file():
+    sys.exit(f"{HELIO} is no program: run `cargo build`, or put the program's path into HELIO")
 COMMANDS[sys.argv[1]](*sys.argv[2:])

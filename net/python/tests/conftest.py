@@ -26,7 +26,7 @@ def known_folders(tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def helio():
-    assert HELIO.exists(), f"{HELIO} is missing: run `cargo build`, or name the program in HELIO"
+    assert HELIO.is_file(), f"{HELIO} is no program: run `cargo build`, or put the program's path into HELIO"
     return HELIO
 
 

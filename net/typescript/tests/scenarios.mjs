@@ -15,7 +15,8 @@ import { fileURLToPath } from "node:url";
 const path = (relative) => fileURLToPath(new URL(relative, import.meta.url));
 // Python starts for each scenario. It compiles each file once, and not into the tree.
 const cache = mkdtempSync(join(tmpdir(), "pycache-"));
-process.on("exit", () => rmSync(cache, { recursive: true }));
+process.on("exit", () => rmSync(cache, { recursive: true, maxRetries: 3 }));
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
 const env = {
   ...process.env,
   PYTHONPATH: [path("../../../tests"), path("../../python")].join(delimiter),
