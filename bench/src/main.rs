@@ -138,10 +138,15 @@ fn main() -> ExitCode {
     if !matches!(command, Command::Node(_) | Command::Gateway { .. } | Command::Manual { .. }) {
         if !supervisor::enter() {
             let dir = flags.try_get_one::<PathBuf>("dir").ok().flatten();
-            if matches!(command, Command::Disk(_) | Command::Commit(_) | Command::Images(_)) {
-                // Their baselines would make it.
-                _ = dir.map(fs::create_dir_all);
+            // Their baselines would make it.
+            let makes_dir = matches!(command, Command::Disk(_) | Command::Commit(_) | Command::Images(_));
+            if let Some(made) = dir.filter(|dir| makes_dir && !dir.exists() && fs::create_dir_all(dir).is_ok()) {
+                output::note(&format!(
+                    "made the missing folder {}: check that it is on the right disk",
+                    made.display()
+                ));
             }
+            note_zeros(flags);
             return supervisor::supervise(dir.map(PathBuf::as_path)).unwrap_or_else(|error| {
                 output::note(&format!("cannot run itself: {error}"));
                 ExitCode::FAILURE
@@ -200,6 +205,15 @@ fn arguments() -> ArgMatches {
         }
         error.exit()
     })
+}
+
+/// The commands raise these counts, and a user must not take the figures for those of 0.
+fn note_zeros(flags: &ArgMatches) {
+    for id in ["in_flight", "kills", "receivers", "rounds", "senders", "turns"] {
+        if flags.try_get_raw(id).ok().flatten().is_some_and(|mut values| values.any(|value| value == "0")) {
+            output::note(&format!("--{} 0 is too small: 1 is used instead", id.replace('_', "-")));
+        }
+    }
 }
 
 /// Writes the manual pages, under the name that the program has once it is installed.

@@ -1,10 +1,13 @@
 //! Threads that return their errors. A panic counts as one more error.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, ScopedJoinHandle};
 
+const PANICKED: &str = "a thread panicked";
+
 pub fn join<T>(thread: ScopedJoinHandle<'_, Result<T, String>>) -> Result<T, String> {
-    thread.join().unwrap_or_else(|_| Err("a thread panicked".to_owned()))
+    thread.join().unwrap_or_else(|_| Err(PANICKED.to_owned()))
 }
 
 /// Waits for all, also after a failure.
@@ -29,9 +32,26 @@ pub fn beside<B: Send, T>(
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let thread = scope.spawn(|| background(&is_over));
-        let worked = work();
+        // After a panic, too, the background must end.
+        let worked = catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(PANICKED.to_owned()));
         is_over.store(true, Ordering::Release);
         let joined = join(thread);
         worked.and_then(|worked| Ok((joined?, worked)))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn panic_of_the_work_ends_its_background() {
+        let background = |is_over: &AtomicBool| {
+            while !is_over.load(Ordering::Acquire) {
+                thread::yield_now();
+            }
+            Ok(())
+        };
+        assert_eq!(beside::<(), ()>(background, || panic!("planned")), Err(PANICKED.to_owned()));
+    }
 }

@@ -70,6 +70,16 @@ fn scaling_measures_an_inbox_with_its_receiver() {
 }
 
 #[test]
+fn raised_count_and_new_folder_are_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let output = bench(dir.path(), "commit --in-flight 0 --dir new --size 2K").output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    for note in ["--in-flight 0 is too small", "made the missing folder new"] {
+        assert_eq!(said.matches(note).count(), 1, "{said}");
+    }
+}
+
+#[test]
 fn bad_arguments_are_refused_before_a_node_starts() {
     let dir = tempfile::tempdir().unwrap();
     check_failure(&mut bench(dir.path(), "commit --rate 0"), 2, "--rate");
