@@ -84,6 +84,10 @@ pub fn flaps(case: &mut Case) -> Result<(), Problem> {
 
 /// A firewall forgets the connections between the nodes.
 pub fn forgetful_firewall(case: &mut Case) -> Result<(), Problem> {
+    if !case.others.iter().all(Release::replaces_dead_connections) {
+        case.outcome.notes.push("left out: an older release keeps its dead connections".to_owned());
+        return Ok(());
+    }
     play(case, cameras(), |case, scene| {
         for _ in 0..case.scale(5, 1) {
             scene.network.forget_connections()?;

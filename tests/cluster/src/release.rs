@@ -55,6 +55,11 @@ impl Release {
         !matches!(self.name, "0.1.0" | "981ba18" | "0.2.0" | "0.3.0" | "0.4.0" | "0.5.0")
     }
 
+    /// Whether it replaces a connection whose packets vanish. 0.1.0 waits a quarter of an hour, for the kernel.
+    pub fn replaces_dead_connections(&self) -> bool {
+        self.name != "0.1.0"
+    }
+
     /// Whether it runs on disks with sectors of 4096 bytes.
     pub fn runs_on_large_sectors(&self) -> bool {
         self.name != "0.1.0"
