@@ -123,8 +123,16 @@ fn only_an_unoptimised_build_warns_of_its_figures() {
 #[test]
 fn images_compares_two_builds_with_a_light_sender() {
     let dir = tempfile::tempdir().unwrap();
-    let mut command = bench(dir.path(), "images --size 4K --in-flight 4 --seconds 0.1 --turns 3 --light-sender --json");
-    let result = json_of(command.args(["--helio", BENCH, "--beside", BENCH]));
+    let run = |seconds: &str| {
+        let mut command = bench(dir.path(), "images --size 4K --in-flight 4 --turns 3 --light-sender --json");
+        json_of(command.args(["--seconds", seconds, "--helio", BENCH, "--beside", BENCH]))
+    };
+    // On a busy machine, a short turn may end before its first image.
+    let has_ratios = |result: &Value| {
+        let ratios = &result["steps"][0]["builds"][1]["ratios"];
+        ratios["images_per_second"].is_object() && ratios["light_p99_us"].is_object()
+    };
+    let result = ["0.1", "1", "5"].into_iter().map(run).find(has_ratios).expect("no turn gave figures");
     let builds = &result["steps"][0]["builds"];
     assert!(builds[0]["ratios"].is_null(), "{result}");
     for figure in ["images_per_second", "light_p99_us"] {
