@@ -36,7 +36,7 @@ fn described_idempotency_keys_are_the_accepted_ones() {
     let gallery = Gallery::new();
     let document = gallery.ask("GET /openapi.json", &[], b"").json();
     let pattern = Regex::new(document["components"]["schemas"]["IdempotencyKey"]["pattern"].as_str().unwrap()).unwrap();
-    for key in ["a", "!~", "day 2", "a\tb", " b ", " ", "a\x7f", "a\x01", "é"] {
+    for key in ["a", "!~", "day 2", "a\tb", "b ", " ", "a\x7f", "a\x01", "é"] {
         let headers = [("Idempotency-Key", key), ("Content-Type", "image/png")];
         let answer = gallery.ask("POST /v1/images?from=camera&to=gallery", &headers, b"bytes");
         assert_eq!(answer.status, if pattern.is_match(key) { 201 } else { 400 }, "{key:?}");

@@ -52,8 +52,8 @@ schemas! {
         "description": "Names, separated by commas. `gallery@east` is a client of a linked cluster.",
         "pattern": "^[A-Za-z0-9._-]{1,128}(@[A-Za-z0-9._-]{1,30})?(,[A-Za-z0-9._-]{1,128}(@[A-Za-z0-9._-]{1,30})?)*$",
     };
-    /// The header of that name. HTTP drops the blanks around it.
-    IdempotencyKey = { "type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[\\t ]*[!-~][\\t -~]*$" };
+    /// The header of that name. HTTP drops blanks at its end.
+    IdempotencyKey = { "type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[!-~][\\t -~]*$" };
     /// The bytes of an image.
     Binary = { "type": "string", "format": "binary", "minLength": 1 };
     /// A form that is sent.
