@@ -28,6 +28,8 @@ class Classifier:
             data = image.read()
             try:
                 inputs[image] = self._input_of(data)
+            except MemoryError:  # No fault of the picture, so it is tried again.
+                raise
             except Exception as error:  # Pillow raises many kinds, even SyntaxError.
                 print(f"rejected {image.safe_name}: {error}", flush=True)
                 outcomes[image] = RejectedError(f"cannot decode it: {error}")
