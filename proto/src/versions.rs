@@ -78,6 +78,8 @@ impl Version {
     pub const WITHDRAWALS: Version = Version(12);
     /// The leader tells how fast pools and their workers are.
     pub const ACTIVITY: Version = Version(13);
+    /// Release 0.6.0: the oldest program that this one talks to. A cluster enables it before it serves.
+    pub const BASE: Version = Version(13);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 
