@@ -7,49 +7,8 @@ mod script;
 // Frozen code follows neither later lints nor later formatting.
 #[allow(warnings, unused, unused_qualifications, irrefutable_let_patterns, clippy::all)]
 #[rustfmt::skip]
-#[path = "."]
-mod frozen {
-    #[path = "3dc9b88/intents.rs"]
-    pub mod intents;
-    #[path = "238621f/library.rs"]
-    pub mod library;
-    #[path = "238621f/signatures.rs"]
-    mod signatures;
-
-    #[path = "981ba18"]
-    pub mod second {
-        pub mod library;
-        mod signatures;
-        mod types;
-    }
-
-    #[path = "93aacb89"]
-    pub mod third {
-        pub mod library;
-        mod signatures;
-        mod types;
-    }
-
-    #[path = "fb2e7839"]
-    pub mod fourth {
-        pub mod library;
-        mod signatures;
-        mod types;
-    }
-
-    #[path = "e34648de"]
-    pub mod fifth {
-        pub mod library;
-        mod signatures;
-        mod types;
-    }
-
-    #[path = "faaa16c1"]
-    pub mod sixth {
-        pub mod library;
-        mod signatures;
-    }
-}
+#[path = "5adb3b5a/programs.rs"]
+mod programs;
 
 use std::fs;
 use std::path::Path;
@@ -96,16 +55,6 @@ fn every_key_of_the_configuration_is_understood() {
 #[test]
 fn every_route_answers() {
     site().run(include_str!("238621f/http.steps"));
-}
-
-#[test]
-fn rust_program_works() {
-    frozen::library::run(site()).unwrap();
-}
-
-#[test]
-fn status_counts_undecided_images() {
-    frozen::intents::run(site());
 }
 
 #[test]
@@ -158,9 +107,53 @@ fn stored_cluster_of_981ba18_is_whole_after_kills_while_it_converts() {
     kill_while_converting(site, include_str!("981ba18/stored.steps"));
 }
 
+mod rust {
+    use super::{programs, site};
+
+    #[test]
+    fn program_sends_and_receives() {
+        programs::send_and_receive(site()).unwrap();
+    }
+
+    #[test]
+    fn program_tells_failures_apart() {
+        programs::fail(site()).unwrap();
+    }
+
+    #[test]
+    fn program_works_on_pools() {
+        programs::work(site()).unwrap();
+    }
+
+    #[test]
+    fn program_seals_and_opens() {
+        programs::seal(site()).unwrap();
+    }
+
+    #[test]
+    fn program_finds_and_replays() {
+        programs::find_and_replay(site()).unwrap();
+    }
+
+    #[test]
+    fn program_administers() {
+        programs::administer(site()).unwrap();
+    }
+
+    #[test]
+    fn program_watches_a_folder() {
+        programs::watch_folder(site()).unwrap();
+    }
+
+    #[tokio::test]
+    async fn program_runs_on_tokio() {
+        programs::on_tokio(site()).await.unwrap();
+    }
+}
+
 /// What 981ba18 added.
 mod second_release {
-    use super::{frozen, site};
+    use super::site;
 
     #[test]
     fn every_flag_is_understood() {
@@ -188,11 +181,6 @@ mod second_release {
     }
 
     #[test]
-    fn rust_program_works() {
-        frozen::second::library::run(site()).unwrap();
-    }
-
-    #[test]
     fn stored_pools_drives_folders_and_journal_continue() {
         let mut site = site();
         site.run(include_str!("981ba18/unpack.steps"));
@@ -202,7 +190,7 @@ mod second_release {
 
 /// What 93aacb89 added.
 mod third_release {
-    use super::{frozen, site};
+    use super::site;
 
     #[test]
     fn every_flag_is_understood() {
@@ -227,11 +215,6 @@ mod third_release {
     #[test]
     fn every_s3_operation_answers() {
         site().run(include_str!("93aacb89/s3.steps"));
-    }
-
-    #[test]
-    fn rust_program_works() {
-        frozen::third::library::run(site()).unwrap();
     }
 
     #[test]
@@ -265,7 +248,7 @@ mod third_release {
 
 /// What fb2e7839 added.
 mod fourth_release {
-    use super::{frozen, site};
+    use super::site;
 
     #[test]
     fn every_flag_is_understood() {
@@ -298,11 +281,6 @@ mod fourth_release {
     }
 
     #[test]
-    fn rust_program_works() {
-        frozen::fourth::library::run(site()).unwrap();
-    }
-
-    #[test]
     fn stored_node_keeps_its_images_reviews_and_audit_trail() {
         let mut site = site();
         site.run(include_str!("fb2e7839/unpack.steps"));
@@ -329,7 +307,7 @@ mod fourth_release {
 
 /// What e34648de added.
 mod fifth_release {
-    use super::{frozen, site};
+    use super::site;
 
     #[test]
     fn every_flag_is_understood() {
@@ -357,11 +335,6 @@ mod fifth_release {
     }
 
     #[test]
-    fn rust_program_works() {
-        frozen::fifth::library::run(site()).unwrap();
-    }
-
-    #[test]
     fn stored_node_and_archives_open_whole_and_continue() {
         let mut site = site();
         site.run(include_str!("e34648de/unpack.steps"));
@@ -381,7 +354,7 @@ mod fifth_release {
 
 /// What faaa16c1 added.
 mod sixth_release {
-    use super::{Site, frozen, site};
+    use super::{Site, site};
 
     fn unpacked() -> Site {
         let mut site = site();
@@ -397,11 +370,6 @@ mod sixth_release {
     #[test]
     fn commands_create_archives_split_streams_and_verify_images() {
         site().run(include_str!("faaa16c1/commands.steps"));
-    }
-
-    #[test]
-    fn rust_program_works() {
-        frozen::sixth::library::run(site()).unwrap();
     }
 
     #[test]
@@ -437,7 +405,7 @@ fn checksums(folder: &Path) -> Vec<String> {
 
 #[test]
 fn frozen_files_are_unchanged() {
-    let folders = ["238621f", "3dc9b88", "981ba18", "93aacb89", "fb2e7839", "e34648de", "faaa16c1", "archive1"];
+    let folders = ["238621f", "981ba18", "93aacb89", "fb2e7839", "e34648de", "faaa16c1", "5adb3b5a", "archive1"];
     let found = folders.map(|folder| checksums(&Path::new(COMPAT).join(folder))).concat();
     let listed: Vec<String> = include_str!("SHA256SUMS").lines().map(str::to_owned).collect();
     let odd = found.iter().chain(&listed).filter(|line| !found.contains(line) || !listed.contains(line));
