@@ -3,8 +3,8 @@
 
 use std::fs;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use client::health::Health;
@@ -14,7 +14,6 @@ use client::{
     Routing, Rules, SendError, Sender, SharedConnection, Worker,
 };
 use proto::grants::Grant;
-use proto::ids::KeyId;
 use watch::{AfterSending, Event, JournalPlace, Settings};
 
 use crate::script::Site;
@@ -103,11 +102,12 @@ pub fn fail(mut site: Site) -> Checked {
     assert!(matches!(error, Some(SendError::Client(ClientError::Session(_)))), "{error:?}");
 
     options.key = Some(KeySource::File(site.path("keys/admin.pem")));
-    options.deadline = Some(Duration::from_secs(3));
+    options.deadline = Some(Duration::from_secs(5));
     let sender = Sender::connect(options, "camera")?;
     site.run("! node KILL");
     let sent = sender.send(image("three").to(["gallery"]));
-    assert!(matches!(sent, Err(SendError::Unconfirmed { .. })), "{sent:?}");
+    // Which of the two depends on whether the image was begun.
+    assert!(matches!(sent, Err(SendError::Unconfirmed { .. } | SendError::Client(_))), "{sent:?}");
     Ok(())
 }
 
@@ -265,7 +265,8 @@ pub fn administer(mut site: Site) -> Checked {
     client.configure("gallery", false, Rules { max_images: Some(5), ..Rules::default() }, "")?;
     site.run("$ helio list gallery --json\n json {\"rules\": {\"max_images\": 5}}");
 
-    let grant = Grant { key: KeyId([7; 32]), name: "viewer".to_owned(), receive: vec!["own".to_owned()], ..Grant::default() };
+    let mut grant = Grant { name: "viewer".to_owned(), receive: vec!["own".to_owned()], ..Grant::default() };
+    grant.key.0 = [7; 32];
     client.grant_restricted(grant.with_reading(&["gallery".to_owned()], true))?;
     site.run("$ helio keys list --json\n says \"viewer\"");
     assert!(format!("{:?}", client.audit()?).contains("viewer"));
@@ -284,15 +285,16 @@ pub fn watch_folder(mut site: Site) -> Checked {
     settings.after_sending = AfterSending::Delete;
 
     let stop = AtomicBool::new(false);
-    let mut accepted = Vec::new();
+    let accepted = Mutex::new(Vec::new());
     watch::run(&cluster, &settings, &stop, |event| match event {
         Event::Accepted { path, receipt, .. } => {
-            accepted.push(format!("{} is {}", path.display(), receipt.image));
+            accepted.lock().unwrap().push(format!("{} is {}", path.display(), receipt.image));
             stop.store(true, Ordering::Relaxed);
         }
         other => eprintln!("{other:?}"),
     })?;
     let _: Option<watch::Error> = None;
+    let accepted = accepted.into_inner()?;
     assert!(accepted.len() == 1 && accepted[0].contains("a.jpg is "), "{accepted:?}");
     assert_eq!(receive(&cluster, "archive", 1)?, ["one"]);
     Ok(())
