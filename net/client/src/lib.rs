@@ -69,6 +69,8 @@ pub mod sidecar;
 pub mod text_file;
 pub mod troubles;
 #[doc(hidden)]
+pub mod utc;
+#[doc(hidden)]
 pub mod window;
 #[doc(hidden)]
 pub mod worker;

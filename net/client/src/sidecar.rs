@@ -17,20 +17,19 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::Read;
 
+use jiff::civil::DateTime;
 use proto::client::ImageHead;
 use proto::description::{Description, Details, DetailsError};
 use proto::ids::Fingerprint;
 use proto::name::check_file_name;
 use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 pub use self::fields::Fields;
 pub use self::labels::merge_label;
 use self::labels::{Members, Unfit, unwrapped};
 pub use self::pairing::{find, is_json, is_sidecar};
 use crate::file_name::{printable, safe_name};
-use crate::text_file;
+use crate::{text_file, utc};
 
 /// The largest sidecar. Far less fits into labels, but indentation, escapes and UTF-16 take room.
 pub const BYTES_MAX: u64 = 64 << 10;
@@ -154,8 +153,8 @@ impl Archived<Members<'_>> {
             details = details.with_path(path).map_err(refusal)?;
         }
         if let Some(text) = &self.modified {
-            let time = OffsetDateTime::parse(text, &Rfc3339).map_err(|_| refusal("its time is not in RFC 3339"))?;
-            let ns = time.unix_timestamp_nanos().try_into().map_err(|_| refusal(DetailsError::Time))?;
+            let ns = utc::parse_ns(text).map_err(|_| refusal("its time is not in RFC 3339"))?;
+            let ns = ns.try_into().map_err(|_| refusal(DetailsError::Time))?;
             details = details.with_modified_ns(ns);
         }
         if let Some(text) = &self.content_type {
@@ -180,14 +179,14 @@ pub fn labels_of_json(text: &str) -> Result<Vec<(String, String)>, SidecarError>
 }
 
 /// The sidecar for an image whose file has this content. It is the same each time that the image is delivered.
-pub(crate) fn text_of(head: &ImageHead, accepted: Option<OffsetDateTime>, content: Fingerprint) -> String {
+pub(crate) fn text_of(head: &ImageHead, accepted: Option<DateTime>, content: Fingerprint) -> String {
     let details = &head.details;
     let archived = Archived {
         heliograph: FORMAT,
         // No node has checked the name inside a sealed image.
         name: check_file_name(&head.name).map_or_else(|_| safe_name(&head.name), |()| head.name.clone()),
         path: details.path().map(str::to_owned),
-        modified: modified_of(details).and_then(|time| time.format(&Rfc3339).ok()),
+        modified: modified_of(details).map(utc::format),
         content_type: details.content_type().map(str::to_owned),
         labels: details.labels().collect::<BTreeMap<_, _>>(),
         origin: details.origin().map(str::to_owned),
@@ -196,7 +195,7 @@ pub(crate) fn text_of(head: &ImageHead, accepted: Option<OffsetDateTime>, conten
         place: head.seq.0,
         bytes: content.length,
         checksum: format!("{:016x}", content.checksum),
-        accepted: accepted.and_then(|time| time.format(&Rfc3339).ok()),
+        accepted: accepted.map(utc::format),
     };
     format!("{}\n", printable(&serde_json::to_string(&archived).expect("all keys are text")))
 }
@@ -211,8 +210,8 @@ pub(crate) fn is_same_image(one: &str, other: &str) -> bool {
 }
 
 /// The modification time in UTC.
-pub(crate) fn modified_of(details: &Details) -> Option<OffsetDateTime> {
-    OffsetDateTime::from_unix_timestamp_nanos(details.modified_ns()?.into()).ok()
+pub(crate) fn modified_of(details: &Details) -> Option<DateTime> {
+    utc::from_ns(details.modified_ns()?.into())
 }
 
 fn refusal(reason: impl Display) -> SidecarError {

@@ -1,8 +1,7 @@
 //! `helio find --archive`, beside the cluster's own answers, and on a damaged archive.
 
+use jiff::Timestamp;
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::archive::site::Site;
 use crate::archive::store::Kind;
@@ -53,8 +52,7 @@ fn filters_layouts_and_sidecars_mean_what_they_mean_in_the_cluster() {
     };
     let all = compare("");
     assert_eq!(all.len(), 7);
-    let third = OffsetDateTime::from_unix_timestamp(all[2]["accepted_ms"].as_i64().unwrap() / 1000).unwrap();
-    let third = third.format(&Rfc3339).unwrap();
+    let third = Timestamp::from_second(all[2]["accepted_ms"].as_i64().unwrap() / 1000).unwrap();
     let ids = Vec::from_iter(all.iter().map(|image| format!("--image {}", image["image"]))).join("|");
     for filter in
         format!("{FITTING}|{ids}|--since {third}|--until {third}|--label input={}", all[0]["image"]).split('|')

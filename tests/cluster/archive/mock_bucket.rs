@@ -5,8 +5,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
 
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use jiff::Timestamp;
 
 use crate::archive::proxy::listen;
 
@@ -99,7 +98,7 @@ impl MockBucket {
     }
 
     fn list(&self, prefix: &str) -> String {
-        let time = format!("<LastModified>{}</LastModified>", OffsetDateTime::now_utc().format(&Rfc3339).unwrap());
+        let time = format!("<LastModified>{}</LastModified>", Timestamp::now());
         let entries = BTreeSet::from_iter(self.objects.iter().filter_map(|(key, bytes)| {
             Some(match key.strip_prefix(prefix)?.split_once('/') {
                 Some((folder, _)) => format!("<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>"),

@@ -6,6 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use client::{Client, ClientError, Credentials, KeySource, Options, Routing, status_of};
 pub use cluster::ensure;
@@ -13,13 +14,13 @@ use cluster::keyring::token_in;
 pub use cluster::wait::{PATIENCE, eventually};
 use cluster::{Cluster, Problem, Process, Setup, problem, run};
 use gateway::Gateway;
+use jiff::{SignedDuration, Timestamp};
 use proto::error::Refusal;
 use proto::ids::ClusterId;
 use proto::tunnel::{Awaits, Tunnel};
 use rcgen::{CertificateParams, Issuer, KeyPair};
 use serde_json::json;
 use tempfile::TempDir;
-use time::{Duration as Days, OffsetDateTime};
 
 /// The executable under test.
 pub const HELIO: &str = env!("CARGO_BIN_EXE_helio");
@@ -151,8 +152,9 @@ pub fn dated_key(authorities: &Path, name: &str, end: i64) -> Result<String, Pro
     let names = vec![name.to_owned(), "node.heliograph".to_owned()];
     let names = if name.starts_with("node") { names } else { names[..1].to_vec() };
     let mut params = CertificateParams::new(names).map_err(problem("names"))?;
-    let now = OffsetDateTime::now_utc();
-    (params.not_before, params.not_after) = (now + Days::days(end - 8), now + Days::days(end));
+    let in_days = |days: i64| SystemTime::try_from(Timestamp::now() + SignedDuration::from_hours(24 * days));
+    params.not_before = in_days(end - 8).map_err(problem("start"))?.into();
+    params.not_after = in_days(end).map_err(problem("end"))?.into();
     let own = KeyPair::generate().map_err(problem("key pair"))?;
     let signed = params.signed_by(&own, &issuer).map_err(problem("sign"))?;
     Ok(format!("{}{}{certificate}", signed.pem(), own.serialize_pem()))

@@ -1,8 +1,7 @@
 //! Signs the request of a step as S3 tools do, with signature version 4.
 
+use jiff::Timestamp;
 use ring::{digest, hmac};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 
@@ -12,8 +11,7 @@ pub fn sign(credentials: &str, method: &str, target: &str, headers: &[&str]) -> 
     let credential = |name| credentials.lines().find_map(|line| line.strip_prefix(name)).unwrap();
     let (address, rest) = target.split_once('/').unwrap();
     let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let now = OffsetDateTime::now_utc().replace_nanosecond(0).unwrap();
-    let moment = now.format(&Rfc3339).unwrap().replace(['-', ':'], "");
+    let moment = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
     let scope = format!("{}/any/s3/aws4_request", &moment[..8]);
     let mut added =
         vec![format!("host: {address}"), format!("x-amz-content-sha256: {PAYLOAD}"), format!("x-amz-date: {moment}")];

@@ -7,11 +7,12 @@
 
 use std::fmt;
 use std::ops::RangeInclusive;
-use std::time::SystemTime;
 
+use jiff::Timestamp;
+use jiff::civil::{Date, DateTime, date};
+use jiff::tz::Offset;
 use proto::finding::FoundImage;
 use proto::ids::{ClusterId, ImageId};
-use time::{Date, OffsetDateTime};
 
 pub const MARKER: &str = "archive.json";
 pub const IMAGES: &str = "images";
@@ -34,20 +35,19 @@ pub struct Day(Date);
 impl Day {
     /// By this machine's clock.
     pub fn today() -> Day {
-        Day(OffsetDateTime::from(SystemTime::now()).date())
+        Day(Offset::UTC.to_datetime(Timestamp::now()).date())
     }
 
     /// Its seconds since 1970.
     pub fn seconds(self) -> RangeInclusive<i64> {
-        let first = self.0.midnight().assume_utc().unix_timestamp();
+        let first = self.0.duration_since(date(1970, 1, 1)).as_secs();
         first..=first + DAY_SECONDS - 1
     }
 
     /// The inverse of `Display`.
     pub fn parse(text: &str) -> Option<Day> {
-        let month = text.get(5..7)?.parse::<u8>().ok()?.try_into().ok()?;
-        let date = Date::from_calendar_date(text.get(..4)?.parse().ok()?, month, text.get(8..)?.parse().ok()?).ok()?;
-        (date.to_string() == text).then_some(Day(date))
+        let date: Date = text.parse().ok()?;
+        (date.year() >= 0 && date.to_string() == text).then_some(Day(date))
     }
 }
 
@@ -88,10 +88,9 @@ impl ObjectName {
 
     /// The inverse of `Display`.
     pub fn parse(text: &str) -> Option<ObjectName> {
-        let day = Day::parse(text.split('/').nth(1)?)?;
         let mut parts = text.rsplit('/').next()?.split('-');
-        let clock: i64 = parts.next()?.get(9..15)?.parse().ok()?;
-        let accepted_s = day.seconds().start() + clock / 10_000 * 3600 + clock / 100 % 100 * 60 + clock % 100;
+        let accepted = DateTime::strptime("%Y%m%dT%H%M%SZ", parts.next()?).ok()?;
+        let accepted_s = Offset::UTC.to_timestamp(accepted).ok()?.as_second();
         let cluster = ClusterId(u128::from_str_radix(parts.next()?, 16).ok()?);
         let image = parts.next()?.parse().ok()?;
         let checksum = u64::from_str_radix(parts.next()?.get(..16)?, 16).ok()?;
@@ -124,20 +123,16 @@ impl ObjectName {
         self.checksum
     }
 
-    fn accepted(&self) -> OffsetDateTime {
-        OffsetDateTime::from_unix_timestamp(self.accepted_s()).expect("32 bits end in the year 2106")
+    fn accepted(&self) -> DateTime {
+        Offset::UTC.to_datetime(Timestamp::from_second(self.accepted_s()).expect("32 bits end in the year 2106"))
     }
 }
 
 impl fmt::Display for ObjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ObjectName { cluster, image, checksum, .. } = self;
-        let (year, month, day) = self.accepted().to_calendar_date();
-        let (hour, minute, second) = self.accepted().to_hms();
-        let month = u8::from(month);
+        let time = self.accepted().strftime("%Y-%m-%d/%H/%Y%m%dT%H%M%SZ");
         let extension = str::from_utf8(&self.extension).expect("it is ASCII").trim_end_matches('\0');
-        write!(f, "{IMAGES}/{year}-{month:02}-{day:02}/{hour:02}/")?;
-        write!(f, "{year}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")?;
-        write!(f, "-{cluster:032x}-{image}-{checksum:016x}.{extension}")
+        write!(f, "{IMAGES}/{time}-{cluster:032x}-{image}-{checksum:016x}.{extension}")
     }
 }

@@ -2,12 +2,11 @@
 
 use clap::ValueEnum;
 use client::file_name::{printable, safe_name};
+use client::utc;
 use client::{Description, Details, DetailsError};
 use proto::history::ERASED_TYPE;
 use seal::Inside;
 use serde_json::{Map, Value, json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::exit::{Cause, Failure};
 
@@ -69,7 +68,7 @@ pub fn is_erased(is_damaged: bool, details: &Details) -> bool {
 
 /// The modification time in RFC 3339.
 pub fn modified(details: &Details) -> Option<String> {
-    OffsetDateTime::from_unix_timestamp_nanos(details.modified_ns()?.into()).ok()?.format(&Rfc3339).ok()
+    utc::from_ns(details.modified_ns()?.into()).map(utc::format)
 }
 
 /// What follows the name or path in a line of text: each further detail after a comma.

@@ -1,7 +1,7 @@
 //! Moments of the wall clock, as people write them and as records hold them: milliseconds since the Unix epoch, UTC.
 
-use time::{Date, Month, OffsetDateTime};
-use toml::value::{Datetime, Offset};
+use client::utc::{self, ParseError};
+use jiff::Timestamp;
 
 const MS_A_SECOND: u64 = 1000;
 /// A plain number from here on is milliseconds (from 1973), a smaller one is seconds (up to the year 5138).
@@ -23,32 +23,20 @@ pub fn parse(text: &str) -> Result<u64, String> {
             _ => Err(format!("{text} is beyond the year 9999; {shape}")),
         };
     }
-    // TOML dates have the same form, so the TOML parser reads them.
-    let moment: Datetime = text.parse().map_err(|_| shape)?;
-    let (Some(date), Some(time)) = (moment.date, moment.time) else { return Err(shape.to_owned()) };
-    let minutes = match moment.offset {
-        Some(Offset::Z) => 0,
-        Some(Offset::Custom { minutes }) => i64::from(minutes),
-        None => return Err(format!("{text} does not say in which zone: add Z (UTC) or an offset; {shape}")),
-    };
-    let date =
-        Month::try_from(date.month).and_then(|month| Date::from_calendar_date(date.year.into(), month, date.day));
-    let of_day = i64::from(time.hour) * 3600 + i64::from(time.minute) * 60 + i64::from(time.second.unwrap_or(0));
-    let seconds = date.map_err(|_| shape)?.midnight().assume_utc().unix_timestamp() + of_day - minutes * 60;
-    let ms = u64::from(time.nanosecond.unwrap_or(0) / 1_000_000);
-    let seconds = u64::try_from(seconds).map_err(|_| format!("{text} is before 1970; {shape}"))?;
-    Ok(seconds * MS_A_SECOND + ms)
+    let ns = utc::parse_ns(text).map_err(|error| match error {
+        ParseError::Malformed => shape.to_owned(),
+        ParseError::NoZone => format!("{text} does not say in which zone: add Z (UTC) or an offset; {shape}"),
+    })?;
+    u64::try_from(ns.div_euclid(1_000_000)).map_err(|_| format!("{text} is before 1970; {shape}"))
 }
 
 /// Formats as RFC 3339 with milliseconds, always of the same width. After the year 9999 it is a plain number.
 pub fn show(ms: u64) -> String {
-    let Ok(moment) = OffsetDateTime::from_unix_timestamp((ms / MS_A_SECOND) as i64) else { return format!("{ms} ms") };
-    let (hour, minute, second) = moment.to_hms();
-    format!("{}T{hour:02}:{minute:02}:{second:02}.{:03}Z", moment.date(), ms % MS_A_SECOND)
+    utc::from_ms(ms.into()).map_or_else(|| format!("{ms} ms"), |moment| format!("{moment:.3}Z"))
 }
 
 pub fn now_ms() -> u64 {
-    u64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos() / 1_000_000).unwrap_or(0)
+    u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0)
 }
 
 /// A duration in the largest unit of which it has at least two.
@@ -79,6 +67,8 @@ mod tests {
         assert_eq!(parse("2026-11-22T18:00:00Z"), Ok(1_795_370_400_000));
         assert_eq!(parse("1970-01-01T00:00:00Z"), Ok(0));
         assert_eq!(parse("2024-02-29T23:59:59Z").map(show).unwrap(), "2024-02-29T23:59:59.000Z");
+        assert_eq!(parse("9999-12-31T23:59:59.999Z"), Ok(super::MS_END - 1));
+        assert_eq!(parse("2026-11-22T18:00Z"), Ok(1_795_370_400_000));
         assert_eq!(show(super::MS_END - 1), "9999-12-31T23:59:59.999Z");
         assert_eq!(show(super::MS_END), "253402300800000 ms");
         assert_eq!(show(u64::MAX), "18446744073709551615 ms");

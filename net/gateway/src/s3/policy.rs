@@ -5,10 +5,10 @@ use std::ops::RangeInclusive;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use client::utc;
+use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::fault::Fault;
 use crate::shared::problem::quoted;
@@ -34,7 +34,7 @@ pub fn check(fields: &BTreeMap<String, String>) -> Result<RangeInclusive<u64>, F
     let mut lengths = 0..=u64::MAX;
     let Some(policy) = fields.get("policy") else { return Ok(lengths) };
     let policy: Policy = serde_json::from_slice(&STANDARD.decode(policy).map_err(malformed)?).map_err(malformed)?;
-    if OffsetDateTime::parse(&policy.expiration, &Rfc3339).map_err(malformed)? < OffsetDateTime::now_utc() {
+    if utc::parse_ns(&policy.expiration).map_err(malformed)? < Timestamp::now().as_nanosecond() {
         return Err(denied("it has expired"));
     }
     let mut covered = BTreeSet::from(FREE.map(str::to_owned));

@@ -11,9 +11,10 @@ use aws_sigv4::http_request::{
 use aws_sigv4::sign::v4::{SigningParams, calculate_signature, generate_signing_key};
 use axum::http::header;
 use axum::http::request::Parts;
+use jiff::civil::DateTime;
+use jiff::tz::Offset;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use ring::digest::{SHA256, digest};
-use time::{Date, Month};
 
 use super::fault::Fault;
 use super::xml::hex;
@@ -232,10 +233,11 @@ fn is_same(one: &str, other: &str) -> bool {
 
 /// Of a text like 20130524T000000Z.
 fn time_of(text: &str) -> Option<SystemTime> {
-    let (day, rest) =
-        text.split_once('T').filter(|(day, rest)| day.len() == 8 && rest.len() == 7 && rest.ends_with('Z'))?;
-    let two = |text: &str, at: usize| text.get(at..at + 2)?.parse::<u8>().ok();
-    let year = day.get(..4)?.parse().ok().filter(|year| *year >= 2000)?;
-    let date = Date::from_calendar_date(year, Month::try_from(two(day, 4)?).ok()?, two(day, 6)?).ok()?;
-    Some(date.with_hms(two(rest, 0)?, two(rest, 2)?, two(rest, 4)?).ok()?.assume_utc().into())
+    const FORM: &str = "%Y%m%dT%H%M%SZ";
+    let time = DateTime::strptime(FORM, text).ok()?;
+    // `strptime` also takes blanks, signs and fewer digits.
+    if time.year() < 2000 || time.strftime(FORM).to_string() != text {
+        return None;
+    }
+    Offset::UTC.to_timestamp(time).ok()?.try_into().ok()
 }

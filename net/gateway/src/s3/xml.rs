@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use time::OffsetDateTime;
+use jiff::Timestamp;
 
 /// A document that is being written.
 pub struct Xml {
@@ -66,8 +66,8 @@ pub fn time_of(accepted_ms: u64) -> SystemTime {
 
 /// The same as text.
 pub fn moment(accepted_ms: u64) -> String {
-    let time = OffsetDateTime::from(time_of(accepted_ms));
-    format!("{}T{:02}:{:02}:{:02}.000Z", time.date(), time.hour(), time.minute(), time.second())
+    let time = Timestamp::try_from(time_of(accepted_ms)).expect("32 bits end in the year 2106");
+    format!("{time:.3}")
 }
 
 pub fn now_ms() -> u64 {

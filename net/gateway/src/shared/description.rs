@@ -10,12 +10,12 @@ mod shown;
 
 use std::borrow::Cow;
 use std::fmt::Display;
+use std::time::UNIX_EPOCH;
 
 use axum::http::{HeaderMap, Uri, header};
+use client::utc;
 use client::{Description, Details};
 use percent_encoding::percent_decode_str;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 pub use self::shown::{Shown, labels_of, write_headers};
 use crate::shared::problem::{Notes, Problem, quoted};
@@ -58,8 +58,8 @@ impl Asked {
             "content_type" => (known.content_type().is_some(), known.clone().with_content_type(&text)),
             "modified" => {
                 let expected = "expected a time like 2026-03-01T12:30:00Z; a query writes + as %2B";
-                let time = OffsetDateTime::parse(&text, &Rfc3339).map_err(|_| invalid(key, value, expected))?;
-                let Some(ns) = kept_time(time.unix_timestamp_nanos(), &text, notes) else { return Ok(()) };
+                let ns = utc::parse_ns(&text).map_err(|_| invalid(key, value, expected))?;
+                let Some(ns) = kept_time(ns, &text, notes) else { return Ok(()) };
                 (known.modified_ns().is_some(), Ok(known.clone().with_modified_ns(ns)))
             }
             _ => (false, Ok(with_label(known.clone(), key, value)?)),
@@ -153,9 +153,9 @@ impl Offered {
 
     /// Takes a time as RFC 3339 or HTTP write it.
     pub fn offer_time(&mut self, text: &str, notes: &Notes) {
-        let of_http = || httpdate::parse_http_date(text).ok().map(OffsetDateTime::from);
-        match OffsetDateTime::parse(text, &Rfc3339).ok().or_else(of_http) {
-            Some(time) => self.modified_ns = kept_time(time.unix_timestamp_nanos(), text, notes),
+        let of_http = || httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok();
+        match utc::parse_ns(text).ok().or_else(|| of_http()?.as_nanos().try_into().ok()) {
+            Some(ns) => self.modified_ns = kept_time(ns, text, notes),
             None => ignore("time", text, "expected one like 2026-03-01T12:30:00Z", notes),
         }
     }

@@ -2,9 +2,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use jiff::Timestamp;
 use ring::{digest, hmac};
 use serde_json::json;
-use time::OffsetDateTime;
 
 use super::request::Request;
 
@@ -19,9 +19,7 @@ pub struct Signer {
 
 impl Signer {
     pub fn new(id: String, secret: String) -> Signer {
-        let now = OffsetDateTime::now_utc();
-        let day = format!("{}{:02}{:02}", now.year(), u8::from(now.month()), now.day());
-        let moment = format!("{day}T{:02}{:02}{:02}Z", now.hour(), now.minute(), now.second());
+        let moment = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
         Signer { id, secret, moment }
     }
 

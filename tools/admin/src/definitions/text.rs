@@ -5,13 +5,12 @@
 use std::fmt::Write;
 
 use client::file_name::printable;
+use client::utc;
 use client::{Route, RouteRule};
 use proto::links::Link;
 use proto::members::Settings;
 use terminal::moment;
 use terminal::table::counted;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::present::{Inbox, Key, Present};
 use crate::inboxes::rules::time_of;
@@ -175,8 +174,7 @@ fn duration(ms: u64) -> String {
 }
 
 fn time(ms: i64) -> String {
-    let moment = OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000).ok();
-    quoted(&moment.and_then(|moment| moment.format(&Rfc3339).ok()).unwrap_or_else(|| ms.to_string()))
+    quoted(&utc::from_ms(ms.into()).map_or_else(|| ms.to_string(), utc::format))
 }
 
 fn list(texts: &[String]) -> String {

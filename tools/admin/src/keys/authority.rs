@@ -12,7 +12,7 @@
 use std::fs::{self, File, TryLockError};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant, SystemTime};
 use std::{io, thread};
 
 use client::{text_file, warn_if_public};
@@ -25,18 +25,18 @@ use rcgen::{
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, DnsName};
 use terminal::exit::{Cause, Failure};
-use time::{Duration, OffsetDateTime};
+use units::{DAYS, SECONDS};
 
 use super::key_file::{AUTHORITY_NAME, Content, blocks, names_in, trusts_any, without_authorities};
 use crate::secret_file::{Draft, make_folder};
 
 /// Authorities are replaced before that.
-const AUTHORITY_DAYS: i64 = 3650;
+const AUTHORITY_DAYS: u32 = 3650;
 const AUTHORITIES_FILE: &str = "authority.pem";
 const ADMINISTRATOR_FILE: &str = "admin.pem";
 /// How long a command waits for another one in the same folder.
-const LOCK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
-const LOCK_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
+const LOCK_PAUSE: Duration = Duration::from_millis(20);
 /// The name in the certificate of every gateway.
 const ANY_GATEWAY: &str = "gateway.heliograph";
 /// The end of all names that say who somebody is within the cluster.
@@ -72,7 +72,7 @@ struct Authority {
     certificate: String,
     private: String,
     der: CertificateDer<'static>,
-    since: OffsetDateTime, // later than that of every authority that the folder had before
+    since: SystemTime, // later than that of every authority that the folder had before
 }
 
 /// Why keys cannot be made.
@@ -129,7 +129,7 @@ impl Folder {
 
     /// From `renew` on, keys trust a new authority, too. It does not sign yet: those who have older keys would refuse it.
     pub fn add_authority(&mut self) {
-        let after_others = self.authorities.iter().map(|other| other.since + Duration::SECOND);
+        let after_others = self.authorities.iter().map(|other| other.since + SECONDS);
         self.authorities.push(Authority::new(after_others.fold(valid_since(), Ord::max)));
     }
 
@@ -285,7 +285,7 @@ impl Folder {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
-        set_validity(&mut params, valid_since(), i64::from(days));
+        set_validity(&mut params, valid_since(), days);
         let own = new_pair();
         let certificate = params.signed_by(&own, &issuer).map_err(malformed)?;
         let valid_until = params.not_after.date();
@@ -322,7 +322,7 @@ impl Folder {
 }
 
 impl Authority {
-    fn new(since: OffsetDateTime) -> Authority {
+    fn new(since: SystemTime) -> Authority {
         let mut params = CertificateParams::default();
         let number: String = new_pair().public_key_raw().iter().skip(1).take(4).map(|b| format!("{b:02x}")).collect();
         params.distinguished_name = named(&format!("{AUTHORITY_NAME} {number}"));
@@ -342,7 +342,7 @@ impl Authority {
     fn parse(blocks: &[&str]) -> Option<Authority> {
         let [certificate, private] = *blocks else { return None };
         let der = CertificateDer::from_pem_slice(certificate.as_bytes()).ok()?;
-        let since = x509_parser::parse_x509_certificate(&der).ok()?.1.validity().not_before.to_datetime();
+        let since = x509_parser::parse_x509_certificate(&der).ok()?.1.validity().not_before.to_datetime().into();
         KeyPair::from_pem(private).ok()?;
         // An editor may have left the last line open, and the next authority would continue it.
         Some(Authority {
@@ -391,13 +391,13 @@ fn new_pair() -> KeyPair {
 }
 
 /// An hour ago, for machines whose clock is late.
-fn valid_since() -> OffsetDateTime {
-    OffsetDateTime::now_utc() - Duration::HOUR
+fn valid_since() -> SystemTime {
+    SystemTime::now() - Duration::from_hours(1)
 }
 
-fn set_validity(params: &mut CertificateParams, since: OffsetDateTime, days: i64) {
-    params.not_before = since;
-    params.not_after = OffsetDateTime::now_utc() + Duration::days(days);
+fn set_validity(params: &mut CertificateParams, since: SystemTime, days: u32) {
+    params.not_before = since.into();
+    params.not_after = (SystemTime::now() + DAYS * days).into();
 }
 
 /// Waits until no other command uses the folder.

@@ -14,13 +14,12 @@ use proto::history::{HistoryAction, HistoryChange, ORIGINALS_MAX, Original};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::links::is_remote;
 use proto::versions::Version;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::error::ClientError;
 use crate::shell::administration::client::AsyncClient;
 use crate::shell::administration::erasure_steps::{self, Places, Step, parents};
 use crate::shell::administration::family::{Members, check_count, gather, has_it, own_grant};
+use crate::utc;
 
 /// What an erasure takes with the images that it is given.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -431,8 +430,7 @@ fn forget_description(image: &mut FoundImage) {
 /// must not erase everything.
 pub fn order_of(query: &Query) -> Result<String, ClientError> {
     let time = |ms: Option<i64>| {
-        let time =
-            OffsetDateTime::from_unix_timestamp(ms?.div_euclid(1000)).ok().and_then(|at| at.format(&Rfc3339).ok());
+        let time = utc::from_ms(i128::from(ms?.div_euclid(1000)) * 1000).map(utc::format);
         time.or(ms.map(|ms| ms.to_string()))
     };
     let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());

@@ -3,15 +3,16 @@
 
 use std::collections::BTreeMap;
 
+use jiff::civil::DateTime;
 use proto::client::ImageHead;
 use proto::ids::{ImageId, InboxSeq};
-use time::OffsetDateTime;
 
 use crate::error::ClientError;
 use crate::limits::ACCEPTANCE_TIMEOUT;
 use crate::shell::administration::client::Client;
 use crate::shell::receiving::layout::Layout;
 use crate::shell::transport::options::Options;
+use crate::utc;
 
 /// The times of one page or batch of images.
 #[derive(Debug, Default)]
@@ -33,7 +34,7 @@ impl Acceptances {
     }
 
     /// `None` if the image has been dropped since its delivery.
-    pub fn look_up(&mut self, head: &ImageHead) -> Result<Option<OffsetDateTime>, ClientError> {
+    pub fn look_up(&mut self, head: &ImageHead) -> Result<Option<DateTime>, ClientError> {
         let key = (head.seq, head.image);
         // The node that answers may not have applied the image's record yet.
         for is_fresh in [false, true] {
@@ -55,9 +56,9 @@ pub(super) fn is_wanted(head: &ImageHead, layout: Option<&Layout>, has_sidecar: 
 }
 
 /// The cluster says 0 if it does not know.
-pub(super) fn time_of(accepted_ms: u64) -> Option<OffsetDateTime> {
+pub(super) fn time_of(accepted_ms: u64) -> Option<DateTime> {
     if accepted_ms == 0 {
         return None;
     }
-    OffsetDateTime::from_unix_timestamp((accepted_ms / 1000).cast_signed()).ok()
+    utc::from_ms((accepted_ms / 1000 * 1000).into())
 }

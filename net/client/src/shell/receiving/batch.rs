@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
+use jiff::civil::DateTime;
 use proto::client::ImageHead;
 use proto::ids::Fingerprint;
-use time::OffsetDateTime;
 
 use crate::error::ClientError;
 use crate::limits::FILE_NAMES_TRIED_MAX;
@@ -52,7 +52,7 @@ pub struct StoredFile {
 #[derive(Debug)]
 pub(super) struct Whole {
     pub head: ImageHead,
-    pub accepted: Option<OffsetDateTime>, // if it is wanted
+    pub accepted: Option<DateTime>, // if it is wanted
     pub partial: String,
     pub draft: Option<Draft>, // none without a witness file
     pub content: Fingerprint, // of the file

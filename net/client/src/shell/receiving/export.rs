@@ -5,11 +5,11 @@ use std::fs::File;
 use std::io::{self, Seek};
 use std::path::{Path, PathBuf};
 
+use jiff::civil::DateTime;
 use proto::client::ImageHead;
 use proto::finding::FoundImage;
 use proto::ids::Fingerprint;
 use rustix::fs::OFlags;
-use time::OffsetDateTime;
 
 use crate::error::ClientError;
 use crate::shell::receiving::acceptance;
@@ -55,7 +55,7 @@ impl Export {
     fn draft(
         &self,
         head: &ImageHead,
-        accepted: Option<OffsetDateTime>,
+        accepted: Option<DateTime>,
         picture: &mut File,
     ) -> io::Result<(Fingerprint, Option<SidecarFile>)> {
         let mut file = self.directory.create(PARTIAL)?;
@@ -74,7 +74,7 @@ impl Export {
     fn name(
         &self,
         image: &FoundImage,
-        accepted: Option<OffsetDateTime>,
+        accepted: Option<DateTime>,
         content: Fingerprint,
         sidecar: Option<&SidecarFile>,
     ) -> io::Result<String> {

@@ -3,10 +3,10 @@
 use std::str::FromStr;
 use std::sync::{Arc, Once};
 
+use jiff::civil::DateTime;
 use proto::client::ImageHead;
 use proto::limits::{FILE_NAME_BYTES_MAX, PATH_BYTES_MAX};
 use proto::name::{check_file_name, check_name};
-use time::OffsetDateTime;
 
 use crate::file_name::with_mark;
 use crate::shell::receiving::naming::own_path;
@@ -16,7 +16,7 @@ use crate::sidecar::modified_of;
 const UNKNOWN: &str = "unknown";
 
 type Value = fn(&ImageHead) -> Option<String>;
-type TimeFormat = fn(OffsetDateTime) -> String;
+type TimeFormat = fn(DateTime) -> String;
 
 /// All fields but the path, times and labels.
 const FIELDS: [(&str, Value); 6] = [
@@ -32,7 +32,7 @@ const FIELDS: [(&str, Value); 6] = [
 const TIME_FIELDS: [(&str, TimeFormat); 5] = [
     ("date", |time| time.date().to_string()),
     ("year", |time| time.year().to_string()),
-    ("month", |time| format!("{:02}", u8::from(time.month()))),
+    ("month", |time| format!("{:02}", time.month())),
     ("day", |time| format!("{:02}", time.day())),
     ("hour", |time| format!("{:02}", time.hour())),
 ];
@@ -96,7 +96,7 @@ impl Layout {
     }
 
     /// The path for an image. Each part is a valid file name.
-    pub(super) fn path_of(&self, head: &ImageHead, accepted: Option<OffsetDateTime>) -> String {
+    pub(super) fn path_of(&self, head: &ImageHead, accepted: Option<DateTime>) -> String {
         let path = self.fill(head, accepted, |value| {
             let value = value.replace(|letter: char| matches!(letter, '/' | '\\') || letter.is_control(), "_");
             value.strip_prefix('.').map(|rest| format!("_{rest}")).unwrap_or(value)
@@ -105,11 +105,11 @@ impl Layout {
     }
 
     /// Whether a file's path has every value unchanged.
-    pub(super) fn is_kept(&self, head: &ImageHead, accepted: Option<OffsetDateTime>, path: &str, ending: &str) -> bool {
+    pub(super) fn is_kept(&self, head: &ImageHead, accepted: Option<DateTime>, path: &str, ending: &str) -> bool {
         path == self.fill(head, accepted, |value| value) + ending
     }
 
-    fn fill(&self, head: &ImageHead, accepted: Option<OffsetDateTime>, clean: fn(String) -> String) -> String {
+    fn fill(&self, head: &ImageHead, accepted: Option<DateTime>, clean: fn(String) -> String) -> String {
         let or_unknown =
             |value: Option<String>| value.filter(|value| !value.is_empty()).map_or(UNKNOWN.to_owned(), clean);
         let texts = self.0.iter().map(|piece| match piece {
@@ -159,6 +159,6 @@ impl Piece {
 }
 
 /// Without colons, which some filesystems refuse.
-fn to_the_second(time: OffsetDateTime) -> String {
-    format!("{}T{:02}-{:02}-{:02}Z", time.date(), time.hour(), time.minute(), time.second())
+fn to_the_second(time: DateTime) -> String {
+    time.strftime("%Y-%m-%dT%H-%M-%SZ").to_string()
 }

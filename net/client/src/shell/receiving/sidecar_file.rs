@@ -5,10 +5,10 @@
 use std::fs::File;
 use std::io::{self, Read, Write};
 
+use jiff::civil::DateTime;
 use proto::client::ImageHead;
 use proto::ids::Fingerprint;
 use rustix::fs::OFlags;
-use time::OffsetDateTime;
 
 use crate::shell::receiving::directory::Directory;
 use crate::sidecar::{self, Sidecar};
@@ -21,7 +21,7 @@ pub(super) struct SidecarFile {
 
 impl SidecarFile {
     /// For the image that is whole under the name `partial`. Nothing is written yet.
-    pub fn new(head: &ImageHead, accepted: Option<OffsetDateTime>, content: Fingerprint, partial: &str) -> SidecarFile {
+    pub fn new(head: &ImageHead, accepted: Option<DateTime>, content: Fingerprint, partial: &str) -> SidecarFile {
         SidecarFile { partial: format!("{partial}-0"), text: sidecar::text_of(head, accepted, content) }
     }
 

@@ -3,12 +3,11 @@
 #![allow(unused_qualifications)] // In what `IntoParams` makes.
 
 use axum::http::Uri;
+use client::utc;
 use client::{Fate, Query};
 use proto::limits::{CONTENT_TYPE_BYTES_MAX, PATH_BYTES_MAX};
 use proto::name::check_inner_name;
 use serde::Deserialize;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use utoipa::IntoParams;
 
 use crate::shared::description::filter_of;
@@ -106,6 +105,6 @@ pub fn ms_of(parameter: &str, text: Option<String>) -> Result<Option<i64>, Probl
     let Some(text) = text else { return Ok(None) };
     let expected = "expected a time with its zone, like 2026-03-01T12:30:00Z; a query writes + as %2B";
     let invalid = |_| Problem::bad(format!("{parameter} {}: {expected}", quoted(&text)));
-    let time = OffsetDateTime::parse(&text, &Rfc3339).map_err(invalid)?;
-    Ok(Some(time.unix_timestamp() * 1000 + i64::from(time.millisecond())))
+    let ns = utc::parse_ns(&text).map_err(invalid)?;
+    Ok(Some(i64::try_from(ns.div_euclid(1_000_000)).expect("a year has four digits")))
 }

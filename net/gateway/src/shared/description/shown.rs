@@ -5,11 +5,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::http::{HeaderMap, HeaderValue};
 use client::Details;
+use client::utc;
 use headers::{HeaderMapExt, LastModified};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use utoipa::ToSchema;
 
 use crate::shared::problem::Notes;
@@ -83,6 +82,5 @@ pub fn write_headers(details: &Details, headers: &mut HeaderMap, notes: &Notes) 
 }
 
 fn modified_of(details: &Details) -> Option<String> {
-    let time = OffsetDateTime::from_unix_timestamp_nanos(details.modified_ns()?.into()).ok()?;
-    time.format(&Rfc3339).ok()
+    utc::from_ns(details.modified_ns()?.into()).map(utc::format)
 }
