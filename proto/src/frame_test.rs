@@ -38,7 +38,7 @@ fn parsed_header_is_the_one_that_was_written() {
 
 #[test]
 fn layout_of_the_header_never_changes() {
-    let hex: String = chunk_header().iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(chunk_header());
     let parts = [
         "48454c49", // magic
         "0100",     // version

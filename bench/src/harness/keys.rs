@@ -55,7 +55,7 @@ pub fn grant_cameras(options: &Options, count: usize, to: &str) -> Result<Vec<St
         let (send_as, send_to) = (vec![name.clone()], vec![to.to_owned()]);
         let grant = Grant { key: key_id(&token), name, send_as, send_to, ..Grant::default() };
         administrator.change_cluster(ClusterChange::Grant(grant)).map_err(failed("make a key"))?;
-        Ok(token.iter().map(|byte| format!("{byte:02x}")).collect())
+        Ok(hex::encode(token))
     };
     (0..count).map(grant).collect()
 }

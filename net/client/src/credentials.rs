@@ -17,6 +17,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use hex::FromHex;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::{self, cipher_suite, kx_group};
 use rustls::pki_types::pem::PemObject;
@@ -267,12 +268,5 @@ fn malformed(error: rustls::Error) -> KeyError {
 }
 
 fn read_token(digits: &str) -> Option<[u8; TOKEN_BYTES]> {
-    if digits.len() != 2 * TOKEN_BYTES || !digits.is_ascii() {
-        return None;
-    }
-    let mut token = [0; TOKEN_BYTES];
-    for (position, byte) in token.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&digits[2 * position..2 * position + 2], 16).ok()?;
-    }
-    Some(token)
+    FromHex::from_hex(digits).ok()
 }

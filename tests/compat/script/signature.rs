@@ -23,7 +23,7 @@ pub fn sign(credentials: &str, method: &str, target: &str, headers: &[&str]) -> 
     let lines: String = signed.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
     let names = signed.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(";");
     let request = format!("{method}\n/{path}\n{query}\n{lines}\n{names}\n{PAYLOAD}");
-    let sum = hex(digest::digest(&digest::SHA256, request.as_bytes()).as_ref());
+    let sum = hex::encode(digest::digest(&digest::SHA256, request.as_bytes()));
 
     let mut key = format!("AWS4{}", credential("aws_secret_access_key = ")).into_bytes();
     for part in scope.split('/').chain([format!("AWS4-HMAC-SHA256\n{moment}\n{scope}\n{sum}").as_str()]) {
@@ -32,11 +32,7 @@ pub fn sign(credentials: &str, method: &str, target: &str, headers: &[&str]) -> 
     let id = credential("aws_access_key_id = ");
     added.push(format!(
         "authorization: AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={names}, Signature={}",
-        hex(&key)
+        hex::encode(key)
     ));
     added
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -107,7 +107,7 @@ mod tests {
         assert_eq!(checksums.lines().count(), paths.len(), "a file was added or removed: run net/seal/browser/build");
         for path in paths {
             let sum = digest(&SHA256, &fs::read(net.join(&path)).unwrap());
-            let sum: String = sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+            let sum = hex::encode(sum);
             assert!(checksums.contains(&format!("{sum}  {path}\n")), "{path} was changed: run net/seal/browser/build");
         }
     }

@@ -22,7 +22,7 @@ use super::payload::{self, Checksums};
 use super::put;
 use super::sums::{self, COMPOSITE, FULL_OBJECT, STORED, TYPE_HEADER};
 use super::uploads::{Checksum, Finished, Part, Subject, Upload, no_such_upload};
-use super::xml::{Xml, hex, moment, now_ms};
+use super::xml::{Xml, moment, now_ms};
 use crate::shared::checksums::Sum;
 use crate::shared::offload::offload;
 use crate::shared::spool::{self, Spooled};
@@ -111,7 +111,7 @@ pub async fn list_parts(call: &Call, id: &str) -> Result<Response, Fault> {
             (Xml::new("ListPartsResult"), upload.parts.iter().filter(|(number, _)| usize::from(**number) > after));
         let mut last = after;
         for (&number, part) in parts.by_ref().take(count) {
-            let (etag, bytes) = (format!("\"{}\"", hex(&part.sums["md5"])), part.bytes.fingerprint.length);
+            let (etag, bytes) = (format!("\"{}\"", hex::encode(&part.sums["md5"])), part.bytes.fingerprint.length);
             xml.group("Part", |xml| {
                 if let Some(Checksum { algorithm, .. }) = &upload.checksum {
                     xml.add(&sums::element(algorithm), sums::text_of(&part.sums[algorithm]));
@@ -162,7 +162,7 @@ pub async fn complete(call: Call, id: &str, body: Body) -> Result<Response, Faul
 async fn send(call: &Call, upload: Upload, listed: &Completion) -> Result<Finished, Fault> {
     let joined = Arc::new(Joined(choose(listed, &upload.parts)?));
     let count = joined.0.len();
-    let etag = format!("{}-{count}", hex(&joined.sum_of_sums("md5")?.expect("each part has one")));
+    let etag = format!("{}-{count}", hex::encode(joined.sum_of_sums("md5")?.expect("each part has one")));
     let verified = check_whole(call, &joined).await?;
     let checksum =
         upload.checksum.or(verified).unwrap_or(Checksum { algorithm: STORED.to_owned(), is_composite: false });
@@ -205,7 +205,7 @@ fn choose(listed: &Completion, parts: &BTreeMap<u16, Arc<Part>>) -> Result<Vec<A
                 .iter()
                 .filter(|(_, claim)| !claim.is_empty())
                 .filter_map(|(name, claim)| Some((name.strip_prefix("Checksum")?.to_lowercase(), claim)));
-            fields.get("ETag").is_some_and(|etag| etag.trim().trim_matches('"') == hex(&part.sums["md5"]))
+            fields.get("ETag").is_some_and(|etag| etag.trim().trim_matches('"') == hex::encode(&part.sums["md5"]))
                 && claims
                     .all(|(algorithm, claim)| part.sums.get(&algorithm).is_some_and(|sum| sums::text_of(sum) == *claim))
         };

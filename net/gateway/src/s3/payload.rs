@@ -17,7 +17,6 @@ use super::chunks::Chunks;
 use super::fault::Fault;
 use super::signature::PAYLOAD_HEADER;
 use super::sums::{self, Sums};
-use super::xml::hex;
 use crate::shared::budgets::DOCUMENTS;
 use crate::shared::checksums::Sum;
 use crate::shared::spool::{self, Spool, Spooled};
@@ -216,7 +215,7 @@ impl Payload {
         }
         self.claims.extend(self.trailing.into_iter().zip(trailers).map(|(algorithm, (_, value))| (algorithm, value)));
         let sums: Sums = self.sums.into_iter().map(|(algorithm, sum)| (algorithm, sum.finish())).collect();
-        if self.signed.is_some_and(|signed| signed != hex(&sums["sha256"])) {
+        if self.signed.is_some_and(|signed| signed != hex::encode(&sums["sha256"])) {
             return Err(Fault::bad(
                 "XAmzContentSHA256Mismatch",
                 "the bytes are not those that were signed, and nothing was stored",

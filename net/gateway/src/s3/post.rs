@@ -13,7 +13,7 @@ use proto::limits::IMAGE_BYTES_MAX;
 use super::call::{Call, S3};
 use super::fault::Fault;
 use super::signature::ESCAPED;
-use super::xml::{Xml, hex};
+use super::xml::Xml;
 use super::{payload, policy, put};
 use crate::shared::body::content::Content;
 use crate::shared::body::head::{check_not_encoded, check_transfer_encoding};
@@ -61,7 +61,7 @@ pub async fn post(s3: Arc<S3>, mut head: request::Parts, body: Body) -> Result<R
         return Err(Fault::bad("EntityTooSmall", format!("the policy demands at least {} bytes", lengths.start())));
     }
     let headers = put::accept(&call, details, image, &sums).await?;
-    Ok((headers, answer(&call, &fields, &format!("\"{}\"", hex(&sums["md5"])))).into_response())
+    Ok((headers, answer(&call, &fields, &format!("\"{}\"", hex::encode(&sums["md5"])))).into_response())
 }
 
 /// The request's own headers are not signed, so only those of its URL stay.

@@ -11,7 +11,6 @@ use super::folders;
 use super::payload;
 use super::sums::{self, Sums};
 use super::words::decoded;
-use super::xml::hex;
 use crate::shared::description::Described;
 use crate::shared::problem::Notes;
 use crate::shared::spool::Spooled;
@@ -35,7 +34,7 @@ pub async fn put(call: Call, body: Body) -> Result<Response, Fault> {
 pub async fn accept(call: &Call, details: Details, image: Spooled, sums: &Sums) -> Result<HeaderMap, Fault> {
     let mut headers = confirm(call, sums);
     sums::describe_object(&mut headers, image.fingerprint);
-    send(call, details, image, &hex(&sums["md5"])).await?;
+    send(call, details, image, &hex::encode(&sums["md5"])).await?;
     Ok(headers)
 }
 
@@ -113,7 +112,7 @@ pub async fn check_not_sealed(call: &Call) -> Result<(), Fault> {
 
 /// The answer to a body that was taken: its ETag, and the checksums that came with it.
 pub fn confirm(call: &Call, sums: &Sums) -> HeaderMap {
-    let mut headers = HeaderMap::from_iter(etag_header(&hex(&sums["md5"])));
+    let mut headers = HeaderMap::from_iter(etag_header(&hex::encode(&sums["md5"])));
     for (algorithm, sum) in sums {
         let name = HeaderName::try_from(sums::header(algorithm)).expect("`Sum` knows the algorithm");
         if call.head.headers.contains_key(&name)

@@ -16,8 +16,6 @@ use client::text_file;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 
-use super::xml::hex;
-
 const LINE: &str = "S3-Secret:";
 const FILE_BYTES_MAX: u64 = 4096;
 
@@ -90,12 +88,12 @@ impl S3Secret {
         let mut bytes = URL_SAFE_NO_PAD.decode(rest).ok()?;
         let (nonce, sealed) = bytes.split_first_chunk_mut()?;
         let token = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(sender), sealed).ok()?;
-        Some(Holder { sender: sender.to_owned(), token: hex(token), secret_key: secret_key_of(token) })
+        Some(Holder { sender: sender.to_owned(), token: hex::encode(&token), secret_key: secret_key_of(token) })
     }
 }
 
 fn secret_key_of(token: &[u8]) -> String {
-    hex(&hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, token), b"s3").as_ref()[..20])
+    hex::encode(&hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, token), b"s3").as_ref()[..20])
 }
 
 fn random<const N: usize>() -> io::Result<[u8; N]> {

@@ -17,7 +17,6 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_e
 use ring::digest::{SHA256, digest};
 
 use super::fault::Fault;
-use super::xml::hex;
 
 /// Bytes of a path that a signature has as %XX.
 pub const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
@@ -203,12 +202,12 @@ impl Claim {
 impl Chain {
     /// `sum` is the SHA-256 of its bytes.
     pub fn verify_chunk(&mut self, sum: &[u8], signature: &str) -> Result<(), Fault> {
-        self.verify("PAYLOAD", &format!("{}\n{}", hex(digest(&SHA256, b"").as_ref()), hex(sum)), signature)
+        self.verify("PAYLOAD", &format!("{}\n{}", hex::encode(digest(&SHA256, b"")), hex::encode(sum)), signature)
     }
 
     pub fn verify_trailers(&mut self, trailers: &[(String, String)], signature: &str) -> Result<(), Fault> {
         let lines: String = trailers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
-        self.verify("TRAILER", &hex(digest(&SHA256, lines.as_bytes()).as_ref()), signature)
+        self.verify("TRAILER", &hex::encode(digest(&SHA256, lines.as_bytes())), signature)
     }
 
     fn verify(&mut self, kind: &str, sums: &str, signature: &str) -> Result<(), Fault> {

@@ -79,7 +79,6 @@ pub fn wrong(algorithm: &str) -> Fault {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::super::xml::hex;
     use super::*;
 
     #[test]
@@ -88,7 +87,7 @@ mod tests {
         {
             let mut sum = begin(algorithm).unwrap();
             ["1234", "56789"].iter().for_each(|piece| sum.update(piece.as_bytes()));
-            assert_eq!(hex(&sum.finish()), expected);
+            assert_eq!(hex::encode(sum.finish()), expected);
         }
     }
 }

@@ -31,7 +31,7 @@ impl Holder {
         let ground = &site.ground;
         let options = ground.client(name, &["--admin"])?;
         let token = token_in(ground.file(&format!("{name}.pem")))?;
-        let bytes = std::array::from_fn(|at| u8::from_str_radix(&token[2 * at..][..2], 16).expect("it is in hex"));
+        let bytes = hex::FromHex::from_hex(&token).map_err(problem("token"))?;
         let credentials = S3Secret::load(&ground.file("s3.secret")).and_then(|it| it.credentials("camera", &bytes));
         let (id, secret) = credentials.map_err(problem("credentials"))?;
 

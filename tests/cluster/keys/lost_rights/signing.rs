@@ -42,7 +42,7 @@ impl Signer {
         query.sort();
         let query = query.join("&");
         let canonical = format!("{method}\n{path}\n{query}\n{values}\n{names}\nUNSIGNED-PAYLOAD");
-        let hash = hex(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
+        let hash = hex::encode(digest::digest(&digest::SHA256, canonical.as_bytes()));
         let signature = self.sign(&format!("{ALGORITHM}\n{}\n{}\n{hash}", self.moment, self.scope()));
         request.line = format!("{method} {path}?{query}&X-Amz-Signature={signature}");
     }
@@ -80,10 +80,6 @@ impl Signer {
         for part in self.scope().split('/').chain([text]) {
             key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec();
         }
-        hex(&key)
+        hex::encode(key)
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

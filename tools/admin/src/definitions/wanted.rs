@@ -289,8 +289,8 @@ fn positive_size(text: &str) -> Result<u64, String> {
 }
 
 fn hex<const BYTES: usize>(text: &str) -> Result<[u8; BYTES], String> {
-    let digits: Option<Vec<u32>> = text.chars().map(|digit| digit.to_digit(16)).collect();
-    let digits = digits.filter(|digits| digits.len() == 2 * BYTES);
-    let digits = digits.ok_or_else(|| format!("write all {} hex digits, as an export has them", 2 * BYTES))?;
-    Ok(std::array::from_fn(|at| (digits[2 * at] * 16 + digits[2 * at + 1]) as u8))
+    let mut bytes = [0; BYTES];
+    hex::decode_to_slice(text, &mut bytes)
+        .map_err(|_| format!("write all {} hex digits, as an export has them", 2 * BYTES))?;
+    Ok(bytes)
 }

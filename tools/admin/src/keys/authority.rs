@@ -324,7 +324,7 @@ impl Folder {
 impl Authority {
     fn new(since: SystemTime) -> Authority {
         let mut params = CertificateParams::default();
-        let number: String = new_pair().public_key_raw().iter().skip(1).take(4).map(|b| format!("{b:02x}")).collect();
+        let number = hex::encode(&new_pair().public_key_raw()[1..5]);
         params.distinguished_name = named(&format!("{AUTHORITY_NAME} {number}"));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

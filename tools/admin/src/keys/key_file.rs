@@ -89,7 +89,7 @@ fn is_authority(block: &str) -> bool {
 
 /// The text of a client's key file.
 pub fn client_file(name: &str, token: &[u8], authorities: &[CertificateDer<'_>]) -> String {
-    let token: String = token.iter().map(|byte| format!("{byte:02x}")).collect();
+    let token = hex::encode(token);
     let certificates: String = authorities.iter().map(|authority| pem_of(authority)).collect();
     format!(
         "Key of {name} for a Heliograph cluster. Whoever has it can act as {name}: keep it secret.\nName: {name}\nToken: {token}\n{certificates}"

@@ -3,6 +3,7 @@
 //! Until all nodes are upgraded to protocol 9, those that make a key are refused with `Refusal::VersionUnsupported`.
 
 use client_macros::blocking;
+use hex::FromHex;
 use proto::client::ClientRequest;
 use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
@@ -41,14 +42,12 @@ impl SignInKey {
 
     /// From 64 hex digits.
     pub fn parse(text: &str) -> Option<SignInKey> {
-        let digits: Vec<u32> = text.chars().map(|digit| digit.to_digit(16)).collect::<Option<_>>()?;
-        let digits: [u32; 2 * TOKEN_BYTES] = digits.try_into().ok()?;
-        Some(SignInKey(Secret(std::array::from_fn(|at| (digits[2 * at] * 16 + digits[2 * at + 1]) as u8))))
+        FromHex::from_hex(text).ok().map(|bytes| SignInKey(Secret(bytes)))
     }
 
     /// Its 64 hex digits.
     pub fn reveal(&self) -> String {
-        self.0.0.map(|byte| format!("{byte:02x}")).concat()
+        hex::encode(self.0.0)
     }
 
     /// By what the cluster knows it.

@@ -189,7 +189,7 @@ fn algorithm_of(name: &str) -> Option<(Algorithm, usize)> {
 fn bytes_of(value: &str, length: usize) -> Option<Vec<u8>> {
     let value = value.split(';').next()?.trim().trim_matches(':');
     if value.len() == 2 * length {
-        return (0..length).map(|at| u8::from_str_radix(value.get(2 * at..2 * at + 2)?, 16).ok()).collect();
+        return hex::decode(value).ok();
     }
     BASE64_STANDARD_NO_PAD.decode(value.trim_end_matches('=')).ok().filter(|bytes| bytes.len() == length)
 }
