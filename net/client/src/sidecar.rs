@@ -70,7 +70,7 @@ struct Archived<Labels> {
 }
 
 impl Sidecar {
-    /// Reads one in UTF-8 or UTF-16, with or without a byte order mark.
+    /// Reads one in UTF-8, or in UTF-16 with a byte order mark.
     ///
     /// ```
     /// let sidecar = client::sidecar::Sidecar::read(&br#"{"lens": {"mm": 8.50}}"#[..])?;
@@ -238,7 +238,7 @@ mod tests {
         ] {
             let marked = format!("\u{feff}{text}");
             let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
             for bytes in [text.as_bytes(), marked.as_bytes(), &little, &big] {
                 assert_eq!(read(bytes).as_deref(), Ok(expected));
             }

@@ -90,8 +90,11 @@ fn keys_and_lists_that_were_saved_on_windows_mean_the_same() {
 fn file_in_an_unknown_encoding_is_refused_with_its_line() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("latin"), b"node = 1\r\ndata = 'f\xfcr'\r\n").unwrap();
-    for line in ["node --config latin", "doctor --config latin", "keys list --key latin"] {
-        at_home(folder.path(), "127.0.0.1:1", line).fails(2, "line 2 is in an unknown encoding");
+    fs::write(folder.path().join("unmarked"), POWERSHELL("node = 1\r\n")).unwrap();
+    for command in ["node --config", "doctor --config", "keys list --key"] {
+        let run = |file: &str| at_home(folder.path(), "127.0.0.1:1", &format!("{command} {file}"));
+        run("latin").fails(2, "line 2 is in an unknown encoding");
+        run("unmarked").fails(2, "UTF-16 with a byte order mark");
     }
 }
 

@@ -75,7 +75,10 @@ impl Progress {
             read => read.map_err(failure(&path))?,
         };
         // An editor may have saved it in its own way. What a crash left need not be text at all.
-        if let Some(text) = text_file::decode(&bytes).ok().filter(|text| text.as_bytes() != bytes) {
+        let decoded = text_file::decode(&bytes).ok();
+        let other_remedy =
+            if decoded.is_some() { "" } else { ". If an editor has saved the file, save it as UTF-8 instead" };
+        if let Some(text) = decoded.filter(|text| text.as_bytes() != bytes) {
             Draft::new(&path, &text).and_then(Draft::replace).map_err(failure(&path))?;
             bytes = text.into_bytes();
         }
@@ -87,7 +90,7 @@ impl Progress {
             Some(line) => Err(Failure::new(
                 Cause::File,
                 format!(
-                    "{}: line {} is damaged: delete that line; its image may then arrive twice",
+                    "{}: line {} is damaged: delete that line; its image may then arrive twice{other_remedy}",
                     journal.path.display(),
                     line + 1
                 ),
