@@ -1,11 +1,16 @@
 //! A file with metrics, in the text format of Prometheus.
 
+use std::borrow::Cow;
 use std::fs;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use client::file_name::{printable, printable_path};
+use prometheus_client::encoding::prometheus_text;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Registry;
 
 /// It is written this often without a change, too: its time shows that its writer lives.
 const WRITE_AGAIN: Duration = Duration::from_secs(30);
@@ -17,7 +22,7 @@ const CHECKED_BYTES: u64 = 64 << 10;
 pub struct MetricsFile {
     path: PathBuf,
     prefix: &'static str,
-    labels: String,
+    labels: Vec<(Cow<'static, str>, Cow<'static, str>)>,
     text: String,
     written_at: Instant,
     has_failed: bool,
@@ -25,12 +30,11 @@ pub struct MetricsFile {
 
 impl MetricsFile {
     /// Fails unless the file can be written, and holds nothing but metrics with this prefix.
-    pub fn create(path: &Path, prefix: &'static str, labels: &[(&str, &str)]) -> io::Result<MetricsFile> {
+    pub fn create(path: &Path, prefix: &'static str, labels: &[(&'static str, &str)]) -> io::Result<MetricsFile> {
         check_own(path, prefix)?;
         check_own(&partial(path), prefix)?;
         replace(path, "")?;
-        let quoted = |text| printable(text).replace('\\', r"\\").replace('"', "\\\"");
-        let labels = Vec::from_iter(labels.iter().map(|(key, value)| format!("{key}=\"{}\"", quoted(value)))).join(",");
+        let labels = labels.iter().map(|&(key, value)| (key.into(), printable(value).into_owned().into())).collect();
         Ok(MetricsFile {
             path: path.canonicalize()?,
             prefix,
@@ -46,14 +50,10 @@ impl MetricsFile {
         &self.path
     }
 
-    /// Takes the name, help and value of each metric. `None` if the file is up to date. Of failures in a row, only the
-    /// first is returned.
+    /// Takes the name, help and value of each metric. A name that ends in `_total` counts whole things. `None` if the
+    /// file is up to date. Of failures in a row, only the first is returned.
     pub fn write(&mut self, metrics: &[(&str, &str, f64)]) -> Option<io::Result<()>> {
-        let MetricsFile { prefix, labels, .. } = &self;
-        let text = String::from_iter(metrics.iter().map(|(name, help, value)| {
-            let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-            format!("# HELP {prefix}{name} {help}.\n# TYPE {prefix}{name} {kind}\n{prefix}{name}{{{labels}}} {value}\n")
-        }));
+        let text = self.encode(metrics);
         if text == self.text && self.written_at.elapsed() < WRITE_AGAIN {
             return None;
         }
@@ -61,6 +61,22 @@ impl MetricsFile {
         self.text = text;
         self.written_at = Instant::now();
         Some(if std::mem::replace(&mut self.has_failed, written.is_err()) { Ok(()) } else { written })
+    }
+
+    fn encode(&self, metrics: &[(&str, &str, f64)]) -> String {
+        let mut registry = Registry::with_labels(self.labels.iter().cloned());
+        for &(name, help, value) in metrics {
+            let name = format!("{}{name}", self.prefix);
+            // Scripts compare whole numbers as text, and a float would end in `.0`.
+            match name.strip_suffix("_total") {
+                Some(name) => registry.register(name, help, ConstCounter::new(value as u64)),
+                None if value.fract() == 0.0 => registry.register(name, help, ConstGauge::new(value as i64)),
+                None => registry.register(name, help, ConstGauge::new(value)),
+            }
+        }
+        let mut text = String::new();
+        prometheus_text::encode(&mut text, &registry).expect("a string takes any text");
+        text
     }
 }
 
@@ -92,4 +108,32 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     let new = partial(path);
     fs::write(&new, text)?;
     fs::rename(new, path)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::MetricsFile;
+
+    #[test]
+    fn whole_numbers_have_no_fraction_and_labels_are_escaped() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("metrics.prom");
+        let create = || MetricsFile::create(&path, "own_", &[("a", r#"C:\"ü""#), ("b", "")]).unwrap();
+        let metrics = [("sent_total", "Sent", 3.0), ("bytes", "Waiting", 5e12), ("scan_seconds", "Time", 0.25)];
+        create().write(&metrics).unwrap().unwrap();
+        let expected = r#"# HELP own_sent_total Sent.
+# TYPE own_sent_total counter
+own_sent_total{a="C:\\\"ü\"",b=""} 3
+# HELP own_bytes Waiting.
+# TYPE own_bytes gauge
+own_bytes{a="C:\\\"ü\"",b=""} 5000000000000
+# HELP own_scan_seconds Time.
+# TYPE own_scan_seconds gauge
+own_scan_seconds{a="C:\\\"ü\"",b=""} 0.25
+"#;
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), expected);
+        // The next start recognises the file as its own.
+        create();
+    }
 }
