@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
+use console::{Alignment, measure_text_width, pad_str};
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
@@ -75,27 +76,41 @@ pub fn round(value: f64) -> f64 {
 
 /// The first column is aligned to the left, the others to the right.
 pub fn print_table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
-    let rows = Vec::from_iter(rows);
+    say!("{}", table(head, &Vec::from_iter(rows)));
+}
+
+fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     let width = |column: usize| {
-        rows.iter().map(|row| row[column].chars().count()).chain([head[column].chars().count()]).max().unwrap_or(0)
+        rows.iter()
+            .map(|row| measure_text_width(&row[column]))
+            .chain([measure_text_width(head[column])])
+            .max()
+            .unwrap_or(0)
     };
     let widths: Vec<usize> = (0..head.len()).map(width).collect();
     let line = |cells: Vec<&str>| {
         let cells = cells.iter().enumerate().map(|(column, cell)| match column {
-            0 => format!("{cell:<0$}", widths[column]),
-            _ => format!("{cell:>0$}", widths[column]),
+            0 => pad_str(cell, widths[column], Alignment::Left, None),
+            _ => pad_str(cell, widths[column], Alignment::Right, None),
         });
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };
-    say!("{}", line(head.to_vec()));
-    rows.iter().for_each(|row| say!("{}", line(row.iter().map(String::as_str).collect())));
+    let rows = rows.iter().map(|row| row.iter().map(String::as_str).collect());
+    std::iter::once(head.to_vec()).chain(rows).map(line).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use super::{at_us, histogram, measured_us, record, shown};
+    use super::{at_us, histogram, measured_us, record, shown, table};
+
+    #[test]
+    fn columns_align_by_the_width_on_a_terminal() {
+        let rows = [["写真機", "1"], ["📷", "2枚"], ["e\u{301}", "3"]].map(|row| row.map(str::to_owned).to_vec());
+        let lines = ["disk    MB/s", "写真機     1", "📷       2枚", "e\u{301}          3"];
+        assert_eq!(table(&["disk", "MB/s"], &rows), lines.join("\n"));
+    }
 
     #[test]
     fn only_zero_is_shown_as_zero() {

@@ -1,6 +1,7 @@
 //! Tables and numbers for people.
 
 use client::file_name::printable;
+use console::{Alignment, measure_text_width, pad_str};
 
 /// Columns as wide as their widest cell. A column whose cells all begin with a digit is aligned to the right.
 #[derive(Debug)]
@@ -29,8 +30,8 @@ impl Table {
     /// The lines, without a trailing line break.
     pub fn render(&self) -> String {
         let width = |column: usize| {
-            let cells = self.rows.iter().map(|row| row[column].chars().count());
-            cells.chain([self.head[column].chars().count()]).max().unwrap_or(0)
+            let cells = self.rows.iter().map(|row| measure_text_width(&row[column]));
+            cells.chain([measure_text_width(&self.head[column])]).max().unwrap_or(0)
         };
         let widths: Vec<usize> = (0..self.head.len()).map(width).collect();
         let is_number = |column: usize| {
@@ -39,12 +40,12 @@ impl Table {
         };
         let right: Vec<bool> = (0..self.head.len()).map(is_number).collect();
         let line = |cells: &Vec<String>| {
-            let padded: Vec<String> = cells
+            let padded: Vec<_> = cells
                 .iter()
                 .enumerate()
                 .map(|(column, cell)| match right[column] {
-                    true => format!("{cell:>0$}", widths[column]),
-                    false => format!("{cell:<0$}", widths[column]),
+                    true => pad_str(cell, widths[column], Alignment::Right, None),
+                    false => pad_str(cell, widths[column], Alignment::Left, None),
                 })
                 .collect();
             padded.join("  ").trim_end().to_owned()
@@ -86,5 +87,15 @@ mod tests {
         table.row(vec!["a.png".into(), grouped(1_234_567)]);
         table.row(vec!["longer.png".into(), grouped(12)]);
         assert_eq!(table.render(), "image           bytes\na.png       1,234,567\nlonger.png         12");
+    }
+
+    #[test]
+    fn columns_align_by_the_width_on_a_terminal() {
+        let mut table = Table::new(&["name", "count", "end"]);
+        for (name, count) in [("写真機", "1枚"), ("📷", "22"), ("e\u{301}", "3")] {
+            table.row(vec![name.into(), count.into(), "x".into()]);
+        }
+        let lines = ["name    count  end", "写真機    1枚  x", "📷         22  x", "e\u{301}           3  x"];
+        assert_eq!(table.render(), lines.join("\n"));
     }
 }
