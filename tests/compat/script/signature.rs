@@ -1,8 +1,7 @@
 //! Signs the request of a step as S3 tools do, with signature version 4.
 
+use jiff::Timestamp;
 use ring::{digest, hmac};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 const PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 
@@ -12,8 +11,7 @@ pub fn sign(credentials: &str, method: &str, target: &str, headers: &[&str]) -> 
     let credential = |name| credentials.lines().find_map(|line| line.strip_prefix(name)).unwrap();
     let (address, rest) = target.split_once('/').unwrap();
     let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let now = OffsetDateTime::now_utc().replace_nanosecond(0).unwrap();
-    let moment = now.format(&Rfc3339).unwrap().replace(['-', ':'], "");
+    let moment = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
     let scope = format!("{}/any/s3/aws4_request", &moment[..8]);
     let mut added =
         vec![format!("host: {address}"), format!("x-amz-content-sha256: {PAYLOAD}"), format!("x-amz-date: {moment}")];
@@ -25,7 +23,7 @@ pub fn sign(credentials: &str, method: &str, target: &str, headers: &[&str]) -> 
     let lines: String = signed.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
     let names = signed.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(";");
     let request = format!("{method}\n/{path}\n{query}\n{lines}\n{names}\n{PAYLOAD}");
-    let sum = hex(digest::digest(&digest::SHA256, request.as_bytes()).as_ref());
+    let sum = hex::encode(digest::digest(&digest::SHA256, request.as_bytes()));
 
     let mut key = format!("AWS4{}", credential("aws_secret_access_key = ")).into_bytes();
     for part in scope.split('/').chain([format!("AWS4-HMAC-SHA256\n{moment}\n{scope}\n{sum}").as_str()]) {
@@ -34,11 +32,7 @@ pub fn sign(credentials: &str, method: &str, target: &str, headers: &[&str]) -> 
     let id = credential("aws_access_key_id = ");
     added.push(format!(
         "authorization: AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={names}, Signature={}",
-        hex(&key)
+        hex::encode(key)
     ));
     added
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

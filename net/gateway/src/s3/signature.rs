@@ -11,12 +11,12 @@ use aws_sigv4::http_request::{
 use aws_sigv4::sign::v4::{SigningParams, calculate_signature, generate_signing_key};
 use axum::http::header;
 use axum::http::request::Parts;
+use jiff::civil::DateTime;
+use jiff::tz::Offset;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use ring::digest::{SHA256, digest};
-use time::{Date, Month};
 
 use super::fault::Fault;
-use super::xml::hex;
 
 /// Bytes of a path that a signature has as %XX.
 pub const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
@@ -202,12 +202,12 @@ impl Claim {
 impl Chain {
     /// `sum` is the SHA-256 of its bytes.
     pub fn verify_chunk(&mut self, sum: &[u8], signature: &str) -> Result<(), Fault> {
-        self.verify("PAYLOAD", &format!("{}\n{}", hex(digest(&SHA256, b"").as_ref()), hex(sum)), signature)
+        self.verify("PAYLOAD", &format!("{}\n{}", hex::encode(digest(&SHA256, b"")), hex::encode(sum)), signature)
     }
 
     pub fn verify_trailers(&mut self, trailers: &[(String, String)], signature: &str) -> Result<(), Fault> {
         let lines: String = trailers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
-        self.verify("TRAILER", &hex(digest(&SHA256, lines.as_bytes()).as_ref()), signature)
+        self.verify("TRAILER", &hex::encode(digest(&SHA256, lines.as_bytes())), signature)
     }
 
     fn verify(&mut self, kind: &str, sums: &str, signature: &str) -> Result<(), Fault> {
@@ -232,10 +232,11 @@ fn is_same(one: &str, other: &str) -> bool {
 
 /// Of a text like 20130524T000000Z.
 fn time_of(text: &str) -> Option<SystemTime> {
-    let (day, rest) =
-        text.split_once('T').filter(|(day, rest)| day.len() == 8 && rest.len() == 7 && rest.ends_with('Z'))?;
-    let two = |text: &str, at: usize| text.get(at..at + 2)?.parse::<u8>().ok();
-    let year = day.get(..4)?.parse().ok().filter(|year| *year >= 2000)?;
-    let date = Date::from_calendar_date(year, Month::try_from(two(day, 4)?).ok()?, two(day, 6)?).ok()?;
-    Some(date.with_hms(two(rest, 0)?, two(rest, 2)?, two(rest, 4)?).ok()?.assume_utc().into())
+    const FORM: &str = "%Y%m%dT%H%M%SZ";
+    let time = DateTime::strptime(FORM, text).ok()?;
+    // `strptime` also takes blanks, signs and fewer digits.
+    if time.year() < 2000 || time.strftime(FORM).to_string() != text {
+        return None;
+    }
+    Offset::UTC.to_timestamp(time).ok()?.try_into().ok()
 }

@@ -2,9 +2,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use jiff::Timestamp;
 use ring::{digest, hmac};
 use serde_json::json;
-use time::OffsetDateTime;
 
 use super::request::Request;
 
@@ -19,9 +19,7 @@ pub struct Signer {
 
 impl Signer {
     pub fn new(id: String, secret: String) -> Signer {
-        let now = OffsetDateTime::now_utc();
-        let day = format!("{}{:02}{:02}", now.year(), u8::from(now.month()), now.day());
-        let moment = format!("{day}T{:02}{:02}{:02}Z", now.hour(), now.minute(), now.second());
+        let moment = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
         Signer { id, secret, moment }
     }
 
@@ -44,7 +42,7 @@ impl Signer {
         query.sort();
         let query = query.join("&");
         let canonical = format!("{method}\n{path}\n{query}\n{values}\n{names}\nUNSIGNED-PAYLOAD");
-        let hash = hex(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
+        let hash = hex::encode(digest::digest(&digest::SHA256, canonical.as_bytes()));
         let signature = self.sign(&format!("{ALGORITHM}\n{}\n{}\n{hash}", self.moment, self.scope()));
         request.line = format!("{method} {path}?{query}&X-Amz-Signature={signature}");
     }
@@ -82,10 +80,6 @@ impl Signer {
         for part in self.scope().split('/').chain([text]) {
             key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec();
         }
-        hex(&key)
+        hex::encode(key)
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
