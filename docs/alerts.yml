@@ -117,7 +117,7 @@ groups:
         annotations:
           summary: Images wait in {{ $labels.inbox }}, and no receiver or worker is connected.
       - alert: HeliographImagesFailed
-        # Not those that people have rejected. Older nodes do not count them.
+        # Not those that people have rejected. A scrape may lack their number.
         expr: >-
           max by (inbox) (heliograph_inbox_failed - heliograph_inbox_rejected or heliograph_inbox_failed) > 0
         for: 1m

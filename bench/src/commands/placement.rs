@@ -11,10 +11,10 @@ use logic::seam::io::{Caller, ConnId, CoreNote, Effect, Input, Now, View};
 use logic::shard::Shard;
 use proto::client::{ClientRequest, Target};
 use proto::ids::{ClusterId, CoreId, InboxSeq, Incarnation, LogIndex, NodeId};
-use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::members::Seat;
 use proto::record::{Record, RecordBody};
 use proto::ring::{Member, Ring};
+use proto::versions::Version;
 
 use crate::harness::shard::{self, ADDRESS, CORES};
 use crate::report::numbers::{histogram, measured_us, print_table, record, shown};
@@ -174,8 +174,8 @@ impl Core {
         for (name, conn) in (0..).map(client).filter(at_home).zip(1..=receivers) {
             let (conn, target) = (ConnId(conn), Target::Client(name.clone()));
             let hello = ClientRequest::Hello {
-                version_min: PROTOCOL_VERSION_MIN,
-                version_max: PROTOCOL_VERSION_MAX,
+                version_min: Version::BASE.0,
+                version_max: Version::OWN.0,
                 cluster: ClusterId::UNKNOWN,
                 target,
                 credentials: Vec::new(),

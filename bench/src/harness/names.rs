@@ -93,11 +93,7 @@ impl Names {
         if !self.is_temporary {
             return Ok(());
         }
-        match client.retain(&inbox, Some(Retention::OFF)) {
-            // Such a cluster has no history.
-            Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }) => Ok(()),
-            other => other.map_err(failed("turning retention off")),
-        }
+        client.retain(&inbox, Some(Retention::OFF)).map_err(failed("turning retention off"))
     }
 
     /// Makes a route under a name that `of` gave.
@@ -105,10 +101,7 @@ impl Names {
         let mut made = lock(&self.made);
         let changed = made.client.change_route(name, |route| rules.iter().for_each(|rule| _ = route.add(rule)));
         // Removing it would be refused, too.
-        let is_forbidden = matches!(
-            changed,
-            Err(ClientError::Refused { refusal: Refusal::NotPermitted | Refusal::VersionUnsupported, .. })
-        );
+        let is_forbidden = matches!(changed, Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }));
         if self.is_temporary && !is_forbidden {
             made.routes.push(name.to_owned());
         }

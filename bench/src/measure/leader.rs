@@ -40,7 +40,7 @@ pub fn receivers(client: &mut Client, names: &Names, count: usize, role: Option<
     if names.len() < count { Err("--leader: the cluster needs a leader and three nodes".to_owned()) } else { Ok(names) }
 }
 
-/// The leader, and the frames between its core 0 and other nodes so far. Nodes before version 10 count none.
+/// The leader, and the frames between its core 0 and other nodes so far.
 #[derive(Clone, Copy, Debug)]
 pub struct Leader {
     node: NodeId,
@@ -60,7 +60,7 @@ impl Leader {
         let status = Client::new(options.clone()).ok()?.status().ok()?;
         let address = &status.ring.member(status.leader)?.client_address;
         let report = client::report_of(address, options.key.as_ref(), status.cluster, PATIENCE).ok()?;
-        Some(Leader { node: status.leader, frames: report.condition.map_or(0, |condition| condition.frames) })
+        Some(Leader { node: status.leader, frames: report.condition.frames })
     }
 
     pub fn is_still(self, before: Leader) -> bool {

@@ -2,7 +2,6 @@
 
 use client::{Client, ClientError, Options};
 use cluster::Shape;
-use proto::versions::Version;
 use serde_json::{Value, json};
 
 /// Three nodes with so many cores and one drive each, without keys and history.
@@ -18,7 +17,7 @@ pub fn of_cluster(options: &Options) -> Result<Shape, ClientError> {
         cores: status.ring.member(status.node).map_or(0, |member| member.cores),
         has_keys: options.key.is_some(),
         drives: status.drives.len().max(1) as u16,
-        has_history: status.enabled >= Version::HISTORY && client.histories()?.default_ms > 0,
+        has_history: client.histories()?.default_ms > 0,
         nodes: status.ring.members().len() as u64,
     })
 }

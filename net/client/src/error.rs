@@ -268,7 +268,7 @@ fn trouble_words(trouble: &Trouble) -> String {
 }
 
 /// What a refusal means for people, the node's own words, and what to do.
-fn refusal_line(refusal: Refusal, text: &str) -> String {
+pub(crate) fn refusal_line(refusal: Refusal, text: &str) -> String {
     let (meaning, remedy) = refusal_words(refusal);
     let text = plain(text);
     match text.as_str() {
@@ -306,7 +306,10 @@ fn refusal_words(refusal: Refusal) -> (&'static str, &'static str) {
         }
         Refusal::OutOfWindow => ("too many images in flight", "wait for earlier ones"),
         Refusal::AlreadyFinished => ("the image is already finished", "nothing is left to do"),
-        Refusal::VersionUnsupported => ("no common protocol version", "upgrade the older of client and node"),
+        Refusal::VersionUnsupported => (
+            "no common protocol version",
+            "if it is older than 0.6.0, upgrade that cluster: stop all its nodes, and start them with this program",
+        ),
         Refusal::NotHome => ("another node serves this receiver now", "try again in a moment"),
         Refusal::NameInvalid => ("invalid name", "use letters, digits, '.', '_' and '-'"),
         Refusal::NotReady => ("the node is not ready", "wait until the cluster is formed, or look at the node's log"),
@@ -398,6 +401,17 @@ mod tests {
         check(
             ClientError::Session(SessionFailure::WrongCluster { address: "h:1".to_owned(), text: String::new() }),
             "h:1: wrong cluster: check the node's address and the cluster id; if the cluster was re-created, start again",
+        );
+        let text = "this node speaks protocol versions 7 to 12, the client 13 to 14; use matching releases";
+        check(
+            ClientError::Session(SessionFailure::VersionUnsupported {
+                address: "h:1".to_owned(),
+                text: text.to_owned(),
+            }),
+            &format!(
+                "h:1: no common protocol version ({text}): if it is older than 0.6.0, upgrade that cluster: stop all \
+                 its nodes, and start them with this program"
+            ),
         );
     }
 

@@ -36,8 +36,8 @@ pub struct Health {
 
 impl Health {
     /// Judges the answers of the nodes. All members were asked, so those that are missing count as silent.
-    pub fn of(answers: &[(NodeStatus, Option<Condition>)]) -> Health {
-        Health::judge(&Findings::new(answers.iter().map(|(status, condition)| (status, condition.as_ref()))))
+    pub fn of(answers: &[(NodeStatus, Condition)]) -> Health {
+        Health::judge(&Findings::new(answers.iter().map(|(status, condition)| (status, condition))))
     }
 
     /// Judges the answers together with what else the asker has found out.
@@ -51,10 +51,11 @@ impl Health {
 /// Whether a client that does well elsewhere may return to this node: it has caught up, and is neither down nor slow.
 /// If it loses large packets with several nodes, it probably loses those of clients, too.
 #[doc(hidden)]
-pub fn is_fit(status: &NodeStatus, condition: Option<&Condition>) -> bool {
+pub fn is_fit(status: &NodeStatus, condition: &Condition) -> bool {
     status.ring.member(status.node).is_none_or(|member| member.up)
         && !status.slow.contains(&status.node)
-        && condition.is_none_or(|condition| !condition.is_catching_up && condition.small_packets.len() < 2)
+        && !condition.is_catching_up
+        && condition.small_packets.len() < 2
 }
 
 #[cfg(test)]

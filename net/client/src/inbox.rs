@@ -271,8 +271,6 @@ impl InboxSession {
                 self.on_opened(inbox, acked_upto, actions);
                 Ok(())
             }
-            // An older node sends the first head without credit.
-            ClientReply::Head(_) if self.only_claims => Ok(()),
             ClientReply::Head(head) if open => self.on_head(head, actions),
             ClientReply::Chunk { inbox, seq, offset, .. } if open => {
                 self.on_chunk(now_us, inbox, seq, offset, body, actions)

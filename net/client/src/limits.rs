@@ -157,12 +157,6 @@ pub(crate) const SUM_INLINE_BYTES_MAX: u64 = 256 << 10;
 pub const SEALED_MEMORY_BYTES_MAX: usize = 1 << 20;
 /// Lists of receivers whose public keys a sender remembers.
 pub const SEALS_KNOWN_MAX: usize = 256;
-/// For so long a sender believes that a cluster has not enabled a version.
-pub(crate) const ENABLED_KNOWN: Duration = Duration::from_secs(2);
-/// Between two questions for new images to a node that cannot wait for them.
-pub(crate) const POLL_PAUSE: Duration = Duration::from_millis(300);
-/// Between two questions to a cluster that is enabling a version.
-pub(crate) const ENABLING_PAUSE: Duration = Duration::from_millis(50);
 /// What was sent under an idempotency key is remembered for this long: longer than clusters do by default.
 pub const REPEAT_KEPT: Duration = Duration::from_secs(30 * 86_400);
 /// Addresses whose last problem an error reports.

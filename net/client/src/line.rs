@@ -30,6 +30,7 @@ use proto::error::Refusal;
 use proto::guide::{Contact, Guide};
 use proto::ids::{ClusterId, CoreId, NodeId, RequestId};
 use proto::ring::serving_core;
+use proto::versions::Version;
 
 use self::failback::Failback;
 use self::pace::Pace;
@@ -111,6 +112,7 @@ pub(crate) struct Line {
     failback: Failback,
     routing: Routing,
     needs_home: bool, // only the home serves this session
+    sends_images: bool,
     cluster: ClusterId,
     answered: bool, // a node of `cluster` has answered
     guide: Guide,
@@ -139,6 +141,7 @@ impl Line {
             failback: Failback::new(&options.nodes),
             routing: options.routing,
             needs_home,
+            sends_images: false,
             cluster: options.cluster,
             answered: false,
             guide: Guide::default(),
@@ -158,6 +161,12 @@ impl Line {
             detour: None,
             troubles: Troubles::default(),
         }
+    }
+
+    /// It waits until the cluster has enabled `Version::BASE`. A new cluster of 0.6.0 welcomes clients a few seconds
+    /// before that, and would drop the details of images, or their order.
+    pub(crate) fn for_images(self) -> Line {
+        Line { sends_images: true, ..self }
     }
 
     /// Only the first address came from a user. The cluster named the others.
@@ -476,6 +485,16 @@ impl Line {
             self.close(actions);
             return self.on_wrong_node(now_us, address, Refusal::WrongCluster, text);
         }
+        if self.sends_images && welcome.enabled < Version::BASE {
+            let text = format!(
+                "its cluster uses version {}, and images need {}: wait if it is new, or else upgrade or start the nodes \
+                 that `helio status` shows as older or down",
+                welcome.enabled,
+                Version::BASE
+            );
+            self.close(actions);
+            return self.on_wrong_node(now_us, address, Refusal::NotReady, text);
+        }
         self.pace.on_connected(now_us);
         if let Some((there, core)) = self.cut_at.take().filter(|(there, _)| *there != address) {
             self.close(actions);
@@ -521,8 +540,8 @@ impl Line {
     ) -> LineEvent {
         let State::Dialing { check, .. } = &mut self.state else { return LineEvent::Nothing };
         match (std::mem::replace(check, Check::None), reply) {
-            (Check::Asked(welcome), ClientReply::Status { status, condition, .. })
-                if is_fit(&status, condition.as_deref()) =>
+            (Check::Asked(welcome), ClientReply::Status { status, condition: Some(condition), .. })
+                if is_fit(&status, &condition) =>
             {
                 self.on_connected(now_us, link, welcome, actions)
             }

@@ -26,12 +26,12 @@ use proto::ids::{ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::links::{Relay, session_sender};
 use proto::reasons::Reason;
-use proto::versions::Version;
 
+use crate::error::refusal_line;
 use crate::limits::{RELAY_STUCK_US, RELAY_UNACCEPTED_BYTES_MAX, RELAY_WAIT_US_MAX, REQUEST_AGAIN_US};
 use crate::line::{Line, LineEvent};
 use crate::replies::replies_of;
-use crate::session::{Action, LinkId, LinkInput, Routing, SessionOptions};
+use crate::session::{Action, LinkId, LinkInput, Routing, SessionOptions, Trouble};
 use crate::window::Window;
 
 /// What a relay is told.
@@ -123,7 +123,6 @@ pub struct RelaySession {
     news_at: u64,               // when something last moved
     unreached_at: Option<u64>,  // since when the other cluster cannot be reached although images wait
     is_overtaken: bool,         // the outbox has moved on since the last image came, so no trouble is current
-    enabled: Version,           // at the other cluster, when this connection began
     status: RelayStatus,
 }
 
@@ -142,7 +141,7 @@ impl RelaySession {
         let status = RelayStatus { outbox: relay.outbox.clone(), ..RelayStatus::default() };
         RelaySession {
             relay,
-            line: Line::new(&options, false).with_first_given(),
+            line: Line::new(&options, false).with_first_given().for_images(),
             home: Home::Closed { open_at: 0 },
             phase: Phase::Closed,
             requests: 0,
@@ -161,7 +160,6 @@ impl RelaySession {
             news_at: 0,
             unreached_at: None,
             is_overtaken: false,
-            enabled: Version::FIRST,
             status,
         }
     }
@@ -220,6 +218,10 @@ impl RelaySession {
         let troubles = self.line.troubles();
         let text = match troubles.last() {
             _ if self.is_overtaken || self.failures == 0 && self.unreached_at.is_none() => String::new(),
+            // An older node's own words do not name the remedy.
+            Some(Trouble { address, refusal: Some(refusal @ Refusal::VersionUnsupported), text }) => {
+                format!("{address}: {}", refusal_line(*refusal, text))
+            }
             Some(trouble) if self.status.text.is_empty() => format!("{}: {}", trouble.address, trouble.text),
             _ => self.status.text.clone(),
         };
@@ -293,8 +295,7 @@ impl RelaySession {
             sender: head.sender.clone(),
             receivers: head.receivers.clone(),
             fingerprint: head.fingerprint,
-            description: Description::new(&head.name, head.details.clone().known_in(self.enabled))
-                .expect("the own node has checked it"),
+            description: Description::new(&head.name, head.details.clone()).expect("the own node has checked it"),
             resumes,
             origin: Some(head.image),
             seals: 0, // It was judged in the own cluster.
@@ -330,7 +331,7 @@ impl RelaySession {
             LineEvent::Nothing => {}
             LineEvent::Up(welcome) => {
                 (self.credit, self.spent, self.news_at) = (welcome.credit, 0, now_us);
-                (self.unreached_at, self.enabled) = (None, welcome.enabled);
+                self.unreached_at = None;
             }
             LineEvent::Down => self.start_over(now_us, "", actions),
             LineEvent::Reply(reply, _) => self.on_reply(now_us, reply, actions),
@@ -382,8 +383,7 @@ impl RelaySession {
                 self.line.note_refusal(refusal, &text);
                 let remedy = match refusal {
                     Refusal::AlreadyFinished | Refusal::DifferentBytes => format!(
-                        "; one of the two clusters was restored from an old copy, or this one ran version 0.2.0 or older on \
-                         several cores: see `{} --help`",
+                        "; one of the two clusters was restored from an old copy: see `{} --help`",
                         Reason::LinkNeedsReset
                     ),
                     _ => String::new(),
@@ -418,14 +418,7 @@ impl RelaySession {
         let Some(passing) = self.find(image) else { return };
         passing.is_done = true;
         let took_us = now_us.saturating_sub(passing.sent_at);
-        let (length, needs) = (passing.head.fingerprint.length, passing.head.details.needs());
-        if needs > self.enabled {
-            if self.status.without_details == 0 {
-                let link = &self.relay.link.name;
-                tracing::warn!(link, "the other cluster drops paths, times, types or labels: upgrade all its nodes");
-            }
-            self.status.without_details += 1;
-        }
+        let length = passing.head.fingerprint.length;
         self.status.images += 1;
         self.status.bytes += length;
         (self.failures, self.news_at, self.is_streaming) = (0, now_us, true);

@@ -26,6 +26,10 @@ fn play(script: &str) -> String {
             said += if relay.status().up { "status\n> works\n" } else { "status\n> fails\n" };
             continue;
         }
+        if words == ["why"] {
+            said += &format!("why\n> {}\n", relay.status().text);
+            continue;
+        }
         let image = |place: &str| ImageId { session: SESSION, sequence: Sequence(number(place)) };
         let there = |reply| RelayInput::Link(LinkInput::Reply { link: links.link(), reply, body: None });
         let input = match words[..] {
@@ -263,4 +267,25 @@ fn trouble_ends_when_another_node_has_emptied_the_outbox() {
         let said = play(&format!("{FIRST_IMAGE}\nrefused 7 NoSpace\nwait 90000\nwelcome\nopened {upto}\nstatus"));
         assert!(said.ends_with(verdict), "{said}");
     }
+}
+
+/// The relay starts, and dials the other cluster for image 7. Then `rest` follows.
+fn after_dialing(rest: &str) -> String {
+    let said = play(&format!("wait 1\n welcome\n opened 6\n head 7 10\n {rest}"));
+    said.split_once("> connect a for gallery\n").expect(&said).1.to_owned()
+}
+
+#[test]
+fn relay_waits_until_the_other_cluster_has_enabled_the_base_version() {
+    let said = after_dialing("forming 1\n why");
+    assert!(said.contains("> a: its cluster uses version 12, and images need 13: wait if it is new"), "{said}");
+    assert!(!said.contains("open session"), "{said}");
+    let said = after_dialing("forming 1\n wait 1000000\n up 1\n session\n status");
+    assert!(said.ends_with("> begin s9.7 low 7 to gallery\nstatus\n> works\n"), "{said}");
+}
+
+#[test]
+fn link_to_an_older_cluster_names_the_remedy() {
+    let said = after_dialing("refuse VersionUnsupported\n why");
+    assert!(said.ends_with("upgrade that cluster: stop all its nodes, and start them with this program\n"), "{said}");
 }

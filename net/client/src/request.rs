@@ -66,38 +66,37 @@ pub enum Question {
     Grants(Option<KeyId>),
     /// The same, with their terms.
     Keys(Option<KeyId>),
-    /// Grants a restricted key. Only once `Version::TERMS` is enabled.
+    /// Grants a restricted key.
     Restrict(Grant),
-    /// A step of signing in. Only once `Version::TERMS` is enabled.
+    /// A step of signing in.
     SignIn(SignInStep, Secret),
     /// Changes a link.
     ChangeLink(LinkChange),
     /// Changes the cluster.
     ChangeCluster(ClusterChange),
-    /// As `Waiting`. If there are no such images, a node waits that many milliseconds for a change of the inbox, unless it is of
-    /// the first release.
+    /// As `Waiting`. If there are no such images, a node waits that many milliseconds for a change of the inbox.
     Watch(String, InboxSeq, u32),
-    /// Changes the rules of an inbox, or works on a pool. Only for a cluster that has enabled `Version::POOLS`.
+    /// Changes the rules of an inbox, or works on a pool.
     ChangeInbox(InboxChange),
     /// The same, by a worker that says who it is.
     Work(InboxChange, Box<WorkerFacts>),
-    /// The slip for a sender, a receiver and a path. Only for a cluster that has enabled `Version::SLIPS`.
+    /// The slip for a sender, a receiver and a path.
     Slip(String, String, String),
-    /// Searches an inbox. Only for a node of `Version::SEARCH`.
+    /// Searches an inbox.
     Search(Search),
-    /// Goes on counting what this change of a receiver's limits would delete. Only once `Version::EVIDENCE` is enabled.
+    /// Goes on counting what this change of a receiver's limits would delete.
     Preview(String, Rules, Tally),
-    /// The same for its retained images. Only once `Version::FAIR_LIMITS` is enabled.
+    /// The same for its retained images.
     PreviewHistory(String, HistoryLimit, Tally),
-    /// The events of the audit trail after this one. Only once `Version::AUDIT` is enabled.
+    /// The events of the audit trail after this one.
     Audit(LogIndex),
-    /// Changes limits later. Only once `Version::EVIDENCE` is enabled.
+    /// Changes limits later.
     Postpone(Postponement),
     /// See `ClientRequest::RepairRate`.
     RepairRate(u64),
-    /// The postponed changes from this inbox on. Only once `Version::EVIDENCE` is enabled.
+    /// The postponed changes from this inbox on.
     Postponed(InboxId),
-    /// Finds images. This and the following ones only once `Version::HISTORY` is enabled.
+    /// Finds images.
     Query(Box<Query>),
     /// What is retained, from this inbox on.
     Histories(InboxId),
@@ -113,7 +112,7 @@ pub enum Question {
     ChangeRoute(RouteChange),
     /// As `Drop`, with the `Witness::digest` of its last image.
     DropSeen(InboxDrop, u64),
-    /// All timelines of the cluster. Only for a node of `Version::TIMELINES`.
+    /// All timelines of the cluster.
     Timelines,
     /// Only the newest one that the node knows.
     Timeline,

@@ -72,13 +72,18 @@ impl Links {
         LinkId(self.last)
     }
 
-    /// `up NODE`, `fail`, `refuse REASON`, `drop`, `pong`, `fit`, `behind`, `found NAME`, `stay NODE NAME`, `ring EPOCH
+    /// `up NODE`, `forming NODE`, `fail`, `refuse REASON`, `drop`, `pong`, `fit`, `behind`, `found NAME`, `stay NODE NAME`, `ring EPOCH
     /// DOWN..`, `failure REASON`; else `None`.
     pub(crate) fn input(&self, words: &[&str]) -> Option<LinkInput> {
         let link = self.link();
         let reply = |reply| Some(LinkInput::Reply { link, reply, body: None });
         match words {
             ["up", node] => Some(LinkInput::Connected { link, welcome: welcome(number(node), &self.client) }),
+            ["forming", node] => {
+                let mut welcome = welcome(number(node), &self.client);
+                welcome.enabled = Version(Version::BASE.0 - 1);
+                Some(LinkInput::Connected { link, welcome })
+            }
             ["fail"] => {
                 let failure = ConnectFailure::Unreachable { text: "refused".to_owned() };
                 Some(LinkInput::ConnectFailed { link, failure })

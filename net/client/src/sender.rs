@@ -14,7 +14,6 @@ use proto::description::Details;
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, Sequence, SessionId};
 use proto::pools::PoolPlace;
-use proto::versions::Version;
 
 use crate::session::{Key, LinkId, LinkInput, SessionFailure};
 use crate::troubles::Troubles;
@@ -63,7 +62,7 @@ pub enum SenderInput {
     Link(LinkInput),
     /// Send this image.
     Submit(ImageJob),
-    /// Send this image with details. It is refused unless the cluster is known to keep them: `SenderSession::enabled`.
+    /// Send this image with details.
     SubmitWith(ImageJob, Details),
     /// Open the session of an idempotency key. It ends with `KeyOpened`, `Refused` or `GaveUp`.
     OpenKey {
@@ -74,16 +73,14 @@ pub enum SenderInput {
     },
     /// Send this image in the session of an idempotency key. Such images are accepted in the order of their submission.
     SubmitKeyed(ImageJob, Details, Keyed),
-    /// Send the result of an image of a pool: see `Begin::input`. Only for a cluster that has enabled `Version::POOLS`.
+    /// Send the result of an image of a pool: see `Begin::input`.
     SubmitResult(ImageJob, Details, Box<PoolPlace>),
-    /// The same without sending bytes: see `Begin::passes`. Only for a cluster that has enabled `Version::ROUTES`.
+    /// The same without sending bytes: see `Begin::passes`.
     SubmitPass(ImageJob, Details, Box<PoolPlace>),
-    /// Send a further output: see `Begin::output`. Only for a cluster that has enabled `Version::ROUTES`.
+    /// Send a further output: see `Begin::output`.
     SubmitOutput(ImageJob, Details, Box<PoolPlace>, u32),
     /// Any of the last three, with the witness of its input.
     SubmitOf(ImageJob, Details, Input),
-    /// A node has said that the cluster has enabled this version.
-    Enabled(Version),
     /// Forget this image: its bytes cannot be read any more. No later event names it.
     Withdraw {
         /// Which.

@@ -388,7 +388,7 @@ impl Visit {
         }
         let mut way = way(self.caller.clone(), wish, &self.name).await?;
         way.hide_details(&image, &wish.notes).await?;
-        turn.on_accepted(way.send(image, wish.notes.clone()).await?);
+        turn.on_accepted(way.send(image).await?);
         Ok(())
     }
 

@@ -97,8 +97,8 @@ impl<'a> Lookup<'a> {
             return Ok(None);
         }
         let timelines = self.client.timelines()?;
-        self.judged = newest(timelines.as_ref().and_then(Timelines::present));
-        Ok(timelines.map(|timelines| (self.client.cluster(), timelines)))
+        self.judged = newest(timelines.present());
+        Ok(Some((self.client.cluster(), timelines)))
     }
 
     fn routes(&mut self) -> Result<Vec<RouteStatus>, ClientError> {

@@ -150,7 +150,7 @@ fn small_images_reach_the_leader_in_batches_and_leave_core_0_alone() {
     let options = cluster.options(Routing::Home, PATIENCE);
     let frames = || {
         let report = report_of(&cluster.address(leader.0).client, options.key.as_ref(), id, PATIENCE).unwrap();
-        report.condition.unwrap().frames as usize
+        report.condition.frames as usize
     };
     let (sender, mut ledger) = (Sender::connect(options.clone(), "camera").unwrap(), Ledger::new());
     // Alone, each would take four. On a slow machine late requests are repeated alone, so one good burst is enough.

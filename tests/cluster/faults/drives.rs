@@ -125,7 +125,7 @@ impl Site {
             let report =
                 client::report_of(&cluster.address(1).client, key.as_ref(), ClusterId::UNKNOWN, Duration::from_secs(2));
             let report = report.map_err(problem("status"))?;
-            let condition = report.condition.unwrap_or_default();
+            let condition = report.condition;
             let repairs = report.status.cores.iter().map(|core| core.repairs).sum();
             if holds(&condition, repairs) {
                 Ok(condition)

@@ -74,7 +74,7 @@ impl Run {
     fn check_verdict(&mut self) -> State {
         let before = self.sound_copies();
         let answers = self.survey();
-        let found = Findings::new(answers.iter().map(|(status, condition)| (status, condition.as_ref())));
+        let found = Findings::new(answers.iter().map(|(status, condition)| (status, condition)));
         let health = Health::judge(&found);
         let is_healthy = health.state == State::Healthy && self.world.checks.copies() >= 2;
         let spared = health.survives.nodes.max(is_healthy.into());
@@ -110,7 +110,7 @@ impl Run {
     /// A gateway reports senders that it has refused. The status shows each once, and only for a while.
     pub fn refusals_are_shown_and_forgotten(&mut self) {
         let shown = |run: &mut Run| -> Vec<(Refusal, u64)> {
-            let conditions = run.survey().into_iter().filter_map(|(_, condition)| condition);
+            let conditions = run.survey().into_iter().map(|(_, condition)| condition);
             conditions.flat_map(|condition| condition.refused_lately).collect()
         };
         self.pass(3 * SECOND_US);
@@ -122,7 +122,7 @@ impl Run {
     }
 
     /// Asks all nodes at once, as `helio status` does.
-    pub(crate) fn survey(&mut self) -> Vec<(NodeStatus, Option<Condition>)> {
+    pub(crate) fn survey(&mut self) -> Vec<(NodeStatus, Condition)> {
         let mut conns = Vec::new();
         for node in self.world.nodes() {
             let conn = self.world.connect(Address { node, core: CoreId(0) }, hello(Target::Any));
@@ -133,10 +133,10 @@ impl Run {
         let mut answers = Vec::new();
         while answers.len() < conns.len() && self.world.now_us < deadline_us {
             for heard in self.step() {
-                if let Heard::Reply(conn, ClientReply::Status { status, condition, .. }, _) = heard
+                if let Heard::Reply(conn, ClientReply::Status { status, condition: Some(condition), .. }, _) = heard
                     && conns.contains(&conn)
                 {
-                    answers.push((*status, condition.map(|condition| *condition)));
+                    answers.push((*status, *condition));
                 }
             }
         }

@@ -191,7 +191,7 @@ impl Run {
 
     fn is_fit(&mut self, node: NodeId) -> bool {
         let (status, condition) = self.survey().into_iter().find(|(status, _)| status.node == node).expect("it runs");
-        is_fit(&status, condition.as_ref())
+        is_fit(&status, &condition)
     }
 
     /// Makes each node a home, and replaces the senders by so many at each node. Returns the leader.

@@ -93,7 +93,7 @@ impl Run {
     /// `None` where the command would fail.
     fn take_stock(&mut self) -> Option<(Missing, u64)> {
         let answers = self.survey();
-        let conditions = answers.iter().filter_map(|(status, own)| Some((status.node, own.clone()?))).collect();
+        let conditions = answers.iter().map(|(status, own)| (status.node, own.clone())).collect();
         let mut nodes = Vec::from_iter(answers.into_iter().map(|(status, _)| status));
         let ring = nodes.iter().max_by_key(|status| status.applied)?.ring.clone();
         nodes.retain(|status| is_up(&ring, status));

@@ -291,9 +291,7 @@ impl SenderUser {
         if std::mem::take(&mut self.changes_next) {
             self.changed.insert(key);
         }
-        // It may learn that before the node that it is connected to.
-        self.step(world, SenderInput::Enabled(world.checks.enabled()));
-        let is_detailed = content.is_multiple_of(3) && self.session.enabled() >= Version::DETAILS;
+        let is_detailed = content.is_multiple_of(3) && world.checks.enabled() >= Version::DETAILS;
         let name = format!("{}{content}.img", if is_detailed { "0" } else { "" });
         let (fingerprint, details) = (fingerprint(content, length), details_of(&name));
         let job = ImageJob { key, receivers: receivers.to_vec(), fingerprint, name, seals: 0 };
@@ -316,8 +314,7 @@ impl SenderUser {
     /// Sends a file as the S3 API does, once slips are enabled. Each length makes other bytes under the same path.
     pub fn upload(&mut self, world: &mut World, content: u64, receiver: &str, length: u64) {
         let key = Key(content);
-        self.step(world, SenderInput::Enabled(world.checks.enabled()));
-        if self.session.enabled() < Version::SLIPS {
+        if world.checks.enabled() < Version::SLIPS {
             return;
         }
         self.images.insert(key, length);
@@ -335,7 +332,6 @@ impl SenderUser {
 
     /// Passes an image of a pool on, with a new label. Every other one leaves its origin to the cluster.
     pub fn pass_on(&mut self, world: &mut World, input: PoolPlace, receiver: &str) {
-        self.step(world, SenderInput::Enabled(world.checks.enabled()));
         let image = world.checks.history.image_at((input.inbox, input.place));
         let name = image.description.name().to_owned();
         let key = Key(name.trim_end_matches(".img").parse().expect("a name of this world"));

@@ -46,7 +46,7 @@ pub fn refill(client: &mut Client, query: &Query, archive: &Archive, report: &mu
     let mut query = query.clone();
     query.fates = client::Fate::Received.bit();
     let (images, _) = Search::new(query.clone()).total(client)?;
-    let timelines = client.timelines()?.unwrap_or_default();
+    let timelines = client.timelines()?;
     let mut refill = Refill { client, archive, report, timelines, steps: Steps::new(images, "image", "checked") };
     let mut search = Search::new(query);
     loop {

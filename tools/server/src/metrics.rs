@@ -50,7 +50,7 @@ pub fn of_node(options: &Options, inboxes_max: usize) -> Result<String, ClientEr
     let inboxes = client.as_mut().and_then(|client| Inboxes::ask(client, inboxes_max, PATIENCE));
     let pools = client.as_mut().zip(inboxes.as_ref()).and_then(|(client, all)| Pools::ask(client, &status, &all.shown));
     let routes = client.and_then(|mut client| client.routes().ok()).map(|all| Routes::new(&all, inboxes_max, now_ms()));
-    let histories = history::at_node(options, address, status.enabled, PATIENCE);
+    let histories = survey::at_node(options, address, PATIENCE).and_then(|mut client| client.histories().ok());
     Ok(Reading {
         status,
         condition,
@@ -70,7 +70,7 @@ pub fn of_node(options: &Options, inboxes_max: usize) -> Result<String, ClientEr
 #[derive(Debug)]
 struct Reading {
     status: NodeStatus,
-    condition: Option<Condition>,
+    condition: Condition,
     health: Health,
     repair: Option<Progress>,
     is_partial: bool, // no other node was asked
@@ -83,7 +83,7 @@ struct Reading {
 
 impl Reading {
     fn repair(&self, page: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let Some((all, own)) = self.repair.zip(self.condition.as_ref().and_then(|own| own.repair)) else {
+        let Some((all, own)) = self.repair.zip(self.condition.repair) else {
             return Ok(());
         };
         gauge(page, "repair_left_bytes", "Bytes that the cluster still has to copy or repair.", all.bytes_left)?;
@@ -105,7 +105,7 @@ impl Collector for Reading {
         counts(&mut page, &self.status.counts)?;
         state(&mut page, &self.status)?;
         health::verdict(&mut page, &self.health, self.is_partial)?;
-        self.condition.iter().try_for_each(|condition| health::faults(&mut page, condition))?;
+        health::faults(&mut page, &self.condition)?;
         self.repair(&mut page)?;
         parts(&mut page, &self.status)?;
         drives(&mut page, &self.status.drives)?;
@@ -246,7 +246,7 @@ mod tests {
         condition.discarded.add(Discard::QueueFull, 5);
         let page = Reading {
             status,
-            condition: Some(condition),
+            condition,
             health: Health::of(&[]),
             repair: None,
             is_partial: true,

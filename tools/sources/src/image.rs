@@ -50,8 +50,6 @@ pub struct Image {
     pub relative_path: Option<String>,
     /// Its path below the directory that the user named, or its name. Unlike `relative_path`, it does not depend on other arguments.
     pub inner_path: String,
-    /// The name that releases without paths gave it.
-    pub former_name: String,
     pub origin: Origin,
 }
 

@@ -4,15 +4,13 @@
 //! path below the directory that the user named. Images with one stem share the numbers from 1 on. Which image has which number is
 //! never inferred from their order, since files come and go between two runs: the cluster is asked.
 //!
-//! Releases without paths used the file name as the stem, and left gaps where an image was refused. So those keys are asked, too.
-//!
 //! A stem has as many numbers for new images as the command has images with it. If all of those stand for something else, a file
 //! was changed or the key was used for other files, and the image is refused.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use client::{Description, OpenKey, PendingKey, Recalled, Receipt, SendError, Sender};
+use client::{OpenKey, PendingKey, Recalled, Receipt, SendError, Sender};
 use proto::error::Refusal;
 use terminal::exit::{Failure, send_failure};
 
@@ -25,20 +23,18 @@ const KEYS_AHEAD_MAX: usize = 2 * IMAGES_AHEAD;
 /// One that was opened longer ago is opened again: the cluster may have forgotten it, or another process used it.
 const KEY_FRESH: Duration = Duration::from_secs(10);
 
-/// Asks whether a key stands for the image: as it is sent today, or under the given description.
-pub type Recall<'r> = &'r dyn Fn(OpenKey, Option<&Description>) -> Result<Recalled, Failure>;
+/// Asks whether a key stands for the image.
+pub type Recall<'r> = &'r dyn Fn(OpenKey) -> Result<Recalled, Failure>;
 
 pub enum Found {
     /// The image was accepted before.
     Accepted(Receipt),
-    /// The same, but under its former name and without any details.
-    AcceptedBare(Receipt),
-    /// It is to be sent under this key. If it is not accepted, its numbers must be given back.
+    /// It is to be sent under this key. If it is not accepted, its number must be given back.
     New(OpenKey, Reserved),
 }
 
-/// The numbers that an image has taken: one of its path, and one of its former name if that differs.
-pub struct Reserved(Number, Option<Number>);
+/// The number that an image has taken.
+pub struct Reserved(u64);
 
 /// The keys of one command.
 pub struct Keys<'a> {
@@ -72,61 +68,44 @@ impl<'a> Keys<'a> {
     /// The keys for these images, under the user's key.
     pub fn new(sender: &'a Sender, key: &'a str, images: &[Image]) -> Keys<'a> {
         let mut stems: BTreeMap<String, Numbers> = BTreeMap::new();
-        for stem in images.iter().flat_map(stems_of) {
-            stems.entry(stem.to_owned()).or_default().images += 1;
+        for image in images {
+            stems.entry(image.inner_path.clone()).or_default().images += 1;
         }
         Keys { opener: Opener { sender, key, ahead: BTreeMap::new() }, stems }
     }
 
     /// Begins to open the keys that the search for this image will need next, unless enough are being opened.
     pub fn prepare(&mut self, image: &Image) {
-        for stem in stems_of(image) {
-            let numbers = self.stems.get_mut(stem).expect("`new` saw every image");
-            numbers.open_ahead(&mut self.opener, stem, numbers.asked_upto);
-        }
+        let numbers = self.stems.get_mut(&image.inner_path).expect("`new` saw every image");
+        numbers.open_ahead(&mut self.opener, &image.inner_path, numbers.asked_upto);
     }
 
     /// Looks for the image under every key that it may have. Sends nothing.
     pub fn find(&mut self, image: &Image, recall: Recall<'_>) -> Result<Found, Failure> {
-        if let Some(receipt) = self.search(&image.inner_path, None, recall)? {
+        if let Some(receipt) = self.search(&image.inner_path, recall)? {
             return Ok(Found::Accepted(receipt));
         }
-        let bare = Description::named(&image.former_name);
-        if let Some(receipt) = self.search(&image.former_name, Some(&bare), recall)? {
-            return Ok(Found::AcceptedBare(receipt));
-        }
-        let [Some(&(mut number)), Some(_)] =
-            [&image.inner_path, &image.former_name].map(|stem| self.stems[stem].free.front())
-        else {
+        let Some(&(mut number)) = self.stems[&image.inner_path].free.front() else {
             let text =
                 "other bytes, another path, other labels or other receivers; use a new image id or key".to_owned();
             return Err(send_failure(&SendError::Refused { refusal: Refusal::DifferentBytes, text }));
         };
         let key = self.opener.fresh(&mut number, &image.inner_path)?;
         self.numbers(&image.inner_path).free.pop_front();
-        let former = stems_of(image).nth(1).and_then(|stem| self.numbers(stem).free.pop_back());
-        Ok(Found::New(key, Reserved(number, former)))
+        Ok(Found::New(key, Reserved(number.0)))
     }
 
     /// An image was not accepted. Its number goes to the next, which leaves no gap.
-    pub fn give_back(&mut self, image: &Image, Reserved(number, former): Reserved) {
-        for (stem, Number(number, _)) in stems_of(image).zip([number].into_iter().chain(former)) {
-            let free = &mut self.numbers(stem).free;
-            free.insert(free.partition_point(|other| other.0 < number), Number(number, None));
-        }
+    pub fn give_back(&mut self, image: &Image, Reserved(number): Reserved) {
+        let free = &mut self.numbers(&image.inner_path).free;
+        free.insert(free.partition_point(|other| other.0 < number), Number(number, None));
     }
 
     /// Asks under the numbers of one stem.
-    fn search(
-        &mut self,
-        stem: &str,
-        description: Option<&Description>,
-        recall: Recall<'_>,
-    ) -> Result<Option<Receipt>, Failure> {
+    fn search(&mut self, stem: &str, recall: Recall<'_>) -> Result<Option<Receipt>, Failure> {
         let numbers = self.stems.get_mut(stem).expect("`new` saw every image");
         for at in 0..numbers.taken.len() {
-            if let Recalled::Accepted(receipt) = recall(self.opener.fresh(&mut numbers.taken[at], stem)?, description)?
-            {
+            if let Recalled::Accepted(receipt) = recall(self.opener.fresh(&mut numbers.taken[at], stem)?)? {
                 numbers.taken.remove(at);
                 return Ok(Some(receipt));
             }
@@ -135,7 +114,7 @@ impl<'a> Keys<'a> {
             let mut number = Number(numbers.asked_upto + 1, None);
             let key = self.opener.fresh(&mut number, stem)?;
             numbers.open_ahead(&mut self.opener, stem, number.0);
-            let recalled = recall(key, description)?;
+            let recalled = recall(key)?;
             (numbers.asked_upto, numbers.is_complete) = (number.0, !key.was_used() && number.0 >= numbers.images);
             match recalled {
                 Recalled::Accepted(receipt) => return Ok(Some(receipt)),
@@ -186,12 +165,6 @@ impl Opener<'_> {
         number.1 = Some((key, opened));
         Ok(key)
     }
-}
-
-/// Its path, and its former name if that differs.
-fn stems_of(image: &Image) -> impl Iterator<Item = &str> {
-    let former = (image.former_name != image.inner_path).then_some(image.former_name.as_str());
-    [image.inner_path.as_str()].into_iter().chain(former)
 }
 
 fn text_of(key: &str, number: u64, stem: &str) -> String {

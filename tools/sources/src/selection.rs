@@ -10,7 +10,7 @@ use std::io::{self, BufRead, IsTerminal, Read};
 use std::path::Path;
 use std::sync::Arc;
 
-use client::file_name::{file_hint, name_as_text, printable, printable_path, safe_name};
+use client::file_name::{name_as_text, printable, printable_path, safe_name};
 use client::sidecar;
 use proto::limits::IMAGE_BYTES_MAX;
 use splitter::{Piece, Run, Skip, Splitter};
@@ -69,8 +69,8 @@ pub fn choose(request: &Request<'_>) -> Result<Vec<Choice>, Failure> {
     match (request.name, &mut chosen[..]) {
         (None, _) | (_, [Err(_)]) => {}
         (Some(name), [Ok(only)]) => {
-            (only.subject.name, only.inner_path, only.former_name) =
-                (name.to_owned(), name.to_owned(), name.to_owned());
+            only.subject.name = name.to_owned();
+            only.inner_path = name.to_owned();
             only.relative_path = Some(name.to_owned()).filter(|name| !name.is_empty());
         }
         (Some(name), more) => {
@@ -250,7 +250,6 @@ fn choose_file(path: &Path, prefix: &str, inner: &str) -> Choice {
     Ok(Image {
         relative_path: Some(format!("{prefix}{inner}{name}")),
         inner_path: format!("{inner}{name}"),
-        former_name: file_hint(path),
         subject: Subject { name, path: Some(path.to_owned()), is_name_clear: true },
         origin: Origin::File(path.to_owned(), stamp),
     })
@@ -279,7 +278,6 @@ fn read_stdin() -> Result<Image, Failure> {
     Ok(Image {
         relative_path: None,
         inner_path: name.clone(),
-        former_name: name.clone(),
         subject: Subject { name, path: None, is_name_clear: true },
         origin: Origin::Memory(Arc::new(bytes)),
     })

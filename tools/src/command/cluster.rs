@@ -18,7 +18,7 @@ use admin::inboxes::tightening::{
 use admin::settings;
 use admin::status::survey;
 use client::health::Obstacle;
-use client::{Client, Options, Routing, Rules};
+use client::{Client, Rules};
 use proto::client::NodeStatus;
 use proto::ids::NodeId;
 use proto::members::{ClusterChange, Leaving, Seat, Settings};
@@ -274,10 +274,7 @@ fn check_successor(status: &NodeStatus, node: NodeId) -> Result<(), Failure> {
 
 fn upgraded(nodes: &Nodes) -> Result<(), Failure> {
     let _watch = Watch::start(nodes, |text| note!("{text}"))?;
-    let options = connect::settled(nodes)?;
-    // Older nodes do not know the request.
-    let options = Options { nodes: survey::nodes_with(&options, Version::GATE)?, routing: Routing::Fixed, ..options };
-    Client::new(options)?.change_cluster(ClusterChange::Require(Version::OWN))?;
+    Client::new(connect::settled(nodes)?)?.change_cluster(ClusterChange::Require(Version::OWN))?;
     say!("version {} is enabled", Version::OWN);
     Ok(())
 }

@@ -66,7 +66,7 @@ fn print_link(url: &str, options: &Options, code: &SignInKey) -> Result<bool, Fa
     let is_client = key.load().is_ok_and(|credentials| credentials.certificate().is_none());
     match refusal_of(&error) {
         Some(Refusal::NotPermitted) => Err(error.into()),
-        refusal if is_client || refusal == Some(Refusal::VersionUnsupported) => {
+        _ if is_client => {
             say!("{url}/");
             note!("This link does not sign you in, so choose your key file on the page ({error}).");
             Ok(false)

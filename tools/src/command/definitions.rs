@@ -100,10 +100,6 @@ fn export(arguments: &ExportArguments) -> Result<(), Failure> {
         }
         None => say!("{}", text.trim_end()),
     }
-    if present.unlisted > 0 {
-        let receivers = counted(present.unlisted, "receiver");
-        note!("The export lacks {receivers} in linked clusters: older nodes do not list them. Upgrade the cluster.");
-    }
     if present.has_postponed_limits {
         note!("Some limits are postponed. The file has the values that they will have.");
     }

@@ -21,7 +21,6 @@ use proto::ids::{NodeId, RequestId};
 use proto::members::ClusterChange;
 use proto::name::check_name;
 use proto::terms::SIGN_IN_NAME;
-use proto::versions::Version;
 use terminal::exit::{Cause, Failure};
 use terminal::moment::now_ms;
 
@@ -205,9 +204,6 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
             path.display()
         );
     }
-    if (!read.is_empty() || *audit) && client.status().is_ok_and(|status| status.enabled < Version::READERS) {
-        note!("Nodes that are not upgraded yet let it read nothing: `helio status` names them.");
-    }
     former_keys::report(&mut client, nodes, Rights { grant: &grant, is_restricted: *no_manage }, replaced);
     Ok(())
 }
@@ -241,7 +237,6 @@ fn revoke(nodes: &Nodes, keys: &[String], files: &[PathBuf]) -> Result<(), Failu
             return Err(Failure::new(Cause::Refused, text));
         }
         for grant in found {
-            // For a leader of an older version, `Revoke` of a revoked certificate makes it valid again.
             let changes = if grant.is_revoked() { Vec::new() } else { vec![ClusterChange::Revoke(grant.key)] };
             revocations.push(Revocation {
                 name: format!("{} {}", grant.name, short(&grant.key)),

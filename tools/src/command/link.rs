@@ -245,12 +245,6 @@ fn print(link: &Link, outboxes: &[&InboxStatus], rate: f64, relays: &BTreeMap<St
     } else {
         say!("nothing waits");
     }
-    let dropped: u64 =
-        outboxes.iter().filter_map(|outbox| relays.get(&outbox.name)).map(|relay| relay.without_details).sum();
-    if dropped > 0 {
-        let images = counted(dropped, "image");
-        say!("{images} may have arrived without path, time, type and labels: upgrade all nodes of {}", link.name);
-    }
 }
 
 fn json_of(link: &Link) -> serde_json::Value {
@@ -272,7 +266,7 @@ fn link_json(
             "outbox": outbox.name, "images": outbox.images, "bytes": outbox.bytes, "sent_upto": outbox.acked.0,
             "oldest_ms": (outbox.images > 0).then_some(outbox.oldest_ms), "up": relay.map(|relay| relay.up),
             "answer": relay.map(|relay| relay.text.clone()), "sent_images": relay.map(|relay| relay.images),
-            "sent_bytes": relay.map(|relay| relay.bytes), "without_details": relay.map(|relay| relay.without_details),
+            "sent_bytes": relay.map(|relay| relay.bytes),
         })
     };
     let mut value = json_of(link);

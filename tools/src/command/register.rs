@@ -70,7 +70,7 @@ pub struct RegisterArguments {
 }
 
 impl RegisterArguments {
-    /// Whether they say more than names and keys, which older clusters understand.
+    /// Whether they say more than names and keys.
     fn has_rules(&self) -> bool {
         self.pool || self.rules.change() != Rules::default()
     }
@@ -185,7 +185,7 @@ fn explain_retention(
     name: &str,
     loss: &mut Loss,
 ) -> Result<[Option<Retention>; 2], Failure> {
-    // A cluster that is not upgraded refuses this, before anything has changed.
+    // The node must be up to date.
     client.find(&Query::everywhere().at(0))?;
     let Some(inbox) = history::of_inbox(client, name)? else { return Ok([None, arguments.retention.applied_to(None)]) };
     let after = arguments.retention.applied_to(inbox.retention);

@@ -6,7 +6,6 @@ mod receipts;
 mod tally;
 mod watching;
 
-use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -61,7 +60,7 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         tally.bar.set_length(images.iter().map(Image::bytes).sum());
         let bar = tally.bar.clone();
         let watch = Watch::start(&arguments.nodes, move |text| bar.suspend(|| note!("{text}")))?;
-        let (writers, keeps_details) = (Writers::default(), Cell::new(None));
+        let writers = Writers::default();
         let sender = match arguments.connect_for_receivers(options).map_err(Failure::from) {
             Ok(sender) => sender,
             // With a key, each image has a result of its own, whatever happens.
@@ -75,7 +74,7 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         watch.follow(&sender);
         let keys = arguments.idempotency_key.as_ref().map(|key| Keys::new(&sender, key, &images));
         let (sender, tally, under) = (&sender, &mut tally, VecDeque::new());
-        Sending { arguments, given, sender, keys, under, watch, writers, tally, keeps_details }.send(images.into());
+        Sending { arguments, given, sender, keys, under, watch, writers, tally }.send(images.into());
         pasts = sender.pasts();
     }
     let receipts = std::mem::take(&mut tally.receipts);
@@ -94,7 +93,6 @@ struct Sending<'a, 't> {
     watch: Watch,
     writers: Writers,
     tally: &'a mut Tally<'t>,
-    keeps_details: Cell<Option<bool>>, // once the cluster was asked
 }
 
 /// An image that is ready to be sent.
@@ -137,25 +135,14 @@ impl Sending<'_, '_> {
     /// Hands an image to the client, unless it was accepted under its key before.
     fn begin(&mut self, mut image: Image) -> Result<(), Failure> {
         let Opened { source, description } = self.open(&mut image)?;
-        let description = self.for_cluster(description)?;
-        let (sender, receivers) = (self.sender, &self.arguments.to);
-        let recall = |key: OpenKey, bare: Option<&Description>| {
-            let recalled = sender.recall_under(key, source.clone(), bare.unwrap_or(&description), receivers);
-            recalled.map_err(|error| send_failure(&error))
-        };
+        let sender = self.sender;
+        let outgoing = client::Image::new(source).description(description.clone()).to(&self.arguments.to);
+        let recall = |key: OpenKey| sender.recall(key, &outgoing).map_err(|error| send_failure(&error));
         let (pending, reserved) = match self.keys.as_mut().map(|keys| keys.find(&image, &recall)).transpose()? {
-            None => (sender.submit_described(source, &description, receivers), None),
-            Some(Found::New(key, reserved)) => {
-                (sender.submit_under(key, source, &description, receivers), Some(reserved))
-            }
+            None => (sender.start(outgoing), None),
+            Some(Found::New(key, reserved)) => (sender.start(outgoing.under(key)), Some(reserved)),
             Some(Found::Accepted(receipt)) => {
                 self.accepted_before(&image, &description, receipt);
-                return Ok(());
-            }
-            Some(Found::AcceptedBare(receipt)) => {
-                let text = "was accepted earlier without path, time and labels, and is not sent again";
-                self.tally.warn(&image.subject, text);
-                self.accepted_before(&image, &Description::named(&image.former_name), receipt);
                 return Ok(());
             }
         };
@@ -178,15 +165,6 @@ impl Sending<'_, '_> {
         let description = image
             .description(&self.given, &self.arguments.request(), |subject, text| self.tally.warn(subject, text))?;
         Ok(Opened { source, description })
-    }
-
-    /// What of a description is sent to this cluster.
-    fn for_cluster(&self, description: Description) -> Result<Description, Failure> {
-        if self.keeps_details.get().is_none() {
-            let warn = |text: &str| self.tally.bar.suspend(|| note!("helio: {text}"));
-            self.keeps_details.set(Some(self.arguments.sends_details(&self.given, self.sender, warn)?));
-        }
-        Ok(if self.keeps_details.get() == Some(false) { Description::named(description.name()) } else { description })
     }
 
     /// Waits for the oldest images until at most `count` are under way.

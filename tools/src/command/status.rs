@@ -55,12 +55,9 @@ pub fn run(arguments: &StatusArguments) -> Result<(), Failure> {
     survey.verdict()
 }
 
-/// The routes, if they count their misses, as the node with the newest state knows them.
+/// The routes, as the node with the newest state knows them.
 fn routes(options: &Options, survey: &Survey) -> Option<Vec<RouteStatus>> {
-    let (address, status) = survey.nodes.get(&survey.newest()?.node)?;
-    if status.enabled < Version::BOOLEANS {
-        return None;
-    }
+    let (address, _) = survey.nodes.get(&survey.newest()?.node)?;
     survey::at_node(options, address, PATIENCE_MAX)?.routes().ok()
 }
 

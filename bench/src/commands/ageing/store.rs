@@ -106,8 +106,7 @@ impl Look {
     pub fn at(options: &Options) -> Look {
         let ask = |address: &String| report_of(address, options.key.as_ref(), options.cluster, PATIENCE / 10).ok();
         let reports = Vec::from_iter(options.nodes.iter().filter_map(ask));
-        let health =
-            Health::judge(&Findings::new(reports.iter().map(|report| (&report.status, report.condition.as_ref()))));
+        let health = Health::judge(&Findings::new(reports.iter().map(|report| (&report.status, &report.condition))));
         let all = || reports.iter().map(|report| &report.status);
         let up = all().filter(|own| all().all(|any| any.ring.member(own.node).is_some_and(|member| member.up)));
         Look {

@@ -173,7 +173,7 @@ fn told_by(address: &str, config: &NodeConfig, held: &[Past]) -> Option<Told> {
         let others =
             status.ring.members().iter().filter(|member| member.up && ![node, status.node].contains(&member.node));
         let others: Vec<NodeReport> = others.filter_map(|member| report_of(&member.client_address)).collect();
-        let answers = others.iter().chain([&first]).map(|report| (&report.status, report.condition.as_ref()));
+        let answers = others.iter().chain([&first]).map(|report| (&report.status, &report.condition));
         told.obstacle = Obstacle::to_losing(&Findings::new(answers), node);
     }
     Some(told)

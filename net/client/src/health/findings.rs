@@ -28,21 +28,21 @@ pub struct Findings<'a> {
     pub key_days: BTreeMap<NodeId, u64>,
     /// The same for the authority of the asker's key; negative once it has expired.
     pub authority_days: Option<i64>,
-    answers: BTreeMap<NodeId, (&'a NodeStatus, Option<&'a Condition>)>,
+    answers: BTreeMap<NodeId, (&'a NodeStatus, &'a Condition)>,
     newest: Option<&'a NodeStatus>,
     stored: BTreeMap<NodeId, u64>,
     contradicted: BTreeMap<NodeId, Vec<NodeId>>, // by whom
 }
 
 impl<'a> Findings<'a> {
-    /// Only the answers. Nodes before `Version::HEALTH` send no condition.
-    pub fn new(answers: impl IntoIterator<Item = (&'a NodeStatus, Option<&'a Condition>)>) -> Findings<'a> {
+    /// Only the answers.
+    pub fn new(answers: impl IntoIterator<Item = (&'a NodeStatus, &'a Condition)>) -> Findings<'a> {
         let mut found = Findings::default();
         let mut clusters = BTreeSet::new();
         for (status, condition) in answers {
             clusters.insert(status.cluster);
             found.answers.insert(status.node, (status, condition));
-            for &other in condition.iter().flat_map(|condition| &condition.contradicting) {
+            for &other in &condition.contradicting {
                 found.contradicted.entry(other).or_default().push(status.node);
             }
         }
@@ -54,7 +54,7 @@ impl<'a> Findings<'a> {
         found.contradicted.retain(|_, by| by.iter().any(|other| count(other) <= by.len()));
         found.newest = found.statuses().max_by_key(|status| {
             let is_trusted = !found.contradicted.contains_key(&status.node);
-            (is_trusted, status.applied, found.condition(status.node).is_some())
+            (is_trusted, status.applied)
         });
         found.stored = found.newest.iter().flat_map(|newest| &newest.stored).copied().collect();
         found
@@ -84,7 +84,7 @@ impl<'a> Findings<'a> {
     }
 
     pub(super) fn condition(&self, node: NodeId) -> Option<&'a Condition> {
-        self.answers.get(&node)?.1
+        self.answers.get(&node).map(|(_, condition)| *condition)
     }
 
     pub(super) fn members(&self) -> impl Iterator<Item = &'a Member> {

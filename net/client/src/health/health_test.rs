@@ -7,10 +7,10 @@ use proto::ring::{Member, Ring};
 
 use super::*;
 
-type Answer = (NodeStatus, Option<Condition>);
+type Answer = (NodeStatus, Condition);
 
 /// Nodes 1, 2, ... with 7 images each. Letters describe them: `v` votes, `s` is silent, `d` is recorded as down, `g` as gone, `0` has
-/// no weight, `f` is full, `r` repairs, `h` heals, `o` is too old for a condition, and `A` to `C` are zones.
+/// no weight, `f` is full, `r` repairs, `h` heals, and `A` to `C` are zones.
 fn cluster(copies: u8, nodes: &str) -> Vec<Answer> {
     let described = || (1..).map(NodeId).zip(nodes.split(' '));
     let member = |(node, text): (NodeId, &str)| Member {
@@ -41,7 +41,7 @@ fn cluster(copies: u8, nodes: &str) -> Vec<Answer> {
         if condition.copies_min == 1 {
             condition.sole_copies = vec![(NodeId(1), 7)];
         }
-        (status, (!text.contains('o')).then_some(condition))
+        (status, condition)
     };
     described().filter(|(_, text)| !text.contains('s')).map(answer).collect()
 }
@@ -49,12 +49,12 @@ fn cluster(copies: u8, nodes: &str) -> Vec<Answer> {
 /// Changes the conditions of these nodes.
 fn with(mut answers: Vec<Answer>, nodes: &[u64], change: impl Fn(&mut Condition)) -> Vec<Answer> {
     let chosen = answers.iter_mut().filter(|(status, _)| nodes.contains(&status.node.0));
-    chosen.filter_map(|(_, condition)| condition.as_mut()).for_each(change);
+    chosen.map(|(_, condition)| condition).for_each(change);
     answers
 }
 
 fn findings(answers: &[Answer]) -> Findings<'_> {
-    Findings::new(answers.iter().map(|(status, condition)| (status, condition.as_ref())))
+    Findings::new(answers.iter().map(|(status, condition)| (status, condition)))
 }
 
 /// `expected` has the state and the troubles, what is survived, and the nodes that may be stopped.
@@ -197,14 +197,6 @@ fn zones_count_once_two_are_named() {
 }
 
 #[test]
-fn older_nodes_are_judged_by_their_status_alone() {
-    check(&cluster(2, "voA voB voC"), "healthy | 1 | 1 2 3");
-    check(&cluster(2, "vA voB voC"), "healthy | 1 zone | 1 2 3");
-    check(&cluster(2, "vo vor vo"), "degraded repairing:2 | 0 | 2");
-    check(&cluster(2, "vo vo vo sd"), "degraded down:4 | 0 | 4");
-}
-
-#[test]
 fn nodes_that_were_not_asked_are_neither_blamed_nor_relied_on() {
     let answers = cluster(2, "vs vs vs - sd");
     let mut found = findings(&answers);
@@ -260,7 +252,7 @@ fn node_that_stalls_the_uploads_of_others_may_be_stopped_and_they_may_not() {
 fn node_that_catches_up_is_behind_whatever_its_old_state_says() {
     let answers = with(cluster(2, "v v v"), &[3], |it| it.is_catching_up = true);
     check(&answers, "degraded behind:3 | 0 | 3");
-    assert_eq!(Vec::from_iter(answers.iter().map(|(status, it)| is_fit(status, it.as_ref()))), [true, true, false]);
+    assert_eq!(Vec::from_iter(answers.iter().map(|(status, it)| is_fit(status, it))), [true, true, false]);
 }
 
 #[test]
@@ -268,7 +260,7 @@ fn lost_large_packets_are_blamed_on_the_node_in_the_most_pairs() {
     let answers = with(cluster(2, "v v v"), &[2, 3], |it| it.small_packets = vec![NodeId(1)]);
     check(&answers, "degraded small_packets:1 | 1 | 1 2 3");
     let answers = with(answers, &[1], |it| it.small_packets = vec![NodeId(2), NodeId(3)]);
-    assert_eq!(Vec::from_iter(answers.iter().map(|(status, it)| is_fit(status, it.as_ref()))), [false, true, true]);
+    assert_eq!(Vec::from_iter(answers.iter().map(|(status, it)| is_fit(status, it))), [false, true, true]);
 }
 
 #[test]

@@ -20,7 +20,7 @@ use super::words::{counted, named};
 pub struct Survives {
     /// Any so many nodes at once.
     pub nodes: usize,
-    /// Any one zone. `None` if fewer than two are named, or if the nodes are too old to say where the copies are.
+    /// Any one zone. `None` if fewer than two are named.
     pub zone: Option<bool>,
 }
 
@@ -161,7 +161,7 @@ impl<'a> Rest<'a> {
             let last = LastCopies::on(node, sets, |other| !doubted.contains(&other));
             return (last.images > 0).then(|| Obstacle::Doubt(last.doubted.into_iter().collect()));
         }
-        // An older or very large cluster does not say who shares images, so any nodes may.
+        // A very large cluster does not say who shares images, so any nodes may.
         let is_exact = found.census().is_some() && self.doubted.iter().all(|other| !other.up);
         let own = usize::from(!is_exact && member.up && found.stored(node) > 0);
         (self.copies <= own).then_some(Obstacle::Doubt(doubted))

@@ -601,9 +601,7 @@ impl Trouble {
             Self::NoZone { .. } => "name it with `helio cluster set --node ID --zone NAME`",
             Self::OneZoneStores { copies: 1 } => "store two copies with `helio cluster set --copies 2`",
             Self::OneZoneStores { .. } => "run a node with a weight above 0 in another zone",
-            Self::CopiesInOneZone { .. } => {
-                "wait while the nodes move them; that needs room in another zone, and a finished upgrade"
-            }
+            Self::CopiesInOneZone { .. } => "wait while the nodes move them; that needs room in another zone",
             Self::VotersInOneZone { voters: ..=4, .. } => {
                 "run nodes with a weight above 0 in three zones; the votes move by themselves"
             }

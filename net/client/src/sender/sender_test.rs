@@ -3,7 +3,6 @@
 use proto::client::{ClientReply, ImageHead};
 use proto::ids::{Fingerprint, Holder, ImageId, LogIndex, RequestId, Sequence, SessionId};
 use proto::limits::{RECEIVERS_MAX, SESSION_WINDOW};
-use proto::versions::Version;
 
 use crate::scripted::{Links, bytes, client_of, compare, number, options, refusal};
 use crate::sender::{ImageJob, Keyed, SenderEvent, SenderInput, SenderSession};
@@ -245,26 +244,28 @@ fn image_with_a_key_names_the_one_before_it_and_is_announced_again_if_that_fails
 }
 
 #[test]
-fn cluster_that_is_not_upgraded_gets_images_with_keys_one_at_a_time() {
-    let mut script = Script::new(options(&["a"], Routing::Any));
-    script.run("0 start");
-    let SenderInput::Link(LinkInput::Connected { link, mut welcome }) = script.input(&["up", "1"]) else { panic!() };
-    welcome.enabled = Version::FIRST;
-    script.step(0, SenderInput::Link(LinkInput::Connected { link, welcome }));
-    script.run("0 opened");
-    script.text.clear();
+fn sender_waits_until_its_cluster_has_enabled_the_base_version() {
     check(
-        script,
-        "1 keyed 1 s11.1
-         1 keyed 2 s12.1
-         2 accepted s11.1",
-        "! 1 is s11.1
-         begin s11.1 low 1 to gallery
-         chunk s11.1 @0 +9
-         ! 1 accepted at 99
-         ! 2 is s12.1
-         begin s12.1 low 1 to gallery
-         chunk s12.1 @0 +9",
+        Script::new(options(&["a"], Routing::Any)),
+        "0 start
+         0 submit 1 9 gallery
+         0 forming 1
+         1000 tick
+         1000 up 1
+         1000 opened",
+        "",
+    );
+}
+
+#[test]
+fn image_for_a_cluster_that_never_enables_the_base_version_is_given_up_unsent() {
+    check(
+        Script::new(options(&["a"], Routing::Any)),
+        "0 start
+         0 submit 1 9 gallery
+         0 forming 1
+         61000 tick",
+        "",
     );
 }
 

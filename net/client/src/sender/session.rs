@@ -24,7 +24,6 @@ use proto::ids::{ClusterId, ImageId, RequestId, Sequence, SessionId};
 use proto::limits::{CHUNK_BYTES_MAX, RECEIVERS_MAX, SESSION_WINDOW};
 use proto::links::queue_of;
 use proto::name::{NameError, check_file_name, check_name, check_receiver};
-use proto::versions::Version;
 
 use crate::limits::{
     ASK_AFTER_US, IMAGES_SUBMITTED_MAX, MOVE_AFTER_US, MOVE_FOR_BYTES, OPENINGS_FIRST, REFUSALS_PER_NODE_MAX,
@@ -66,7 +65,6 @@ pub struct SenderSession {
     credit: u64,
     spent: u64,
     image_bytes_max: u64,
-    enabled: Version,   // never falls
     accepted_here: u64, // on this link
     accepted_at: u64,
     progressed_at: u64,
@@ -103,11 +101,6 @@ enum Phase {
     Failed,
 }
 
-const TEXT_OF_NO_DETAILS: &str = "this cluster cannot keep the path, time, type or labels of an image until all its nodes \
-    are upgraded and up; `helio status` shows their versions";
-const TEXT_OF_MANY_LABELS: &str = "an image has at most 32 labels, with 2048 bytes, until all nodes are upgraded; \
-    `helio status` shows their versions";
-
 type Actions = Vec<Action<SenderEvent>>;
 
 impl SenderSession {
@@ -115,7 +108,7 @@ impl SenderSession {
     pub fn new(options: SessionOptions, sender: &str) -> Result<SenderSession, NameError> {
         check_name(sender)?;
         Ok(SenderSession {
-            line: Line::new(&options, false),
+            line: Line::new(&options, false).for_images(),
             routing: options.routing,
             receiver_last: String::new(),
             receiver_since: 0,
@@ -139,7 +132,6 @@ impl SenderSession {
             credit: 0,
             spent: 0,
             image_bytes_max: u64::MAX,
-            enabled: Version::FIRST,
             accepted_here: 0,
             accepted_at: 0,
             progressed_at: 0,
@@ -189,7 +181,6 @@ impl SenderSession {
                 Some((refusal, text)) => actions.push(Action::Event(SenderEvent::Refused { key, refusal, text })),
                 None => self.open(now_us, Some(key), secret),
             },
-            SenderInput::Enabled(version) => self.enabled = self.enabled.max(version),
             SenderInput::Withdraw { key, unsent } => {
                 self.spent -= unsent; // No node will give credit back for what it never got.
                 self.on_withdraw(now_us, key);
@@ -225,11 +216,6 @@ impl SenderSession {
     /// Largest image that the cluster accepts; `u64::MAX` until a node has told it.
     pub fn image_bytes_max(&self) -> u64 {
         self.image_bytes_max
-    }
-
-    /// The cluster has enabled at least this version.
-    pub fn enabled(&self) -> Version {
-        self.enabled
     }
 
     /// When bytes last moved on a slow line; 0 if the line was never slow.
@@ -275,7 +261,6 @@ impl SenderSession {
         self.phase = Phase::Opening;
         self.next_sequence = Sequence(1);
         self.repeated = None;
-        self.enabled = Version::FIRST;
         self.progressed_at = now_us;
         self.open(now_us, None, self.key);
     }
@@ -311,7 +296,7 @@ impl SenderSession {
         }
     }
 
-    /// For tests and simulators: it begins all images that it may, like the senders of 0.5.0 and before.
+    /// For tests and simulators: it begins all images that it may, however long they queue.
     #[doc(hidden)]
     pub fn ignore_queues(&mut self) {
         self.window = None;
@@ -381,7 +366,6 @@ impl SenderSession {
     fn on_up(&mut self, now_us: u64, welcome: &Welcome, actions: &mut Actions) {
         (self.credit, self.spent, self.credit_at) = (welcome.credit, 0, now_us);
         self.image_bytes_max = welcome.image_bytes_max;
-        self.enabled = self.enabled.max(welcome.enabled);
         self.accepted_here = 0;
         self.accepted_at = now_us;
         self.retries_end = self.retries_end.max(now_us); // A pause may have ended while there was no link.
@@ -713,29 +697,18 @@ impl SenderSession {
     fn begin_next(&mut self, now_us: u64, session: SessionId, left: u64, actions: &mut Actions) -> bool {
         let Some(waiting) = self.waiting.front() else { return false };
         let (key, length) = (waiting.job.key, waiting.job.fingerprint.length);
-        let fault = if length > self.image_bytes_max {
-            Some((Refusal::ImageTooLarge, too_large(length, self.image_bytes_max)))
-        } else {
-            // An older node would drop the details without a word.
-            match waiting.description.details().needs() {
-                needs if needs <= self.enabled => None,
-                // Workers know this refusal as the fault of one image.
-                Version::MORE_LABELS => Some((Refusal::ImageTooLarge, TEXT_OF_MANY_LABELS.to_owned())),
-                _ => Some((Refusal::VersionUnsupported, TEXT_OF_NO_DETAILS.to_owned())),
-            }
-        };
-        if let Some((refusal, text)) = fault {
+        if length > self.image_bytes_max {
             self.waiting.pop_front();
             self.keys.remove(&key);
-            actions.push(Action::Event(SenderEvent::Refused { key, refusal, text }));
+            let text = too_large(length, self.image_bytes_max);
+            actions.push(Action::Event(SenderEvent::Refused { key, refusal: Refusal::ImageTooLarge, text }));
             return true;
         }
         let own = ImageId { session, sequence: self.next_sequence };
         let image = waiting.keyed.map_or(own, |keyed| keyed.image);
         let has_room = match waiting.keyed {
             None => self.next_sequence.0 - self.low_water().0 < SESSION_WINDOW,
-            // An older cluster would not keep the order.
-            Some(_) => self.flights.len() < if self.enabled >= Version::ORDER { SESSION_WINDOW as usize } else { 1 },
+            Some(_) => self.flights.len() < SESSION_WINDOW as usize,
         };
         let is_queued = self.window.as_ref().is_some_and(|window| self.flights.len() as u64 >= window.size());
         if !has_room || is_queued || left < length.min(CHUNK_BYTES_MAX as u64) || self.turns.contains_key(&image) {

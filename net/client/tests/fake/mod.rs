@@ -399,7 +399,7 @@ impl Connection {
                 let page = inboxes(&self.world.lock(), &prefix, &after);
                 self.say(&ClientReply::Inboxes { request, page })
             }
-            // At once, as a node of the first release does.
+            // At once: it never waits for images.
             ClientRequest::Waiting { request, name, .. } => {
                 let inbox = inboxes(&self.world.lock(), &name, "").inboxes.remove(0);
                 self.say(&ClientReply::Waiting { request, page: WaitingPage { inbox, images: Vec::new() } })

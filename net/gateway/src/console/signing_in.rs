@@ -93,8 +93,8 @@ impl ConsoleToken {
         let token = SignInKey::random();
         let until_ms = now_ms + SIGN_IN_MS;
         match administrator.sign_in(&token).await {
-            // Without keys, or before the upgrade, a token cannot depend on its maker.
-            Err(ClientError::Refused { refusal: Refusal::VersionUnsupported | Refusal::NotPermitted, .. }) => {
+            // Without keys, a token cannot depend on its maker.
+            Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => {
                 let name = SIGN_IN_NAME.to_owned();
                 let grant = Grant { key: token.id(), name, administer: true, until_ms, ..Grant::default() };
                 administrator.change_cluster(ClusterChange::Grant(grant)).await?;

@@ -92,7 +92,7 @@ async fn audit(
     if let Some(word) = action.as_deref().filter(|word| !words.contains(word)) {
         return Err(Problem::bad(format!("{} is no action: give one of {}", quoted(word), words.join(", "))));
     }
-    let trail = client.audit().await.map_err(Problem::of_history)?;
+    let trail = client.audit().await?;
     let events = trail.events.into_iter().filter(|event| {
         event.is_within(since_ms, until_ms)
             && by.as_ref().is_none_or(|by| event.by.is(by))

@@ -163,7 +163,7 @@ impl Inputs {
         let pending = match result {
             Some(result) => {
                 way.hide_details(&result, notes).await?;
-                way.of_result(input).start_on(sender, result, notes).await?
+                way.of_result(input).start_on(sender, result).await?
             }
             None => sender.start(way.passed(input, image.fingerprint)).await?,
         };

@@ -110,7 +110,7 @@ async fn send_result(
 
 /// Send an image on, unchanged, as its own result
 ///
-/// As `result`, and it also keeps its content type. Bytes are copied only for another public key, or if the cluster is not upgraded.
+/// As `result`, and it also keeps its content type. Bytes are copied only for another public key.
 #[utoipa::path(
     post, path = "/v1/pools/{name}/images/{place}/forward", tag = "pools",
     params(
@@ -192,7 +192,7 @@ async fn send_output(
         let mut way = input.way(address, &description, &changes).await?;
         way.hide_details(&image, &notes).await.map_err(of_image)?;
         let number = NonZeroU32::new(number as u32).expect("describing it has checked that");
-        Ok(match way.send_output((input.place.clone(), number), image, notes.clone()).await? {
+        Ok(match way.send_output((input.place.clone(), number), image).await? {
             Some(receipt) => created(&receipt, &description, &notes).into_response(),
             None => (StatusCode::ALREADY_REPORTED, Json(EarlierOutput { was_sent: true })).into_response(),
         })
@@ -202,7 +202,7 @@ async fn send_output(
 
 async fn send(mut way: Way, image: Spooled, notes: &Notes) -> Result<client::Receipt, Problem> {
     way.hide_details(&image, notes).await.map_err(of_image)?;
-    way.send(image, notes.clone()).await
+    way.send(image).await
 }
 
 /// Enough to tell the content type.

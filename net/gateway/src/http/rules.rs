@@ -1,4 +1,4 @@
-//! Registers pools, and changes and shows the rules of inboxes. Older gateways would ignore parameters, so these are routes.
+//! Registers pools, and changes and shows the rules of inboxes.
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 

@@ -41,12 +41,12 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
     OpenApiRouter::new().routes(with_described(routes!(send))).routes(routes!(send_after))
 }
 
-/// Serves a route under `/described`, too. A client that needs its labels kept uses that, since older gateways ignore them.
+/// Serves a route under `/described`, too. The modules of 0.6.0 send details there.
 pub fn with_described((schemas, mut paths, handler): UtoipaMethodRouter<Arc<Door>>) -> UtoipaMethodRouter<Arc<Door>> {
     for (path, mut same) in paths.paths.clone() {
         if let Some(post) = &mut same.post {
             post.operation_id = post.operation_id.as_ref().map(|id| format!("{id}_described"));
-            post.summary = Some(format!("The same as POST {path}, but a gateway that would drop details answers 404"));
+            post.summary = Some(format!("The same as POST {path}"));
         }
         paths.paths.insert(format!("{path}/described"), same);
     }
@@ -174,8 +174,8 @@ async fn send(
             notes.add("the body was stored whole, as one image: only multipart/form-data with a boundary is split");
         }
         let described = asked.describe(&named.unwrap_or_default().with_headers(&headers, &notes), &notes)?;
-        let sent = send_one(caller, &address, (described, image), (key, is_named_by_header), &notes);
-        let first = turn.keep_for(TURN, sent).await?;
+        let sent = send_all(caller, &address, vec![(described, image)], key, &notes);
+        let first = turn.keep_for(TURN, sent).await?.remove(0);
         Receipt { first, images: Vec::new(), notes: Vec::new() }
     };
     receipt.notes = notes.texts();
@@ -268,28 +268,6 @@ fn describe_files(
     files.iter().map(|file| asked.describe(file, notes)).collect()
 }
 
-/// Sends the body of a request.
-///
-/// Gateways of the first release took no name from a header. If one of them has accepted this request, the key belongs to an image
-/// without a name, and the answer is that image's.
-async fn send_one(
-    caller: Arc<Caller>,
-    address: &Address,
-    (described, image): (Described, Spooled),
-    (key, is_named_by_header): (Option<String>, bool),
-    notes: &Notes,
-) -> Result<Stored, Problem> {
-    let may_be_nameless = is_named_by_header && !described.is_demanded && !described.description.name().is_empty();
-    let send = |described| send_all(caller.clone(), address, vec![(described, image.clone())], key.clone(), notes);
-    let mut sent = send(described).await;
-    let is_key_used = |problem: &Problem| problem.status == StatusCode::UNPROCESSABLE_ENTITY && !problem.is_unrouted();
-    if may_be_nameless && sent.as_ref().is_err_and(is_key_used) {
-        sent = send(Described::default()).await;
-        notes.add("the name was ignored: the key was used before");
-    }
-    Ok(sent?.remove(0))
-}
-
 /// Sends the files in their order, and stops at the first that fails.
 async fn send_all(
     caller: Arc<Caller>,
@@ -310,7 +288,7 @@ async fn send_all(
     let mut stored = Vec::new();
     for (way, (described, image)) in ways.into_iter().zip(files) {
         let name = described.description.name().to_owned();
-        let receipt = match way.send(image, notes.clone()).await {
+        let receipt = match way.send(image).await {
             Ok(receipt) => receipt,
             Err(problem) if count == 1 => return Err(problem),
             Err(problem) => return Err(halfway(problem, (&stored, &name), (&key.unwrap_or_default(), has_key))),

@@ -139,7 +139,7 @@ async fn start(
     let sending = Sending { from: from.to_owned(), to, described };
     let mut way = Way::open(caller.clone(), sending, Some(item.key.clone())).await?.after(after);
     way.hide_details(&image, &notes).await?;
-    let pending = way.start_on(sender, image, &notes).await?;
+    let pending = way.start_on(sender, image).await?;
     Ok(Started { pending, name, notes, until: Instant::now() + BUNDLE_PATIENCE })
 }
 

@@ -74,7 +74,7 @@ async fn workers(
     headers: HeaderMap,
 ) -> Result<Json<PoolWorkers>, Problem> {
     let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
-    let pool = client.pool_activity(&name).await.map_err(Problem::of_history)?;
+    let pool = client.pool_activity(&name).await?;
     Ok(Json(PoolWorkers {
         name,
         span_ms: pool.span_ms,

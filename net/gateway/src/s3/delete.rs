@@ -9,7 +9,6 @@ use axum::response::{IntoResponse, Response};
 use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{InboxAction, PLACES_MAX};
 use proto::slips::{WITHDRAWAL, replaced_under};
-use proto::versions::Version;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::task::JoinSet;
@@ -254,7 +253,7 @@ impl<'a> Deletion<'a> {
         let places = batch.iter().map(|target| target.place).collect();
         let is_withdrawn = batch.iter().all(Target::is_withdrawn);
         let mut client = self.call.caller.client()?;
-        let lease = if is_withdrawn && client.status().await?.enabled >= Version::EVIDENCE { WITHDRAWAL } else { 0 };
+        let lease = if is_withdrawn { WITHDRAWAL } else { 0 };
         let action = InboxAction::Discard { places, is_received: true, lease };
         let mut count = 0;
         loop {

@@ -12,7 +12,6 @@ use super::payload;
 use super::sums::{self, Sums};
 use super::words::decoded;
 use crate::shared::description::Described;
-use crate::shared::problem::Notes;
 use crate::shared::spool::Spooled;
 use crate::shared::way::{Sending, Way};
 
@@ -93,7 +92,7 @@ pub async fn send(call: &Call, details: Details, image: Spooled, etag: &str) -> 
     let described = Described { description, is_demanded: true };
     let sending = Sending { from: call.sender().to_owned(), to: call.bucket.clone(), described };
     let way = Way::open(call.caller.clone(), sending, None).await?;
-    match way.send_unless_repeated(image, Notes::default()).await {
+    match way.send_unless_repeated(image).await {
         Ok(Some(_)) => Ok(()),
         Ok(None) => {
             call.slip().await?.into_iter().for_each(|slip| call.shelf().images().forget_deleted(slip.place));

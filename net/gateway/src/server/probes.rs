@@ -191,7 +191,7 @@ impl Readiness {
                 Ok(NodeReport { status, condition, .. }) if status.leader.0 > 0 => {
                     self.learn(&status);
                     // A gateway without a node uses any of them.
-                    let is_ready = self.voters.is_some() || is_fit(&status, condition.as_ref());
+                    let is_ready = self.voters.is_some() || is_fit(&status, &condition);
                     return if is_ready { Verdict::Ready } else { Verdict::Unfit };
                 }
                 Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => is_refused = true,

@@ -47,27 +47,12 @@ impl Problem {
         Problem::new(StatusCode::BAD_REQUEST, detail)
     }
 
-    /// Of a call about history. Trying again does not help until the cluster is upgraded.
-    pub fn of_history(error: ClientError) -> Problem {
-        match error {
-            ClientError::Refused { refusal: Refusal::VersionUnsupported, .. } => {
-                Problem::new(StatusCode::NOT_IMPLEMENTED, error)
-            }
-            error => error.into(),
-        }
-    }
-
     pub fn detail(&self) -> &str {
         &self.detail
     }
 
     pub fn cause(&self) -> Cause {
         Cause { status: self.status, counting: self.counting }
-    }
-
-    /// Whether a route has refused the image.
-    pub fn is_unrouted(&self) -> bool {
-        self.members.iter().any(|(name, _)| *name == UNROUTED)
     }
 
     /// Says first what the problem is a part of.

@@ -1,8 +1,7 @@
 //! Fetches the bytes of one image from the cluster, piece by piece, as fast as the client takes them.
 //!
 //! Pieces are asked for by name and place, and a name may get another inbox meanwhile. So a whole image ends only if its checksum is right,
-//! and each piece must be of the same inbox. A node of the first release does not say that, so a look at the inbox follows each piece
-//! of a range.
+//! and each piece must be of the same inbox.
 
 use std::ops::Bound;
 
@@ -60,7 +59,7 @@ pub async fn open(viewer: &mut Viewer, place: u64, scope: Scope) -> Result<Optio
         return Ok(None);
     }
     match peek(viewer, InboxSeq(place), 0, scope).await {
-        Ok((chunk, image)) => Ok(image.map(|image| (image, chunk))),
+        Ok((chunk, image)) => Ok(Some((image, chunk))),
         Err(problem) if problem.status.is_server_error() => Err(problem),
         Err(_) => Ok(None),
     }
@@ -87,25 +86,24 @@ pub fn small_images(viewer: Viewer, places: Vec<InboxSeq>) -> impl Stream<Item =
         .flat_map(|bytes| stream::iter([Ok(Bytes::copy_from_slice(&(bytes.len() as u32).to_be_bytes())), Ok(bytes)]))
 }
 
-/// The chunk that begins at `offset`, and its image if the node tells it.
+/// The chunk that begins at `offset`, and its image.
 async fn peek(
     viewer: &mut Viewer,
     seq: InboxSeq,
     offset: u64,
     scope: Scope,
-) -> Result<(Vec<u8>, Option<WaitingImage>), Problem> {
+) -> Result<(Vec<u8>, WaitingImage), Problem> {
     let permits = async { (viewer.caller.fetches.acquire().await, FETCHES.permits.acquire().await) };
     let Ok(_permits) = timeout(PATIENCE, permits).await else {
         return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too many images are being read here; try again"));
     };
     let mut client = viewer.caller.client()?;
-    let (chunk, placed) = match scope {
+    let (chunk, PlacedImage { inbox, image }) = match scope {
         Scope::Waiting => client.peek_placed(&viewer.name, seq, offset).await?,
         Scope::History => client.peek_history(&viewer.name, seq, offset).await?,
     };
-    let Some(PlacedImage { inbox, image }) = placed else { return Ok((chunk, None)) };
     viewer.meant.inbox = Some(viewer.meant.check(ClusterName::of(&client), &viewer.name, inbox)?);
-    Ok((chunk, Some(image)))
+    Ok((chunk, image))
 }
 
 impl Reader {
@@ -158,11 +156,7 @@ impl Reader {
 
     /// The chunk that has the byte `at`.
     async fn fetch(&mut self, at: u64) -> Result<Vec<u8>, Problem> {
-        let (chunk, image) =
-            peek(&mut self.viewer, self.image.seq, at - at % CHUNK_BYTES_MAX as u64, self.scope).await?;
-        if image.is_none() && self.checksum.is_none() {
-            self.viewer.page(InboxSeq(u64::MAX), false).await?;
-        }
+        let (chunk, _) = peek(&mut self.viewer, self.image.seq, at - at % CHUNK_BYTES_MAX as u64, self.scope).await?;
         Ok(chunk)
     }
 

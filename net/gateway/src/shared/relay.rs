@@ -26,9 +26,9 @@ use hyper_util::rt::TokioIo;
 use proto::client::{ClientRequest, Target};
 use proto::codec::{Encoder, encode_client_request};
 use proto::ids::{ClusterId, NodeId};
-use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::ring::Member;
 use proto::tunnel::name_of_node;
+use proto::versions::Version as Protocol;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -128,8 +128,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Line for T {}
 
 async fn connect(member: &Member, config: Option<Arc<ClientConfig>>) -> io::Result<Box<dyn Line>> {
     let hello = ClientRequest::Hello {
-        version_min: PROTOCOL_VERSION_MIN,
-        version_max: PROTOCOL_VERSION_MAX,
+        version_min: Protocol::BASE.0,
+        version_max: Protocol::OWN.0,
         cluster: ClusterId::UNKNOWN,
         target: Target::Any,
         credentials: MARK.to_vec(),
@@ -142,7 +142,7 @@ async fn connect(member: &Member, config: Option<Arc<ClientConfig>>) -> io::Resu
     let mut answer = [0; MARK.len()];
     socket.read_exact(&mut answer).await?;
     if answer != MARK {
-        return Err(io::Error::other("it serves no HTTP, or runs an older version"));
+        return Err(io::Error::other("it serves no HTTP"));
     }
     let Some(config) = config else { return Ok(Box::new(socket)) };
     let name = ServerName::try_from(name_of_node(member.node)).map_err(io::Error::other)?;

@@ -204,7 +204,7 @@ impl Viewer {
     /// One answer to a query about this inbox, which also sees retained images.
     pub async fn query(&mut self, query: &Query) -> Result<Findings, Problem> {
         let mut client = self.caller.client()?;
-        let page = client.find(query).await.map_err(Problem::of_history)?;
+        let page = client.find(query).await?;
         let inbox = page.history.as_ref().map(|history| history.inbox).unwrap_or_default();
         self.meant.inbox = Some(self.meant.check(ClusterName::of(&client), &self.name, inbox)?);
         Ok(page)
@@ -224,12 +224,11 @@ impl Viewer {
         Ok(page)
     }
 
-    /// As `find`, for an image that waits or is retained. It works in every cluster.
+    /// As `find`, for an image that waits or is retained.
     pub async fn find_in_history(&mut self, place: u64) -> Result<Option<WaitingImage>, Problem> {
         let first = |page: Findings| page.images.first().map(listed);
         match self.query_at(place, LogIndex(1)).await.map(first) {
             Ok(Some(image)) => Ok(Some(image)),
-            Err(problem) if problem.status == StatusCode::NOT_IMPLEMENTED => self.find(place).await,
             Err(problem) if problem.status.is_server_error() => Err(problem),
             _ => self.query_at(place, LogIndex(0)).await.map(first),
         }

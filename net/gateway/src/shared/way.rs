@@ -21,9 +21,6 @@ use crate::shared::limits::{KEY_BYTES_MAX, PATIENCE};
 use crate::shared::problem::{Notes, Problem, quoted};
 use crate::shared::spool::{self, Spooled};
 
-/// Why a cluster keeps no details.
-const NOT_UPGRADED: &str = "not all nodes of the cluster are upgraded yet";
-
 /// Who sends an image to whom, and what it says about it.
 pub struct Sending {
     pub from: String,
@@ -97,12 +94,7 @@ impl Way {
         if !self.described.is_demanded {
             return Ok(());
         }
-        self.check_not_sealed().await?;
-        if self.caller.sender(&self.from).await?.keeps_details(&self.receivers).await? {
-            return Ok(());
-        }
-        let text = format!("the image cannot have a path or labels: {NOT_UPGRADED}. See `helio status`");
-        Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
+        self.check_not_sealed().await
     }
 
     /// Ensures that no details lie open beside bytes that their sender has sealed. A gateway never seals, so it cannot put them inside.
@@ -135,14 +127,14 @@ impl Way {
     }
 
     /// Waits for its turn, and then until the image is accepted.
-    pub async fn send(self, image: Spooled, notes: Notes) -> Result<Receipt, Problem> {
+    pub async fn send(self, image: Spooled) -> Result<Receipt, Problem> {
         let problem_of = if self.after.is_some() { problem_of_follower } else { Problem::from };
-        self.offer(image, notes).await?.map_err(problem_of)
+        self.offer(image).await?.map_err(problem_of)
     }
 
     /// As `send`, for an image with an ETag. `None` if it repeats one that was accepted a short while ago.
-    pub async fn send_unless_repeated(self, image: Spooled, notes: Notes) -> Result<Option<Receipt>, Problem> {
-        match self.offer(image, notes).await? {
+    pub async fn send_unless_repeated(self, image: Spooled) -> Result<Option<Receipt>, Problem> {
+        match self.offer(image).await? {
             Err(SendError::Refused { refusal: Refusal::Repeated, .. }) => Ok(None),
             outcome => Ok(Some(outcome?)),
         }
@@ -153,10 +145,9 @@ impl Way {
         self,
         (input, number): (PoolPlace, NonZeroU32),
         image: Spooled,
-        notes: Notes,
     ) -> Result<Option<Receipt>, Problem> {
         let way = Way { output: Some(number), ..self.of_result(input) };
-        match way.offer(image, notes).await? {
+        match way.offer(image).await? {
             Err(SendError::Refused { refusal: Refusal::Repeated, .. }) => Ok(None),
             Err(SendError::Refused { refusal: Refusal::Withdrawn, .. }) => Err(Problem::new(
                 StatusCode::UNPROCESSABLE_ENTITY,
@@ -172,7 +163,7 @@ impl Way {
         let outcome = async { sender.start(self.passed(input, fingerprint)).await?.await }.await;
         match outcome {
             Ok(_) => self.caller.on_admitted(),
-            Err(SendError::Refused { refusal: Refusal::VersionUnsupported | Refusal::WrongSeal, .. }) => {
+            Err(SendError::Refused { refusal: Refusal::WrongSeal, .. }) => {
                 return Ok(None);
             }
             Err(SendError::Client(_)) => self.caller.forget(&sender),
@@ -188,7 +179,7 @@ impl Way {
     }
 
     /// The inner result is the cluster's answer.
-    async fn offer(self, image: Spooled, notes: Notes) -> Result<Result<Receipt, SendError>, Problem> {
+    async fn offer(self, image: Spooled) -> Result<Result<Receipt, SendError>, Problem> {
         let buffers = u32::from(self.key.is_some() && image.source.in_memory().is_none());
         let turn = async {
             let permits = (BUFFERS.permits.acquire_many(buffers).await, UPLOADS.permits.acquire().await);
@@ -201,7 +192,7 @@ impl Way {
         // The image goes on if its client leaves, so the permits must outlive the request.
         let sent = tokio::spawn(async move {
             let _permits = permits;
-            let outcome = self.hand_over(image, notes).await;
+            let outcome = self.hand_over(image).await;
             if let Ok(Ok(_)) = outcome {
                 slot.on_accepted();
             }
@@ -210,13 +201,13 @@ impl Way {
         sent.await.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error))?
     }
 
-    async fn hand_over(mut self, image: Spooled, notes: Notes) -> Result<Result<Receipt, SendError>, Problem> {
+    async fn hand_over(mut self, image: Spooled) -> Result<Result<Receipt, SendError>, Problem> {
         let outcome = if self.key.is_some() {
             // It has the connection for itself, so it waits for no other image, and a repetition of the request may be under way
             // beside it.
             let is_sealed = image.begins_with(seal::MAGIC).await?;
             let known = self.caller.lend(&self.from).await?;
-            let outcome = self.send_on(&known.sender, image, &notes).await;
+            let outcome = self.send_on(&known.sender, image).await;
             // A sender remembers its receivers' public keys, which may have changed by the next request.
             if outcome.is_ok() && !is_sealed {
                 self.caller.give_back(known);
@@ -224,7 +215,7 @@ impl Way {
             outcome
         } else {
             let sender = self.caller.least_busy_sender(&self.from).await?;
-            let outcome = self.send_on(&sender, image, &notes).await;
+            let outcome = self.send_on(&sender, image).await;
             if let Err(SendError::Client(_)) = outcome {
                 self.caller.forget(&sender);
             }
@@ -236,21 +227,12 @@ impl Way {
         Ok(outcome)
     }
 
-    async fn send_on(&mut self, sender: &AsyncSender, spooled: Spooled, notes: &Notes) -> Result<Receipt, SendError> {
-        self.start_on(sender, spooled, notes).await?.await
+    async fn send_on(&mut self, sender: &AsyncSender, spooled: Spooled) -> Result<Receipt, SendError> {
+        self.start_on(sender, spooled).await?.await
     }
 
-    /// Leaves out details that nobody demanded, if the cluster cannot keep them.
-    pub async fn start_on(
-        &mut self,
-        sender: &AsyncSender,
-        spooled: Spooled,
-        notes: &Notes,
-    ) -> Result<PendingImage, SendError> {
-        let is_optional = !self.described.is_demanded && !self.described.description.details().is_empty();
-        if is_optional && !sender.keeps_details(&self.receivers).await? {
-            self.described.strip(NOT_UPGRADED, notes);
-        }
+    /// Hands the image to that sender, and does not wait until it is accepted.
+    pub async fn start_on(&mut self, sender: &AsyncSender, spooled: Spooled) -> Result<PendingImage, SendError> {
         let mut image = Image::new(spooled.source)
             .fingerprint(spooled.fingerprint)
             .to(&self.receivers)
@@ -279,10 +261,7 @@ fn problem_of_follower(error: SendError) -> Problem {
             "a later image was sent under this key, so the outcome of this one is forgotten: wait for each receipt",
         ),
         // These do not come from a record, so an earlier attempt may have been accepted.
-        SendError::Refused {
-            refusal: Refusal::ImageTooLarge | Refusal::VersionUnsupported | Refusal::BadRequest,
-            ..
-        } => error.into(),
+        SendError::Refused { refusal: Refusal::ImageTooLarge | Refusal::BadRequest, .. } => error.into(),
         SendError::Refused { refusal, .. } if !refusal.is_transient() => {
             Problem::new(StatusCode::CONFLICT, error).within("the image has not arrived; send it under a new key")
         }

@@ -38,7 +38,7 @@ impl Expiring for Entry {
     }
 }
 
-/// Where an upload lives, by its name: `NODE.PORT.RANDOM`. The port only tells gateways without a node apart, and serves older nodes.
+/// Where an upload lives, by its name: `NODE.PORT.RANDOM`. The port only tells gateways without a node apart.
 pub enum Home {
     Here,
     Node(NodeId),

@@ -61,7 +61,7 @@ impl Plant {
     fn make(&mut self, at: usize) {
         self.site.ok(&self.command(at));
         let mut client = self.site.cluster.client();
-        let timelines = client.timelines().unwrap().unwrap();
+        let timelines = client.timelines().unwrap();
         let found = client.find_first(&Query::of("gallery"), STEPS).unwrap().pop().unwrap();
         self.identities[at] = Some(Identity {
             cluster: client.cluster(),

@@ -109,7 +109,7 @@ fn compare_with_start(node: &mut OldNode, what: &str) {
         let lost = |cluster: &cluster::Cluster| {
             let report =
                 client::report_of(&cluster.address(1).client, key.as_ref(), ClusterId::UNKNOWN, PATIENCE).unwrap();
-            report.status.damaged + report.condition.unwrap().stranded
+            report.status.damaged + report.condition.stranded
         };
         cluster.until(&what, lost, |lost| *lost == missing);
     }

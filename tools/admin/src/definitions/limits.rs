@@ -13,7 +13,6 @@ use proto::links::{LinkAction, LinkChange, OUTBOXES};
 use proto::members::ClusterChange;
 use proto::pools::{InboxAction, InboxChange, POOLS_MAX};
 use proto::routes::ROUTES_MAX;
-use proto::versions::Version;
 use terminal::exit::{Cause, Failure};
 
 use super::plan::Plan;
@@ -34,12 +33,6 @@ struct Added {
 pub fn check(plan: &Plan<'_>, present: &Present, options: &Options) -> Result<(), Failure> {
     for change in &plan.changes {
         let subject = &change.subject;
-        let needs = version_for(&change.step);
-        if needs > present.enabled {
-            let text =
-                format!("{subject} needs version {needs} on every node: upgrade those that `helio status` names");
-            return Err(unchanged(Cause::Refused, &text));
-        }
         if let Some(fault) = fault_of_values(&change.step, present) {
             return Err(unchanged(Cause::Refused, &format!("{subject}: {fault}")));
         }
@@ -89,7 +82,7 @@ impl Added {
         if self.inboxes == 0 {
             return Ok(());
         }
-        // An older cluster has no budget.
+        // No node may have answered in time.
         let Some(memory) = survey::look_briefly(options).findings().memory() else { return Ok(()) };
         let used_bytes = memory.image_bytes + self.links as u64 * OUTBOXES * ITEM_COST;
         let room = memory.image_bytes_max.saturating_sub(used_bytes).div_ceil(ITEM_COST);
@@ -102,17 +95,6 @@ impl Added {
             self.inboxes, memory.node.0
         );
         Err(unchanged(Cause::NoRoom, &text))
-    }
-}
-
-fn version_for(step: &Step<'_>) -> Version {
-    match step {
-        Step::DefaultRetention(_) => Version::HISTORY,
-        Step::Inbox { after, .. } if after.retention.is_some() => Version::HISTORY,
-        Step::Inbox { after, .. } if after.is_pool || after.rules != Rules::default() => Version::POOLS,
-        Step::Route { .. } => Version::ROUTES,
-        Step::Key(key) if key.is_restricted => Version::TERMS,
-        _ => Version::FIRST,
     }
 }
 

@@ -1,16 +1,14 @@
 //! The definitions that a cluster has.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use client::{Client, Retention, RouteStatus, Rules};
-use proto::client::NodeStatus;
 use proto::grants::{Grant, KeyId};
 use proto::ids::ClusterId;
 use proto::links::{ALL_REMOTE, Link, link_of};
 use proto::members::{Leaving, Settings};
-use proto::name::check_name;
 use proto::versions::Version;
 use terminal::exit::{Cause, Failure};
 
@@ -23,8 +21,7 @@ const FORMING_PAUSE: Duration = Duration::from_millis(100);
 /// It has every change that was confirmed before it was read. Postponed limits count as begun.
 pub struct Present {
     pub cluster: ClusterId,
-    pub enabled: Version,
-    /// It may be new, and choose its defaults when a founder is back that failed in its first second.
+    /// It is a new cluster of 0.6.0, and chooses its defaults when a founder is back that failed in its first second.
     pub awaits_founder: bool,
     pub settings: Settings,
     pub retain_ms: u64,
@@ -36,8 +33,6 @@ pub struct Present {
     pub keys: BTreeMap<KeyId, Key>, // without sign-ins and revoked tokens
     pub sign_ins: usize,
     pub has_postponed_limits: bool,
-    /// Receivers behind links that are registered, and were not found.
-    pub unlisted: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,8 +80,7 @@ impl Present {
         let (keys, sign_ins): (Vec<_>, Vec<_>) = client.keys()?.into_iter().partition(|key| key.parent.is_none());
         let mut present = Present {
             cluster: status.cluster,
-            enabled: status.enabled,
-            awaits_founder: awaits_founder(&status),
+            awaits_founder: status.enabled < Version::BASE,
             settings: settings::changed(&status.settings, &limits),
             retain_ms: histories.default_ms,
             nodes: status.ring.members().len(),
@@ -100,9 +94,7 @@ impl Present {
                 .collect(),
             sign_ins: sign_ins.len(),
             has_postponed_limits: !postponed.is_empty(),
-            unlisted: 0,
         };
-        present.unlisted = status.clients.saturating_sub(present.inboxes.len() as u64);
         present.find_remote_receivers(client)?;
         Ok(present)
     }
@@ -112,23 +104,14 @@ impl Present {
         link_of(name).is_none_or(|link| self.links.get(link).is_some_and(|link| link.is_open))
     }
 
-    /// Older nodes list `gallery@east` only for the prefix `gallery@`. For them this tries every name that it knows.
+    /// Adds the receivers behind links, which only this prefix lists.
     fn find_remote_receivers(&mut self, client: &mut Client) -> Result<(), Failure> {
-        let targets = self.routes.values().flat_map(|status| status.route.targets());
-        let patterns = self.keys.values().flat_map(|key| &key.grant.send_to);
-        let others = patterns.chain(self.inboxes.keys()).map(String::as_str);
-        let names = targets.chain(others).filter_map(|name| name.split('@').next());
-        let prefixes: BTreeSet<String> =
-            names.filter(|name| check_name(name).is_ok()).map(|name| format!("{name}@")).collect();
-        for prefix in [ALL_REMOTE.to_owned()].into_iter().chain(prefixes) {
-            let mut after = Some(String::new());
-            while let Some(last) = after.filter(|_| self.unlisted > 0) {
-                let page = client.inboxes(&prefix, &last)?;
-                after = page.inboxes.last().filter(|_| page.more).map(|last| last.name.clone());
-                self.unlisted = self.unlisted.saturating_sub(page.inboxes.len() as u64);
-                for status in page.inboxes {
-                    self.inboxes.insert(status.name, Inbox { seal: status.seal, ..Inbox::default() });
-                }
+        let mut after = Some(String::new());
+        while let Some(last) = after {
+            let page = client.inboxes(ALL_REMOTE, &last)?;
+            after = page.inboxes.last().filter(|_| page.more).map(|last| last.name.clone());
+            for status in page.inboxes {
+                self.inboxes.insert(status.name, Inbox { seal: status.seal, ..Inbox::default() });
             }
         }
         Ok(())
@@ -147,12 +130,6 @@ fn wait_for_defaults(client: &mut Client, timeout_seconds: u64) -> Result<(), Fa
         thread::sleep(FORMING_PAUSE);
     }
     Ok(())
-}
-
-/// Whether no version is enabled, although no running node is too old for that.
-fn awaits_founder(status: &NodeStatus) -> bool {
-    let is_recent = |node| status.versions.iter().any(|&(other, runs)| other == node && runs >= Version::HISTORY);
-    status.enabled == Version::FIRST && status.ring.members().iter().all(|member| !member.up || is_recent(member.node))
 }
 
 /// All ways to retain nothing become one.

@@ -10,7 +10,6 @@ use client::{Route, RouteRule};
 use proto::links::Link;
 use proto::members::Settings;
 use terminal::moment;
-use terminal::table::counted;
 
 use super::present::{Inbox, Key, Present};
 use crate::inboxes::rules::time_of;
@@ -25,9 +24,6 @@ pub type Fields = Vec<(&'static str, String)>;
 /// The whole file.
 pub fn of(present: &Present) -> String {
     let mut text = HEAD.to_owned();
-    if present.unlisted > 0 {
-        let _ = writeln!(text, "# INCOMPLETE: it lacks {} in linked clusters.", counted(present.unlisted, "receiver"));
-    }
     let mut table = |head: &str, fields: Fields| {
         let _ = writeln!(text, "\n{head}");
         fields.iter().for_each(|(name, value)| _ = writeln!(text, "{name} = {value}"));

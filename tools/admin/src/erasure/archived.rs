@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use archive::{Archive, Damage, Error, Family, Intent, ObjectName, Reached, Row};
-use client::{ClientError, Query};
+use client::Query;
 use proto::checksum::crc64;
-use proto::error::Refusal;
 use terminal::exit::{Cause, Failure};
 use terminal::moment::now_ms;
 use terminal::steps::Steps;
@@ -115,13 +114,7 @@ fn carry_out(
     let audit = |cluster: &mut Option<&mut InCluster>, plan: &Plan<'_>, state: &str, images| {
         let Some(InCluster { client, .. }) = cluster else { return Ok(()) };
         let order = format!("{derived}{} --archive {}", client::order_of(query)?, plan.archive.name());
-        match client.note_erasure(&format!("{state} (selection {:08x}): {order}", plan.digest()), images) {
-            Err(error @ ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }) => {
-                note!("helio: warning: keep this line as your record: {state}: {order}; {error}");
-                Ok(())
-            }
-            noted => noted,
-        }
+        client.note_erasure(&format!("{state} (selection {:08x}): {order}", plan.digest()), images)
     };
     for plan in &*plans {
         audit(&mut cluster, plan, &format!("begun for {}", counted(plan.report.images, "image")), 0)?;

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use archive::{Family, ObjectName, Row};
 use client::shell::worker::INPUT_LABEL;
-use client::{ClientError, FoundImage, Query};
-use proto::error::Refusal;
+use client::{FoundImage, Query};
 use proto::ids::{ImageId, LogIndex};
 use proto::limits::WAITING_PAGE;
 use terminal::exit::{Cause, Failure};
@@ -23,7 +22,7 @@ pub fn take_planned(cluster: &mut InCluster, family: &mut Family<'_>) -> Result<
             "nothing was erased: only an administrator's key sees all images that are on their way to the archive";
         return Err(Failure::new(Cause::Refused, text));
     }
-    let timelines = cluster.client.timelines()?.unwrap_or_default();
+    let timelines = cluster.client.timelines()?;
     let id = cluster.client.cluster();
     let mut names = BTreeSet::new();
     let mut failure = None;
@@ -90,18 +89,11 @@ fn offer(
     if queries.is_empty() {
         return Ok(offered);
     }
-    let timelines = cluster.client.timelines()?.unwrap_or_default();
+    let timelines = cluster.client.timelines()?;
     let id = cluster.client.cluster();
     let mut seen = BTreeSet::from_iter(cluster.erasure.images().map(|image| image.record));
     while let Some(query) = queries.pop() {
-        let page = match cluster.client.find_to_erase(&query) {
-            // An older cluster cannot look records up.
-            Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }) if !query.made_of.is_empty() => {
-                queries = vec![Query::everywhere()];
-                continue;
-            }
-            page => page?,
-        };
+        let page = cluster.client.find_to_erase(&query)?;
         queries.extend(query.after(&page));
         for image in page.images {
             if !seen.contains(&image.record) && family.offer(&Row::of_found(id, &image).within(&timelines))? {

@@ -1,12 +1,9 @@
 //! What the commands ask about retained images, and how they print an image that was found.
 
-use std::time::Duration;
-
-use client::{Client, ClientError, Fate, Findings, FoundImage, Histories, InboxHistory, Options, Query, Whereabouts};
+use client::{Client, ClientError, Fate, Findings, FoundImage, Histories, InboxHistory, Query, Whereabouts};
 use proto::error::Refusal;
 use proto::ids::InboxId;
 use proto::name::check_name;
-use proto::versions::Version;
 use serde_json::{Value, json};
 use terminal::details;
 
@@ -58,24 +55,16 @@ pub fn retained_by(history: &InboxHistory) -> Query {
     query
 }
 
-/// What an inbox retains now. Outboxes, unknown names and clusters that are not upgraded have no history.
+/// What an inbox retains now. Outboxes and unknown names have no history.
 pub fn of_inbox(client: &mut Client, name: &str) -> Result<Option<InboxHistory>, ClientError> {
     if check_name(name).is_err() {
         return Ok(None);
     }
     // No image has place 0.
     match client.find(&Query::of(name).at(0)) {
-        Err(ClientError::Refused { refusal: Refusal::VersionUnsupported | Refusal::UnknownReceiver, .. }) => Ok(None),
+        Err(ClientError::Refused { refusal: Refusal::UnknownReceiver, .. }) => Ok(None),
         page => Ok(page?.history),
     }
-}
-
-/// What is retained, as one node knows it; `None` if it does not say. It does not wait for a cluster that forms.
-pub fn at_node(options: &Options, address: &str, enabled: Version, patience: Duration) -> Option<Histories> {
-    if enabled < Version::HISTORY {
-        return Some(Histories::default());
-    }
-    crate::status::survey::at_node(options, address, patience)?.histories().ok()
 }
 
 /// That of one inbox, if it retains images or has a retention of its own.

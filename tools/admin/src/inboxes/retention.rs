@@ -1,8 +1,7 @@
 //! What an inbox retains, as commands take and show it, and which retained images a change would delete.
 
 use clap::Args;
-use client::{Client, ClientError, InboxHistory, Retention};
-use proto::error::Refusal;
+use client::Retention;
 use proto::rules::KEEP_MS_MAX;
 use serde_json::{Value, json};
 use terminal::exit::{Cause, Failure};
@@ -96,27 +95,4 @@ pub fn text_of(retention: Option<Retention>) -> String {
 /// For programs; null for the cluster's default.
 pub fn json_of(retention: Option<Retention>) -> Value {
     json!(retention.map(|retention| json!({ "for_ms": retention.for_ms, "bytes": retention.bytes })))
-}
-
-/// How many retained images another retention deletes within ten minutes. A cluster that is not upgraded cannot count
-/// them, so there any tighter limit may delete all.
-pub fn count_over(client: &mut Client, inbox: &InboxHistory, after: Option<Retention>) -> Result<u64, Failure> {
-    match client.preview_retention(&inbox.name, after) {
-        Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }) => {
-            let default = Retention::new(Some(client.histories()?.default_ms), None);
-            let [before, limits] = [inbox.retention, after].map(|own| own.unwrap_or(default));
-            let is_shorter = limits.for_ms.is_some_and(|new| new < before.for_ms.unwrap_or(u64::MAX));
-            let is_smaller = limits.bytes.is_some_and(|most| most < inbox.bytes);
-            Ok(if is_shorter || is_smaller || after.is_none() && inbox.retention.is_some() { inbox.images } else { 0 })
-        }
-        preview => Ok(preview?.images),
-    }
-}
-
-/// The same for the age of `--keep-for`, which counts from the acceptance.
-pub fn count_older(client: &mut Client, inbox: &InboxHistory, keep_ms: u64) -> Result<u64, Failure> {
-    match client.preview_expiry(&inbox.name, keep_ms) {
-        Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }) => Ok(inbox.images),
-        preview => Ok(preview?.images),
-    }
 }

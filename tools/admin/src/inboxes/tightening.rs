@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use client::{Client, ClientError, InboxHistory, PostponedLimits, Retention, Rules};
-use proto::error::Refusal;
+use client::{Client, InboxHistory, PostponedLimits, Retention, Rules};
 use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
 use proto::name::check_name;
 use proto::postponing::GRACE_MS;
 use terminal::consent::{has_terminal, need_consent};
-use terminal::exit::{Cause, Failure};
-use terminal::moment::now_ms;
+use terminal::exit::Failure;
 use terminal::table::{counted, grouped};
 
 use super::{history, pages, retention, rules};
@@ -23,7 +21,6 @@ pub const GRACE: Duration = Duration::from_millis(GRACE_MS);
 pub struct Loss {
     /// Those that wait.
     pub images: u64,
-    is_estimate: bool,       // The cluster is too old to count them, and to postpone the change.
     expiring: u64,           // retained, and too old for `--keep-for`
     has_own_retention: bool, // their inbox
     trimmed: u64,            // retained, and over the new retention
@@ -39,18 +36,10 @@ pub enum Start {
 impl Loss {
     /// Adds what one inbox loses, and tells the user.
     pub fn add(&mut self, client: &mut Client, inbox: &InboxStatus, change: Rules) -> Result<(), Failure> {
-        let images = match client.preview_limits(&inbox.name, change) {
-            Ok(preview) => preview.images,
-            Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }) => {
-                self.is_estimate = true;
-                estimate(inbox, change, now_ms())
-            }
-            Err(error) => return Err(error.into()),
-        };
+        let images = client.preview_limits(&inbox.name, change)?.images;
         if images > 0 {
-            let bound = if self.is_estimate { "up to " } else { "" };
             let all = counted(inbox.images.max(images), "waiting image");
-            note!("{}: this deletes {bound}{} of {all} within 10 minutes.", inbox.name, grouped(images));
+            note!("{}: this deletes {} of {all} within 10 minutes.", inbox.name, grouped(images));
         }
         self.images += images;
         Ok(())
@@ -61,7 +50,7 @@ impl Loss {
         if let Some(keep_ms) = inbox.rules.tightened_by(Rules::default(), change).keep_ms
             && let Some(history) = history::of_inbox(client, &inbox.name)?
         {
-            self.expiring = retention::count_older(client, &history, keep_ms)?;
+            self.expiring = client.preview_expiry(&history.name, keep_ms)?.images;
             self.has_own_retention = history.retention.is_some();
             note_retained(&history, "--keep-for", self.expiring);
         }
@@ -75,7 +64,7 @@ impl Loss {
         inbox: &InboxHistory,
         after: Option<Retention>,
     ) -> Result<(), Failure> {
-        let images = retention::count_over(client, inbox, after)?;
+        let images = client.preview_retention(&inbox.name, after)?.images;
         note_retained(inbox, "the new retention", images);
         self.trimmed += images;
         Ok(())
@@ -100,10 +89,6 @@ impl Loss {
         // History that nobody has asked for holds up no script.
         if self.images == 0 && !self.has_own_retention {
             return Ok(Start::Now);
-        }
-        if self.is_estimate {
-            let text = "the limits were not changed: until all nodes are upgraded, a limit that deletes waiting images needs --yes";
-            return Err(Failure::new(Cause::Refused, text));
         }
         Ok(Start::AfterGrace)
     }
@@ -147,7 +132,7 @@ pub fn explain_cluster_limits(client: &mut Client, limits: Rules) -> Result<Loss
 
 /// Says what a new default retention means, and adds what it deletes.
 pub fn explain_default_retention(client: &mut Client, for_ms: u64, loss: &mut Loss) -> Result<(), Failure> {
-    // The node must be up to date, and the cluster upgraded.
+    // The node must be up to date.
     client.find(&client::Query::everywhere().at(0))?;
     let after = Some(Retention::new(Some(for_ms), None));
     note!("An inbox without a retention of its own {}.", retention::text_of(after));
@@ -169,34 +154,4 @@ pub fn note_grace(begins_in: Duration) {
     note!(
         "The former limits hold for {minutes}. If this was a mistake, set the limit again now. --yes applies it at once."
     );
-}
-
-/// An upper bound, from what every version says about an inbox.
-fn estimate(inbox: &InboxStatus, change: Rules, now_ms: u64) -> u64 {
-    let tighter = inbox.rules.tightened_by(Rules::default(), change);
-    let age_ms = now_ms.saturating_sub(inbox.oldest_ms);
-    if tighter.keep_ms.is_some_and(|keep_ms| age_ms + GRACE_MS >= keep_ms) {
-        inbox.images
-    } else if tighter.max_bytes.is_some_and(|most| inbox.bytes > most) {
-        inbox.images.saturating_sub(1)
-    } else {
-        tighter.max_images.map_or(0, |most| inbox.images.saturating_sub(most))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn older_cluster_gets_an_upper_bound() {
-        let inbox = InboxStatus { images: 5, bytes: 50, oldest_ms: 1000, ..InboxStatus::default() };
-        let dropping = Rules { drops_oldest: Some(true), ..Rules::default() };
-        let check = |change, expected| assert_eq!(estimate(&inbox, change, 2000), expected, "{change:?}");
-        check(Rules { keep_ms: Some(30_000), ..Rules::default() }, 5);
-        check(Rules { keep_ms: Some(3_600_000), ..Rules::default() }, 0);
-        check(Rules { max_images: Some(2), ..Rules::default() }, 0);
-        check(Rules { max_images: Some(2), ..dropping }, 3);
-        check(Rules { max_bytes: Some(49), ..dropping }, 4);
-    }
 }

@@ -117,7 +117,8 @@ fn plan(archive: &Archive, query: &Query, request: &Request<'_>, client: &Client
 
 fn resume(plan: Plan, journal: &mut Journal, client: &mut Client) -> Result<Plan, Failure> {
     note!("Continuing the replay of {}. --restart gives it up.", when::show(plan.began_ms));
-    if journal.past().zip(client.timelines()?).is_some_and(|(past, timelines)| timelines.has_lost(past)) {
+    let timelines = client.timelines()?;
+    if journal.past().is_some_and(|past| timelines.has_lost(past)) {
         note!("The cluster was restored since, so it is asked again about each image.");
         journal.begin(&plan)?;
     }

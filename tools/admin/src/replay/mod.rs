@@ -33,7 +33,7 @@ pub fn from_inbox(
     // All are checked before any gets an image.
     let replayer = Replayer::connect(request, receivers, query)?;
     let replays = match request.before_route {
-        Some(route) => backfill::divide(replayer, route, &mut journals)?,
+        Some(route) => backfill::divide(replayer, route)?,
         None => vec![replayer],
     };
     let mut total = Report { is_dry: request.dry_run, ..Report::default() };

@@ -55,7 +55,7 @@ pub fn carry_out(mut replayer: Replayer<'_>, journals: &mut Vec<Journal>) -> Res
             plan
         }
     };
-    check_past(&journal, replayer.client.timelines()?)?;
+    check_past(&journal, &replayer.client.timelines()?)?;
     let images = plan.places.count();
     let mut replay = replayer.rest_of(&plan, &journal)?;
     replayer.send(&mut replay, &mut journal, images)?;
@@ -75,7 +75,6 @@ pub fn carry_out(mut replayer: Replayer<'_>, journals: &mut Vec<Journal>) -> Res
 }
 
 pub struct Replayer<'a> {
-    pub sent_upto: u64, // a replay under another key has sent the places up to here
     pub request: &'a Request<'a>,
     pub client: Client,
     pub query: Query,
@@ -94,7 +93,7 @@ impl<'a> Replayer<'a> {
         let inboxes = check_receivers(&mut client, &source.name, receivers)?;
         query.inbox = source.inbox;
         let receivers = receivers.to_vec();
-        Ok(Self { sent_upto: 0, request, client, query, watch, source, sender, receivers, inboxes })
+        Ok(Self { request, client, query, watch, source, sender, receivers, inboxes })
     }
 
     /// Equal for all replays between the same inboxes.
@@ -104,14 +103,14 @@ impl<'a> Replayer<'a> {
     }
 
     /// The same for the same command, whenever it runs. With a key, also for other spellings of its filters.
-    pub fn journal(&self) -> Result<Journal, Failure> {
+    fn journal(&self) -> Result<Journal, Failure> {
         Journal::of_user(&match &self.request.idempotency_key {
             Some(key) => self.identity_under(key),
             None => self.identity_of(&json!(self.request.filters)),
         })
     }
 
-    pub fn identity_under(&self, key: &str) -> String {
+    fn identity_under(&self, key: &str) -> String {
         let query = &self.query;
         let times = [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms];
         let Query { first, last, sender, path, details, fates, .. } = query;
@@ -127,7 +126,7 @@ impl<'a> Replayer<'a> {
 
     /// The key under which the cluster remembers the progress. The user's alone would share that with other filters,
     /// and skip their images.
-    pub fn key(&self) -> Result<String, Failure> {
+    fn key(&self) -> Result<String, Failure> {
         let Request { idempotency_key, restart, .. } = self.request;
         // What a rule has missed arrives once, even if the receiver retains nothing of it. States change, so they
         // cannot share.
@@ -141,7 +140,7 @@ impl<'a> Replayer<'a> {
         Forward::new(&self.source, &self.sender, &self.receivers, key)
     }
 
-    pub fn progress(&mut self, key: &str) -> Result<Forwarded, ClientError> {
+    fn progress(&mut self, key: &str) -> Result<Forwarded, ClientError> {
         self.client.forward(&self.forward(key), &[])
     }
 
@@ -178,7 +177,7 @@ impl<'a> Replayer<'a> {
         let mut repeats = Repeats::default();
         while let Some(query) = &plan.search {
             let mut page = self.client.find(query)?;
-            page.images.retain(|image| !image.is_erased && image.place().0 > self.sent_upto);
+            page.images.retain(|image| !image.is_erased);
             plan.on_page(&page, InboxSeq(0)); // The journal learns of missing images only from steps.
             for image in page.images {
                 unreceived += u64::from(image.receivers.iter().any(|at| at.fate != Fate::Received));
@@ -235,7 +234,8 @@ impl<'a> Replayer<'a> {
             };
             let stall = match outcome {
                 Ok(()) if replay.left().len() < left => {
-                    let past = check_past(journal, self.client.timelines().map_err(|error| unfinished(error.into()))?)?;
+                    let past =
+                        check_past(journal, &self.client.timelines().map_err(|error| unfinished(error.into()))?)?;
                     journal.note(replay.left(), &replay.missing()[missing..], past).map_err(unfinished)?;
                     self.watch.on_news();
                     moved_at = Instant::now();
@@ -257,8 +257,7 @@ impl<'a> Replayer<'a> {
 }
 
 /// Fails if the journal speaks of a past that the cluster no longer has. Otherwise returns the present.
-fn check_past(journal: &Journal, timelines: Option<Timelines>) -> Result<Option<Past>, Failure> {
-    let timelines = timelines.unwrap_or_default();
+fn check_past(journal: &Journal, timelines: &Timelines) -> Result<Option<Past>, Failure> {
     if journal.past().is_some_and(|past| timelines.has_lost(past)) {
         let text = "the cluster was restored from a copy that is older than this replay's progress, so its places \
                     may have other images: --restart begins anew, and may repeat images";

@@ -19,8 +19,8 @@ pub fn report(options: &Options) -> Value {
 
 /// What is retained, as the node with the newest state knows it.
 pub fn histories(options: &Options, survey: &Survey) -> Option<Histories> {
-    let (address, status) = survey.nodes.get(&survey.newest()?.node)?;
-    history::at_node(options, address, status.enabled, PATIENCE_MAX)
+    let (address, _) = survey.nodes.get(&survey.newest()?.node)?;
+    super::survey::at_node(options, address, PATIENCE_MAX)?.histories().ok()
 }
 
 /// The survey with its health.

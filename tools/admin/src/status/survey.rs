@@ -47,7 +47,7 @@ pub struct Survey {
     clusters: BTreeMap<ClusterId, String>,
     // By the id that the node gave itself.
     pub nodes: BTreeMap<NodeId, (String, NodeStatus)>,
-    // Of the nodes that are new enough to report one.
+    // Of the same nodes.
     pub conditions: BTreeMap<NodeId, Condition>,
     // When the keys of nodes expire, in milliseconds since the Unix epoch.
     pub keys: BTreeMap<NodeId, u64>,
@@ -94,20 +94,6 @@ pub fn trouble(options: &Options) -> Option<Failure> {
 /// How the images of each outbox get to their cluster, from all nodes that answer.
 pub fn relays(options: &Options) -> BTreeMap<String, RelayStatus> {
     glance(options).relays()
-}
-
-/// The addresses of the nodes that answer and run at least this version. Fails if there is none.
-pub fn nodes_with(options: &Options, version: Version) -> Result<Vec<String>, Failure> {
-    let survey = look(&Options { deadline: Some(PATIENCE_MAX), ..options.clone() });
-    survey.verdict()?;
-    let newer = survey.nodes.values().filter(|(_, status)| status.version >= version);
-    let addresses: Vec<String> = newer.map(|(address, _)| address.clone()).collect();
-    if addresses.is_empty() {
-        let names: Vec<String> = survey.nodes.keys().map(NodeId::to_string).collect();
-        let text = format!("this needs version {version} on every node: upgrade {}", names.join(" "));
-        return Err(Failure::new(Cause::Refused, text));
-    }
-    Ok(addresses)
 }
 
 /// Asks the nodes of `options`, and the members that they name.
@@ -188,7 +174,7 @@ impl Survey {
         }
         let until_ms = certificate.and_then(|certificate| valid_until_ms(&certificate));
         self.keys.extend(until_ms.map(|until_ms| (node, until_ms)));
-        self.conditions.extend(condition.map(|condition| (node, condition)));
+        self.conditions.insert(node, condition);
         self.nodes.insert(node, (address.to_owned(), status));
     }
 
@@ -199,7 +185,7 @@ impl Survey {
     }
 
     pub fn findings(&self) -> Findings<'_> {
-        let mut found = Findings::new(self.nodes.iter().map(|(node, (_, status))| (status, self.conditions.get(node))));
+        let mut found = Findings::new(self.nodes.iter().map(|(node, (_, status))| (status, &self.conditions[node])));
         found.commits = self.commits;
         found.is_partial = self.is_partial;
         found.is_mixed = self.clusters.len() > 1;
@@ -219,7 +205,7 @@ impl Survey {
         self.nodes.values().map(|(_, status)| status).max_by_key(|status| (status.term, status.applied))
     }
 
-    /// `None` if the newest node is too old to tell.
+    /// `None` if no node answered.
     pub fn repair(&self) -> Option<Progress> {
         let newest = self.conditions.get(&self.newest()?.node)?.repair?;
         Some(Progress::of(newest, self.conditions.values().filter_map(|condition| condition.repair)))
@@ -230,7 +216,7 @@ impl Survey {
         self.nodes.values().map(|(_, status)| status.enabled).max()
     }
 
-    /// The version that a node runs; of a silent one, what it reported last. Nodes of the first release do not know that.
+    /// The version that a node runs; of a silent one, what it reported last.
     pub fn version(&self, node: NodeId) -> Option<Version> {
         if let Some((_, status)) = self.nodes.get(&node) {
             return Some(status.version);

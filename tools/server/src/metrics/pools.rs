@@ -8,7 +8,6 @@ use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use proto::client::{NodeStatus, RoleKind};
 use proto::inboxes::InboxStatus;
-use proto::versions::Version;
 
 /// By name.
 #[derive(Debug)]
@@ -18,7 +17,7 @@ impl Pools {
     /// Those among the inboxes that are `shown`; `None` unless the node of `client` leads, and says.
     pub fn ask(client: &mut Client, status: &NodeStatus, shown: &[InboxStatus]) -> Option<Pools> {
         let pools = Vec::from_iter(shown.iter().filter(|inbox| inbox.pool.is_some()));
-        if pools.is_empty() || status.role != RoleKind::Leader || status.enabled < Version::ACTIVITY {
+        if pools.is_empty() || status.role != RoleKind::Leader {
             return None;
         }
         let mut all = BTreeMap::from_iter(client.pool_activities().ok()?.into_iter().map(|pool| (pool.inbox, pool)));

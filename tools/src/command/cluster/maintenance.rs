@@ -8,7 +8,6 @@ use admin::status::survey::{Survey, look_briefly};
 use client::give_up_unreadable;
 use client::health::{Obstacle, Trouble};
 use proto::ids::NodeId;
-use proto::versions::Version;
 use terminal::consent::{agrees, has_terminal};
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
@@ -93,9 +92,7 @@ pub(super) fn give_up(nodes: &Nodes, node: NodeId, is_confirmed: bool) -> Result
         let remedy = format!("start it. If its machine is lost, use `helio cluster remove {}`", node.0);
         return Err(Failure::new(Cause::Unreachable, format!("node {node} does not answer: {remedy}")));
     };
-    let Some(condition) = survey.conditions.get(&node) else {
-        return refused(&format!("this needs version {}: upgrade {node}", Version::HEALTH));
-    };
+    let condition = &survey.conditions[&node];
     // A file that its start could not read stays a fault after all images were repaired.
     if condition.unreadable == 0 && condition.failed_drives.iter().all(|drive| drive.is_retired) {
         say!("node {node} knows of no image that it cannot read; nothing was given up");

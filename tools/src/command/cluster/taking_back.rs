@@ -19,7 +19,6 @@ use proto::client::NodeStatus;
 use proto::ids::{Address, ClusterId, ObjectId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::ring::serving_core;
-use proto::versions::Version;
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
@@ -103,13 +102,11 @@ impl Cluster {
         let is_up = |status: &&NodeStatus| losses::is_up(&survey.ring, status);
         let mut takers: Vec<NodeStatus> =
             survey.nodes.values().map(|(_, status)| status).filter(is_up).cloned().collect();
-        takers.retain(|status| status.version >= Version::LAST_COPIES && status.enabled >= Version::TIMELINES);
         if takers.is_empty() {
-            let text = format!(
-                "this needs version {}: finish the upgrade, see `helio cluster upgraded`",
-                Version::LAST_COPIES
-            );
-            return Err(Failure::new(Cause::Refused, text));
+            return Err(Failure::new(
+                Cause::Unreachable,
+                "no node that answers is up yet: see `helio status`, and try again",
+            ));
         }
         takers.sort_by_key(|status| {
             let is_sound = survey.conditions.get(&status.node).is_some_and(|it| it.failed_drives.is_empty());

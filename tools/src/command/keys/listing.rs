@@ -43,7 +43,7 @@ pub fn list(client: &mut Client, is_json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// By a key's name and `KeyId::short`. Empty for a cluster of an older version, which has no trail.
+/// By a key's name and `KeyId::short`. Empty if the trail cannot be read.
 fn first_events(client: &mut Client) -> BTreeMap<(String, String), Made> {
     let action = Action::Key.word();
     let mut first = BTreeMap::new();

@@ -8,10 +8,9 @@ use admin::access::connect::Nodes;
 use clap::{Args, ValueEnum};
 use client::limits::RATE_MIN;
 use client::sidecar::Fields;
-use client::{ClientError, Details, Options, Sender};
+use client::{ClientError, Options, Sender};
 use sources::request::Request;
 use terminal::details::SidecarFormat;
-use terminal::exit::{Failure, send_failure};
 use watch::{PathLabels, Settings};
 
 /// What `helio send` waits for.
@@ -195,19 +194,6 @@ impl SendArguments {
         let sender = Sender::connect(options, &name)?;
         self.limit_rate.into_iter().for_each(|rate| sender.limit_rate(rate));
         Ok(sender)
-    }
-
-    /// Whether images go to this cluster with their details. If not, `warn` is told why.
-    pub fn sends_details(&self, given: &Details, sender: &Sender, warn: impl Fn(&str)) -> Result<bool, Failure> {
-        // What the user asked for is sent in any case, so that the cluster says why it cannot keep it.
-        let sends = !given.is_empty()
-            || self.labels_from_path.is_some()
-            || self.sidecar.is_some()
-            || sender.keeps_details(&self.to).map_err(|error| send_failure(&error))?;
-        if !sends {
-            warn("paths, times and content types are not sent until every node of the cluster is upgraded");
-        }
-        Ok(sends)
     }
 }
 

@@ -47,11 +47,10 @@ pub fn run(arguments: &SendArguments, given: Details, options: Options) -> Resul
     let sender =
         arguments.connect_for_receivers(options).map_err(Failure::from).inspect_err(|failure| advise(failure.cause))?;
     watch.follow(&sender);
-    let keeps_details = arguments.sends_details(&given, &sender, |text| note!("helio: {text}"))?;
     let stop = signals::on_stop(Arc::default(), Second::Exits)?;
     let mut stream = Stream {
         arguments,
-        given: keeps_details.then_some(given),
+        given,
         sender,
         watch,
         tally: Tally::new(arguments),
@@ -81,7 +80,7 @@ pub fn run(arguments: &SendArguments, given: Details, options: Options) -> Resul
 
 struct Stream<'a> {
     arguments: &'a SendArguments,
-    given: Option<Details>, // none if the cluster keeps no details
+    given: Details, // by the user, for all frames
     sender: Sender,
     watch: Watch,
     tally: Tally<'a>,
@@ -238,11 +237,8 @@ impl Stream<'_> {
         self.frames += 1;
         let name = name_of(self.arguments, self.frames, format);
         let warn = |text: &str| self.tally.warn(&subject_of(&name), text);
-        let description = match &self.given {
-            Some(given) => watch::describe(&name, Some(&name), Some(time), given, warn)
-                .map_err(|error| Failure::new(Cause::Usage, error))?,
-            None => Description::named(&name),
-        };
+        let description = watch::describe(&name, Some(&name), Some(time), &self.given, warn)
+            .map_err(|error| Failure::new(Cause::Usage, error))?;
         let mut image = Image::from_bytes(frame, &name).description(description.clone()).to(&self.arguments.to);
         if let Some(key) = &self.arguments.idempotency_key {
             image = image.idempotency_key(format!("{key}/frame/{}", self.frames));

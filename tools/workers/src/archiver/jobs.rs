@@ -10,7 +10,6 @@ use archive::{Archive, Error, Fate, Fates, ObjectName, Row};
 use client::{Client, ClientError, Job, Options, Query, RawBatch, Worker};
 use proto::activity::REST_MS;
 use proto::batches::BATCH_BYTES_MAX;
-use proto::error::Refusal;
 use proto::finding::FoundImage;
 use proto::ids::{ClusterId, ImageId};
 use terminal::exit::Failure;
@@ -139,7 +138,7 @@ impl<'a> Archiver<'a> {
             Some(client) => client,
             none => none.insert(Client::new(self.settings.options.clone())?),
         };
-        let timelines = client.timelines()?.unwrap_or_default();
+        let timelines = client.timelines()?;
         let found = find_leased(client, pool, jobs)?;
         Ok(jobs.iter().map(|job| Row::of(cluster, pool, job, found.get(&job.head.image)).within(&timelines)).collect())
     }
@@ -237,10 +236,7 @@ fn find_leased(client: &mut Client, pool: &str, jobs: &[Job]) -> Result<BTreeMap
     let mut found = BTreeMap::new();
     let mut rest = Some(query);
     while let Some(query) = rest {
-        let page = match client.find(&query) {
-            Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }) => break,
-            page => page?,
-        };
+        let page = client.find(&query)?;
         rest = query.after(&page);
         found.extend(page.images.into_iter().map(|image| (image.image, image)));
     }

@@ -12,11 +12,9 @@ use proto::ids::{ClusterId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDrop, InboxDropped, InboxPage, InboxRequest, InboxStatus, PlacedImage, WaitingPage};
 use proto::members::ClusterChange;
 use proto::search::{Found, Search};
-use proto::versions::Version;
 
 use crate::credentials::KeySource;
 use crate::error::ClientError;
-use crate::limits::POLL_PAUSE;
 use crate::request::{Answer, Question, RequestSession};
 use crate::shell::administration::choice::other_cluster;
 use crate::shell::administration::one_node::report_of;
@@ -79,10 +77,8 @@ pub struct AsyncClient {
     pub(in crate::shell) runtime: Runtime,
     pub(in crate::shell) deadline: Option<Duration>,
     cluster: ClusterId,
-    pub(in crate::shell) enabled: Version, // as far as it knows
-    node: Version,                         // of the last one that it reached
-    pub(super) restored: u64,              // as that one said
-    pub(super) connections: u64,           // that were made so far
+    pub(super) restored: u64,    // as the last node that it reached said
+    pub(super) connections: u64, // that were made so far
 }
 
 /// A connection may take another cluster until its first success.
@@ -137,10 +133,8 @@ impl SharedConnection {
             runtime: Runtime::Tokio,
             deadline: self.deadline,
             cluster: known.cluster,
-            enabled: known.enabled,
             restored: known.restored,
             connections: 0,
-            node: known.node.unwrap_or(Version::OWN),
         }
     }
 
@@ -195,17 +189,7 @@ impl AsyncClient {
         let mut requests = Requests::new(runtime, options)?;
         adjust(&mut requests.session);
         let route = Route::Own(Box::new(requests));
-        Ok(AsyncClient {
-            route,
-            choice,
-            runtime,
-            deadline,
-            cluster,
-            enabled: Version::FIRST,
-            node: Version::OWN,
-            restored: 0,
-            connections: 0,
-        })
+        Ok(AsyncClient { route, choice, runtime, deadline, cluster, restored: 0, connections: 0 })
     }
 
     /// The cluster; unknown until it has answered.
@@ -244,23 +228,12 @@ impl AsyncClient {
 
     /// The state of one of the nodes.
     pub async fn status(&mut self) -> Result<NodeStatus, ClientError> {
-        let status = self.ask_status().await?;
-        self.stay();
-        Ok(status)
-    }
-
-    /// For other calls that need a version. The user has had no success yet, so it binds the client to no cluster.
-    pub(in crate::shell) async fn ask_status(&mut self) -> Result<NodeStatus, ClientError> {
         let Answer::Status(status) = self.ask("asking for the status", Question::Status).await? else { unmatched() };
         Ok(*status)
     }
 
     /// Changes the cluster's settings, or gives up a node that is down.
     pub async fn change_cluster(&mut self, change: ClusterChange) -> Result<(), ClientError> {
-        // The audit trail begins a moment after a cluster is formed, and a script makes its keys at once.
-        if self.enabled == Version::FIRST && matches!(&change, ClusterChange::Grant(grant) if !grant.is_revoked()) {
-            self.ask_enabled().await?;
-        }
         let Answer::Probed(_) = self.ask("changing the cluster", Question::ChangeCluster(change)).await? else {
             unmatched()
         };
@@ -269,7 +242,6 @@ impl AsyncClient {
 
     /// Makes each node fetch new copies and repairs at least so fast, whatever that costs the senders. 0 ends that.
     pub async fn set_repair_rate_min(&mut self, bytes_per_second: u64) -> Result<(), ClientError> {
-        self.require(Version::REPAIR_RATE, "a minimum rate of repair").await?;
         self.ask("setting the rate of repair", Question::RepairRate(bytes_per_second)).await.map(drop)
     }
 
@@ -311,13 +283,8 @@ impl AsyncClient {
     }
 
     /// As `waiting` without `is_fresh`. If no image is past `after`, it first waits until one comes or images leave the inbox, at
-    /// most for `timeout` or a few seconds. Call it in a loop: a node of the first release cannot wait, so calls to one begin with
-    /// a pause.
+    /// most for `timeout` or a few seconds. Call it in a loop.
     pub async fn watch(&mut self, name: &str, after: InboxSeq, timeout: Duration) -> Result<WaitingPage, ClientError> {
-        // Before version 9, each watch ends the one before it on its connection.
-        if self.node <= Version::FIRST || self.node < Version::WORKERS && !matches!(self.route, Route::Own(_)) {
-            self.runtime.sleep(POLL_PAUSE.min(timeout)).await;
-        }
         let question = Question::Watch(name.to_owned(), after, self.wait_ms(timeout));
         let Answer::Waiting(page) = self.ask("waiting for images", question).await? else { unmatched() };
         Ok(page)
@@ -325,15 +292,6 @@ impl AsyncClient {
 
     /// Some of the images that wait, as one of the nodes knows them. They stay there.
     pub async fn search(&mut self, search: &Search) -> Result<Found, ClientError> {
-        // An older node would close the connection without a word.
-        if self.enabled < Version::SEARCH {
-            let status = self.ask_status().await?;
-            self.enabled = self.enabled.max(status.enabled);
-            if status.version < Version::SEARCH {
-                let text = format!("searching needs a newer version: upgrade {}", status.node);
-                return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
-            }
-        }
         let Answer::Found(found) = self.ask("searching the inbox", Question::Search(search.clone())).await? else {
             unmatched()
         };
@@ -346,23 +304,26 @@ impl AsyncClient {
         Ok(self.peek_placed(name, seq, offset).await?.0)
     }
 
-    /// As `peek`, and tells which image the bytes are of, unless the node is of the first release.
+    /// As `peek`, and tells which image the bytes are of.
     pub async fn peek_placed(
         &mut self,
         name: &str,
         seq: InboxSeq,
         offset: u64,
-    ) -> Result<(Vec<u8>, Option<PlacedImage>), ClientError> {
+    ) -> Result<(Vec<u8>, PlacedImage), ClientError> {
         self.ask_for_piece(Question::Peek(name.to_owned(), seq, offset)).await
     }
 
     pub(in crate::shell) async fn ask_for_piece(
         &mut self,
         question: Question,
-    ) -> Result<(Vec<u8>, Option<PlacedImage>), ClientError> {
+    ) -> Result<(Vec<u8>, PlacedImage), ClientError> {
         let mut reply = self.request(question).await?;
-        let piece = (std::mem::take(&mut reply.body), reply.placed.take().map(|placed| *placed));
-        reply.into_answer("reading an image", self.deadline).map(|_| piece)
+        let bytes = std::mem::take(&mut reply.body);
+        let placed = reply.placed.take();
+        reply.into_answer("reading an image", self.deadline)?;
+        let text = "the node's answer does not name its image".to_owned();
+        Ok((bytes, *placed.ok_or(ClientError::Refused { refusal: Refusal::BadRequest, text })?))
     }
 
     /// What the cluster remembers of the last image with an ETag that `sender` sent to `name` under that path: see `proto::slips`.
@@ -374,10 +335,6 @@ impl AsyncClient {
     ) -> Result<Option<proto::slips::Slip>, ClientError> {
         let invalid = |reason| ClientError::NameInvalid { name: sender.to_owned(), reason };
         proto::name::check_name(sender).map_err(invalid)?;
-        if self.enabled < Version::SLIPS && self.ask_enabled().await? < Version::SLIPS {
-            let text = "this needs a newer version on all nodes: upgrade those that `helio status` names".to_owned();
-            return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
-        }
         // No image has a longer one, or an empty one.
         let path = if path.len() > proto::limits::PATH_BYTES_MAX { "" } else { path };
         let question = Question::Slip(sender.to_owned(), name.to_owned(), path.to_owned());
@@ -536,7 +493,7 @@ impl AsyncClient {
         if has_moved || first != question && !reply.is_timeout() {
             reply = self.request_here(question.clone()).await?;
         }
-        if reply.is_answer() && question != Question::Status {
+        if reply.is_answer() {
             self.stay();
         }
         Ok(reply)
@@ -561,7 +518,6 @@ impl AsyncClient {
                 Route::Shared(multiplexer) => multiplexer.move_to(cluster),
             }
         }
-        self.enabled = Version::FIRST;
         true
     }
 
@@ -580,8 +536,6 @@ impl AsyncClient {
             Route::Shared(multiplexer) => multiplexer.ask(question).await?,
         };
         self.cluster = reply.cluster;
-        self.enabled = self.enabled.max(reply.enabled);
-        self.node = reply.node;
         self.restored = reply.restored;
         self.connections = reply.connections;
         Ok(reply)

@@ -13,7 +13,6 @@ use proto::grants::Grant;
 use proto::history::{HistoryAction, HistoryChange, ORIGINALS_MAX, Original};
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::links::is_remote;
-use proto::versions::Version;
 
 use crate::error::ClientError;
 use crate::shell::administration::client::AsyncClient;
@@ -263,15 +262,13 @@ pub(super) async fn continue_erasure(client: &mut AsyncClient, erasure: &mut Era
 }
 
 async fn erase_originals(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<(), ClientError> {
-    let has_families = client.enabled >= Version::FAMILIES;
-    let from = erasure.originals.len().saturating_sub(if has_families { ORIGINALS_MAX } else { 1 });
-    let Some(first) = erasure.originals.get(from) else { return Ok(()) };
-    let action = match has_families {
-        true => erasure.action(erasure.originals[from..].to_vec()),
-        false => HistoryAction::Erase { record: first.record, original: first.image },
-    };
+    if erasure.originals.is_empty() {
+        return Ok(());
+    }
+    let from = erasure.originals.len().saturating_sub(ORIGINALS_MAX);
+    let action = erasure.action(erasure.originals[from..].to_vec());
     client.change_history(HistoryChange::of_cluster(action)).await?;
-    if from == 0 && has_families && erasure.reach == Reach::Copies {
+    if from == 0 && erasure.reach == Reach::Copies {
         // Workers went on until now.
         let mut later = Members::new();
         gather(client, erasure.members.keys().copied().collect(), &mut later, forget_description).await?;
@@ -291,10 +288,7 @@ async fn erase_place(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<
     if erasure.must_keep(&step) {
         erasure.keep(&step);
     } else {
-        let body = match client.enabled >= Version::FAMILIES {
-            true => erasure.action(vec![Original { record, image: original }]),
-            false => HistoryAction::Erase { record, original },
-        };
+        let body = erasure.action(vec![Original { record, image: original }]);
         match client.change_history(HistoryChange { name: at.name.clone(), inbox: at.inbox, body }).await {
             Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }) => erasure.block(&step),
             erased => _ = erased?,
@@ -314,7 +308,7 @@ async fn erase_place(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<
 /// find those results once their match has gone.
 async fn has_new_results(client: &mut AsyncClient, erasure: &Erasure) -> Result<bool, ClientError> {
     let Some(next) = erasure.steps.last() else { return Ok(false) };
-    if !next.is_match || erasure.reach != Reach::Derived || client.enabled < Version::FAMILIES {
+    if !next.is_match || erasure.reach != Reach::Derived {
         return Ok(false);
     }
     let records = erasure.previous.into_iter().chain([erasure.members[&next.record].original_record]);

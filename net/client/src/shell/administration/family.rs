@@ -8,7 +8,6 @@ use proto::grants::Grant;
 use proto::ids::LogIndex;
 use proto::limits::{RECEIVERS_MAX, WAITING_PAGE};
 use proto::name::check_name;
-use proto::versions::Version;
 
 use crate::error::ClientError;
 use crate::shell::administration::client::AsyncClient;
@@ -70,29 +69,18 @@ pub(super) async fn gather(
     members: &mut Members,
     trim: fn(&mut FoundImage),
 ) -> Result<(), ClientError> {
-    // An older cluster has no index. There one pass finds all, since an image comes after what it was made of.
-    let has_index = client.enabled >= Version::FAMILIES || client.ask_enabled().await? >= Version::FAMILIES;
     let mut unasked = Vec::from_iter(records.iter().copied());
     let mut seen = LogIndex(0);
-    while let Some(&first) = unasked.first() {
+    while !unasked.is_empty() {
         let mut query = Query::everywhere();
         query.seen = seen;
-        if has_index {
-            query.made_of = unasked.split_off(unasked.len().saturating_sub(WAITING_PAGE));
-        } else {
-            query.first = first.0;
-            unasked.clear();
-        }
+        query.made_of = unasked.split_off(unasked.len().saturating_sub(WAITING_PAGE));
         let mut rest = Some(query);
         while let Some(query) = rest {
             let page = client.find(&query).await?;
             (rest, seen) = (query.after(&page), page.applied);
             for mut image in page.images {
-                let parents = [image.input, Some(image.original_record)];
-                if !has_index && !parents.iter().flatten().any(|record| records.contains(record)) {
-                    continue;
-                }
-                if records.insert(image.record) && has_index && image.results.len() + image.forwards.len() > 0 {
+                if records.insert(image.record) && image.results.len() + image.forwards.len() > 0 {
                     unasked.push(image.record);
                 }
                 trim(&mut image);

@@ -1,7 +1,5 @@
 //! The calls of a `Client` about history: what is retained, finding and reading images, and deleting them for good.
 //! Also whether the cluster still has a past that the client remembers: see `proto::timelines`.
-//!
-//! Until all nodes are upgraded to protocol 9, they are refused with `Refusal::VersionUnsupported`, unless they say otherwise.
 
 use std::time::Duration;
 
@@ -13,7 +11,6 @@ use proto::history::{Histories, HistoryAction, HistoryChange, Retention};
 use proto::ids::{ClusterId, ImageId, InboxId, InboxSeq, LogIndex};
 use proto::inboxes::{InboxDrop, InboxStatus, PlacedImage};
 use proto::timelines::{Past, Timelines, Witness};
-use proto::versions::Version;
 
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
@@ -24,13 +21,9 @@ use crate::shell::administration::reading::Pieces;
 
 #[blocking(Client)]
 impl AsyncClient {
-    /// What is retained, as one of the nodes knows it. A cluster that is not upgraded retains nothing. A new
-    /// cluster chooses its default a moment after it has formed, and this waits for that.
+    /// What is retained, as one of the nodes knows it.
     pub async fn histories(&mut self) -> Result<Histories, ClientError> {
         let mut inboxes = Vec::new();
-        if self.enabled < Version::HISTORY && self.ask_enabled_if_led().await? < Version::HISTORY {
-            return Ok(Histories::default());
-        }
         let mut first = InboxId(0);
         loop {
             let Answer::Histories(mut page, next) = self.ask("listing history", Question::Histories(first)).await?
@@ -73,13 +66,6 @@ impl AsyncClient {
 
     /// The next images that fit. `Query::after` goes on from there, also after an empty answer.
     pub async fn find(&mut self, query: &Query) -> Result<Findings, ClientError> {
-        self.require_history().await?;
-        if query.missed().is_some() {
-            self.require(Version::ROUTED_REPLAYS, "finding what a rule has missed").await?;
-        }
-        if !query.made_of.is_empty() {
-            self.require(Version::FAMILIES, "finding what was made of an image").await?;
-        }
         let Answer::Findings(findings) = self.ask("searching", Question::Query(Box::new(query.clone()))).await? else {
             unmatched()
         };
@@ -117,13 +103,13 @@ impl AsyncClient {
         Ok(())
     }
 
-    /// As `peek_placed`, of an image that waits or is retained. It works in every cluster.
+    /// As `peek_placed`, of an image that waits or is retained.
     pub async fn peek_history(
         &mut self,
         name: &str,
         place: InboxSeq,
         offset: u64,
-    ) -> Result<(Vec<u8>, Option<PlacedImage>), ClientError> {
+    ) -> Result<(Vec<u8>, PlacedImage), ClientError> {
         self.ask_for_piece(Question::PeekHistory(name.to_owned(), place, offset)).await
     }
 
@@ -157,8 +143,7 @@ impl AsyncClient {
     /// `result` that was sent on is withdrawn; or nothing changes. Returns false if an earlier try has done that.
     ///
     /// `reviewer` is the image's `Whereabouts::worker`. The key must have that name, or may send under it. Fails with
-    /// `Refusal::NotWaiting` if the pool does not retain the image, or the result was received, leased or replayed. It
-    /// needs protocol 11.
+    /// `Refusal::NotWaiting` if the pool does not retain the image, or the result was received, leased or replayed.
     pub async fn undo(
         &mut self,
         pool: &InboxStatus,
@@ -166,7 +151,6 @@ impl AsyncClient {
         reviewer: &str,
         result: Option<ImageId>,
     ) -> Result<bool, ClientError> {
-        self.require(Version::UNDO, "undoing a decision").await?;
         let action =
             HistoryAction::Undo { place: image.place, reviewer: reviewer.to_owned(), result, witness: image.digest };
         Ok(self.change_history(change_of(pool, action)).await? > 0)
@@ -235,16 +219,14 @@ impl AsyncClient {
     }
 
     /// With an administrator's key: enters an erasure in an archive into the audit trail. Notes with one order within
-    /// ten minutes are one event, which has the highest count. It needs protocol 12.
+    /// ten minutes are one event, which has the highest count.
     pub async fn note_erasure(&mut self, order: &str, images: u64) -> Result<(), ClientError> {
-        self.require(Version::ARCHIVE_AUDIT, "auditing an erasure in an archive").await?;
         let order = order[..order.floor_char_boundary(proto::audit::DETAIL_BYTES_MAX)].to_owned();
         self.change_history(HistoryChange::of_cluster(HistoryAction::NoteErasure { order, images })).await.map(drop)
     }
 
-    /// With an administrator's key: all events that the cluster keeps, the oldest first. It needs protocol 10.
+    /// With an administrator's key: all events that the cluster keeps, the oldest first.
     pub async fn audit(&mut self) -> Result<AuditPage, ClientError> {
-        self.require(Version::AUDIT, "the audit trail").await?;
         let mut all = AuditPage::default();
         loop {
             let after = all.events.last().map_or(LogIndex(0), |last| last.record);
@@ -260,21 +242,7 @@ impl AsyncClient {
         }
     }
 
-    pub(in crate::shell) async fn require_history(&mut self) -> Result<(), ClientError> {
-        self.require(Version::HISTORY, "history").await
-    }
-
-    /// An older node would close the connection without a word, or ignore what it does not know.
-    pub(in crate::shell) async fn require(&mut self, version: Version, what: &str) -> Result<(), ClientError> {
-        if self.enabled >= version || self.ask_enabled().await? >= version {
-            return Ok(());
-        }
-        let text = format!("{what} needs a newer version on all nodes: upgrade those that `helio status` names");
-        Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text })
-    }
-
     pub(super) async fn change_history(&mut self, change: HistoryChange) -> Result<u64, ClientError> {
-        self.require_history().await?;
         let mut images = 0;
         loop {
             let Answer::InboxChanged(changed) =
@@ -299,14 +267,14 @@ impl AsyncClient {
         self.connections
     }
 
-    /// The cluster's timelines; `None` if the node is too old to have any. It costs a log record.
-    pub async fn timelines(&mut self) -> Result<Option<Timelines>, ClientError> {
+    /// The cluster's timelines. It costs a log record.
+    pub async fn timelines(&mut self) -> Result<Timelines, ClientError> {
         self.ask_for_timelines(Question::Timelines).await
     }
 
     /// The newest entry that the node has applied, if that has a timeline.
     pub async fn present(&mut self) -> Result<Option<Past>, ClientError> {
-        Ok(self.ask_for_timelines(Question::Timeline).await?.and_then(|timelines| timelines.present()))
+        Ok(self.ask_for_timelines(Question::Timeline).await?.present())
     }
 
     /// Acknowledges the images of an ordered inbox up to one that was listed, and returns what is left. Fails with
@@ -324,7 +292,7 @@ impl AsyncClient {
 
     /// Fails with `Refusal::WrongCluster` if the cluster has lost one of these entries. Otherwise returns its newest.
     pub async fn check_past(&mut self, known: &[Past]) -> Result<Option<Past>, ClientError> {
-        let Some(timelines) = self.timelines().await? else { return Ok(None) };
+        let timelines = self.timelines().await?;
         if known.iter().any(|past| timelines.has_lost(*past)) {
             let text = "the cluster was restored from an older copy, and has lost what it had confirmed".to_owned();
             return Err(ClientError::Refused { refusal: Refusal::WrongCluster, text });
@@ -332,13 +300,9 @@ impl AsyncClient {
         Ok(timelines.present())
     }
 
-    async fn ask_for_timelines(&mut self, question: Question) -> Result<Option<Timelines>, ClientError> {
-        // An older node would close the connection without a word. None runs once the version is enabled.
-        if self.enabled < Version::TIMELINES && self.ask_status().await?.version < Version::TIMELINES {
-            return Ok(None);
-        }
+    async fn ask_for_timelines(&mut self, question: Question) -> Result<Timelines, ClientError> {
         let Answer::Timelines(timelines) = self.ask("asking for the timelines", question).await? else { unmatched() };
-        Ok(Some(timelines))
+        Ok(timelines)
     }
 }
 

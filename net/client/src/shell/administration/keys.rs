@@ -1,6 +1,4 @@
 //! The calls of a `Client` for restricted keys, and for signing in to the console.
-//!
-//! Until all nodes are upgraded to protocol 9, those that make a key are refused with `Refusal::VersionUnsupported`.
 
 use client_macros::blocking;
 use hex::FromHex;
@@ -9,7 +7,6 @@ use proto::error::Refusal;
 use proto::grants::{Grant, KeyId};
 use proto::ids::RequestId;
 use proto::terms::{Secret, SignInStep};
-use proto::versions::Version;
 
 use crate::credentials::TOKEN_BYTES;
 use crate::error::ClientError;
@@ -81,19 +78,16 @@ impl AsyncClient {
         request
             .check()
             .map_err(|error| ClientError::Refused { refusal: Refusal::BadRequest, text: error.to_string() })?;
-        self.require_terms().await?;
         self.ask("making the key", Question::Restrict(grant)).await.map(drop)
     }
 
     /// Gives `token` the rights of this client's key.
     pub async fn sign_in(&mut self, token: &SignInKey) -> Result<(), ClientError> {
-        self.require_terms().await?;
         self.ask("signing in", Question::SignIn(SignInStep::Token, token.0)).await.map(drop)
     }
 
     /// Makes `code` a key that can only be redeemed, once, for a token with the rights of this client's key.
     pub async fn make_sign_in_link(&mut self, code: &SignInKey) -> Result<(), ClientError> {
-        self.require_terms().await?;
         self.ask("making the sign-in link", Question::SignIn(SignInStep::Link, code.0)).await.map(drop)
     }
 
@@ -106,23 +100,9 @@ impl AsyncClient {
     /// Revokes a token, or a link and its token. Returns `false` unless it is a sign-in that this client's key has made, or is.
     pub async fn sign_out(&mut self, key: &SignInKey) -> Result<bool, ClientError> {
         let question = Question::SignIn(SignInStep::End, key.0);
-        match async {
-            self.require_terms().await?;
-            self.ask("signing out", question).await
-        }
-        .await
-        {
-            Err(ClientError::Refused { refusal: Refusal::BadRequest | Refusal::VersionUnsupported, .. }) => Ok(false),
+        match self.ask("signing out", question).await {
+            Err(ClientError::Refused { refusal: Refusal::BadRequest, .. }) => Ok(false),
             answer => answer.map(|_| true),
         }
-    }
-
-    /// An older node would close the connection without a word.
-    async fn require_terms(&mut self) -> Result<(), ClientError> {
-        if self.enabled >= Version::TERMS || self.ask_enabled().await? >= Version::TERMS {
-            return Ok(());
-        }
-        let text = "such a key needs a newer version on all nodes: upgrade those that `helio status` names";
-        Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text: text.to_owned() })
     }
 }

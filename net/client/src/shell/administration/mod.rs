@@ -14,7 +14,6 @@
 
 pub(crate) mod choice;
 pub mod client;
-pub(crate) mod enabling;
 pub(crate) mod erasure;
 mod erasure_steps;
 pub(crate) mod family;

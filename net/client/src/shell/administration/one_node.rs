@@ -8,7 +8,6 @@ use proto::condition::Condition;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, NodeId, RequestId};
 use proto::timelines::Timelines;
-use proto::versions::Version;
 
 use crate::credentials::KeySource;
 use crate::error::ClientError;
@@ -22,8 +21,8 @@ use crate::shell::transport::runtime::Runtime;
 pub struct NodeReport {
     /// Its state.
     pub status: NodeStatus,
-    /// Its faults; `None` from a node before `Version::HEALTH`.
-    pub condition: Option<Condition>,
+    /// Its faults.
+    pub condition: Condition,
     /// Only over an encrypted connection.
     pub certificate: Option<Vec<u8>>,
 }
@@ -51,7 +50,7 @@ impl NodeReport {
     }
 }
 
-/// Asks the node at `address`, which must run `Version::TIMELINES`, for the cluster's timelines.
+/// Asks the node at `address` for the cluster's timelines.
 pub fn timelines_of(
     address: &str,
     key: Option<&KeySource>,
@@ -65,7 +64,7 @@ pub fn timelines_of(
     }))
 }
 
-/// Has the node at `address` count these among the refusals in its status. An older node counts none.
+/// Has the node at `address` count these among the refusals in its status.
 pub fn count_refusals(
     refusals: &[(Refusal, u64)],
     address: &str,
@@ -74,9 +73,6 @@ pub fn count_refusals(
     timeout: Duration,
 ) -> Result<(), ClientError> {
     let mut call = block_on(Call::open(Runtime::Threads, address, key, cluster, timeout))?;
-    if call.version < Version::REFUSALS {
-        return Ok(());
-    }
     for &(refusal, times) in refusals {
         let times = u16::try_from(times).unwrap_or(u16::MAX);
         block_on(call.send(&ClientRequest::CountRefusals { refusal, times }, &[]))?;
@@ -93,11 +89,7 @@ pub fn give_up_unreadable(
     timeout: Duration,
 ) -> Result<(), ClientError> {
     let mut call = block_on(Call::open(Runtime::Threads, address, key, cluster, timeout))?;
-    if block_on(call.report())?.condition.is_none() {
-        let text = format!("this needs version {}: upgrade {node}", Version::HEALTH);
-        return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
-    }
-    let request = ClientRequest::GiveUp { request: RequestId(2), node };
+    let request = ClientRequest::GiveUp { request: RequestId(1), node };
     block_on(call.ask(&request, |reply| matches!(reply, ClientReply::ProbeDone { .. }).then_some(())))
 }
 
@@ -105,7 +97,6 @@ pub(super) struct Call<'a> {
     address: &'a str,
     connection: Connection,
     timeout: Duration,
-    pub version: Version,
     credit: u64, // body bytes in all
     sent: u64,
 }
@@ -130,14 +121,7 @@ impl<'a> Call<'a> {
         timeout: Duration,
     ) -> Result<Call<'a>, ClientError> {
         match Dial::new(runtime, key.cloned(), target, cluster, timeout).open(address, |_| {}).await {
-            Ok((connection, welcome)) => Ok(Call {
-                address,
-                connection,
-                timeout,
-                version: Version(welcome.version),
-                credit: welcome.credit,
-                sent: 0,
-            }),
+            Ok((connection, welcome)) => Ok(Call { address, connection, timeout, credit: welcome.credit, sent: 0 }),
             Err(ConnectFailure::Unreachable { text }) => Err(ClientError::Connection { address: address.into(), text }),
             Err(ConnectFailure::Refused { refusal, text, .. }) => Err(ClientError::Refused { refusal, text }),
         }
@@ -146,7 +130,7 @@ impl<'a> Call<'a> {
     async fn report(&mut self) -> Result<NodeReport, ClientError> {
         let (status, condition) = self
             .ask(&ClientRequest::Status { request: RequestId(1) }, |reply| match reply {
-                ClientReply::Status { status, condition, .. } => Some((*status, condition.map(|condition| *condition))),
+                ClientReply::Status { status, condition: Some(condition), .. } => Some((*status, *condition)),
                 _ => None,
             })
             .await?;

@@ -8,16 +8,12 @@ use proto::inboxes::InboxStatus;
 use proto::name::check_name;
 use proto::pools::{InboxAction, InboxChange, InboxChanged, PLACES_MAX};
 use proto::rules::Rules;
-use proto::versions::Version;
 use proto::workers::WorkerFacts;
 
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
 use crate::shell::administration::client::{AsyncClient, Client, unmatched};
 use crate::worker::job::Taken;
-
-pub(in crate::shell) const TEXT_OF_NO_POOLS: &str =
-    "pools and limits of inboxes need a newer version on all nodes: upgrade those that `helio status` names";
 
 #[blocking(Client)]
 impl AsyncClient {
@@ -85,7 +81,7 @@ impl AsyncClient {
         Ok(Taken::of(&body, answer).unwrap_or_else(|| unmatched()))
     }
 
-    /// A pool's rates and its workers. A new leader measures anew. It needs protocol 13.
+    /// A pool's rates and its workers. A new leader measures anew.
     pub async fn pool_activity(&mut self, name: &str) -> Result<PoolActivity, ClientError> {
         check_name(name).map_err(|reason| ClientError::NameInvalid { name: name.to_owned(), reason })?;
         // The node leaves the pool out if the key has lost its right meanwhile.
@@ -109,7 +105,6 @@ impl AsyncClient {
     }
 
     async fn ask_activity(&mut self, name: &str, first: InboxId) -> Result<ActivityPage, ClientError> {
-        self.require(Version::ACTIVITY, "the list of a pool's workers").await?;
         let question = Question::Activity(name.to_owned(), first);
         let Answer::Activity(page) = self.ask("asking for the pool's workers", question).await? else { unmatched() };
         Ok(page)
@@ -122,13 +117,6 @@ impl AsyncClient {
         body: InboxAction,
         worker: Option<WorkerFacts>,
     ) -> Result<Answer, ClientError> {
-        // An older node would close the connection without a word.
-        if self.enabled < Version::POOLS && self.ask_enabled().await? < Version::POOLS {
-            return Err(ClientError::Refused {
-                refusal: Refusal::VersionUnsupported,
-                text: TEXT_OF_NO_POOLS.to_owned(),
-            });
-        }
         let change = InboxChange { name: name.to_owned(), inbox, body };
         change
             .check_with(worker.as_ref())

@@ -1,6 +1,4 @@
 //! The calls of a `Client` that change limits with care: first see what they delete, and let them begin later.
-//!
-//! Until all nodes are upgraded to protocol 9, they are refused with `Refusal::VersionUnsupported`.
 
 use std::time::Duration;
 
@@ -11,7 +9,6 @@ use proto::ids::InboxId;
 use proto::inboxes::InboxStatus;
 use proto::postponing::{ALL_INBOXES, Postponement, Tally};
 use proto::rules::Rules;
-use proto::versions::Version;
 
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
@@ -43,12 +40,11 @@ pub struct PostponedLimits {
 impl AsyncClient {
     /// What the new or tighter limits in `change` would delete within ten minutes, if nobody received anything. Changes nothing.
     pub async fn preview_limits(&mut self, name: &str, change: Rules) -> Result<LimitsPreview, ClientError> {
-        self.require(Version::EVIDENCE, "postponing limits").await?;
         change.check().map_err(bad_request)?;
         self.count_losses(|counted| Question::Preview(name.to_owned(), change, counted)).await
     }
 
-    /// The same for the retained images, and a new retention; `None` is the cluster's default. It needs protocol 10.
+    /// The same for the retained images, and a new retention; `None` is the cluster's default.
     pub async fn preview_retention(
         &mut self,
         name: &str,
@@ -57,13 +53,12 @@ impl AsyncClient {
         self.preview_history(name, HistoryLimit { retention, keep_ms: None }).await
     }
 
-    /// The same for the retained images, and a new `Rules::keep_ms`. It needs protocol 10.
+    /// The same for the retained images, and a new `Rules::keep_ms`.
     pub async fn preview_expiry(&mut self, name: &str, keep_ms: u64) -> Result<LimitsPreview, ClientError> {
         self.preview_history(name, HistoryLimit { retention: None, keep_ms: Some(keep_ms) }).await
     }
 
     async fn preview_history(&mut self, name: &str, change: HistoryLimit) -> Result<LimitsPreview, ClientError> {
-        self.require(Version::FAIR_LIMITS, "counting retained images").await?;
         self.count_losses(|counted| Question::PreviewHistory(name.to_owned(), change, counted)).await
     }
 
@@ -91,7 +86,6 @@ impl AsyncClient {
         change: Rules,
         delay: Duration,
     ) -> Result<(), ClientError> {
-        self.require(Version::EVIDENCE, "postponing limits").await?;
         let postponement = Postponement {
             name: inbox.map(|inbox| inbox.name.clone()).unwrap_or_default(),
             inbox: inbox.map_or(ALL_INBOXES, |inbox| inbox.inbox),
@@ -102,12 +96,9 @@ impl AsyncClient {
         self.ask("postponing the limits", Question::Postpone(postponement)).await.map(drop)
     }
 
-    /// The postponed changes of the cluster, and of the inboxes that the key may read. A cluster that is not upgraded has none.
+    /// The postponed changes of the cluster, and of the inboxes that the key may read.
     pub async fn postponed_limits(&mut self) -> Result<Vec<PostponedLimits>, ClientError> {
         let mut all = Vec::new();
-        if self.enabled < Version::EVIDENCE && self.ask_status().await?.enabled < Version::EVIDENCE {
-            return Ok(all);
-        }
         let mut first = ALL_INBOXES;
         loop {
             let Answer::Postponed(page) = self.ask("listing postponed limits", Question::Postponed(first)).await?

@@ -139,7 +139,6 @@ impl AsyncClient {
     }
 
     async fn forward_some(&mut self, forward: &Forward, places: &[InboxSeq]) -> Result<Forwarded, ClientError> {
-        self.require_history().await?;
         let question = Question::Forward(Forwarding { places: places.to_vec(), ..forward.0.clone() });
         let Answer::Forwarded(forwarded) = self.ask("forwarding images", question).await? else { unmatched() };
         Ok(forwarded)

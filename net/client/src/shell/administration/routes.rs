@@ -5,7 +5,6 @@ use proto::error::Refusal;
 use proto::ids::LogIndex;
 use proto::name::check_name;
 use proto::routes::{Route, RouteChange, RoutePage, RouteStatus};
-use proto::versions::Version;
 
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
@@ -16,8 +15,7 @@ const TRIES_MAX: usize = 200;
 
 #[blocking(Client)]
 impl AsyncClient {
-    /// The routes that the key may read or send to, as one of the nodes knows them. That costs no record. A cluster that is not
-    /// upgraded has none.
+    /// The routes that the key may read or send to, as one of the nodes knows them. That costs no record.
     pub async fn routes(&mut self) -> Result<Vec<RouteStatus>, ClientError> {
         let mut routes = Vec::new();
         let mut first = String::new();
@@ -67,10 +65,6 @@ impl AsyncClient {
         name: &str,
         mut make: impl FnMut(Option<&Route>) -> Option<Route>,
     ) -> Result<(), ClientError> {
-        if self.enabled < Version::ROUTES && self.ask_enabled().await? < Version::ROUTES {
-            let text = "routes need a newer version on all nodes: upgrade those that `helio status` names".to_owned();
-            return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
-        }
         for _ in 0..TRIES_MAX {
             let (known, revision) = self.route_and_revision(name).await?;
             // Also without a difference: the key may lack the right, and see nothing.
@@ -101,9 +95,6 @@ impl AsyncClient {
     }
 
     async fn route_page(&mut self, first: &str, is_fresh: bool) -> Result<RoutePage, ClientError> {
-        if self.enabled < Version::ROUTES && self.ask_status().await?.enabled < Version::ROUTES {
-            return Ok(RoutePage::default());
-        }
         let Answer::Routes(page) = self.ask("listing routes", Question::Routes(first.to_owned(), is_fresh)).await?
         else {
             unmatched()

@@ -11,7 +11,6 @@ use proto::copies::MISSING_PAGE;
 use proto::error::Refusal;
 use proto::ids::{ClusterId, CoreId, ObjectId, RequestId};
 use proto::limits::CHUNK_BYTES_MAX;
-use proto::versions::Version;
 
 use crate::credentials::KeySource;
 use crate::error::ClientError;
@@ -38,10 +37,6 @@ impl<'a> TakingBack<'a> {
         timeout: Duration,
     ) -> Result<TakingBack<'a>, ClientError> {
         let call = block_on(Call::open_at(Runtime::Threads, address, Target::Core(core), key, cluster, timeout))?;
-        if call.version < Version::LAST_COPIES {
-            let text = format!("this needs version {}: upgrade the node at {address}", Version::LAST_COPIES);
-            return Err(ClientError::Refused { refusal: Refusal::VersionUnsupported, text });
-        }
         Ok(TakingBack { call, timeout })
     }
 

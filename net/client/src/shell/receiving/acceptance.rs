@@ -49,7 +49,7 @@ impl Acceptances {
     }
 }
 
-/// Whether an image's path and sidecar get the time. Versions 0.2.0 and 0.3.0 refuse a sidecar that has it, so it is
+/// Whether an image's path and sidecar get the time. Looking it up costs a request, so it is
 /// written only on request, or where there would be no time at all.
 pub(super) fn is_wanted(head: &ImageHead, layout: Option<&Layout>, has_sidecar: bool) -> bool {
     layout.is_some_and(Layout::has_acceptance) || has_sidecar && head.details.modified_ns().is_none()

@@ -175,7 +175,6 @@ fn witness_name(run: u64) -> String {
     format!("{PARTIAL}-{run:016x}")
 }
 
-/// Versions up to 0.5.0 leave a name with an `n` alone. They would delete a draft without striking it.
 fn draft_name(run: u64, number: u64) -> String {
     format!("{PARTIAL}-{run:016x}-n{number}")
 }

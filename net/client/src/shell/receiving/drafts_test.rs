@@ -112,22 +112,6 @@ fn copy_of_a_witness_file_proves_nothing() {
 }
 
 #[test]
-fn start_of_an_older_release_removes_the_witness_file_and_no_draft() {
-    // The rule of 0.3.0 to 0.5.0. They remove such files in any order, and may be killed after each.
-    let is_removed = |name: &String| {
-        let is_theirs = |letter: char| letter == '-' || letter.is_ascii_hexdigit();
-        name.strip_prefix(PARTIAL).is_some_and(|rest| rest.chars().all(is_theirs))
-    };
-    let directory = killed_after(1);
-    let path = directory.path();
-    let removed: Vec<_> = names(path).into_iter().filter(is_removed).map(|name| path.join(name)).collect();
-    assert_eq!(removed, partials(path)[..1]);
-    fs::remove_file(&removed[0]).unwrap();
-    assert_eq!(counted(path), [0; 0]);
-    assert_eq!(names(path), [RECORD]);
-}
-
-#[test]
 fn receiver_replaces_a_witness_file_that_was_removed_and_uses_no_name_twice() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();

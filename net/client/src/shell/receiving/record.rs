@@ -11,7 +11,7 @@
 //! draft line N % 1024 N CRC-64 RUN NUMBER STAMP                      the image's `Draft`; these have 128 bytes and come last
 //! ```
 //! FILE is a path in the directory. It stands in a long line if it is longer than a file name, or ends like the padding.
-//! The CRC-64 in a draft line ties it to its image's line. Versions up to 0.5.0 neither read nor write draft lines.
+//! The CRC-64 in a draft line ties it to its image's line. Records of 0.5.0 and before have no draft lines.
 //!
 //! A line is overwritten in place, so the record never grows beyond 2.8 MB and lines that were never used take no room
 //! on the disk. A line torn by a power cut has a wrong checksum and counts as absent.

@@ -102,7 +102,7 @@ impl Image {
         self
     }
 
-    /// Its name, path, time, type and labels. See `Sender::keeps_details`.
+    /// Its name, path, time, type and labels.
     pub fn description(self, description: Description) -> Image {
         Image { description, ..self }
     }
@@ -114,7 +114,7 @@ impl Image {
     }
 
     /// If this image was accepted under the key before, the outcome is the old receipt: see `Options::idempotency_key`. That takes a
-    /// further commit. A cluster that is not upgraded gets such images one at a time.
+    /// further commit.
     pub fn idempotency_key(self, key: impl Into<String>) -> Image {
         self.known_by(Identity::Key(key.into()))
     }

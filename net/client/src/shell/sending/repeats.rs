@@ -85,8 +85,8 @@ impl Repeats {
             details.identify(&mut content);
             folder.join(format!("{:032x}-{:016x}", session, crc64(&content)))
         };
-        let earlier = details.may_be_implied().then(Details::default).into_iter().chain(details.other_spellings());
-        let earlier: Vec<PathBuf> = earlier.map(|details| note_of(&details)).collect();
+        // An image with `True` for `true` counts as the same.
+        let earlier: Vec<PathBuf> = details.other_spellings().map(|details| note_of(&details)).collect();
         let note = note_of(details);
         for note in [&note].into_iter().chain(&earlier) {
             if let Some(known) = Note::read(note)? {

@@ -23,7 +23,6 @@ use proto::ids::{ClusterId, ImageId, Sequence, SessionId};
 use proto::limits::SEQUENCE_MAX;
 use proto::timelines::Past;
 use proto::tracks::track_secret;
-use proto::versions::Version;
 
 use self::driver::{Command, Driver, Upload};
 pub use self::pending::{PendingImage, Receipt};
@@ -31,8 +30,6 @@ use self::shared::Shared;
 use crate::error::{ClientError, SendError};
 use crate::sender::{ImageJob, Input, Keyed, SenderSession, too_large};
 use crate::session::Key;
-use crate::shell::administration::enabling::Enabling;
-use crate::shell::administration::pools::TEXT_OF_NO_POOLS;
 pub use crate::shell::sending::identity::{OpenKey, PendingKey, PendingTrack, Track, TrackState};
 use crate::shell::sending::image::{Identity, Image};
 use crate::shell::sending::sealing::{Outgoing, Sealing};
@@ -68,7 +65,6 @@ pub struct AsyncSender {
     shared: Arc<Shared>,
     key_last: AtomicU64,
     sealing: Arc<Sealing>,
-    enabling: Enabling,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -113,7 +109,6 @@ impl AsyncSender {
             shared,
             key_last: AtomicU64::new(0),
             sealing: Arc::new(Sealing::new(runtime, &options, sender)),
-            enabling: Enabling::new(&options),
             thread: runtime.spawn("heliograph-sender", driver.run()).map_err(ClientError::Resources)?,
         };
         let opened = sender.shared.wait_opened(runtime, options.deadline).await;
@@ -210,11 +205,7 @@ impl AsyncSender {
         match pending.await {
             Ok(receipt) => Ok(Recalled::Accepted(receipt)),
             Err(SendError::Refused { refusal: Refusal::DifferentBytes, .. }) => Ok(Recalled::Other),
-            Err(SendError::Refused { refusal, .. })
-                if !matches!(refusal, Refusal::VersionUnsupported | Refusal::SessionUnknown) =>
-            {
-                Ok(Recalled::Nothing)
-            }
+            Err(SendError::Refused { refusal, .. }) if refusal != Refusal::SessionUnknown => Ok(Recalled::Nothing),
             Err(error) => Err(error),
         }
     }
@@ -228,27 +219,12 @@ impl AsyncSender {
     /// Opens a track, or asks about one. That takes a commit.
     pub async fn open_track(&self, name: u128) -> Result<PendingTrack, SendError> {
         self.shared.bind();
-        if !self.has_enabled(Version::TRACKS).await? {
-            let text = "this needs a newer version on all nodes: upgrade those that `helio status` names".to_owned();
-            return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text });
-        }
         Ok(PendingTrack { name, answer: self.open(track_secret(&self.name, name)).await?.answer })
     }
 
     /// Lets the cluster forget a track. There is no answer, and nothing happens without a connection.
     pub fn close_track(&self, track: Track) {
         self.commander.send(Command::EndSession(track.image.session, track_secret(&self.name, track.name)));
-    }
-
-    /// Whether an image for these receivers can have details. Unless it is sealed, all nodes must run a version that keeps them;
-    /// until then such an image is refused with `Refusal::VersionUnsupported`. It waits for a cluster that is just enabling that.
-    pub async fn keeps_details(&self, receivers: &[String]) -> Result<bool, SendError> {
-        Ok(self.has_enabled(Version::DETAILS).await? || !self.sealing().seals_of(receivers).await?.is_empty())
-    }
-
-    /// Whether all nodes run a version that takes `Image::passed_on`.
-    pub async fn can_pass(&self) -> Result<bool, SendError> {
-        self.has_enabled(Version::ROUTES).await
     }
 
     /// A function that tells whether bytes have moved on a slow line since it was last called. There, a whole chunk may take minutes,
@@ -309,18 +285,6 @@ impl AsyncSender {
         &self.sealing
     }
 
-    async fn has_enabled(&self, version: Version) -> Result<bool, SendError> {
-        if self.shared.lock().enabled >= version {
-            return Ok(true);
-        }
-        let cluster = self.shared.lock().cluster;
-        let enabled = Box::pin(self.enabling.ask(self.runtime, cluster)).await?;
-        // The session learns it before any thread submits an image that needs it.
-        self.commander.send(Command::Enabled(enabled));
-        self.shared.change(|state| state.enabled = state.enabled.max(enabled));
-        Ok(enabled >= version)
-    }
-
     async fn open(&self, secret: u128) -> Result<PendingKey, SendError> {
         let (tell, answer) = oneshot::channel();
         self.shared.take_room().await?;
@@ -354,17 +318,6 @@ impl AsyncSender {
             self.check_length(image.source.length())?;
         }
         let mut image = self.sealing().prepare(image, secret).await?;
-        self.has_enabled(image.description.details().needs()).await?; // If not, the session refuses the image.
-        // An older node would accept the result, and leave its input.
-        if input.is_some() && !self.has_enabled(Version::POOLS).await? {
-            return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text: TEXT_OF_NO_POOLS.to_owned() });
-        }
-        if input.as_ref().is_some_and(|input| input.is_passed || input.output > 0) && !self.can_pass().await? {
-            let text =
-                "outputs and passing on need a newer version on all nodes: upgrade those that `helio status` names"
-                    .to_owned();
-            return Err(SendError::Refused { refusal: Refusal::VersionUnsupported, text });
-        }
         self.shared.take_room().await?;
         let Outgoing { fingerprint, seals, .. } = image;
         let receivers = std::mem::take(&mut image.receivers);

@@ -17,7 +17,7 @@ use proto::client::{ClientReply, ClientRequest, Target};
 use proto::codec::{Encoder, decode_client_reply, decode_kept, encode_client_request, encode_kept};
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits, Kept, Kind};
 use proto::ids::ClusterId;
-use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+use proto::versions::Version;
 use rustix::event::PollFlags;
 
 use crate::credentials::{Credentials, KeySource};
@@ -182,8 +182,8 @@ impl Connection {
     async fn greet(socket: Socket, dial: &Dial, credentials: Option<&Credentials>) -> Result<Opened, Miss> {
         let mut connection = Connection::over(socket);
         let hello = ClientRequest::Hello {
-            version_min: PROTOCOL_VERSION_MIN,
-            version_max: PROTOCOL_VERSION_MAX,
+            version_min: Version::BASE.0,
+            version_max: Version::OWN.0,
             cluster: dial.cluster,
             target: dial.target.clone(),
             credentials: credentials.map_or_else(Vec::new, |credentials| credentials.token().to_vec()),
@@ -286,7 +286,7 @@ impl Connection {
         std::mem::take(&mut self.body_bytes)
     }
 
-    /// Tells the node what it need not send again. It must know `PROTOCOL_VERSION_KEPT`.
+    /// Tells the node what it need not send again.
     pub(in crate::shell) fn offer(&mut self, cut: Cut) {
         encode_kept(&mut self.encoder, cut.kept, &mut self.out);
         self.cut = Some(cut);

@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use futures_channel::oneshot;
 use proto::ids::ClusterId;
-use proto::versions::Version;
 use tokio::sync::Semaphore;
 
 use crate::error::ClientError;
@@ -30,9 +29,7 @@ pub(in crate::shell) struct Multiplexer {
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::shell) struct Known {
     pub cluster: ClusterId,
-    pub enabled: Version,
     pub restored: u64,
-    pub node: Option<Version>,
     pub has_failed: bool,
     pub answered_at: Option<Instant>,
 }
@@ -108,17 +105,10 @@ async fn drive(mut requests: Requests<Command>, known: Arc<Mutex<Known>>) {
         }
         requests.wire.flush();
         for (key, reply) in requests.replies.drain(..) {
-            let Reply { cluster, enabled, restored, node, .. } = reply;
+            let Reply { cluster, restored, .. } = reply;
             let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
             let answered_at = reply.is_answer().then(Instant::now).or(known.answered_at);
-            *known = Known {
-                answered_at,
-                cluster,
-                enabled,
-                restored,
-                node: Some(node),
-                has_failed: requests.failure.is_some(),
-            };
+            *known = Known { answered_at, cluster, restored, has_failed: requests.failure.is_some() };
             // It fails only if the call was cancelled.
             if let Some(tell) = waiting.remove(&key) {
                 let _ = tell.send(reply);

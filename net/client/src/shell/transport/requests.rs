@@ -8,7 +8,6 @@ use proto::error::Refusal;
 use proto::ids::ClusterId;
 use proto::inboxes::{InboxRequest, PlacedImage};
 use proto::limits::RECEIVERS_MAX;
-use proto::versions::Version;
 
 use crate::error::ClientError;
 use crate::request::{Answer, Question, RequestEvent, RequestInput, RequestSession};
@@ -25,9 +24,7 @@ pub(in crate::shell) struct Reply {
     pub body: Vec<u8>,
     pub placed: Option<Box<PlacedImage>>, // whose bytes those are
     pub cluster: ClusterId,
-    pub node: Version,    // of the last node that it reached
-    pub enabled: Version, // as that node said when it was reached
-    pub restored: u64,    // the same
+    pub restored: u64,    // as the last node that it reached said
     pub connections: u64, // that were made so far
 }
 
@@ -67,8 +64,6 @@ pub(in crate::shell) struct Requests<C> {
     affinity: Option<Arc<Affinity>>,
     naming: Option<Key>, // the last question that names a receiver
     actions: Vec<Action<RequestEvent>>,
-    node: Version,
-    enabled: Version,
     connections: u64,
 }
 
@@ -83,8 +78,6 @@ impl<C: Send + 'static> Requests<C> {
             failure: None,
             key_last: Key(0),
             actions: Vec::new(),
-            node: Version::OWN,
-            enabled: Version::FIRST,
             connections: 0,
         })
     }
@@ -150,7 +143,6 @@ impl<C: Send + 'static> Requests<C> {
     pub fn move_to(&mut self, cluster: ClusterId) {
         if self.failure.is_none() {
             self.session.move_to(self.wire.now_us(), cluster, &mut self.actions);
-            self.enabled = Version::FIRST;
             self.step(RequestInput::Tick);
         }
     }
@@ -161,11 +153,7 @@ impl<C: Send + 'static> Requests<C> {
             None => self.step(RequestInput::Tick),
             Some(Told::Command(command)) => return Some(command),
             Some(Told::Link(input)) => {
-                if let LinkInput::Connected { welcome, .. } = &input {
-                    self.node = Version(welcome.version);
-                    self.connections += 1;
-                    self.enabled = self.enabled.max(welcome.enabled);
-                }
+                self.connections += u64::from(matches!(input, LinkInput::Connected { .. }));
                 self.step(RequestInput::Link(input));
             }
             Some(Told::Frame { link, mut reply, body, facts }) => {
@@ -205,16 +193,7 @@ impl<C: Send + 'static> Requests<C> {
             let cluster = self.session.cluster();
             self.replies.push((
                 key,
-                Reply {
-                    event,
-                    body: Vec::new(),
-                    placed: None,
-                    cluster,
-                    node: self.node,
-                    enabled: self.enabled,
-                    restored,
-                    connections: self.connections,
-                },
+                Reply { event, body: Vec::new(), placed: None, cluster, restored, connections: self.connections },
             ));
         }
     }

@@ -16,7 +16,6 @@ use rustix::event::{EventfdFlags, eventfd};
 use proto::checksum::crc64;
 use proto::client::{ClientReply, ClientRequest, Target};
 use proto::ids::ClusterId;
-use proto::limits::PROTOCOL_VERSION_KEPT;
 
 use crate::credentials::KeySource;
 use crate::limits::{CONNECT_SLOW_US_MAX, PROGRESS_GAP_US};
@@ -285,8 +284,9 @@ impl<C: Send + 'static> Wire<C> {
         };
         Some(Told::Link(match opened.map(|opened| *opened) {
             Ok((mut connection, welcome)) => {
-                let cut = self.cut.take().filter(|_| welcome.version >= PROTOCOL_VERSION_KEPT);
-                cut.into_iter().for_each(|cut| connection.offer(cut));
+                if let Some(cut) = self.cut.take() {
+                    connection.offer(cut);
+                }
                 self.rate.into_iter().for_each(|rate| connection.limit_rate(rate));
                 self.restored = connection.restored;
                 self.open = Some((link, connection));

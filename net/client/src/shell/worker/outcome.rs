@@ -61,7 +61,7 @@ impl Outcome {
         Outcome::of(Body::Result(Bytes(source)))
     }
 
-    /// The image is its own result. It is uploaded only if it or a receiver is sealed, or the cluster is not upgraded. A sealed one
+    /// The image is its own result. It is uploaded only if it or a receiver is sealed. A sealed one
     /// goes to plain receivers only `with_revealed_details`.
     pub fn pass_on() -> Outcome {
         Outcome::of(Body::Passed)

@@ -91,7 +91,7 @@ impl AsyncWorker {
             let what = if output.is_some() { "an output" } else { "a result" };
             let why = match error {
                 SendError::Refused { refusal: Refusal::NotWaiting, .. } => break Ending::Superseded,
-                SendError::Refused { refusal: Refusal::WrongSeal | Refusal::VersionUnsupported, .. }
+                SendError::Refused { refusal: Refusal::WrongSeal, .. }
                     if output.is_none() && matches!(outcome.body, Body::Passed) =>
                 {
                     return Ok(None);

@@ -97,8 +97,7 @@ async fn delete_waiting(
         let text = format!("'{0}' is a pool: delete each image with DELETE /v1/pools/{0}/images/PLACE", inbox.name);
         return Err(Problem::new(StatusCode::CONFLICT, text));
     }
-    let images =
-        viewer.caller.client()?.delete_waiting(&inbox, InboxSeq(end.upto)).await.map_err(Problem::of_history)?;
+    let images = viewer.caller.client()?.delete_waiting(&inbox, InboxSeq(end.upto)).await?;
     Ok(Json(Deleted::of(images, &notes)))
 }
 
@@ -121,8 +120,7 @@ async fn delete_retained(
     let inbox = viewer.status().await?;
     seen.check_covers(end.upto)?;
     viewer.check_seen(&inbox, end.upto, &seen).await?;
-    let images =
-        viewer.caller.client()?.delete_retained(&inbox, InboxSeq(end.upto)).await.map_err(Problem::of_history)?;
+    let images = viewer.caller.client()?.delete_retained(&inbox, InboxSeq(end.upto)).await?;
     Ok(Json(Deleted::of(images, &notes)))
 }
 
@@ -205,7 +203,7 @@ async fn erase(
 ) -> Result<Json<Erased>, Problem> {
     let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
     let id: ImageId = id.parse().map_err(Problem::bad)?;
-    let found = client.find_first(&client::Query::everywhere().at(record), 1).await.map_err(Problem::of_history)?;
+    let found = client.find_first(&client::Query::everywhere().at(record), 1).await?;
     let Some(image) = found.first() else {
         let text =
             format!("this key sees no image with record {record}: it may be erased already. See /v1/where?id={id}");

@@ -152,7 +152,7 @@ async fn erase_all(
 async fn first_matches(client: &mut AsyncClient, mut query: client::Query) -> Result<Findings, Problem> {
     let mut steps = 0;
     loop {
-        let page = client.find_to_erase(&query).await.map_err(Problem::of_history)?;
+        let page = client.find_to_erase(&query).await?;
         steps += 1;
         match query.after(&page) {
             Some(rest) if page.images.is_empty() && steps < SEARCH_STEPS_MAX => query = rest,
@@ -166,7 +166,7 @@ async fn all_matches(client: &mut AsyncClient, query: &client::Query, mut all: F
     while all.images.len() <= ERASURE_MATCHES_MAX
         && let Some(rest) = query.after(&all)
     {
-        let mut page = client.find_to_erase(&rest).await.map_err(Problem::of_history)?;
+        let mut page = client.find_to_erase(&rest).await?;
         page.images.iter_mut().for_each(|image| image.description = Description::default());
         all.images.append(&mut page.images);
         all.next = page.next;

@@ -87,7 +87,7 @@ async fn find_everywhere(
     }
     let mut steps = 0;
     loop {
-        let page = client.find_in_all(&query).await.map_err(Problem::of_history)?;
+        let page = client.find_in_all(&query).await?;
         steps += 1;
         match query.after(&page).filter(|_| page.images.is_empty() && steps < SEARCH_STEPS_MAX) {
             Some(rest) => query = rest,

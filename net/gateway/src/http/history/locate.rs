@@ -130,7 +130,7 @@ async fn locate(
     let mut images = Vec::new();
     let mut steps = 0;
     loop {
-        let page = client.find(&query).await.map_err(Problem::of_history)?;
+        let page = client.find(&query).await?;
         steps += 1;
         for found in &page.images {
             let records: BTreeSet<LogIndex> =

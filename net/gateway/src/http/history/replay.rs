@@ -6,7 +6,6 @@
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
 mod cursor;
-mod spellings;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +30,6 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::cursor::{Cursor, check_size};
-use self::spellings::Labels;
 use super::selection::Selection;
 use crate::http::send::key_of;
 use crate::shared::body::content::Content;
@@ -142,13 +140,9 @@ async fn replay(
         return Err(Problem::bad("places need the `inbox` of their list, and take no filter and no dry run"));
     }
     let inboxes = inboxes_of(&viewer, &source, &receivers).await?;
-    let key_with =
-        |labels: &Labels| json!([key_of_selection(&key, &query, labels, places.as_ref()), inboxes]).to_string();
-    let forward_of = |labels: &Labels| Forward::new(&source, &target.from, &receivers, &key_with(labels));
-    let given = labels_of(&query.details);
-    let labels = if target.dry_run { given } else { spellings::as_begun(&viewer, given, forward_of).await? };
-    let request = json!([key_with(&labels), viewer.meant.inbox, target.from, receivers, target.dry_run]).to_string();
-    let forward = forward_of(&labels);
+    let key = json!([key_of_selection(&key, &query, places.as_ref()), inboxes]).to_string();
+    let request = json!([key, viewer.meant.inbox, target.from, receivers, target.dry_run]).to_string();
+    let forward = Forward::new(&source, &target.from, &receivers, &key);
     let mut cursor = match (next, &places) {
         (Some(next), _) => Cursor::decode(&next, &request, query).ok_or_else(|| {
             let text =
@@ -160,7 +154,7 @@ async fn replay(
             Cursor::of_search(query, 1, viewer.query_at(0, LogIndex(0)).await?.applied.0 + 1)
         }
         (None, None) => {
-            let progress = viewer.caller.client()?.forward(&forward, &[]).await.map_err(Problem::of_history)?;
+            let progress = viewer.caller.client()?.forward(&forward, &[]).await?;
             Cursor::of_search(query, 1, progress.session.0)
         }
     };
@@ -214,7 +208,7 @@ async fn send(viewer: &Viewer, plan: &mut ReplayPlan, forward: &Forward) -> Resu
             Ok(forwarded) => plan.on_forwarded(&forwarded),
             // The client hears of the progress first. Its next request gets the error, if that lasts.
             Err(_) if plan.passed > passed => break,
-            Err(error) => return Err(Problem::of_history(error)),
+            Err(error) => return Err(Problem::from(error)),
         }
         let skipped = plan.skipped();
         if skipped > 0 && plan.left.count() == 0 && plan.missing.is_empty() {
@@ -259,7 +253,8 @@ impl ReplayRequest {
 /// Each selection has its own progress: under a shared one, its places below the other's last one would be skipped.
 ///
 /// A replay continues across upgrades only while this text stays the same.
-fn key_of_selection(key: &str, query: &client::Query, labels: &Labels, places: Option<&BTreeSet<u64>>) -> String {
+fn key_of_selection(key: &str, query: &client::Query, places: Option<&BTreeSet<u64>>) -> String {
+    let labels = labels_of(&query.details);
     let times = [query.since_ms, query.until_ms, query.modified_since_ms, query.modified_until_ms];
     let others = json!([key, times, query.sender, query.details.origin(), query.path, labels, query.fates, places]);
     let missed = query.missed().map(|(route, _)| json!([route, query.before.map(|revision| revision.0)]).to_string());
@@ -293,10 +288,10 @@ async fn inboxes_of(viewer: &Viewer, source: &InboxStatus, receivers: &[String])
             Ok(_) => {
                 let text =
                     format!("'{}' and '{name}' do not have the same public key: send the images anew", source.name);
-                return Err(Problem::of_history(ClientError::Refused { refusal: Refusal::WrongSeal, text }));
+                return Err(Problem::from(ClientError::Refused { refusal: Refusal::WrongSeal, text }));
             }
             Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => {} // The key may only send there.
-            Err(error) => return Err(Problem::of_history(error)),
+            Err(error) => return Err(Problem::from(error)),
         }
     }
     Ok(inboxes)

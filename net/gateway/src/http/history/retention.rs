@@ -134,7 +134,7 @@ async fn retain_by_default(
     _: NothingUnread,
 ) -> Result<Json<ClusterRetention>, Problem> {
     let mut client = door.callers.of(callers::token(&headers)?)?.client()?;
-    client.retain_by_default(Duration::from_millis(for_ms)).await.map_err(Problem::of_history)?;
+    client.retain_by_default(Duration::from_millis(for_ms)).await?;
     // A read barrier: this node may not have applied the change yet.
     client.find(&client::Query::everywhere().at(0)).await?;
     of_cluster(client, &notes).await
@@ -202,7 +202,7 @@ async fn change(
     notes: &Notes,
 ) -> Result<Json<InboxRetention>, Problem> {
     let inbox = viewer.status().await?;
-    viewer.caller.client()?.retain(&inbox, retention).await.map_err(Problem::of_history)?;
+    viewer.caller.client()?.retain(&inbox, retention).await?;
     of_inbox(viewer, notes).await
 }
 

@@ -82,6 +82,6 @@ async fn undo(
 fn problem_of(error: ClientError) -> Problem {
     match error {
         ClientError::Refused { refusal: Refusal::NotWaiting, text } => Problem::new(StatusCode::CONFLICT, text),
-        error => Problem::of_history(error),
+        error => Problem::from(error),
     }
 }

@@ -40,7 +40,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Requested {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Requested, Problem> {
         let mut changes = changes_of(&parts.uri)?;
-        // Released clients rely on this route to mend a name that the others refuse.
+        // Clients of 0.6.0 rely on this route to mend a name that the others refuse.
         if parts.uri.path().ends_with("/result") {
             let Ok(notes) = Notes::from_request_parts(parts, state).await;
             changes.name = changes.name.map(|given| notes.file_name(&given)).filter(|name| !name.is_empty());

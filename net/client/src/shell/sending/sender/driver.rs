@@ -13,7 +13,6 @@ use proto::error::Refusal;
 use proto::ids::{ClusterId, ImageId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::timelines::Past;
-use proto::versions::Version;
 
 use super::pending::{Receipt, Slot};
 use super::shared::Shared;
@@ -31,7 +30,6 @@ pub(super) enum Command {
     Submit(ImageJob, Box<Upload>),
     OpenKey(Key, u128, KeyWaiter),
     EndSession(SessionId, u128),
-    Enabled(Version),
     CountRefusal(Refusal),
     LimitRate(u64),
     MakeStrict,
@@ -173,9 +171,7 @@ impl Driver {
                 }
             }
             Told::Command(Command::CountRefusal(refusal)) => {
-                if let Some(link) = self.session.link()
-                    && self.session.enabled() >= Version::REFUSALS
-                {
+                if let Some(link) = self.session.link() {
                     self.wire.send(link, &ClientRequest::CountRefusals { refusal, times: 1 });
                     self.wire.flush();
                 }
@@ -186,7 +182,6 @@ impl Driver {
                 self.move_to(cluster).await;
                 let _ = tell.send(()); // Fails only if nobody waits any more.
             }
-            Told::Command(Command::Enabled(version)) => self.step(SenderInput::Enabled(version)).await,
             Told::Command(Command::Stop) => {
                 if let Some((link, request)) = self.session.end() {
                     self.wire.send(link, &request);
@@ -278,7 +273,6 @@ impl Driver {
                     state.session = session;
                     state.cluster = self.session.cluster();
                     state.image_bytes_max = self.session.image_bytes_max();
-                    state.enabled = self.session.enabled();
                 });
             }
             SenderEvent::KeyOpened { key, session, next, accepted } => {

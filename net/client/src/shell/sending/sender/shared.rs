@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use event_listener::Event;
 use proto::ids::{ClusterId, SessionId};
 use proto::timelines::{Past, TIMELINES_MAX};
-use proto::versions::Version;
 
 use crate::error::ClientError;
 use crate::limits::SHELL_IMAGES_MAX;
@@ -32,7 +31,6 @@ pub(super) struct SharedState {
     under_way: usize, // <= SHELL_IMAGES_MAX
     pub troubles: Troubles,
     pub image_bytes_max: u64, // since it was opened
-    pub enabled: Version,
     pub failure: Option<SessionFailure>,
     pub ended: bool,
     pub pasts: Vec<Past>, // the last accepted record of each timeline, <= TIMELINES_MAX
