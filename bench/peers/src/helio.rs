@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use client::{Client, Inbox, MemorySource, Options, Outcome, Rules, Sender, Worker};
+use client::{Client, Image, Inbox, MemorySource, Options, Outcome, Rules, Sender, Worker};
 
 use crate::ledger::{Ledger, RECEIVE_WAIT};
 use crate::load::{Load, Sent};
@@ -57,7 +57,7 @@ pub async fn run_pool(nodes: Vec<String>, workers: u16, pools: u16, load: &Load,
 async fn send(options: Options, to: &str, load: &Load, ledger: &Ledger) -> Result<Sent> {
     let (sender, receivers) = (Sender::connect(options, "camera")?, [to.to_owned()]);
     let submit = async |id, image| {
-        let pending = sender.submit(Arc::new(MemorySource(Arc::new(image))), &format!("{id}.img"), &receivers)?;
+        let pending = sender.start(Image::from_bytes(image, &format!("{id}.img")).to(&receivers))?;
         Ok(async move { Ok(pending.await.map(drop)?) })
     };
     load.send(ledger, submit).await

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use ::disk::baseline::durable_bandwidths;
 use ::node::units;
 use clap::Args;
-use client::{MemorySource, Options, Sender};
+use client::{Image, MemorySource, Options, Sender};
 use cluster::ledger::bytes_of;
 use cluster::wait::poll;
 use proto::ids::NodeId;
@@ -201,7 +201,7 @@ fn fill(arguments: &CopiesArguments, options: &Options) -> Result<Vec<u64>, Stri
     let (contents, count) = waiting(arguments);
     let submit = |image: usize| {
         let source = Arc::new(MemorySource(contents[image % contents.len()].clone()));
-        sender.submit(source, &image.to_string(), &[ABSENT.to_owned()])
+        sender.start(Image::new(source).named(&image.to_string()).to([ABSENT]))
     };
     let mut holders = Vec::new();
     keep_in_flight(32, (0..count).map(submit), |pending| pending.wait().map(|receipt| holders = receipt.holders))?;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{MemorySource, Sender};
+use client::{Image, MemorySource, Sender};
 
 use super::line::Line;
 use super::stream::Plan;
@@ -52,8 +52,13 @@ impl Workload {
     /// Sends the images `NUMBER.0`, `NUMBER.1` and so on while `goes_on` accepts their count, and returns that count.
     pub fn send(&self, sender: &Sender, number: usize, to: &str, goes_on: impl Fn(u64) -> bool) -> Result<u64, String> {
         let receivers = [to.to_owned()];
-        let submit =
-            |count| sender.submit(Arc::new(MemorySource(self.image.clone())), &format!("{number}.{count}"), &receivers);
+        let submit = |count| {
+            sender.start(
+                Image::new(Arc::new(MemorySource(self.image.clone())))
+                    .named(&format!("{number}.{count}"))
+                    .to(&receivers),
+            )
+        };
         keep_in_flight(self.in_flight, (0..).take_while(|count| goes_on(*count)).map(submit), |pending| {
             pending.wait().map(drop)
         })

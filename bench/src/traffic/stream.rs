@@ -12,7 +12,7 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Description, Inbox, MemorySource, Options, PendingImage, Sender};
+use client::{Description, Image, Inbox, MemorySource, Options, PendingImage, Sender};
 use cluster::ledger::bytes_of;
 use hdrhistogram::Histogram;
 use proto::checksum::crc64;
@@ -241,7 +241,7 @@ impl Stream<'_> {
             let source = Arc::new(MemorySource(plan.contents[content].clone()));
             let name = format!("{number}.{turn}.{content}.{}", due.as_nanos());
             let (description, to) = (self.address)(turn, &name, &plan.receivers[receiver]);
-            let pending = sender.submit_described(source, &description, &[to]);
+            let pending = sender.start(Image::new(source).description(description.clone()).to([to]));
             pending.map(|pending| (turn, receiver, due, pending)).map_err(text)
         });
         let mut sent = Sent { latencies: histogram(), accepted: Vec::new(), bytes: 0, failed: 0 };

@@ -9,7 +9,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
-use client::{Client, Inbox, Options, Sender};
+use client::{Client, Image, Inbox, Options, Sender};
 use harness::{Cluster, image, own_host, shape};
 use node::{ErrorKind, NodeConfig, NodeError, StopHandle, run};
 use proto::client::{ClientRequest, Target};
@@ -143,7 +143,7 @@ fn node_survives_garbage_and_every_truncation_of_valid_frames() {
     assert!(contains(&answers, b"not a Heliograph frame"), "a failure says why before the end");
 
     let sender = Sender::connect(options(), "alice").unwrap();
-    sender.send_bytes(image(1, 1 << 20), "x", &["bob".to_owned()]).unwrap();
+    sender.send(Image::from_bytes(image(1, 1 << 20), "x").to(["bob"])).unwrap();
     let mut inbox = Inbox::open(options(), "bob").unwrap();
     assert!(inbox.receive(PATIENCE).unwrap().unwrap().bytes == image(1, 1 << 20));
     cluster.stop();

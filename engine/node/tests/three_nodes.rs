@@ -6,7 +6,7 @@ mod harness;
 
 use std::time::Duration;
 
-use client::{Client, Inbox, Options, Sender};
+use client::{Client, Image, Inbox, Options, Sender};
 use harness::{Cluster, image, shape};
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -31,7 +31,8 @@ fn images_of_all_sizes_cross_the_cluster_in_order_and_are_freed_after_acknowledg
     let sizes = [1, 100, 4096, (1 << 20) - 1, 1 << 20, (1 << 20) + 1, 5 << 20];
     let sender = Sender::connect(options(nodes.clone()), "alice").unwrap();
     for (seed, &bytes) in sizes.iter().enumerate() {
-        let receipt = sender.send_bytes(image(seed as u64, bytes), &format!("{seed}.jpg"), &receivers).unwrap();
+        let receipt =
+            sender.send(Image::from_bytes(image(seed as u64, bytes), &format!("{seed}.jpg")).to(&receivers)).unwrap();
         assert_eq!(receipt.fingerprint.length, bytes as u64);
         assert!(receipt.holders.len() >= nodes.len().min(2), "{:?}", receipt.holders);
     }
@@ -57,7 +58,7 @@ fn undelivered_images_survive_a_stop_of_the_whole_cluster() {
     Client::new(options(nodes.clone())).unwrap().register("bob").unwrap();
     let sender = Sender::connect(options(nodes), "alice").unwrap();
     for seed in 0..5 {
-        sender.send_bytes(image(seed, 300_000), "x", &["bob".to_owned()]).unwrap();
+        sender.send(Image::from_bytes(image(seed, 300_000), "x").to(["bob"])).unwrap();
     }
     drop(sender);
     cluster.restart();
@@ -77,10 +78,10 @@ fn any_one_node_may_stop_between_acceptance_and_receipt() {
         Client::new(options(nodes.clone())).unwrap().register("bob").unwrap();
         let sender = Sender::connect(options(nodes.clone()), "alice").unwrap();
         let before = image(1, 2 << 20);
-        sender.send_bytes(before.clone(), "before", &["bob".to_owned()]).unwrap();
+        sender.send(Image::from_bytes(before.clone(), "before").to(["bob"])).unwrap();
         cluster.stop_node(gone);
         let after = image(2, 2 << 20);
-        sender.send_bytes(after.clone(), "after", &["bob".to_owned()]).unwrap();
+        sender.send(Image::from_bytes(after.clone(), "after").to(["bob"])).unwrap();
         let mut inbox = Inbox::open(options(nodes), "bob").unwrap();
         for expected in [before, after] {
             let delivery = receive(&mut inbox);
@@ -112,7 +113,7 @@ fn one_node_alone_is_a_cluster() {
     let nodes = cluster.client_addresses();
     Client::new(options(nodes.clone())).unwrap().register("bob").unwrap();
     let sender = Sender::connect(options(nodes.clone()), "alice").unwrap();
-    sender.send_bytes(image(7, 70_000), "x", &["bob".to_owned()]).unwrap();
+    sender.send(Image::from_bytes(image(7, 70_000), "x").to(["bob"])).unwrap();
     let mut inbox = Inbox::open(options(nodes), "bob").unwrap();
     assert!(receive(&mut inbox).bytes == image(7, 70_000));
     cluster.stop();

@@ -11,7 +11,7 @@ use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use client::{Client, Inbox, Options, Sender};
+use client::{Client, Image, Inbox, Options, Sender};
 use harness::{Cluster, UNEXPECTED_DISCARD, image};
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -68,7 +68,7 @@ fn chunk_is_stored_and_sent_from_the_address_it_was_received_at() {
     Client::new(options()).unwrap().register("bob").unwrap();
     let sender = Sender::connect(options(), "alice").unwrap();
     let bytes = image(3, CHUNKS << 20);
-    let receipt = sender.send_bytes(bytes.clone(), "x", &["bob".to_owned()]).unwrap();
+    let receipt = sender.send(Image::from_bytes(bytes.clone(), "x").to(["bob"])).unwrap();
     let mut inbox = Inbox::open(options(), "bob").unwrap();
     assert!(inbox.receive(PATIENCE).unwrap().unwrap().bytes == bytes);
     drop((inbox, sender));

@@ -4,7 +4,7 @@
 //! use std::path::Path;
 //! use std::time::Duration;
 //!
-//! use client::{Client, DirectoryInbox, Options, Sender};
+//! use client::{Client, DirectoryInbox, Image, Options, Sender};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let options = Options::new(["127.0.0.1:7001", "127.0.0.1:7002"]);
@@ -12,8 +12,7 @@
 //!
 //! // Returns once the image is safe: durable on several nodes, its record committed by a majority.
 //! let sender = Sender::connect(options.clone(), "camera")?;
-//! let receivers = ["gallery".to_owned()];
-//! let receipt = sender.send_file(Path::new("photo.jpg"), &receivers, |done, all| println!("{done} of {all}"))?;
+//! let receipt = sender.send(Image::open("photo.jpg")?.to(["gallery"]))?;
 //! println!("accepted as {} at {}", receipt.image, receipt.index);
 //!
 //! // Each image once, in order, whole; acknowledged when its file is durable.
@@ -96,7 +95,7 @@ pub use shell::administration::postponing::{LimitsPreview, PostponedLimits};
 pub use shell::administration::replay::{Forward, Replay};
 pub use shell::administration::taking_back::TakingBack;
 pub use shell::claim::InboxClaim;
-pub use shell::client::{Client, Look, Settled, look_at, status_of};
+pub use shell::client::{Client, Settled, status_of};
 pub use shell::directory_inbox::DirectoryInbox;
 pub use shell::inbox::{Delivery, ImageSink, Inbox};
 pub use shell::links::find_link;

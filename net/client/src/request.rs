@@ -62,9 +62,7 @@ pub enum Question {
     Waiting(String, InboxSeq, bool),
     /// A piece of the image at this place of the receiver's inbox, from that byte on.
     Peek(String, InboxSeq, u64),
-    /// What keys allow: those after this one.
-    Grants(Option<KeyId>),
-    /// The same, with their terms.
+    /// What keys allow: those after this one, with their terms.
     Keys(Option<KeyId>),
     /// Grants a restricted key.
     Restrict(Grant),
@@ -156,8 +154,6 @@ pub enum Answer {
     Seals(Vec<String>),
     /// To `Links`.
     Links(Vec<Link>),
-    /// To `Grants`.
-    Grants(GrantPage),
     /// To `Keys`.
     Keys(GrantPage, Vec<Terms>),
     /// To `Probe`, `ChangeLink`, `ChangeCluster`, `Restrict` and `SignIn`.
@@ -435,12 +431,7 @@ impl RequestSession {
             ClientReply::Waiting { request, page } => self.on_answer(request, Answer::Waiting(page), actions),
             ClientReply::Peeked { request, .. } => self.on_answer(request, Answer::Peeked, actions),
             ClientReply::Dropped { request, dropped } => self.on_answer(request, Answer::Dropped(dropped), actions),
-            ClientReply::Grants { request, page, terms } => {
-                let wants_terms =
-                    self.open.get(&request).is_some_and(|open| matches!(open.question, Question::Keys(_)));
-                let answer = if wants_terms { Answer::Keys(page, terms) } else { Answer::Grants(page) };
-                self.on_answer(request, answer, actions);
-            }
+            ClientReply::Grants { request, page, terms } => self.on_answer(request, Answer::Keys(page, terms), actions),
             ClientReply::Missing { .. } => {} // Only `TakingBack` asks, on a connection of its own.
             ClientReply::Activity { request, page } => self.on_answer(request, Answer::Activity(page), actions),
             ClientReply::Audit { request, page } => self.on_answer(request, Answer::Audit(page), actions),
@@ -489,7 +480,6 @@ impl RequestSession {
                     | (Question::Status, Answer::Status(_))
                     | (Question::Probe(_) | Question::ChangeLink(_) | Question::ChangeCluster(_), Answer::Probed(_))
                     | (Question::Links(_), Answer::Links(_))
-                    | (Question::Grants(_), Answer::Grants(_))
                     | (Question::Keys(_), Answer::Keys(..))
                     | (Question::Restrict(_) | Question::SignIn(..) | Question::RepairRate(_), Answer::Probed(_))
                     | (Question::Inboxes(..), Answer::Inboxes(_))
@@ -582,7 +572,7 @@ impl RequestSession {
                 Question::Work(change, worker) => {
                     ClientRequest::ChangeInbox { request, change: change.clone(), worker: Some(worker.clone()) }
                 }
-                Question::Grants(after) | Question::Keys(after) => ClientRequest::Grants { request, after: *after },
+                Question::Keys(after) => ClientRequest::Grants { request, after: *after },
                 Question::ChangeLink(change) => ClientRequest::ChangeLink { request, change: change.clone() },
                 Question::ChangeCluster(change) => ClientRequest::ChangeCluster { request, change: change.clone() },
                 Question::Probe(payload) => ClientRequest::Probe { request, payload: payload.clone() },

@@ -30,8 +30,6 @@ pub use self::standing::Standing;
 pub enum Goal {
     /// Up to so many jobs, or as many as a folder should store at once. It neither slows down nor needs admission.
     Take(Option<u32>, Duration),
-    /// One job, with no other leased ahead.
-    Job(Duration),
     /// One job, while others may be leased ahead.
     JobAhead(Duration),
     /// The jobs for one call of the function.

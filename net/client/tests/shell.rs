@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use client::session::SessionFailure;
 use client::{
-    Client, ClientError, DirectoryInbox, ImageSource, Inbox, MemorySource, Options, ProbeLoad, ProbePlan, Routing,
-    SendError, Sender,
+    Client, ClientError, DirectoryInbox, Image, ImageSource, Inbox, MemorySource, Options, ProbeLoad, ProbePlan,
+    Routing, SendError, Sender,
 };
 use proto::client::Target;
 use proto::error::Refusal;
@@ -56,7 +56,8 @@ fn image_goes_from_a_file_to_a_file() {
     assert_eq!(client.register("gallery").unwrap(), inbox_id);
     let sender = Sender::connect(options(&fake), "camera").unwrap();
     let mut seen = Vec::new();
-    let receipt = sender.send_file(&source, &to(&["gallery"]), |done, all| seen.push((done, all))).unwrap();
+    let pending = sender.start(Image::open(&source).unwrap().to(["gallery"])).unwrap();
+    let receipt = pending.wait_with(|done, all| seen.push((done, all))).unwrap();
     assert_eq!(receipt.fingerprint.length, bytes.len() as u64);
     assert_eq!(receipt.holders.len(), 2);
     assert_eq!(seen.last(), Some(&(bytes.len() as u64, bytes.len() as u64)));
@@ -82,7 +83,7 @@ fn connection_cut_in_the_middle_of_chunks_loses_and_duplicates_nothing() {
     let sender = Sender::connect(Options { routing: Routing::Any, ..options(&fake) }, "camera").unwrap();
     let images: Vec<Vec<u8>> = (1..=6).map(|i| image(2 * MIB + i * 1000, i as u64)).collect();
     for bytes in &images {
-        sender.send_bytes(bytes.clone(), "x.png", &to(&["gallery"])).unwrap();
+        sender.send(Image::from_bytes(bytes.clone(), "x.png").to(["gallery"])).unwrap();
     }
     let mut inbox = Inbox::open(options(&fake), "gallery").unwrap();
     for (bytes, seq) in images.iter().zip(1..) {
@@ -106,7 +107,7 @@ fn many_images_are_in_flight_on_one_session() {
     let pending: Vec<_> = (0..200u64)
         .map(|i| {
             let source = Arc::new(MemorySource(Arc::new(image(5_000 + i as usize, i))));
-            sender.submit(source, &format!("{i}"), &to(&["a", "b"])).unwrap()
+            sender.start(Image::new(source).named(&format!("{i}")).to(["a", "b"])).unwrap()
         })
         .collect();
     fake.cut_all();
@@ -119,7 +120,7 @@ fn many_images_are_in_flight_on_one_session() {
     assert_eq!(sorted, (5_000..5_200).collect::<Vec<_>>(), "each once");
     assert_eq!(fake.images("a").len(), 200);
     assert!(fake.begins().iter().all(|begin| begin.low_water <= begin.image.sequence));
-    sender.send_bytes(image(1, 1), "last", &to(&["a"])).unwrap();
+    sender.send(Image::from_bytes(image(1, 1), "last").to(["a"])).unwrap();
     assert_eq!(fake.begins().last().unwrap().low_water.0, 201, "the sender is done with all others");
 }
 
@@ -129,7 +130,7 @@ fn unanswered_image_is_announced_again_but_not_sent_twice() {
     fake.register("gallery");
     fake.faults(|faults| faults.silent_accepts = 1);
     let sender = Sender::connect(options(&fake), "camera").unwrap();
-    sender.send_bytes(image(MIB, 1), "x", &to(&["gallery"])).unwrap();
+    sender.send(Image::from_bytes(image(MIB, 1), "x").to(["gallery"])).unwrap();
     assert_eq!(fake.images("gallery").len(), 1);
     assert_eq!(fake.body_bytes(), MIB as u64);
     assert_eq!(fake.begins().len(), 2);
@@ -144,7 +145,7 @@ fn transient_refusals_are_retried() {
             [Refusal::Busy, Refusal::NoLeader, Refusal::NoLeader, Refusal::NoLeader, Refusal::NotReady].into();
     });
     let sender = Sender::connect(Options { routing: Routing::Any, ..options(&fake) }, "camera").unwrap();
-    sender.send_bytes(image(10, 1), "x", &to(&["gallery"])).unwrap();
+    sender.send(Image::from_bytes(image(10, 1), "x").to(["gallery"])).unwrap();
     let ids: Vec<_> = fake.begins().iter().map(|begin| begin.image).collect();
     assert_eq!(ids.len(), 6);
     assert!(ids.iter().all(|id| *id == ids[0]), "one id for ever: {ids:?}");
@@ -162,20 +163,20 @@ fn permanent_refusals_are_typed_errors() {
             other => panic!("{other}"),
         }
     }
-    refused(sender.send_bytes(image(10, 1), "x", &to(&["nobody"])), Refusal::UnknownReceiver);
-    refused(sender.send_bytes(Vec::new(), "x", &to(&["gallery"])), Refusal::ImageEmpty);
-    refused(sender.send_bytes(vec![0; (64 << 20) + 1], "x", &to(&["gallery"])), Refusal::ImageTooLarge);
+    refused(sender.send(Image::from_bytes(image(10, 1), "x").to(["nobody"])), Refusal::UnknownReceiver);
+    refused(sender.send(Image::from_bytes(Vec::new(), "x").to(["gallery"])), Refusal::ImageEmpty);
+    refused(sender.send(Image::from_bytes(vec![0; (64 << 20) + 1], "x").to(["gallery"])), Refusal::ImageTooLarge);
     // An image that is too large is not even read.
     let unreadable = Arc::new(Unreadable { length: sender.image_bytes_max() + 1 });
-    refused(sender.submit(unreadable, "x", &to(&["gallery"])), Refusal::ImageTooLarge);
-    refused(sender.send_bytes(image(10, 1), "a/b", &to(&["gallery"])), Refusal::NameInvalid);
-    let error = sender.send_file("/nonexistent/x.jpg".as_ref(), &to(&["gallery"]), |_, _| {}).unwrap_err();
+    refused(sender.start(Image::new(unreadable).named("x").to(["gallery"])), Refusal::ImageTooLarge);
+    refused(sender.send(Image::from_bytes(image(10, 1), "a/b").to(["gallery"])), Refusal::NameInvalid);
+    let error = Image::open("/nonexistent/x.jpg").unwrap_err();
     assert!(matches!(error, SendError::Source { .. }), "{error}");
-    sender.send_bytes(image(10, 1), "x", &to(&["gallery"])).unwrap();
+    sender.send(Image::from_bytes(image(10, 1), "x").to(["gallery"])).unwrap();
     fake.forget_sessions();
-    let error = sender.send_bytes(image(10, 2), "x", &to(&["gallery"])).unwrap_err();
+    let error = sender.send(Image::from_bytes(image(10, 2), "x").to(["gallery"])).unwrap_err();
     assert!(matches!(error, SendError::Client(ClientError::Session(SessionFailure::SessionUnknown { .. }))), "{error}");
-    assert!(sender.send_bytes(image(10, 2), "x", &to(&["gallery"])).is_err(), "it stays ended");
+    assert!(sender.send(Image::from_bytes(image(10, 2), "x").to(["gallery"])).is_err(), "it stays ended");
     assert_eq!(fake.images("gallery").len(), 1);
 }
 
@@ -215,10 +216,11 @@ fn source_that_changes_is_an_error_and_the_session_lives_on() {
     let fake = Fake::start(1);
     fake.register("gallery");
     let sender = Sender::connect(options(&fake), "camera").unwrap();
-    let pending = sender.submit(Arc::new(Changing { reads: AtomicU64::new(0) }), "x", &to(&["gallery"])).unwrap();
+    let pending =
+        sender.start(Image::new(Arc::new(Changing { reads: AtomicU64::new(0) })).named("x").to(["gallery"])).unwrap();
     let error = pending.wait().unwrap_err();
     assert!(matches!(error, SendError::SourceChanged { .. }), "{error}");
-    sender.send_bytes(image(10, 1), "x", &to(&["gallery"])).unwrap();
+    sender.send(Image::from_bytes(image(10, 1), "x").to(["gallery"])).unwrap();
     assert_eq!(fake.images("gallery").len(), 1);
 }
 
@@ -229,8 +231,10 @@ fn sources_that_change_do_not_use_up_the_credit_of_later_images() {
     let sender = Sender::connect(options(&fake), "camera").unwrap();
     // Together many times the credit of a connection.
     for _ in 0..10 {
-        let pending = sender.submit(Arc::new(Changing { reads: AtomicU64::new(0) }), "x", &to(&["gallery"])).unwrap();
-        let after = sender.submit(Arc::new(MemorySource(Arc::new(image(MIB, 1)))), "y", &to(&["gallery"])).unwrap();
+        let pending = sender
+            .start(Image::new(Arc::new(Changing { reads: AtomicU64::new(0) })).named("x").to(["gallery"]))
+            .unwrap();
+        let after = sender.start(Image::from_bytes(image(MIB, 1), "y").to(["gallery"])).unwrap();
         assert!(matches!(pending.wait(), Err(SendError::SourceChanged { .. })));
         after.wait().unwrap();
     }
@@ -260,8 +264,9 @@ fn time_that_an_image_waits_for_its_turn_does_not_count() {
     let fake = Fake::start(1);
     fake.register("gallery");
     let sender = Sender::connect(options(&fake), "camera").unwrap();
-    let slow = sender.submit(Arc::new(Slow { reads: AtomicU64::new(0) }), "x", &to(&["gallery"])).unwrap();
-    let after = sender.submit(Arc::new(MemorySource(Arc::new(vec![1]))), "y", &to(&["gallery"])).unwrap();
+    let slow =
+        sender.start(Image::new(Arc::new(Slow { reads: AtomicU64::new(0) })).named("x").to(["gallery"])).unwrap();
+    let after = sender.start(Image::from_bytes(vec![1], "y").to(["gallery"])).unwrap();
     let (slow, after) = (slow.wait().unwrap().elapsed, after.wait().unwrap().elapsed);
     assert!(slow >= Duration::from_secs(1) && after < Duration::from_secs(1), "{slow:?} {after:?}");
 }
@@ -579,7 +584,7 @@ fn a_task_can_await_its_images() {
     let sender = Sender::connect(options(&fake), "camera").unwrap();
     let submit = |seed| {
         let source = Arc::new(MemorySource(Arc::new(image(5_000, seed))));
-        sender.submit(source, "x", &to(&["gallery"])).unwrap()
+        sender.start(Image::new(source).named("x").to(["gallery"])).unwrap()
     };
     let pending: Vec<_> = (0..20).map(submit).collect();
     futures_lite::future::block_on(async {
@@ -596,7 +601,7 @@ fn dropped_sender_ends_all_waits() {
     fake.faults(|faults| faults.refusals = vec![Refusal::Busy; 1000].into());
     let sender = Sender::connect(options(&fake), "camera").unwrap();
     let source = Arc::new(MemorySource(Arc::new(image(10, 1))));
-    let pending = sender.submit(source, "x", &to(&["gallery"])).unwrap();
+    let pending = sender.start(Image::new(source).named("x").to(["gallery"])).unwrap();
     assert!(pending.outcome().is_none());
     drop(sender);
     assert!(matches!(pending.wait().unwrap_err(), SendError::Client(ClientError::Closed)));
@@ -609,7 +614,7 @@ fn deadline_ends_a_send_with_the_last_reason() {
     fake.faults(|faults| faults.refusals = vec![Refusal::NoLeader; 1000].into());
     let options = Options { deadline: Some(Duration::from_millis(400)), ..options(&fake) };
     let sender = Sender::connect(options, "camera").unwrap();
-    let error = sender.send_bytes(image(10, 1), "x", &to(&["gallery"])).unwrap_err();
+    let error = sender.send(Image::from_bytes(image(10, 1), "x").to(["gallery"])).unwrap_err();
     let SendError::Unconfirmed { begun: true, troubles, .. } = &error else { panic!("{error}") };
     assert_eq!(troubles.cause(), Some(Refusal::NoLeader));
     assert!(error.to_string().contains("no majority") && !error.to_string().contains('\n'), "{error}");
@@ -674,14 +679,14 @@ fn sender_waits_until_all_receivers_have_an_image() {
     let fake = Fake::start(1);
     fake.register("gallery");
     let sender = Sender::connect(options(&fake), "camera").unwrap();
-    let receipt = sender.send_bytes(image(500, 1), "a.png", &to(&["gallery"])).unwrap();
+    let receipt = sender.send(Image::from_bytes(image(500, 1), "a.png").to(["gallery"])).unwrap();
     let mut client = Client::new(options(&fake)).unwrap();
-    assert_eq!(client.wait_received(&receipt.records, Duration::from_millis(20)).unwrap(), 1);
+    assert_eq!(client.wait_settled(&receipt.records, Duration::from_millis(20)).unwrap().missing, 1);
     let mut inbox = Inbox::open(options(&fake), "gallery").unwrap();
     let seq = inbox.receive(SOON).unwrap().unwrap().head.seq;
     inbox.acknowledge(seq).unwrap();
     assert!(inbox.flush(SOON).unwrap());
-    assert_eq!(client.wait_received(&receipt.records, SOON).unwrap(), 0);
+    assert_eq!(client.wait_settled(&receipt.records, SOON).unwrap().missing, 0);
 }
 
 #[test]
@@ -700,7 +705,7 @@ fn image_without_proper_receivers_is_refused() {
     let fake = Fake::start(1);
     let sender = Sender::connect(options(&fake), "camera").unwrap();
     for receivers in [&[][..], &["a,b"], &["a", "a"]] {
-        let error = sender.send(client::Image::from_bytes(vec![1], "a.png").to(to(receivers))).unwrap_err();
+        let error = sender.send(Image::from_bytes(vec![1], "a.png").to(to(receivers))).unwrap_err();
         assert!(matches!(&error, SendError::Refused { text, .. } if text.starts_with("receivers")), "{error}");
     }
 }

@@ -16,7 +16,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use client::{Description, PendingImage, Receipt, SendError, Sender, Track};
+use client::{Description, Image, PendingImage, Receipt, SendError, Sender, Track};
 use proto::error::Refusal;
 use proto::ids::{ClusterId, LogIndex};
 use proto::routes::is_unrouted;
@@ -400,7 +400,12 @@ impl<'a> Courier<'a> {
     fn submit(&mut self, sender: &Sender, parcel: Parcel, track: Track) {
         let inboxes = self.shared.lock().destination.inboxes.clone();
         let revisions = self.shared.lock().destination.revisions.clone();
-        match sender.submit_on(track, parcel.source.clone(), &parcel.description, &self.settings.to) {
+        match sender.start(
+            Image::new(parcel.source.clone())
+                .description(parcel.description.clone())
+                .to(&self.settings.to)
+                .on_track(track),
+        ) {
             Ok(pending) => self.flying.push_back(Flight { parcel, track, inboxes, revisions, pending }),
             Err(error) => self.on_failed(&[&parcel.file.name], error),
         }

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::sync::Arc;
 
-use client::{Description, Details, MemorySource, Routing};
+use client::{Description, Details, Image, MemorySource, Routing};
 use cluster::{Process, json_lines};
 use serde_json::{Value, json};
 
@@ -16,7 +16,7 @@ fn send(ground: &Ground, receiver: &str, all: impl IntoIterator<Item = Details>)
     let submit = |details: Details| {
         let source = Arc::new(MemorySource(Arc::new(b"{}".to_vec())));
         let name = if details.path().is_some() { "" } else { "bare.jpg" };
-        sender.submit_described(source, &Description::new(name, details).unwrap(), &[receiver.to_owned()]).unwrap()
+        sender.start(Image::new(source).description(Description::new(name, details).unwrap()).to([receiver])).unwrap()
     };
     let pending: Vec<_> = all.into_iter().map(submit).collect();
     pending.into_iter().for_each(|image| drop(image.wait().unwrap()));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use client::{Client, Description, Details, Inbox, MemorySource, Options, Receipt, Routing, SendError, Sender};
+use client::{Client, Description, Details, Image, Inbox, MemorySource, Options, Receipt, Routing, SendError, Sender};
 use proto::error::Refusal;
 use proto::ids::InboxSeq;
 use proto::limits::WAITING_PAGE;
@@ -30,7 +30,7 @@ fn largest_details_survive_a_snapshot_and_the_death_of_all_nodes() {
     Client::new(options.clone()).unwrap().register("gallery").unwrap();
     // The cluster is new, and may not have enabled its version yet.
     let sender = Sender::connect(options.clone(), "camera").unwrap();
-    let submit = |number| sender.submit_described(picture(), &largest(number), &to).unwrap();
+    let submit = |number| sender.start(Image::new(picture()).description(largest(number)).to(&to)).unwrap();
     for pending in (1..=IMAGES).map(submit).collect::<Vec<_>>() {
         pending.wait().unwrap();
     }
@@ -63,11 +63,10 @@ fn retry_is_the_same_image_unless_its_path_or_labels_differ() {
         let description = Description::new("a.png", Details::from_fields(&fields).unwrap()).unwrap();
         let mut options = Options { idempotency_key: Some(format!("{to} {key}")), ..options.clone() };
         options.seals.kept = Some(kept.path().to_owned());
-        Sender::connect(options, "camera")?.send_described(picture(), &description, &[to.to_owned()], |_, _| {})
+        Sender::connect(options, "camera")?.send(Image::new(picture()).description(description.clone()).to([to]))
     };
     let cases = [
         ("path=x/a.png label.a=1 modified_ns=1", "path=x/a.png label.a=1 modified_ns=2 content_type=image/png", true),
-        ("", "path=x/a.png modified_ns=1", true), // The first attempt was made before an upgrade.
         ("content_type=image/png", "", true),
         ("path=x/a.png", "path=y/a.png", false),
         ("path=x/a.png", "", false),

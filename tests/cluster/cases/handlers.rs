@@ -5,7 +5,7 @@ use std::io::BufWriter;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, Ending, Fault, MemorySource, Options, Routing, Sender, Worker};
+use client::{Client, Ending, Fault, Image, MemorySource, Options, Outcome, Routing, Sender, Worker};
 use cluster::Cluster;
 
 use crate::setup::{PATIENCE, Ran, cluster_with, names, run};
@@ -31,7 +31,7 @@ impl Ground {
 
     fn send(&self, to: &str) {
         let sender = Sender::connect(self.options(), "camera").unwrap();
-        sender.send_bytes(b"picture".to_vec(), "cat.png", &names(&[to])).unwrap();
+        sender.send(Image::from_bytes(b"picture".to_vec(), "cat.png").to([to])).unwrap();
     }
 
     /// Runs the script for a new image, and returns what the worker said.
@@ -106,7 +106,7 @@ fn job_that_could_not_be_read_is_not_finished() {
     let mut too_small = [0; 3];
     assert!(worker.read(&mut job, BufWriter::new(&mut too_small[..])).is_err());
     assert_eq!(worker.done(&job).unwrap(), Ending::Superseded);
-    assert_eq!(worker.send_result(&job, source(b"pic")).unwrap(), Ending::Superseded);
+    assert_eq!(worker.finish(&job, Outcome::result_from(source(b"pic"))).unwrap(), Ending::Superseded);
     assert_eq!(ground.waiting("detect"), 1);
 }
 
@@ -120,7 +120,7 @@ fn job_finishes_no_image_of_another_pool() {
     let mut other = ground.worker("other", "review");
     assert_eq!(other.take(PATIENCE).unwrap().unwrap().head.seq, job.head.seq);
     assert!(other.done(&job).is_err());
-    assert!(other.send_result(&job, source(b"result")).is_err());
+    assert!(other.finish(&job, Outcome::result_from(source(b"result"))).is_err());
     assert_eq!(ground.waiting("other"), 1);
 }
 
@@ -132,7 +132,10 @@ fn empty_result_fails_the_attempt_even_if_it_would_be_sealed() {
         ground.send("detect");
         let mut worker = ground.worker("detect", to);
         let job = worker.take(PATIENCE).unwrap().unwrap();
-        assert!(matches!(worker.send_result(&job, source(b"")), Ok(Ending::Fault(Fault::Failed(_)))), "{to}");
+        assert!(
+            matches!(worker.finish(&job, Outcome::result_from(source(b""))), Ok(Ending::Fault(Fault::Failed(_)))),
+            "{to}"
+        );
     }
     assert_eq!(ground.waiting("detect"), 2);
 }

@@ -159,13 +159,13 @@ fn sender_is_told_when_all_receivers_have_an_image_even_if_a_node_dies() {
     let mut ledger = Ledger::new();
     let records = send(&sender, &mut ledger, "one.png", &receivers, 5000).records;
     let mut client = Client::new(options).unwrap();
-    assert!(client.wait_received(&records, Duration::ZERO).unwrap() > 0);
+    assert!(client.wait_settled(&records, Duration::ZERO).unwrap().missing > 0);
     for receiver in &receivers[1..] {
         receive_and_check(&cluster, &ledger, receiver);
     }
-    assert_eq!(client.wait_received(&records, Duration::from_millis(300)).unwrap(), 1);
+    assert_eq!(client.wait_settled(&records, Duration::from_millis(300)).unwrap().missing, 1);
     thread::scope(|scope| {
-        let waiting = scope.spawn(|| client.wait_received(&records, PATIENCE).unwrap());
+        let waiting = scope.spawn(|| client.wait_settled(&records, PATIENCE).unwrap().missing);
         // Node 1 is the one that the client asks.
         cluster.kill(1).unwrap();
         receive_and_check(&cluster, &ledger, receivers[0]);

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use client::{Options, Routing};
+use client::{Image, Options, Routing};
 use cluster::{Cluster, Problem, Process, Setup, node_arguments};
 use serde_json::Value;
 
@@ -249,7 +249,7 @@ fn node_with_the_only_copies_is_not_reported_as_drained() {
     let cluster = one_node();
     helio(&cluster.address(1).client, &["register", "gallery"]).ok();
     let sender = cluster.camera(Routing::Any);
-    sender.send_bytes(vec![7; 100], "only.png", &["gallery".to_owned()]).unwrap();
+    sender.send(Image::from_bytes(vec![7; 100], "only.png").to(["gallery"])).unwrap();
     helio(&cluster.address(1).client, &["cluster", "drain", "1"]).fails(3, "no other node");
     assert_eq!(cluster.status(1).unwrap().ring.members()[0].weight, 1);
 }
@@ -260,7 +260,7 @@ fn stopped_node_with_the_only_copy_is_not_removed() {
     let nodes = cluster.client_addresses().join(",");
     helio(&nodes, &["register", "gallery"]).ok();
     let sender = cluster.camera(Routing::Any);
-    let receipt = sender.send_bytes(vec![7; 100], "only.png", &["gallery".to_owned()]).unwrap();
+    let receipt = sender.send(Image::from_bytes(vec![7; 100], "only.png").to(["gallery"])).unwrap();
     let holder = receipt.holders[0].address.node;
     cluster.kill(holder.0).unwrap();
     let other = holder.0 % 3 + 1;

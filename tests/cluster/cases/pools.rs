@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Client, Fault, Routing, Sender, Worker};
+use client::{Client, Fault, Image, Routing, Sender, Worker};
 use cluster::{Cluster, Process, json_lines};
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
@@ -50,7 +50,7 @@ impl Ground {
     fn send(&self, to: &str, texts: &[&str]) {
         let sender = self.cluster.camera(Routing::Home);
         for text in texts {
-            sender.send_bytes(text.as_bytes().to_vec(), &format!("{text}.png"), &names(&[to])).unwrap();
+            sender.send(Image::from_bytes(text.as_bytes().to_vec(), &format!("{text}.png")).to([to])).unwrap();
         }
     }
 
@@ -357,7 +357,7 @@ fn failed_image_is_shown_and_retried_behind_pages_of_fresh_ones() {
     let options = ground.cluster.options(Routing::Home, PATIENCE);
     let sender = Sender::connect(options.clone(), "camera").unwrap();
     let last = 2 * proto::limits::WAITING_PAGE as u64 + 1;
-    let start = |_| sender.start(client::Image::from_bytes(vec![1], "a.png").to(["detect"])).unwrap();
+    let start = |_| sender.start(Image::from_bytes(vec![1], "a.png").to(["detect"])).unwrap();
     Vec::from_iter((0..last).map(start)).into_iter().for_each(|pending| drop(pending.wait().unwrap()));
     let mut client = Client::new(options).unwrap();
     let inbox = client.inbox("detect").unwrap().inbox;
@@ -403,7 +403,7 @@ fn folder_takes_batches_and_only_the_image_that_it_cannot_open_fails() {
     let bytes_of = |place: u64| vec![place as u8; if place % 4 == 2 { 4_500_000 } else { 100 }];
     for place in 1..=40 {
         let bytes = if place == 20 { [seal::MAGIC, b"for nobody"].concat() } else { bytes_of(place) };
-        sender.send_bytes(bytes, seal::OUTER_NAME, &names(&["detect"])).unwrap();
+        sender.send(Image::from_bytes(bytes, seal::OUTER_NAME).to(["detect"])).unwrap();
     }
     let mut pool = client::PoolDirectory::open(options, "detect", &ground.path("out"), client::Naming::Places).unwrap();
     let mut batches = Vec::new();

@@ -1,15 +1,12 @@
 //! `helio send --idempotency-key` while files with equal names come and go.
 
-use std::ffi::OsStr;
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
 use std::process::Stdio;
 
-use client::{Options, Routing, Sender};
+use client::{Description, Details, Image, Options, Routing, Sender};
 
-use crate::setup::{HELIO, PATIENCE, names, register, three_nodes};
+use crate::setup::{HELIO, PATIENCE, register, three_nodes};
 use crate::trees::{Desk, field};
 
 const SEND: &str = "send -r card --to gallery --idempotency-key seven";
@@ -27,13 +24,16 @@ fn arrived(desk: &Desk) -> Vec<String> {
     paths.iter().map(|path| fs::read_to_string(desk.home.join(path)).unwrap()).collect()
 }
 
-/// Sends a file as the release without paths did: its key has its number among the files of that name.
-fn send_as_released(desk: &Desk, path: &Path, number: u32) {
-    let idempotency_key = Some(format!("seven/{number}/{}", client::file_name::file_hint(path)));
+/// Sends a file of the card as 0.6.0 does: its key has its number among the files of that path.
+fn send_as_released(desk: &Desk, path: &str) {
+    let idempotency_key = Some(format!("seven/1/{path}"));
     let mut options = Options { idempotency_key, ..desk.cluster.options(Routing::Any, PATIENCE) };
     options.seals.kept = Some(desk.home.join(".local/state/heliograph/sealed"));
     let sender = Sender::connect(options, "helio").unwrap();
-    sender.send_file(&desk.home.join(path), &names(&["gallery"]), |_, _| {}).unwrap();
+    let name = path.rsplit('/').next().unwrap();
+    let description = Description::new(name, Details::default().with_path(path).unwrap()).unwrap();
+    let image = Image::open(desk.home.join("card").join(path)).unwrap();
+    sender.send(image.description(description).to(["gallery"])).unwrap();
 }
 
 #[test]
@@ -78,19 +78,15 @@ fn files_with_one_name_on_the_command_line_arrive_once_each_in_any_order() {
 #[test]
 fn what_the_last_release_accepted_is_not_sent_again() {
     for desk in desks() {
-        // The first `b.jpg` was refused then, which left its number unused.
-        let sent = [(&b"top.jpg"[..], 1), (b"M\xfcller.jpg", 1), (b"101/a.jpg", 1), (b"101/b.jpg", 2)];
-        for (path, number) in sent {
-            let path = [b"card/", path].concat();
-            desk.write(&path, String::from_utf8_lossy(&path).as_bytes());
-            send_as_released(&desk, Path::new(OsStr::from_bytes(&path)), number);
+        for path in ["top.jpg", "101/a.jpg", "101/b.jpg"] {
+            desk.write(format!("card/{path}"), path);
+            send_as_released(&desk, path);
         }
-        assert_eq!(arrived(&desk).len(), 4);
+        assert_eq!(arrived(&desk).len(), 3);
         desk.write("card/100/a.jpg", "new a");
         desk.write("card/100/b.jpg", "new b");
         for _ in 0..2 {
-            let ran = desk.helio(format!("{SEND} --label line=3")).ok();
-            assert!(ran.stderr.contains("card/101/b.jpg: was accepted earlier without path"), "{ran:?}");
+            desk.helio(SEND).ok();
         }
         assert_eq!(arrived(&desk), ["new a", "new b"]);
     }

@@ -395,7 +395,8 @@ fn deleted_log_is_reported_and_its_vote_is_not_counted_on() {
 fn authority_that_expires_soon_is_a_trouble() {
     let status = Site::new(1).cluster.status(1).unwrap();
     for (days, is_trouble) in [(-1, true), (179, true), (180, false)] {
-        let mut findings = client::health::Findings::new([(&status, None)]);
+        let condition = proto::condition::Condition::default();
+        let mut findings = client::health::Findings::new([(&status, &condition)]);
         findings.authority_days = Some(days);
         let troubles = client::health::Health::judge(&findings).troubles;
         assert_eq!(troubles.iter().any(|trouble| trouble.kind() == "authority_expires"), is_trouble, "{days}");

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread;
 
-use client::{MemorySource, Routing};
+use client::{Image, MemorySource, Routing};
 use cluster::Cluster;
 use cluster::address::free_ports;
 use serde_json::{Value, json};
 
-use crate::setup::{PATIENCE, Ran, cluster, link_words, names, one_node};
+use crate::setup::{PATIENCE, Ran, cluster, link_words, one_node};
 
 /// A cluster with the inboxes `archive`, `gallery` and `review`, and the files `a.jpg`, `b.png` and `c.jpg`.
 struct Site(Cluster);
@@ -64,7 +64,7 @@ fn take_over_keeps_the_order_of_a_running_sender() {
         let batch: Vec<String> = (sent.len()..sent.len() + 8).map(|number| number.to_string()).collect();
         let submit = |name: &String| {
             let source = Arc::new(MemorySource(name.clone().into_bytes().into()));
-            sender.submit(source, name, &names(&["gallery"])).unwrap()
+            sender.start(Image::new(source).named(name).to(["gallery"])).unwrap()
         };
         for pending in batch.iter().map(submit).collect::<Vec<_>>() {
             pending.wait().unwrap();

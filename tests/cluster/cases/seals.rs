@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use client::Routing;
+use client::{Image, Routing};
 use cluster::files::files;
 use cluster::{Cluster, Problem};
 use memchr::memmem;
@@ -167,7 +167,7 @@ fn program_that_is_sending_seals_as_soon_as_its_receiver_has_a_key() {
     gallery.helio(&["register", "gallery"]).ok();
     let sender = cluster.camera(Routing::Home);
     for turn in 0..3 {
-        sender.send_bytes(vec![turn; 100], "a.png", &["gallery".to_owned()]).unwrap();
+        sender.send(Image::from_bytes(vec![turn; 100], "a.png").to(["gallery"])).unwrap();
         gallery.seal("gallery");
     }
     let list = gallery.helio(&["peek", "gallery"]).ok().stdout;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use client::{MemorySource, PendingImage, Receipt, SendError, Sender};
+use client::{Image, MemorySource, PendingImage, Receipt, SendError, Sender};
 pub use cluster::wait::PATIENCE;
 use cluster::{Cluster, Ledger, Problem, Setup, Shape};
 pub use cluster::{Ran, run};
@@ -98,7 +98,7 @@ pub fn hand_over(sender: &Sender, ledger: &mut Ledger, name: &str, receivers: &[
     let bytes = cluster::ledger::bytes_of(seed, length);
     let receivers = names(receivers);
     let number = ledger.begin(name, &receivers, bytes.clone());
-    let pending = sender.submit(Arc::new(MemorySource(bytes)), name, &receivers).unwrap();
+    let pending = sender.start(Image::new(Arc::new(MemorySource(bytes))).named(name).to(&receivers)).unwrap();
     Flying { number, pending }
 }
 

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use client::Routing;
+use client::{Image, Routing};
 use cluster::{Cluster, Problem, Process};
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster, names, run};
+use crate::setup::{HELIO, PATIENCE, Ran, cluster, run};
 
 /// An ordered inbox and a pool.
 pub const RECEIVERS: [&str; 2] = ["gallery", "pool"];
@@ -46,7 +46,7 @@ impl Site {
 
     pub fn send(&self, receiver: &str) {
         let sender = self.cluster.camera(Routing::Any);
-        sender.send_bytes(b"picture".to_vec(), "a.jpg", &names(&[receiver])).unwrap();
+        sender.send(Image::from_bytes(b"picture".to_vec(), "a.jpg").to([receiver])).unwrap();
     }
 
     pub fn receive(&self, receiver: &str, out: &str) -> Ran {
@@ -63,7 +63,7 @@ impl Site {
         files.filter(|file| fs::read(file.as_ref().unwrap().path()).is_ok_and(|bytes| bytes == b"picture")).count()
     }
 
-    /// Runs the command that a refusal names.
+    /// Runs the command that a refusal .
     pub fn accept(&self, refused: &Ran) {
         self.shell(refused.stderr.split_once("start again: ").unwrap().1).ok();
     }

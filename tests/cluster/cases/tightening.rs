@@ -4,12 +4,12 @@ use std::fs::File;
 use std::io::Write;
 use std::time::Duration;
 
-use client::{Client, Routing, Rules, Sender};
+use client::{Client, Image, Routing, Rules, Sender};
 use cluster::Cluster;
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, openpt, unlockpt};
 use serde_json::{Value, json};
 
-use crate::setup::{HELIO, PATIENCE, Ran, cluster, names};
+use crate::setup::{HELIO, PATIENCE, Ran, cluster};
 
 /// A cluster in which three images wait for `gallery`.
 struct Ground {
@@ -25,7 +25,7 @@ impl Ground {
         client.register("gallery").unwrap();
         let sender = Sender::connect(options, "camera").unwrap();
         for number in 0..3 {
-            sender.send_bytes(vec![number], "a.png", &names(&["gallery"])).unwrap();
+            sender.send(Image::from_bytes(vec![number], "a.png").to(["gallery"])).unwrap();
         }
         Ground { cluster, client }
     }

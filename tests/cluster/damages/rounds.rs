@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use client::{Client, MemorySource, PendingImage, Routing, Sender};
+use client::{Client, Image, MemorySource, PendingImage, Routing, Sender};
 use cluster::ledger::{Findings, bytes_of, receive_some};
 use cluster::random::Random;
 use cluster::{Cluster, Ledger, Problem, Setup, problem};
@@ -132,7 +132,7 @@ fn load(cluster: &mut Cluster, random: &mut Random, receivers: &[String], ledger
             if random.percent(20) { receivers.to_vec() } else { vec![receivers[image as usize % 2].clone()] };
         let name = format!("{}-{image}", receivers[0]);
         let number = ledger.begin(&name, &receivers, bytes.clone());
-        let submitted = sender.submit(Arc::new(MemorySource(bytes)), &name, &receivers);
+        let submitted = sender.start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers));
         pending.push((number, submitted.map_err(problem("submitting"))?));
     }
     let under_way = pending.split_off(SETTLED);

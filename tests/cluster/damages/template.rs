@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, Inbox, MemorySource, PendingImage, ProbeLoad, ProbePlan, Routing, Sender};
+use client::{Client, Image, Inbox, MemorySource, PendingImage, ProbeLoad, ProbePlan, Routing, Sender};
 use cluster::ledger::bytes_of;
 use cluster::nodes::READY_PATIENCE;
 use cluster::random::Random;
@@ -231,5 +231,7 @@ fn submit(sender: &Sender, random: &mut Random, name: &str, receivers: &[String]
     let length = if random.percent(3) { random.between(1_100_000, 2_500_000) } else { random.between(1, 60_000) };
     let bytes = bytes_of(random.number(), length as usize);
     let receiver = random.one(&[0, 1]);
-    sender.submit(Arc::new(MemorySource(bytes)), name, &receivers[receiver..=receiver]).map_err(problem("submitting"))
+    sender
+        .start(Image::new(Arc::new(MemorySource(bytes))).named(name).to(&receivers[receiver..=receiver]))
+        .map_err(problem("submitting"))
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::shell::connection::Connection;
-use client::{Inbox, MemorySource, Routing, Sender};
+use client::{Image, Inbox, MemorySource, Routing, Sender};
 use cluster::ledger::bytes_of;
 use cluster::{Cluster, Ledger, Problem, Process, Received, problem};
 use proto::client::{ClientReply, ClientRequest, Target};
@@ -114,7 +114,9 @@ pub fn slow_receivers(case: &mut Case) -> Result<(), Problem> {
         let name = format!("slow-{image}");
         let bytes = bytes_of(case.random.number(), case.random.between(500_000, 1_500_000) as usize);
         let number = ledger.begin(&name, &names, bytes.clone());
-        let sent = sender.submit(Arc::new(MemorySource(bytes)), &name, &names).and_then(|pending| pending.wait());
+        let sent = sender
+            .start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&names))
+            .and_then(|pending| pending.wait());
         let receipt = sent.map_err(problem(format!("sending {name} to slow receivers")))?;
         ledger.accepted_as(number, receipt.image);
         load.wait_accepted(2, "beside slow receivers")?;

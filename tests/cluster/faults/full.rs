@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use client::{MemorySource, Routing, SendError, Sender};
+use client::{Image, MemorySource, Routing, SendError, Sender};
 use cluster::drive::{Mounted, filesystem};
 use cluster::ledger::bytes_of;
 use cluster::network::run;
@@ -97,8 +97,9 @@ fn fill(case: &mut Case, sender: &Sender, ledger: &mut Ledger, round: usize, tal
         let receivers = [random.one(&RECEIVERS).to_owned()];
         let bytes = bytes_of(random.number(), IMAGE_BYTES - random.between(0, 100_000) as usize);
         let number = ledger.begin(&name, &receivers, bytes.clone());
-        let outcome =
-            sender.submit(Arc::new(MemorySource(bytes)), &name, &receivers).and_then(|pending| pending.wait());
+        let outcome = sender
+            .start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers))
+            .and_then(|pending| pending.wait());
         match outcome {
             Ok(receipt) => {
                 ledger.accepted_as(number, receipt.image);

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use client::{Client, Inbox, MemorySource, Options, PendingImage, Routing, SendError, Sender};
+use client::{Client, Image, Inbox, MemorySource, Options, PendingImage, Routing, SendError, Sender};
 use cluster::ledger::{Findings, bytes_of};
 use cluster::wait::wait_for;
 use cluster::{Cluster, Ledger, Problem, Received, ensure, problem};
@@ -373,7 +373,7 @@ impl Feed {
         };
         let bytes = bytes_of(self.random.number(), (length as usize).min(self.plan.bytes_max));
         let number = self.shared.ledger().begin(&name, &receivers, bytes.clone());
-        let submitted = sender.submit(Arc::new(MemorySource(bytes)), &name, &receivers);
+        let submitted = sender.start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers));
         (number, name, submitted)
     }
 

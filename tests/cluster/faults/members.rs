@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Client, MemorySource, Routing, Sender};
+use client::{Client, Image, MemorySource, Routing, Sender};
 use cluster::ledger::{bytes_of, receive_some};
 use cluster::{Cluster, Ledger, Problem, ensure, problem};
 use proto::ids::NodeId;
@@ -145,7 +145,9 @@ fn store(case: &mut Case, cluster: &Cluster, shelf: &mut Ledger, names: &[String
         let bytes = bytes_of(case.random.number(), case.random.between(1, length) as usize);
         let (name, receivers) = (format!("kept-{image}"), vec![names[image % names.len()].clone()]);
         let number = shelf.begin(&name, &receivers, bytes.clone());
-        let pending = sender.submit(Arc::new(MemorySource(bytes)), &name, &receivers).map_err(problem("an image"))?;
+        let pending = sender
+            .start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers))
+            .map_err(problem("an image"))?;
         flying.push_back((number, pending));
         if flying.len() >= IN_FLIGHT {
             settle(shelf, &mut flying)?;

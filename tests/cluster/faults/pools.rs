@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use client::{Client, Inbox, Options, Routing, Rules, Sender};
+use client::{Client, Image, Inbox, Options, Routing, Rules, Sender};
 use cluster::network::Network;
 use cluster::{Cluster, Problem, Process, problem};
 use proto::ids::InboxSeq;
@@ -144,7 +144,9 @@ fn strike(
 fn send(options: Options, texts: impl Iterator<Item = String>, is_over: &AtomicBool) -> Result<(), Problem> {
     let sender = Sender::connect(options, "camera").map_err(problem("sender"))?;
     for text in texts.take_while(|_| !is_over.load(Ordering::Acquire)) {
-        sender.send_bytes(format!("{text}\n").into_bytes(), &text, &["first".to_owned()]).map_err(problem(&text))?;
+        sender
+            .send(Image::from_bytes(format!("{text}\n").into_bytes(), &text).to(["first"]))
+            .map_err(problem(&text))?;
     }
     Ok(())
 }

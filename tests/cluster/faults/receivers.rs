@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use client::Sender;
+use client::{Image, Sender};
 use cluster::drive::Volume;
 use cluster::ledger::bytes_of;
 use cluster::network::run;
@@ -161,7 +161,7 @@ fn send(
         let name = format!("image-{}.png", ledger.sent().len());
         let bytes = bytes_of(case.random.number(), case.random.between(1, 60_000) as usize);
         let number = ledger.begin(&name, &[RECEIVER.to_owned()], bytes.clone());
-        sender.send_bytes(bytes.to_vec(), &name, &[RECEIVER.to_owned()]).map_err(problem(&name))?;
+        sender.send(Image::from_bytes(bytes.to_vec(), &name).to([RECEIVER])).map_err(problem(&name))?;
         ledger.accepted(number);
         tally.accepted += 1;
     }

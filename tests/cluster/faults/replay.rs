@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use client::{Client, MemorySource, Options, Routing, Rules, Sender, Worker};
+use client::{Client, Image, MemorySource, Options, Routing, Rules, Sender, Worker};
 use cluster::ledger::{bytes_of, receive_some};
 use cluster::{Cluster, Problem, Process, problem};
 use proto::versions::Version;
@@ -112,7 +112,9 @@ fn result_of(bytes: &[u8]) -> Vec<u8> {
 fn send(options: &Options, images: u64) -> Result<(), Problem> {
     let sender = Sender::connect(options.clone(), "camera").map_err(problem("sender"))?;
     let submit = |number: u64| {
-        sender.submit(Arc::new(MemorySource(bytes_of(number, IMAGE_BYTES))), &number.to_string(), &[POOL.to_owned()])
+        sender.start(
+            Image::new(Arc::new(MemorySource(bytes_of(number, IMAGE_BYTES)))).named(&number.to_string()).to([POOL]),
+        )
     };
     for first in (0..images).step_by(BATCH) {
         let pending = Vec::from_iter((first..images).take(BATCH).map(submit));

@@ -9,7 +9,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use client::{MemorySource, Routing, Sender};
+use client::{Image, MemorySource, Routing, Sender};
 use cluster::ledger::{bytes_of, receive_some};
 use cluster::{Cluster, Ledger, Problem, problem};
 
@@ -98,7 +98,7 @@ fn store(cluster: &Cluster, shelf: &mut Ledger, round: usize, case: &mut Case) -
         let bytes = bytes_of(case.random.number(), case.random.between(1, 2_500_000) as usize);
         let (name, receivers) = (format!("kept-{round}-{image}"), vec![SHELF.to_owned()]);
         let number = shelf.begin(&name, &receivers, bytes.clone());
-        let pending = sender.submit(Arc::new(MemorySource(bytes)), &name, &receivers);
+        let pending = sender.start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers));
         flying.push((number, pending.map_err(problem("an image for the shelf"))?));
     }
     for (number, pending) in flying {

@@ -5,14 +5,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use client::{Client, ClientError, Inbox, MemorySource, Query, Retention, Routing, SendError, Sender};
+use client::{Client, ClientError, Image, Inbox, Query, Retention, Routing, SendError, Sender};
 use cluster::ledger::bytes_of;
 use cluster::nodes::Place;
 use cluster::{Cluster, Problem, Setup, problem};
 use proto::error::Refusal;
 use proto::ids::InboxSeq;
 
-use crate::setup::{PATIENCE, is_full, names, register, shaped, wait_enabled};
+use crate::setup::{PATIENCE, is_full, register, shaped, wait_enabled};
 
 /// Only for configurations and the nodes' output.
 pub const FILESYSTEM_BYTES: u64 = 16 << 20;
@@ -62,9 +62,7 @@ impl Site {
     /// Sends so many images at once, and receives them.
     fn pass(&mut self, count: u64) -> Result<(), SendError> {
         let places = self.passed + 1..=self.passed + count;
-        let submit = |place| {
-            self.sender.submit(Arc::new(MemorySource(self.bytes_at(place).into())), "a.png", &names(&["gallery"]))
-        };
+        let submit = |place| self.sender.start(Image::from_bytes(self.bytes_at(place), "a.png").to(["gallery"]));
         for pending in Vec::from_iter(places.clone().map(submit)) {
             pending?.wait()?;
         }
@@ -125,7 +123,7 @@ pub fn yielding(folder: &Path) {
     assert!(site.retained() > 1);
     site.until_full(|site, number| {
         let receiver = ["absent", "away", "offline"][number as usize % 3];
-        site.sender.send_bytes(site.bytes_at(number), "b.png", &names(&[receiver])).map(drop)
+        site.sender.send(Image::from_bytes(site.bytes_at(number), "b.png").to([receiver])).map(drop)
     });
     assert_eq!(site.retained(), 0, "an image was refused while history had room to give");
 }
@@ -144,7 +142,7 @@ pub fn kept(folder: &Path) {
     let gallery = site.client.inbox("gallery").unwrap();
     assert_eq!(site.client.delete_retained(&gallery, InboxSeq(site.passed)).unwrap(), site.passed);
     let send = |_: &mut Cluster| {
-        site.sender.send_bytes(site.pattern.to_vec(), "c.png", &names(&["absent"])).map_err(problem("sending"))
+        site.sender.send(Image::from_bytes(site.pattern.to_vec(), "c.png").to(["absent"])).map_err(problem("sending"))
     };
     site.cluster.wait_for("an image fits again", PATIENCE, send).unwrap();
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use client::{Routing, Rules, SendError, Sender, Worker};
+use client::{Image, Routing, Rules, SendError, Sender, Worker};
 use cluster::{Cluster, Ledger, Setup};
 use proto::error::Refusal;
 
@@ -24,7 +24,7 @@ pub fn run(folder: &Path) {
     client.register("gallery").unwrap();
     let sender = Sender::connect(cluster.options(Routing::Home, std::time::Duration::from_secs(10)), "camera").unwrap();
     client.configure("detect", true, Rules::default(), "").unwrap();
-    (0..3).for_each(|_| _ = sender.send_bytes(vec![7; 1000], "a.png", &["detect".to_owned()]).unwrap());
+    (0..3).for_each(|_| _ = sender.send(Image::from_bytes(vec![7; 1000], "a.png").to(["detect"])).unwrap());
     let mut ledger = Ledger::new();
     let images_max = (FILESYSTEM_BYTES + 3 * crate::further_files_bytes()) / IMAGE_BYTES as u64;
     let refusal = (0..images_max).find_map(|image| {

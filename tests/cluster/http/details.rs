@@ -192,7 +192,8 @@ fn list_filters_by_label_with_bounded_work_and_continues() {
     let options = gallery.cluster.options(client::Routing::Any, crate::setup::PATIENCE);
     let (sender, to) = (client::Sender::connect(options, "filler").unwrap(), ["gallery".to_owned()]);
     let source = std::sync::Arc::new(client::MemorySource(vec![1].into()));
-    let pending: Vec<_> = (0..4200).map(|_| sender.submit(source.clone(), "", &to).unwrap()).collect();
+    let pending: Vec<_> =
+        (0..4200).map(|_| sender.start(client::Image::new(source.clone()).to(&to)).unwrap()).collect();
     pending.into_iter().for_each(|image| drop(image.wait().unwrap()));
     send("label=verdict=bad&label=line=3");
 
@@ -241,24 +242,21 @@ fn nothing_lies_open_beside_bytes_that_the_caller_has_sealed() {
     gallery.has(&[]);
 }
 
-/// A gateway of the first release sent only the name in the query, as the first request of each pair does.
 #[test]
-fn request_that_is_repeated_after_an_upgrade_stays_one_image() {
+fn repeated_request_may_differ_in_its_type_but_not_in_name_path_or_labels() {
     let gallery = Gallery::new();
     let image = |query: &str, headers: &[(&str, &str)]| {
         let answer = gallery.ask(&format!("{SEND}{query}"), headers, b"abc");
         assert_eq!(answer.status, 201, "{}", answer.json());
         answer.json()["image"].clone()
     };
-    let [one, two, three] = ["1", "2", "3"].map(|key| ("Idempotency-Key", key));
-    assert_eq!(image("&name=a", &[one]), image("&name=trip/a", &[one, ("Content-Type", "image/png")]));
-    let named = ("Content-Disposition", "attachment; filename=b");
-    assert_eq!(image("", &[two]), image("", &[two, named]));
-    gallery.ask(SEND, &[two, named], b"other").fails(422, "new one");
+    let [one, two] = ["1", "2"].map(|key| ("Idempotency-Key", key));
+    image("", &[one]);
+    gallery.ask(SEND, &[one, ("Content-Disposition", "attachment; filename=b")], b"abc").fails(422, "new one");
 
-    assert_eq!(image("&path=a/c&label=a=1", &[three]), image("&path=a/c&label=a=1&content_type=a/b", &[three]));
+    assert_eq!(image("&path=a/c&label=a=1", &[two]), image("&path=a/c&label=a=1&content_type=a/b", &[two]));
     for query in ["path=b/c&label=a=1", "path=a/c&label=a=2"] {
-        gallery.ask(&format!("{SEND}&{query}"), &[three], b"abc").fails(422, "new one");
+        gallery.ask(&format!("{SEND}&{query}"), &[two], b"abc").fails(422, "new one");
     }
-    gallery.has(&[("a", b"abc"), ("", b"abc"), ("c", b"abc")]);
+    gallery.has(&[("", b"abc"), ("c", b"abc")]);
 }

@@ -299,7 +299,7 @@ fn usual_metadata_describes_the_image_and_never_fails_an_upload() {
         let (notes, image) = tus.described(&[pair, ("filename", "a.png")], b"abc");
         assert!(notes.contains("was ignored") && image == json!(["a.png", null, null, null, {}]), "{notes} {image}");
     }
-    // The first release gave this upload no name, and a retry under its key must not either.
+    // A path alone names no upload.
     assert_eq!(tus.described(&[("path", "trip/a.png")], b"abc").1, json!(["", null, null, null, {}]));
     let headers = [("Upload-Length", "3"), ("Upload-Metadata", "filename TfxsbGVy"), BYTES];
     let created = tus.ask("POST /v1/uploads?from=a&to=gallery", &headers, b"abc");

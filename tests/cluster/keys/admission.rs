@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Client, Credentials, Inbox, KeySource, MemorySource, Options, PendingImage, Sender};
+use client::{Client, Credentials, Image, Inbox, KeySource, MemorySource, Options, PendingImage, Sender};
 use cluster::{Problem, problem};
 use proto::codec::{Encoder, decode_peer_welcome, encode_peer_hello};
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
@@ -109,7 +109,7 @@ fn clients(ground: &Ground, strangers: &Path) -> Result<usize, Problem> {
     let sender = Sender::connect(camera.clone(), "camera").map_err(problem("a permitted sender"))?;
     let send = |to: &str| {
         let source = MemorySource(vec![7; 3000].into());
-        sender.submit(Arc::new(source), "a.png", &[to.to_owned()]).and_then(PendingImage::wait)
+        sender.start(Image::new(Arc::new(source)).named("a.png").to([to])).and_then(PendingImage::wait)
     };
     send("gallery").map_err(problem("a permitted image"))?;
     let refused = [

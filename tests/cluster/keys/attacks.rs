@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use client::session::Welcome;
 use client::shell::connection::Connection;
-use client::{Credentials, MemorySource, Sender};
+use client::{Credentials, Image, MemorySource, Sender};
 use cluster::{Problem, problem};
 use proto::client::{Begin, ChunkHead, ClientReply, ClientRequest, Target};
 use proto::codec::{Encoder, encode_client_request};
@@ -103,7 +103,7 @@ fn watch(sender: &Sender) -> Result<Duration, Problem> {
     while start.elapsed() < WATCH {
         let begun = Instant::now();
         let source = Arc::new(MemorySource(Arc::new(vec![5; 1000])));
-        let pending = sender.submit(source, "a.png", &["victim".to_owned()]).map_err(problem("submit"))?;
+        let pending = sender.start(Image::new(source).named("a.png").to(["victim"])).map_err(problem("submit"))?;
         pending.wait().map_err(problem("the victim's image"))?;
         times.push(begun.elapsed());
         thread::sleep(Duration::from_millis(2));
@@ -278,7 +278,7 @@ fn prepare(ground: &Ground) -> Result<(), Problem> {
     let options = ground.options(&ground.file("attacker.pem"));
     let sender = Sender::connect(options, "attacker").map_err(problem("connect"))?;
     let image = Arc::new(MemorySource(Arc::new(vec![9; 12 << 20])));
-    let pending = sender.submit(image, "a.png", &names).map_err(problem("submit"))?;
+    let pending = sender.start(Image::new(image).named("a.png").to(&names)).map_err(problem("submit"))?;
     pending.wait().map_err(problem("a large image"))?;
     // Until the inbox is full, this is a load like any other, and slows everybody as such.
     fill(&sender, |refused| refused > 0).map(drop)
@@ -346,7 +346,7 @@ fn fill_inbox(ground: &Ground, is_on: &AtomicBool) -> Result<String, Problem> {
 fn fill(sender: &Sender, is_enough: impl Fn(usize) -> bool) -> Result<(usize, usize), Problem> {
     let (mut accepted, mut refused) = (0, 0);
     while !is_enough(refused) {
-        let submit = |_| sender.submit(Arc::new(MemorySource(Arc::new(vec![1]))), "a.png", &["attacker".to_owned()]);
+        let submit = |_| sender.start(Image::from_bytes(vec![1], "a.png").to(["attacker"]));
         let flying: Result<Vec<_>, _> = (0..256).map(submit).collect();
         for pending in flying.map_err(problem("submit"))? {
             match pending.wait() {

@@ -1,12 +1,11 @@
 //! Listens to all traffic on loopback while an image with a known marker is sent: with keys or a seal, the marker never appears.
 
 use std::io::Read;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Client, Inbox, MemorySource, Options, Routing, Sender};
+use client::{Client, Image, Inbox, Options, Routing, Sender};
 use cluster::{Cluster, Problem, Setup, problem};
 use seal::Keys;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -69,7 +68,7 @@ fn pass(options: Options, receiver: &str, marker: &str, keys: Option<&Keys>) -> 
         .map_err(problem("register"))?;
     let sender = Sender::connect(options.clone(), "camera").map_err(problem("connect"))?;
     let bytes = marker.as_bytes().repeat(1000);
-    let sent = sender.submit(Arc::new(MemorySource(Arc::new(bytes.clone()))), marker, &[receiver.to_owned()]);
+    let sent = sender.start(Image::from_bytes(bytes.clone(), marker).to([receiver]));
     sent.map_err(problem("submit"))?.wait().map_err(problem("send"))?;
     let mut inbox = Inbox::open(options, receiver).map_err(problem("open"))?;
     let delivery = inbox.receive(PATIENCE).map_err(problem("receive"))?;

@@ -4,10 +4,9 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use client::{Credentials, DirectoryInbox, MemorySource, PendingImage, Sender, look_at};
+use client::{Credentials, DirectoryInbox, Image, PendingImage, Sender, report_of};
 use cluster::{Cluster, Problem, problem};
 use proto::ids::ClusterId;
 
@@ -74,7 +73,7 @@ fn renewed_for_a_node(ground: &mut Ground) -> Result<(), Problem> {
         let expected = Credentials::parse(&new).map_err(problem("parse"))?.certificate().map(|own| own.to_vec());
         let options = ground.cluster.options_of(1, PATIENCE);
         ground.cluster.wait_for(way, PATIENCE, |_| {
-            let look = look_at(&options.nodes[0], options.key.as_ref(), ClusterId::UNKNOWN, PATIENCE);
+            let look = report_of(&options.nodes[0], options.key.as_ref(), ClusterId::UNKNOWN, PATIENCE);
             ensure(look.map_err(problem("look"))?.certificate == expected, || "the former key is in use".to_owned())
         })?;
         refused = fs::read_to_string(ground.cluster.log_path(1)).map_err(problem("log"))?.matches(UNUSABLE).count();
@@ -96,7 +95,7 @@ fn renewed_for_a_receiver(ground: &Ground) -> Result<(), Problem> {
     fs::remove_file(&seal_key).map_err(problem("remove"))?;
     register()?;
     let sender = Sender::connect(ground.options(&ground.file("admin.pem")), "camera").map_err(problem("connect"))?;
-    let sent = sender.submit(Arc::new(MemorySource(vec![7; 3000].into())), "a.png", &["gallery".to_owned()]);
+    let sent = sender.start(Image::from_bytes(vec![7; 3000], "a.png").to(["gallery"]));
     sent.and_then(PendingImage::wait).map_err(problem("send"))?;
     let stored = inbox.receive(PATIENCE).map_err(problem("a receiver with renewed keys"))?;
     let bytes = stored.map(|stored| fs::read(stored.path)).transpose().map_err(problem("read"))?;

@@ -35,7 +35,10 @@ pub fn run(_: bool) -> Result<String, Problem> {
         let found = client.find_first(&Query::everywhere(), 9).map_err(problem("find"))?;
         let senders = Vec::from_iter(found.into_iter().map(|image| image.sender)).join(" ");
         ensure(senders == expected, || format!("a key that sends as {pattern} sees the images of {senders:?}"))?;
-        ensure_refused(client.wait_received(&[linked], Duration::ZERO), "may neither send")?;
+        ensure_refused(
+            client.wait_settled(&[linked], Duration::ZERO).map(|settled| settled.missing),
+            "may neither send",
+        )?;
     }
     Ok("no pattern showed the image of another cluster's sender".to_owned())
 }

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, ClientError, Description, Inbox, MemorySource, Options, PendingImage, Rules, SendError, Sender};
+use client::{Client, ClientError, Image, Inbox, MemorySource, Options, PendingImage, Rules, SendError, Sender};
 use cluster::{Problem, problem};
 use proto::error::Refusal;
 use proto::ids::{Fingerprint, InboxId, InboxSeq, LogIndex};
@@ -37,7 +37,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
     let mut records = Vec::new();
     for name in INBOXES {
         administrator.register(name).map_err(problem("register"))?;
-        let sent = sender.submit(Arc::new(MemorySource(vec![7; 3000].into())), "a.png", &[name.to_owned()]);
+        let sent = sender.start(Image::from_bytes(vec![7; 3000], "a.png").to([name]));
         records.push(sent.and_then(PendingImage::wait).map_err(problem("send"))?.index);
     }
     for number in ground.cluster.numbers() {
@@ -64,8 +64,7 @@ fn result_for_secret(key: &Options) -> String {
     let fingerprint = Fingerprint { length: 1, checksum: proto::checksum::crc64(&[7]) };
     let input = PoolPlace { name: "secret".to_owned(), inbox: InboxId(1), place: InboxSeq(1) };
     let source = Arc::new(MemorySource(vec![7].into()));
-    let sent =
-        sender.submit_known_result((source, fingerprint), &Description::named("a.png"), &["cam".to_owned()], input);
+    let sent = sender.start(Image::new(source).fingerprint(fingerprint).named("a.png").to(["cam"]).result_of(input));
     match sent.and_then(PendingImage::wait) {
         Err(SendError::Refused { refusal: Refusal::NotPermitted, .. }) => NO.to_owned(),
         Err(SendError::Refused { refusal, .. }) => format!("{refusal:?}"),
@@ -111,7 +110,11 @@ fn native(keys: &[Options], record: LogIndex) -> Result<usize, Problem> {
             [NO, "()", NO, NO, "()", NO],
         ),
         ("result", &|_, key| result_for_secret(key), [NO, NO, NO, NO, "NotWaiting", NO]),
-        ("receipt", &|c, _| shown(c.wait_received(&[record], Duration::ZERO)), [NO, "1", "1", NO, "1", "1"]),
+        (
+            "receipt",
+            &|c, _| shown(c.wait_settled(&[record], Duration::ZERO).map(|settled| settled.missing)),
+            [NO, "1", "1", NO, "1", "1"],
+        ),
         ("public key", &|c, _| shown(c.seals(&["camera-1".to_owned()]).map(drop)), [NO, "()", "()", "()", "()", "()"]),
         // The refusal is the same for a name that nobody has.
         ("nobody", &|c, _| shown(c.seals(&["nobody".to_owned()]).map(drop)), [NO, NO, NO, "()", "()", NO]),

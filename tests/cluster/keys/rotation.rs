@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use client::{MemorySource, Sender};
+use client::{Image, MemorySource, Sender};
 use cluster::ledger::{bytes_of, receive_some};
 use cluster::{Ledger, Problem, problem};
 use proto::grants::Grant;
@@ -63,7 +63,9 @@ fn submit(sender: &Sender, ledger: &Mutex<Ledger>, number: usize) -> Result<Flyi
     let (name, bytes) = (format!("{number}.png"), bytes_of(number as u64, 100 + number * 7919 % 60_000));
     let receivers = ["gallery".to_owned()];
     let place = ledger.lock().unwrap_or_else(PoisonError::into_inner).begin(&name, &receivers, bytes.clone());
-    let pending = sender.submit(Arc::new(MemorySource(bytes)), &name, &receivers).map_err(problem("submit"))?;
+    let pending = sender
+        .start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers))
+        .map_err(problem("submit"))?;
     Ok((place, pending))
 }
 

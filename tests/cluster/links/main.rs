@@ -17,7 +17,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use client::{Client, MemorySource, PendingImage, Routing, Sender, find_link};
+use client::{Client, Image, MemorySource, PendingImage, Routing, Sender, find_link};
 use cluster::ledger::{Findings, bytes_of, receive_some};
 use cluster::random::Random;
 use cluster::runner::{Completion, Runner, trial};
@@ -155,7 +155,9 @@ fn send(
         let length = if count % 40 == 39 { 3 << 20 } else { 100 + count * 7919 % 120_000 };
         let (name, bytes) = (format!("{from}-{count}"), bytes_of((from * 1_000_000 + count) as u64, length));
         let number = lock(ledger).begin(&name, &keys, bytes.clone());
-        let pending = sender.submit(Arc::new(MemorySource(bytes)), &name, &receivers).map_err(problem("submit"))?;
+        let pending = sender
+            .start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to(&receivers))
+            .map_err(problem("submit"))?;
         flying.push((number, pending));
         count += 1;
         if flying.len() >= IN_FLIGHT {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use client::{Client, MemorySource, Options, PendingImage, Receipt, Routing, Sender};
+use client::{Client, Image, MemorySource, Options, PendingImage, Receipt, Routing, Sender};
 use images::Photograph;
 use live::LiveInbox;
 use local::{Cluster, Ledger, Problem, Received, Setup};
@@ -311,7 +311,9 @@ fn submit(
     let receivers = Vec::from_iter(RECEIVERS.iter().chain(pools).map(|name| (*name).to_owned()));
     let number = ledger.begin(name, &receivers, bytes.clone());
     let source = Arc::new(MemorySource(bytes.clone()));
-    let pending = sender.submit(source, name, &receivers).map_err(local::problem(format!("sending {name}")))?;
+    let pending = sender
+        .start(Image::new(source).named(name).to(&receivers))
+        .map_err(local::problem(format!("sending {name}")))?;
     Ok(Flying { photograph, number, pending })
 }
 

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use anyhow::Result;
-use client::{Client, Fault, Inbox, MemorySource, Options, Rules, Sender, Worker};
+use client::{Client, Fault, Image, Inbox, MemorySource, Options, Rules, Sender, Worker};
 
 use super::tally::Tally;
 use super::turn::{Camera, Endpoint, Turn, WAIT_MAX};
@@ -29,7 +29,7 @@ pub(super) fn connect(turn: &Rc<Turn>) -> Result<Vec<Camera>> {
         let sender = Sender::connect(options(camera), &format!("camera-{number}-{}", camera.queue))?;
         let receivers = [camera.queue.clone()];
         cameras.push(turn.camera(number, async move |id, image| {
-            let pending = sender.submit(Arc::new(MemorySource(Arc::new(image))), &format!("{id}.img"), &receivers)?;
+            let pending = sender.start(Image::from_bytes(image, &format!("{id}.img")).to(&receivers))?;
             Ok(async move { Ok(pending.await.map(drop)?) })
         }));
     }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use client::{Client, MemorySource, Options, Query, SendError, Sender};
+use client::{Client, Image, MemorySource, Options, Query, SendError, Sender};
 use hdrhistogram::Histogram;
 use proto::error::Refusal;
 
@@ -65,7 +65,10 @@ impl Traffic {
         let sender = Sender::connect(self.options.clone(), "bench").map_err(failed("connect"))?;
         self.send_all(&mut |number, to| {
             let source = Arc::new(MemorySource(Arc::new(self.images.get(number).to_vec())));
-            match sender.submit(source, &number.to_string(), &[to.to_owned()]).and_then(|pending| pending.wait()) {
+            match sender
+                .start(Image::new(source).named(&number.to_string()).to([to]))
+                .and_then(|pending| pending.wait())
+            {
                 Ok(_) => Ok(Ok(())),
                 Err(SendError::Refused { refusal: Refusal::NoSpace, text, .. }) => Ok(Err(text)),
                 Err(error) => Err(format!("image {number}: {error}")),

@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{ClientError, Inbox, MemorySource, Sender};
+use client::{ClientError, Image, Inbox, MemorySource, Sender};
 use hdrhistogram::Histogram;
 use proto::checksum::crc64;
 use proto::ids::InboxSeq;
@@ -52,7 +52,8 @@ pub fn delivery_and_event_ms(testbed: &Testbed, load: &Workload) -> Result<[Turn
     let due = |number: u64| start + Duration::from_secs_f64(number as f64 / RATE);
     let submit = |number: u64| {
         thread::sleep(due(number).saturating_duration_since(Instant::now()));
-        sender.submit(Arc::new(MemorySource(load.image.clone())), &format!("0.{number}"), &[RECEIVER.to_owned()])
+        sender
+            .start(Image::new(Arc::new(MemorySource(load.image.clone()))).named(&format!("0.{number}")).to([RECEIVER]))
     };
     let send = || (0..count).map(submit).collect::<Vec<_>>().into_iter().try_for_each(|sent| sent?.wait().map(drop));
     let checksum = format!("{:016x}", crc64(&load.image));

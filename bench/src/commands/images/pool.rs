@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{MemorySource, Options, Sender};
+use client::{Image, MemorySource, Options, Sender};
 use cluster::Shape;
 use serde_json::json;
 
@@ -97,7 +97,7 @@ impl Turn<'_> {
                 let (number, content) = (sent.len(), self.contents[sent.len() % self.contents.len()].clone());
                 sent.push(Some(Instant::now()));
                 sender
-                    .submit(Arc::new(MemorySource(content)), &number.to_string(), &receivers)
+                    .start(Image::new(Arc::new(MemorySource(content))).named(&number.to_string()).to(&receivers))
                     .map_err(failed("sending"))?;
                 open += 1;
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Client, Inbox, MemorySource, Receipt, Routing, Sender};
+use client::{Client, Image, Inbox, MemorySource, Receipt, Routing, Sender};
 use cluster::http::{self, Answer};
 use cluster::keyring::token_in;
 use cluster::wait::poll;
@@ -36,7 +36,9 @@ pub fn send(
         let number = pictures::make(&mut ledger, length, &receivers);
         let sent = &ledger.sent()[number];
         let source = Arc::new(MemorySource(sent.bytes.clone()));
-        flying.push(sender.submit(source, &sent.name, &[to.to_owned()]).map_err(problem(format!("sending to {to}")))?);
+        flying.push(
+            sender.start(Image::new(source).named(&sent.name).to([to])).map_err(problem(format!("sending to {to}")))?,
+        );
     }
     for (number, pending) in flying.into_iter().enumerate() {
         let receipt = pending.wait().map_err(problem(format!("sending to {to}")))?;

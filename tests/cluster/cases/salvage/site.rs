@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use client::{Description, Details, Forward, FoundImage, MemorySource, Query, Routing, Sender};
+use client::{Description, Details, Forward, FoundImage, Image, MemorySource, Query, Routing, Sender};
 pub use cluster::files::files;
 use cluster::random::Random;
 use cluster::{Cluster, Setup, json_lines};
@@ -185,7 +185,7 @@ pub fn send_as(sender: &Sender, path: &str, receivers: &[&str], bytes: &[u8]) {
     let details = Details::default().with_modified_ns(MODIFIED_NS).with_path(path).unwrap();
     let description = Description::new("", details.with_label("of", path).unwrap()).unwrap();
     let source = Arc::new(MemorySource(Arc::new(bytes.to_vec())));
-    sender.submit_described(source, &description, &names(receivers)).unwrap().wait().unwrap();
+    sender.start(Image::new(source).description(description.clone()).to(names(receivers))).unwrap().wait().unwrap();
 }
 
 pub fn salvage(directories: &[PathBuf], more: &[&str]) -> Ran {

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::symlink;
 
-use client::{Routing, Sender};
+use client::{Image, Routing, Sender};
 use cluster::Setup;
 use proto::checksum::{crc32, crc64};
 
@@ -287,7 +287,7 @@ fn sender_tidies_only_its_own_files_among_kept_images() {
     let mut options = ground.0.options(Routing::Any, PATIENCE);
     options.idempotency_key = Some("key".to_owned());
     options.seals.kept = Some(ground.path("in"));
-    Sender::connect(options, "camera").unwrap().send_bytes(vec![1], "b.jpg", &["archive".to_owned()]).unwrap();
+    Sender::connect(options, "camera").unwrap().send(Image::from_bytes(vec![1], "b.jpg").to(["archive"])).unwrap();
     assert!(ground.path("in/a.jpg").exists() && !ground.left("in").contains(&own));
 }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use client::{Inbox, MemorySource, Options, Routing, Sender};
+use client::{Image, Inbox, MemorySource, Options, Routing, Sender};
 use cluster::ledger::{Findings, bytes_of};
 use cluster::random::Random;
 use cluster::{Cluster, Ledger, Problem, Received, problem};
@@ -194,7 +194,7 @@ impl Shared {
                 let length_max = if random.percent(2) { 2_500_000 } else { 30_000 };
                 let bytes = bytes_of(random.number(), random.between(1, length_max) as usize);
                 let number = self.begin(&name, camera, bytes.clone());
-                let pending = sender.submit(Arc::new(MemorySource(bytes)), &name, &[ROUTE.to_owned()]);
+                let pending = sender.start(Image::new(Arc::new(MemorySource(bytes))).named(&name).to([ROUTE]));
                 flying.push((number, pending.map_err(problem(&name))?));
             }
             for (number, pending) in flying {

@@ -4,13 +4,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use client::{Client, Options, Routing, Sender};
+use client::{Client, Image, Options, Routing, Sender};
 use cluster::Process;
 use cluster::keyring::token_in;
 use serde_json::{Value, json};
 
 use super::site::{Site, until};
-use crate::setup::{HELIO, PATIENCE, names};
+use crate::setup::{HELIO, PATIENCE};
 
 /// Three nodes with keys, and the pool `detect`.
 fn site() -> Site {
@@ -30,7 +30,7 @@ fn start(site: &Site, log: &str, words: &[&str]) -> Process {
 
 fn send(site: &Site, images: usize) {
     let sender = Sender::connect(options(site), "camera").unwrap();
-    (0..images).for_each(|_| _ = sender.send_bytes(b"cat".to_vec(), "cat.png", &names(&["detect"])).unwrap());
+    (0..images).for_each(|_| _ = sender.send(Image::from_bytes(b"cat".to_vec(), "cat.png").to(["detect"])).unwrap());
 }
 
 /// The status and the body, at a node and with a client's key.
@@ -74,7 +74,7 @@ fn with_camera(options: Options, checks: impl FnOnce()) {
         scope.spawn(|| {
             let sender = Sender::connect(options, "camera").unwrap();
             while !is_over.load(Ordering::Acquire) {
-                sender.send_bytes(b"cat".to_vec(), "cat.png", &names(&["detect"])).unwrap();
+                sender.send(Image::from_bytes(b"cat".to_vec(), "cat.png").to(["detect"])).unwrap();
                 thread::sleep(Duration::from_millis(100));
             }
         });

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::ValueEnum;
-use client::{Client, ClientError, Description, ImageSource, Options, Route, Rules, Sender};
+use client::{Client, ClientError, Description, Image, ImageSource, Options, Route, Rules, Sender};
 use proto::error::Refusal;
 use proto::ids::{ClusterId, Fingerprint, InboxSeq};
 use proto::inboxes::InboxStatus;
@@ -157,10 +157,12 @@ impl<'a> Transfer<'a> {
             }
         }
         let receivers = [self.source.name.clone()];
-        let pending = match self.target.seal.is_empty() || self.old.has_sealed && is_sealed(&*bytes) {
-            true => sender.submit_known_described(bytes, image.fingerprint, &image.description, &receivers),
-            false => sender.submit_described(bytes, &image.description, &receivers),
-        };
+        let is_sent_as_it_is = self.target.seal.is_empty() || self.old.has_sealed && is_sealed(&*bytes);
+        let mut outgoing = Image::new(bytes).description(image.description.clone()).to(receivers);
+        if is_sent_as_it_is {
+            outgoing = outgoing.fingerprint(image.fingerprint);
+        }
+        let pending = sender.start(outgoing);
         pending.and_then(|pending| pending.wait()).map_err(|error| send_failure(&error))?;
         self.journal.finish(label)?;
         self.route = route_of(&mut self.client, &self.source.name)?;

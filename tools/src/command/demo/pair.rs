@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use client::{Client, MemorySource, PendingImage, Routing, Sender, find_link};
+use client::{Client, Image, MemorySource, PendingImage, Routing, Sender, find_link};
 use local::{Cluster, Ledger, Problem};
 use proto::links::LinkAction;
 use serde_json::json;
@@ -48,7 +48,7 @@ pub fn run(
     let mut submit = |photographs: &[Photograph], flying: &mut Vec<(usize, PendingImage)>| {
         for Photograph { name, bytes } in photographs {
             let number = ledger.begin(name, &[GALLERY.to_owned(), ARCHIVE.to_owned()], bytes.clone());
-            let pending = sender.submit(Arc::new(MemorySource(bytes.clone())), name, &receivers);
+            let pending = sender.start(Image::new(Arc::new(MemorySource(bytes.clone()))).named(name).to(&receivers));
             flying.push((number, pending.map_err(local::problem(format!("sending {name}")))?));
         }
         Ok::<(), Problem>(())

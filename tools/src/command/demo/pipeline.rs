@@ -12,7 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use client::{Client, Description, Details, Fault, Job, MemorySource, Options, RouteRule, Rules, Sender, Worker};
+use client::{
+    Client, Description, Details, Fault, Image, Job, MemorySource, Options, RouteRule, Rules, Sender, Worker,
+};
 use local::{Problem, problem};
 
 use super::images::Photograph;
@@ -90,7 +92,7 @@ fn photograph(options: &Options, all: &[Photograph], taken: &mut u64, is_over: &
         let details = Details::default().with_path(&format!("{}/{name}", CAMERAS[camera]));
         let description = details.and_then(|details| Description::new(&name, details.with_label("line", &line)?));
         let (source, description) = (Arc::new(MemorySource(file)), description.map_err(problem("camera"))?);
-        let pending = senders[camera].submit_described(source, &description, &[LINE.to_owned()]);
+        let pending = senders[camera].start(Image::new(source).description(description.clone()).to([LINE]));
         pending.and_then(|pending| pending.wait()).map_err(problem("camera"))?;
         thread::sleep(Duration::from_millis(if *taken < FIRST_IMAGES { 0 } else { dice % PAUSE_MS_MAX }));
     }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use client::{Client, KeySource, MemorySource, Options, Sender};
+use client::{Client, Image, KeySource, MemorySource, Options, Sender};
 
 use super::python::{Acceptance, Python};
 use crate::commands::scaling::case::{Case, Destination, Language};
@@ -146,7 +146,9 @@ impl<'a> Traffic<'a> {
         let receivers = [queue.name.clone()];
         self.send(queue, |count| {
             let source = Arc::new(MemorySource(self.load.image.clone()));
-            let pending = sender.submit(source, &format!("{number}.{count}"), &receivers).map_err(failed(&name))?;
+            let pending = sender
+                .start(Image::new(source).named(&format!("{number}.{count}")).to(&receivers))
+                .map_err(failed(&name))?;
             Ok(Box::new(|| pending.wait().map(drop).map_err(failed(&name))))
         })
     }

@@ -24,15 +24,6 @@ use crate::shell::transport::options::Options;
 use crate::shell::transport::requests::{Reply, Requests};
 use crate::shell::transport::runtime::Runtime;
 
-/// What a node says about itself, and the certificate that it showed.
-#[derive(Debug)]
-pub struct Look {
-    /// Its state.
-    pub status: NodeStatus,
-    /// Only over an encrypted connection.
-    pub certificate: Option<Vec<u8>>,
-}
-
 /// What has become of an accepted image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settled {
@@ -42,26 +33,14 @@ pub struct Settled {
     pub deleted: u32,
 }
 
-/// Asks the node at `address` for its status, without trying again. See `look_at`.
+/// Asks the node at `address` for its status, without trying again. See `report_of`.
 pub fn status_of(
     address: &str,
     key: Option<&KeySource>,
     cluster: ClusterId,
     timeout: Duration,
 ) -> Result<NodeStatus, ClientError> {
-    look_at(address, key, cluster, timeout).map(|look| look.status)
-}
-
-/// Asks the node at `address` for its status, without trying again. Connecting, the handshake and the answer may take
-/// `timeout` each.
-pub fn look_at(
-    address: &str,
-    key: Option<&KeySource>,
-    cluster: ClusterId,
-    timeout: Duration,
-) -> Result<Look, ClientError> {
-    report_of(address, key, cluster, timeout)
-        .map(|report| Look { status: report.status, certificate: report.certificate })
+    report_of(address, key, cluster, timeout).map(|report| report.status)
 }
 
 /// Registers names, and asks nodes for their status and about inboxes. Each call repeats its question, at other nodes
@@ -373,11 +352,6 @@ impl AsyncClient {
     /// Waits until all receivers of an image have acknowledged it, at most for `timeout`, and returns how many have
     /// not. Receivers that were unregistered, or whose copy was dropped, do not count. `records` are those of the
     /// image's `Receipt`.
-    pub async fn wait_received(&mut self, records: &[LogIndex], timeout: Duration) -> Result<u32, ClientError> {
-        Ok(self.wait_settled(records, timeout).await?.missing)
-    }
-
-    /// As `wait_received`, and also tells for how many receivers the image was deleted instead.
     pub async fn wait_settled(&mut self, records: &[LogIndex], timeout: Duration) -> Result<Settled, ClientError> {
         let until = Instant::now().checked_add(timeout);
         loop {

@@ -74,7 +74,7 @@ impl Image {
 
     /// These bytes, under a file name.
     pub fn from_bytes(bytes: Vec<u8>, name: &str) -> Image {
-        Image::new(Arc::new(MemorySource(Arc::new(bytes)))).description(Description::named(name))
+        Image::new(Arc::new(MemorySource(Arc::new(bytes)))).named(name)
     }
 
     /// A file, under its own name.
@@ -86,7 +86,7 @@ impl Image {
         if path.file_name().is_some_and(|name| *name != *hint) {
             tracing::warn!(?path, ?hint, "the file's name is not UTF-8, so it is sent under another");
         }
-        Ok(Image::new(Arc::new(source)).description(Description::named(&hint)))
+        Ok(Image::new(Arc::new(source)).named(&hint))
     }
 
     /// An image of a pool as its own result, with a new `description`. No bytes are sent or stored, so its receivers must have the pool's
@@ -100,6 +100,11 @@ impl Image {
     pub fn to(mut self, receivers: impl IntoIterator<Item = impl Into<String>>) -> Image {
         self.receivers.extend(receivers.into_iter().map(Into::into));
         self
+    }
+
+    /// A `description` that has only this file name.
+    pub fn named(self, name: &str) -> Image {
+        self.description(Description::named(name))
     }
 
     /// Its name, path, time, type and labels.

@@ -7,7 +7,6 @@ mod choosing;
 mod driver;
 mod pending;
 mod shared;
-mod shortcuts;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -146,7 +145,13 @@ impl AsyncSender {
 
     /// Sends an image, and waits until it is accepted.
     pub async fn send(&self, image: Image) -> Result<Receipt, SendError> {
-        self.send_and(image, |pending| pending).await
+        match self.start(image.clone()).await?.await {
+            // A receiver got another key since this sender asked. What was refused never arrives.
+            Err(SendError::Refused { refusal: Refusal::WrongSeal, .. }) if image.may_be_sealed_anew() => {
+                self.start(image).await?.await
+            }
+            outcome => outcome,
+        }
     }
 
     /// As `send`, but returns once it has read the image for its checksum, so that many can be under way. They are accepted in the
@@ -290,19 +295,6 @@ impl AsyncSender {
         self.shared.take_room().await?;
         self.command(Command::OpenKey(self.next_key(), secret, tell))?;
         Ok(PendingKey { secret, answer })
-    }
-
-    async fn send_and<F>(&self, image: Image, mut wait: impl FnMut(PendingImage) -> F) -> Result<Receipt, SendError>
-    where
-        F: Future<Output = Result<Receipt, SendError>>,
-    {
-        match wait(self.start(image.clone()).await?).await {
-            // A receiver got another key since this sender asked. What was refused never arrives.
-            Err(SendError::Refused { refusal: Refusal::WrongSeal, .. }) if image.may_be_sealed_anew() => {
-                wait(self.start(image).await?).await
-            }
-            outcome => outcome,
-        }
     }
 
     async fn hand_over(&self, image: Image, numbering: Numbering) -> Result<PendingImage, SendError> {

@@ -22,11 +22,7 @@ impl AsyncWorker {
     }
 
     /// As `take`, with the care of `run`: the job has a `Shift`, and there is none after a stop, or while this worker slows down.
-    pub async fn next_job(&mut self, timeout: Duration) -> Result<Option<Job>, ClientError> {
-        Ok(self.pursue(Goal::Job(timeout)).await?.pop())
-    }
-
-    /// As `next_job`, and further images are fetched meanwhile. End each job before the next call, and `settle` after the last.
+    /// Further images are fetched meanwhile. End each job before the next call, and `settle` after the last.
     pub async fn next_ahead(&mut self, timeout: Duration, on_end: OnEnd<'_>) -> Result<Option<Job>, SendError> {
         self.runtime.yield_now().await;
         Ok(self.pursue_confirming(Goal::JobAhead(timeout), on_end).await?.pop())

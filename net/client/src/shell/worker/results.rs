@@ -1,7 +1,5 @@
 //! Sends a job's outcome, however long its receivers or the cluster make it wait.
 
-use std::sync::Arc;
-
 use client_macros::blocking;
 use proto::error::Refusal;
 use proto::reasons::Reason;
@@ -12,7 +10,6 @@ use super::{AsyncWorker, Ending, Fault, Job, Results, Worker};
 use crate::error::{ClientError, SendError};
 use crate::session::SessionFailure;
 use crate::shell::sending::sender::{AsyncSender, PendingImage};
-use crate::shell::sending::source::ImageSource;
 use crate::worker::{Activity, End};
 
 #[blocking(Worker)]
@@ -30,11 +27,6 @@ impl AsyncWorker {
     /// The largest result that the cluster takes; 0 if results have no receivers.
     pub fn result_bytes_max(&self) -> u64 {
         self.results.as_ref().map_or(0, |results| results.sender.image_bytes_max())
-    }
-
-    /// As `finish`, with only a result.
-    pub async fn send_result(&mut self, job: &Job, result: Arc<dyn ImageSource>) -> Result<Ending, SendError> {
-        self.finish(job, Outcome::result_from(result)).await
     }
 
     /// Sends the outputs. Then it sends the result and finishes the image, in one commit. They have the image's id in `INPUT_LABEL`, and

@@ -19,7 +19,7 @@ pub struct Receipt {
     pub fingerprint: Fingerprint,
     /// The log record that made it accepted; the last one if there were several.
     pub index: LogIndex,
-    /// All of them, ascending: one for each server that delivers it. For `Client::wait_received`.
+    /// All of them, ascending: one for each server that delivers it. For `Client::wait_settled`.
     pub records: Vec<LogIndex>,
     /// Who has the bytes.
     pub holders: Vec<Holder>,
