@@ -52,7 +52,7 @@ use crate::shared::door::Door;
 pub use crate::shared::door::{Metrics, Report};
 use crate::shared::limits::{PASSED_MAX, RESTOCK_PAUSE, SILENCE};
 use crate::shared::offload::offload;
-use crate::shared::problem::Problem;
+use crate::shared::problem::{Problem, Reason};
 pub use crate::shared::relay::MARK as RELAY_MARK;
 use crate::shared::room::Room;
 pub use crate::shared::sizes::Sizes;
@@ -313,14 +313,14 @@ fn guarded(s3: Router, guard: Arc<Guard>, readiness: Arc<Readiness>, has_keys: b
 
 fn routes(apis: OpenApiRouter<Arc<Door>>, door: Arc<Door>, guard: Arc<Guard>, readiness: Arc<Readiness>) -> Router {
     openapi::finish(apis.merge(probes::routes().with_state(readiness.clone())))
-        // Released modules know these two answers by their first words.
+        // The modules of 0.6.0 know these two answers by their first words.
         .fallback(|| async {
             Problem::new(StatusCode::NOT_FOUND, "there is nothing here; see docs/http.md")
-                .with_member("reason", "no_such_route")
+                .with_reason(Reason::NoSuchRoute)
         })
         .method_not_allowed_fallback(|| async {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "this resource does not know that method")
-                .with_member("reason", "no_such_route")
+                .with_reason(Reason::NoSuchRoute)
         })
         // `send` counts by itself, against the cluster's limit.
         .layer(DefaultBodyLimit::disable())

@@ -7,6 +7,7 @@ mod https;
 mod load;
 mod pages;
 mod probes;
+mod reasons;
 mod site;
 mod waits;
 mod workers;

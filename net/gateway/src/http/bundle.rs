@@ -18,7 +18,7 @@ use crate::http::send::Receipt;
 use crate::shared::body::content::Content;
 use crate::shared::door::Door;
 use crate::shared::limits::{BUNDLE_BYTES_MAX, BUNDLE_LIST_BYTES_MAX, MEMORY_BYTES_MAX};
-use crate::shared::problem::{Notes, Problem};
+use crate::shared::problem::{Notes, Problem, Reason};
 use crate::shared::room::Room;
 use crate::shared::spool::{InMemory, Spool, Spooled};
 
@@ -50,6 +50,10 @@ pub enum Answer {
     Refused {
         status: u16,
         detail: String,
+        /// As in a Problem.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[schema(value_type = Option<String>, nullable = false)]
+        reason: Option<Reason>,
     },
 }
 
@@ -57,7 +61,11 @@ impl From<Result<Receipt, Problem>> for Answer {
     fn from(outcome: Result<Receipt, Problem>) -> Answer {
         match outcome {
             Ok(receipt) => Answer::Accepted { status: StatusCode::CREATED.as_u16(), receipt },
-            Err(problem) => Answer::Refused { status: problem.status.as_u16(), detail: problem.detail().to_owned() },
+            Err(problem) => Answer::Refused {
+                status: problem.status.as_u16(),
+                detail: problem.detail().to_owned(),
+                reason: problem.reason(),
+            },
         }
     }
 }

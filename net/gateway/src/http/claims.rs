@@ -23,7 +23,7 @@ use client::{AsyncInboxClaim, ClientError};
 use futures_lite::{Stream, StreamExt, stream};
 use proto::ids::{InboxId, InboxSeq};
 use proto::inboxes::InboxStatus;
-use serde_json::json;
+use serde_json::{Value, json};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -32,7 +32,7 @@ use crate::shared::callers::{self, Caller};
 use crate::shared::door::{Door, Shared};
 use crate::shared::limits::CLAIM_GAP;
 use crate::shared::openapi::Name;
-use crate::shared::problem::{Path, Problem, Query};
+use crate::shared::problem::{Path, Problem, Query, Reason};
 use crate::shared::viewer::{Meant, Viewer};
 
 /// How often a claim is confirmed. The modules begin no image when two confirmations are missing.
@@ -48,7 +48,7 @@ enum News {
     Held,
     Filled(Fill),
     Superseded,
-    Lost(String),
+    Lost { detail: String, reason: Option<Reason> },
 }
 
 /// What an inbox has.
@@ -68,7 +68,8 @@ impl Fill {
 ///
 /// Ends the receiver before it, also `helio inbox`, and lasts until the connection is closed. The event `held` comes each second
 /// and when images arrive, with `inbox`, the number that is `waiting`, and the `last` place. The stream ends with `superseded`
-/// when a newer receiver takes over: stop then. After `lost`, any other end, or a silence of 10 s, claim again.
+/// when a newer receiver takes over: stop then. After `lost`, any other end, or a silence of 10 s, claim again. Both ends
+/// have a `detail`, and `lost` may have a `reason`, as a Problem does.
 #[utoipa::path(
     post, path = "/v1/inboxes/{name}/claim", tag = "images",
     params(
@@ -115,14 +116,14 @@ fn events(
         let (id, superseded) = (id.clone(), superseded.clone());
         async move {
             let (mut news, mut fill, mut is_held) = state?;
-            let end =
-                |name, detail| Some((Event::default().event(name).data(json!({ "detail": detail }).to_string()), None));
+            let end = |name, facts: Value| Some((Event::default().event(name).data(facts.to_string()), None));
             loop {
                 match news.next().await? {
                     News::Held => is_held = true,
                     News::Filled(now) => fill = now,
-                    News::Superseded => return end("superseded", superseded),
-                    News::Lost(detail) => return end("lost", detail),
+                    News::Superseded => return end("superseded", json!({ "detail": superseded })),
+                    News::Lost { detail, reason: None } => return end("lost", json!({ "detail": detail })),
+                    News::Lost { detail, reason } => return end("lost", json!({ "detail": detail, "reason": reason })),
                 }
                 if is_held {
                     let facts = json!({ "inbox": id, "waiting": fill.waiting, "last": fill.last.0 });
@@ -158,9 +159,12 @@ impl Holder {
         stream::unfold(self, |mut holder| async move {
             let news = match holder.hold().await {
                 Ok(true) => News::Held,
-                Ok(false) => News::Lost("the server of this inbox has changed or failed; claim it again".to_owned()),
+                Ok(false) => News::Lost {
+                    detail: "the server of this inbox has changed or failed; claim it again".to_owned(),
+                    reason: None,
+                },
                 Err(ClientError::Session(SessionFailure::Superseded { .. })) => News::Superseded,
-                Err(error) => News::Lost(error.to_string()),
+                Err(error) => News::Lost { detail: error.to_string(), reason: Reason::from_error(&error) },
             };
             Some((news, holder))
         })

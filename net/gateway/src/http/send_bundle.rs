@@ -155,8 +155,7 @@ async fn collect(mut started: mpsc::Receiver<Result<Started, Problem>>) -> Vec<A
                     "a later image was sent under this key, so the outcome of this one is forgotten",
                 )),
                 Ok(Err(error @ SendError::Refused { refusal: Refusal::SessionUnknown | Refusal::Withdrawn, .. })) => {
-                    Err(Problem::new(StatusCode::CONFLICT, error)
-                        .within("the image has not arrived; send it under a new key"))
+                    Err(Problem::needs_new_key(error))
                 }
                 Ok(Err(error @ SendError::Refused { .. })) => Err(error.into()),
                 _ => break,

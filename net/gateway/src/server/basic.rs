@@ -56,7 +56,7 @@ fn replace_password(request: &mut Request, has_keys: bool) -> Result<(), Problem
         }
         _ => {
             let text = "the password is the token of a key file from `helio keys client`, and the user can be any";
-            Err(Problem::new(StatusCode::UNAUTHORIZED, text))
+            Err(Problem::unauthorized(text))
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::server::https::Certificates;
 use crate::server::probes;
 use crate::shared::domains::{Domains, name_of};
 use crate::shared::limits::PREFLIGHT_AGE;
-use crate::shared::problem::Problem;
+use crate::shared::problem::{Problem, Reason};
 
 /// Headers of answers that pages of other sites may read.
 const SHOWN: &[&str] = &[
@@ -113,10 +113,11 @@ impl Guard {
         // A proxy sends the name of its group of servers. Only the local network can lead a browser here under such a name.
         let is_upstream = !name.is_empty() && !name.contains('.') && (is_old || self.has_keys);
         if !is_upstream && !self.knows(&name) && !self.domains.contains(host) {
-            return refused(format!(
+            let text = format!(
                 "requests for the host {host:?} are refused: allow it with --http-names, or use the address. With keys, put \
                  it into this node's certificate: `helio keys node --hosts`"
-            ));
+            );
+            return Err(Problem::new(StatusCode::FORBIDDEN, text).with_reason(Reason::UnknownHost));
         }
         let Some(origin) = text(headers, "origin") else { return Ok(Asker::Own) };
         let (scheme, site) = origin.split_once("://").unwrap_or_default();

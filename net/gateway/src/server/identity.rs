@@ -13,7 +13,7 @@ use client::shell::OwnNode;
 use proto::error::Refusal;
 
 use crate::server::probes::{self, Identity, Readiness};
-use crate::shared::problem::Problem;
+use crate::shared::problem::{Problem, Reason};
 use crate::shared::refusals::Cause;
 
 const CLUSTER: HeaderName = HeaderName::from_static("heliograph-cluster");
@@ -43,7 +43,7 @@ fn refusal(meant: &HeaderValue, identity: Identity) -> Option<Response> {
             let text = format!(
                 "this node belongs to cluster {cluster}, and Heliograph-Cluster names another one: try another node"
             );
-            let problem = Problem::new(StatusCode::PRECONDITION_FAILED, text).with_member("reason", "wrong_cluster");
+            let problem = Problem::new(StatusCode::PRECONDITION_FAILED, text).with_reason(Reason::WrongCluster);
             let mut response = problem.into_response();
             // By its status alone, it would count as a bad request.
             response.extensions_mut().remove::<Cause>();

@@ -139,7 +139,7 @@ impl Callers {
             (None, _) => Ok(None),
             (Some(_), Some(token)) if token.len() != 2 * TOKEN_BYTES => {
                 let text = "a token has 64 hex digits: copy it from a key file of `helio keys client`";
-                Err(Problem::new(StatusCode::UNAUTHORIZED, text))
+                Err(Problem::unauthorized(text))
             }
             (Some(key), Some(token)) => {
                 // That says nothing about the token: the file may be half written.
@@ -151,7 +151,7 @@ impl Callers {
             (Some(_), None) => {
                 let text = "this cluster admits only clients with a key: send `Authorization: Bearer TOKEN`, with the token of \
                             a key file from `helio keys client`";
-                Err(Problem::new(StatusCode::UNAUTHORIZED, text))
+                Err(Problem::unauthorized(text))
             }
         }
     }
@@ -408,7 +408,7 @@ pub fn token(headers: &HeaderMap) -> Result<Option<String>, Problem> {
         Some(token) => Ok(Some(token)),
         None => {
             let text = "expected the header `Authorization: Bearer TOKEN`, with the token of a key file from `helio keys client`";
-            Err(Problem::new(StatusCode::UNAUTHORIZED, text))
+            Err(Problem::unauthorized(text))
         }
     }
 }

@@ -79,7 +79,11 @@ schemas! {
             },
             "reason": {
                 "type": "string",
-                "description": "A code for some problems: `unrouted`, `wrong_cluster`, or `no_such_route` for an unknown endpoint.",
+                "description": "A code for some problems. `unrouted`: no rule of the route takes the image. \
+                    `no_such_route`: there is no such endpoint or method. `forgotten`: the cluster does not know the \
+                    idempotency key that the request continues. `unknown_key`: the token is missing, malformed, or \
+                    unknown to this cluster. `unknown_receiver`: the name is not registered. `unknown_host`: this \
+                    gateway does not answer to the host name. `wrong_cluster`: Heliograph-Cluster names another cluster.",
             },
             "is_unrouted": { "type": "boolean", "description": "With 422: a route has refused the image." },
             "idempotency_key": { "type": "string", "description": "With this key, that form may be sent again." },

@@ -1,6 +1,7 @@
 //! Errors as `application/problem+json` (RFC 9457): what is wrong, and what to do.
 
 mod notes;
+mod reason;
 
 use axum::extract::FromRequestParts;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -15,16 +16,15 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 pub use self::notes::{Notes, quoted};
+pub use self::reason::Reason;
 use crate::shared::refusals::{Cause, Counting};
-
-/// The member that tells a route's refusal from the other reasons for 422.
-const UNROUTED: &str = "is_unrouted";
 
 /// An answer that says what is wrong.
 #[derive(Clone, Debug)]
 pub struct Problem {
     pub status: StatusCode,
     detail: String,
+    reason: Option<Reason>,
     members: Vec<(&'static str, Value)>,
     headers: Vec<(HeaderName, &'static str)>,
     counting: Counting,
@@ -36,6 +36,7 @@ impl Problem {
         Problem {
             status,
             detail: detail.to_string(),
+            reason: None,
             members: Vec::new(),
             headers: Vec::new(),
             counting: Counting::IfSending,
@@ -45,6 +46,23 @@ impl Problem {
     /// The request makes no sense.
     pub fn bad(detail: impl ToString) -> Problem {
         Problem::new(StatusCode::BAD_REQUEST, detail)
+    }
+
+    /// The request has no token, or a malformed one.
+    pub fn unauthorized(detail: impl ToString) -> Problem {
+        Problem::new(StatusCode::UNAUTHORIZED, detail).with_reason(Reason::UnknownKey)
+    }
+
+    /// The cluster has refused an image that continues an idempotency key, and will refuse it again.
+    pub fn needs_new_key(error: SendError) -> Problem {
+        let is_forgotten = matches!(error, SendError::Refused { refusal: Refusal::SessionUnknown, .. });
+        let problem =
+            Problem::new(StatusCode::CONFLICT, error).within("the image has not arrived; send it under a new key");
+        if is_forgotten { problem.with_reason(Reason::Forgotten) } else { problem }
+    }
+
+    pub fn reason(&self) -> Option<Reason> {
+        self.reason
     }
 
     pub fn detail(&self) -> &str {
@@ -59,6 +77,11 @@ impl Problem {
     pub fn within(mut self, context: &str) -> Problem {
         self.detail = format!("{context}: {}", self.detail);
         self
+    }
+
+    /// Adds the code by which programs know it.
+    pub fn with_reason(self, reason: Reason) -> Problem {
+        Problem { reason: Some(reason), ..self }
     }
 
     /// Adds a member to the document, for programs.
@@ -118,6 +141,9 @@ impl IntoResponse for Problem {
         let cause = self.cause();
         let title = self.status.canonical_reason().unwrap_or("error");
         let mut body = json!({ "title": title, "status": self.status.as_u16(), "detail": self.detail });
+        if let Some(reason) = self.reason {
+            body["reason"] = json!(reason);
+        }
         for (name, value) in self.members {
             body[name] = value;
         }
@@ -148,7 +174,7 @@ impl From<ClientError> for Problem {
             ClientError::Connection { .. } => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        Problem::new(status, error)
+        Problem { reason: Reason::from_error(&error), ..Problem::new(status, error) }
     }
 }
 
@@ -157,14 +183,15 @@ impl From<SendError> for Problem {
         match error {
             SendError::Refused { refusal, ref text, .. } if is_unrouted(refusal, text) => {
                 Problem::new(StatusCode::UNPROCESSABLE_ENTITY, error)
-                    .with_member(UNROUTED, true)
-                    .with_member("reason", "unrouted")
+                    .with_member("is_unrouted", true)
+                    .with_reason(Reason::Unrouted)
             }
-            SendError::Refused { refusal, .. } => {
+            SendError::Refused { refusal, ref text } => {
+                let reason = Reason::from_refusal(refusal, text);
                 // The client library finds these without asking a node.
                 let is_local = matches!(refusal, Refusal::ImageTooLarge | Refusal::ImageEmpty | Refusal::NameInvalid);
                 let counting = if is_local { Counting::IfSending } else { Counting::Done };
-                Problem { counting, ..Problem::new(status_of(refusal), error) }
+                Problem { reason, counting, ..Problem::new(status_of(refusal), error) }
             }
             // It may still become accepted.
             SendError::Unconfirmed { begun: true, .. } => Problem::new(

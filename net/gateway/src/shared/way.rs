@@ -262,9 +262,7 @@ fn problem_of_follower(error: SendError) -> Problem {
         ),
         // These do not come from a record, so an earlier attempt may have been accepted.
         SendError::Refused { refusal: Refusal::ImageTooLarge | Refusal::BadRequest, .. } => error.into(),
-        SendError::Refused { refusal, .. } if !refusal.is_transient() => {
-            Problem::new(StatusCode::CONFLICT, error).within("the image has not arrived; send it under a new key")
-        }
+        SendError::Refused { refusal, .. } if !refusal.is_transient() => Problem::needs_new_key(error),
         _ => error.into(),
     }
 }
