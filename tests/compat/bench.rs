@@ -10,47 +10,37 @@ fn check(steps: &str) {
 
 #[test]
 fn every_flag_is_understood() {
-    check(include_str!("238621f/bench_flags.steps"));
-    check(include_str!("981ba18/bench_flags.steps"));
-    check(include_str!("93aacb89/bench_flags.steps"));
-    check(include_str!("fb2e7839/bench_flags.steps"));
-    check(include_str!("e34648de/bench_flags.steps"));
-    check(include_str!("faaa16c1/bench_flags.steps"));
+    check(include_str!("5adb3b5a/bench/flags.steps"));
 }
 
 #[test]
-fn commands_measure() {
-    check(include_str!("238621f/bench.steps"));
+fn machine_is_measured() {
+    check(include_str!("5adb3b5a/bench/machine.steps"));
 }
 
 #[test]
-fn commands_of_the_second_release_measure() {
-    check(include_str!("981ba18/bench.steps"));
+fn commits_are_measured() {
+    check(include_str!("5adb3b5a/bench/commits.steps"));
 }
 
 #[test]
-fn commands_of_the_third_release_measure() {
-    check(include_str!("93aacb89/bench.steps"));
+fn images_are_measured() {
+    check(include_str!("5adb3b5a/bench/images.steps"));
 }
 
 #[test]
-fn commands_of_the_fourth_release_measure() {
-    check(include_str!("fb2e7839/bench.steps"));
+fn clients_are_measured() {
+    check(include_str!("5adb3b5a/bench/clients.steps"));
 }
 
 #[test]
-fn commands_of_the_fifth_release_measure() {
-    check(include_str!("e34648de/bench.steps"));
-}
-
-#[test]
-fn commands_of_the_sixth_release_measure() {
-    check(include_str!("faaa16c1/bench.steps"));
+fn scaling_is_measured() {
+    check(include_str!("5adb3b5a/bench/scaling.steps"));
 }
 
 #[test]
 fn links_are_measured() {
-    check(include_str!("238621f/bench_links.steps"));
+    check(include_str!("5adb3b5a/bench/links.steps"));
 }
 
 #[test]

@@ -1,11 +1,11 @@
-//! What worked with a release keeps working, and what it stored opens. README.md explains the files.
+//! Programs for release 0.6.0 keep working, and what any release stored opens. README.md explains the files.
 
 #![allow(clippy::unwrap_used)]
 
 mod script;
 
 // Frozen code follows neither later lints nor later formatting.
-#[allow(warnings, unused, unused_qualifications, irrefutable_let_patterns, clippy::all)]
+#[allow(warnings, unused, unused_qualifications, clippy::all)]
 #[rustfmt::skip]
 #[path = "5adb3b5a/programs.rs"]
 mod programs;
@@ -21,90 +21,83 @@ fn site() -> Site {
     Site::new(env!("CARGO_BIN_EXE_helio"))
 }
 
-fn unpacked() -> Site {
+fn read_steps(name: &str) -> String {
+    fs::read_to_string(format!("{COMPAT}/{name}.steps")).unwrap()
+}
+
+/// A site in which these files of steps have run.
+fn site_after(names: &[&str]) -> Site {
     let mut site = site();
-    site.run(include_str!("238621f/unpack.steps"));
+    for name in names {
+        println!("{name}.steps");
+        site.run(&read_steps(name));
+    }
     site
 }
 
-#[test]
-fn every_flag_is_understood() {
-    site().run(include_str!("238621f/flags.steps"));
+/// Makes a test of each row, which runs its files in one site.
+macro_rules! steps {
+    ($($test:ident: $($name:literal),+;)+) => {$(
+        #[test]
+        fn $test() {
+            crate::site_after(&[$($name),+]);
+        }
+    )+};
 }
 
-#[test]
-fn commands_send_and_receive() {
-    site().run(include_str!("238621f/commands.steps"));
+/// Commands, flags, exit codes and JSON fields.
+mod commands {
+    steps! {
+        every_flag_is_understood: "5adb3b5a/commands/flags";
+        images_are_sent_and_received: "5adb3b5a/commands/basics";
+        some_need_no_cluster: "5adb3b5a/commands/offline";
+        files_of_a_node_are_read: "5adb3b5a/commands/inspecting";
+        drives_are_verified_and_taken_back: "5adb3b5a/commands/drives";
+        nodes_keys_and_links_are_managed: "5adb3b5a/commands/cluster";
+        status_has_its_fields: "5adb3b5a/commands/status";
+        details_and_rules_are_kept: "5adb3b5a/commands/details";
+        labels_have_their_texts: "5adb3b5a/commands/labels";
+        pools_are_worked_on: "5adb3b5a/commands/pools";
+        images_are_routed_found_and_replayed: "5adb3b5a/commands/pipeline";
+        erasures_are_made_and_audited: "5adb3b5a/commands/erasing";
+        streams_are_split_into_frames: "5adb3b5a/commands/frames";
+        keys_have_their_rights: "5adb3b5a/commands/keys";
+        definitions_are_exported_and_applied: "5adb3b5a/commands/definitions";
+        archive_is_written_and_searched: "5adb3b5a/commands/archive";
+        archive_tells_stages_apart_and_is_refilled: "5adb3b5a/commands/stages";
+    }
+
+    #[test]
+    fn folders_are_watched() {
+        let mut site = crate::site().with_local_folders(&["emptied", "moved", "sent"]);
+        site.run(&crate::read_steps("5adb3b5a/commands/watching"));
+    }
 }
 
-#[test]
-fn commands_manage_nodes_keys_and_links() {
-    site().run(include_str!("238621f/cluster.steps"));
+/// The keys of `node.toml`.
+mod config {
+    steps! {
+        keys_for_nodes_are_understood: "5adb3b5a/config/nodes";
+        keys_for_gateways_are_understood: "5adb3b5a/config/gateways";
+        keys_for_machines_are_understood: "5adb3b5a/config/machines";
+    }
 }
 
-#[test]
-fn commands_without_a_cluster_work() {
-    site().run(include_str!("238621f/tools.steps"));
-}
-
-#[test]
-fn every_key_of_the_configuration_is_understood() {
-    site().run(include_str!("238621f/config.steps"));
-}
-
-#[test]
-fn every_route_answers() {
-    site().run(include_str!("238621f/http.steps"));
-}
-
-#[test]
-fn stored_cluster_delivers_every_image() {
-    unpacked().run(include_str!("238621f/stored.steps"));
-}
-
-#[test]
-fn stored_files_are_whole_until_they_are_damaged() {
-    unpacked().run(include_str!("238621f/inspect.steps"));
-}
-
-#[test]
-fn stored_sealed_image_opens_with_the_stored_key() {
-    let mut site = unpacked();
-    let keys = seal::Keys::parse(&fs::read_to_string(site.path("config/heliograph/vault.seal-key")).unwrap()).unwrap();
-    let mut picture = Vec::new();
-    let name = seal::open(&keys, &include_bytes!("238621f/stored/sealed.tar.age")[..], &mut picture).unwrap().unwrap();
-    fs::create_dir(site.path("opened")).unwrap();
-    fs::write(site.path(&format!("opened/000000000001-{name}")), picture).unwrap();
-    site.run("$ sh check opened sealed-1.png");
-}
-
-/// Kills all nodes while they give their chunk files lists, and again while they write their first pages. Then runs `stored`.
-fn kill_while_converting(mut site: Site, stored: &str) {
-    let starts: Vec<&str> = stored.lines().filter(|line| line.starts_with("& n")).take(3).collect();
-    let mut round = |steps: &str| {
-        site.run(&starts.join("\n"));
-        site.run(&format!("$ helio cluster upgraded\n    soon\n{steps}\n! n1 KILL\n! n2 KILL\n! n3 KILL"));
-    };
-    round("");
-    round(
-        "$ helio register filler; deep=filler/$(printf %0250d/ 1 2 3); mkdir -p $deep; seq 6000 | split -l 1 -a 4 - $deep\n\
-         & filler helio send -r filler --to filler\n\
-         $ until ls node?/snapshots | grep -q pages; do sleep 0.002; done",
-    );
-    round("! filler KILL\n$ helio unregister filler --yes\n    soon");
-    site.run(stored);
-}
-
-#[test]
-fn stored_cluster_of_238621f_is_whole_after_kills_while_it_converts() {
-    kill_while_converting(unpacked(), include_str!("238621f/stored.steps"));
-}
-
-#[test]
-fn stored_cluster_of_981ba18_is_whole_after_kills_while_it_converts() {
-    let mut site = site();
-    site.run(include_str!("981ba18/unpack.steps"));
-    kill_while_converting(site, include_str!("981ba18/stored.steps"));
+/// The routes of HTTP and S3.
+mod http {
+    steps! {
+        images_are_sent_and_received: "5adb3b5a/http/basics";
+        tokens_have_their_rights: "5adb3b5a/http/keys";
+        details_and_rules_are_kept: "5adb3b5a/http/details";
+        images_are_leased: "5adb3b5a/http/pools";
+        batches_are_leased: "5adb3b5a/http/batches";
+        history_is_searched_and_replayed: "5adb3b5a/http/history";
+        erasures_are_made_and_audited: "5adb3b5a/http/erasing";
+        reviews_are_undone: "5adb3b5a/http/reviews";
+        probes_and_metrics_answer: "5adb3b5a/http/monitoring";
+        s3_stores_lists_and_deletes: "5adb3b5a/s3/objects";
+        s3_takes_forms_copies_and_routes: "5adb3b5a/s3/extras";
+    }
 }
 
 mod rust {
@@ -151,243 +144,76 @@ mod rust {
     }
 }
 
-/// What 981ba18 added.
-mod second_release {
-    use super::site;
-
-    #[test]
-    fn every_flag_is_understood() {
-        site().run(include_str!("981ba18/flags.steps"));
-    }
-
-    #[test]
-    fn commands_label_work_and_watch() {
-        site().with_local_folders(&["emptied", "moved", "sent"]).run(include_str!("981ba18/commands.steps"));
-    }
-
-    #[test]
-    fn every_key_of_the_configuration_is_understood() {
-        site().run(include_str!("981ba18/config.steps"));
-    }
-
-    #[test]
-    fn every_route_answers() {
-        site().run(include_str!("981ba18/http.steps"));
-    }
-
-    #[test]
-    fn every_s3_operation_answers() {
-        site().run(include_str!("981ba18/s3.steps"));
-    }
-
-    #[test]
-    fn stored_pools_drives_folders_and_journal_continue() {
-        let mut site = site();
-        site.run(include_str!("981ba18/unpack.steps"));
-        site.run(include_str!("981ba18/stored.steps"));
+/// What each release stored opens whole, and the jobs that it began are finished.
+mod stored {
+    steps! {
+        cluster_of_0_1_0_delivers_every_image: "238621f/unpack", "238621f/stored";
+        files_of_0_1_0_are_whole_until_they_are_damaged: "238621f/unpack", "238621f/inspect";
+        pools_drives_folders_and_journal_of_981ba18_continue: "981ba18/unpack", "981ba18/stored";
+        node_of_0_2_0_opens_whole_and_empties_its_outboxes: "93aacb89/unpack", "93aacb89/stored", "93aacb89/cores";
+        outboxes_that_0_2_0_mixed_up_lose_no_image: "93aacb89/mixed";
+        node_of_0_3_0_keeps_its_images_reviews_and_audit_trail: "fb2e7839/unpack", "fb2e7839/stored";
+        definitions_of_0_3_0_rebuild_a_cluster: "fb2e7839/unpack", "fb2e7839/rebuild";
+        jobs_of_0_3_0_are_finished: "fb2e7839/jobs";
+        node_and_archives_of_0_4_0_continue: "e34648de/unpack", "e34648de/stored";
+        jobs_of_0_4_0_are_finished: "e34648de/jobs";
+        archive_of_0_5_0_keeps_its_stages_and_erasures: "faaa16c1/unpack", "faaa16c1/stored";
+        jobs_of_0_5_0_are_finished: "faaa16c1/unpack", "faaa16c1/jobs";
+        cluster_and_archive_of_0_6_0_continue: "5adb3b5a/unpack", "5adb3b5a/stored";
+        jobs_of_0_6_0_are_finished: "5adb3b5a/unpack", "5adb3b5a/jobs";
+        definitions_of_0_6_0_rebuild_a_cluster: "5adb3b5a/unpack", "5adb3b5a/rebuild";
     }
 }
 
-/// What 93aacb89 added.
-mod third_release {
-    use super::site;
-
-    #[test]
-    fn every_flag_is_understood() {
-        site().run(include_str!("93aacb89/flags.steps"));
-    }
-
-    #[test]
-    fn commands_route_find_replay_and_erase() {
-        site().run(include_str!("93aacb89/commands.steps"));
-    }
-
-    #[test]
-    fn every_key_of_the_configuration_is_understood() {
-        site().run(include_str!("93aacb89/config.steps"));
-    }
-
-    #[test]
-    fn every_route_answers() {
-        site().run(include_str!("93aacb89/http.steps"));
-    }
-
-    #[test]
-    fn every_s3_operation_answers() {
-        site().run(include_str!("93aacb89/s3.steps"));
-    }
-
-    #[test]
-    fn stored_node_with_four_cores_opens_whole_and_empties_its_outboxes() {
-        let mut site = site();
-        site.run(include_str!("93aacb89/unpack.steps"));
-        site.run(include_str!("93aacb89/stored.steps"));
-        site.run(include_str!("93aacb89/cores.steps"));
-    }
-
-    #[test]
-    fn values_are_those_of_the_release() {
-        site().run(include_str!("93aacb89/values.steps"));
-    }
-
-    #[test]
-    fn jobs_that_the_release_began_are_finished() {
-        site().run(include_str!("93aacb89/jobs.steps"));
-    }
-
-    #[test]
-    fn jobs_are_finished_with_respelled_labels() {
-        site().run(include_str!("93aacb89/respelled.steps"));
-    }
-
-    #[test]
-    fn outboxes_that_were_mixed_up_lose_no_image() {
-        site().run(include_str!("93aacb89/mixed.steps"));
-    }
+#[test]
+fn killed_receivers_of_0_5_0_lose_no_image_with_their_drafts() {
+    let mut site = site_after(&["faaa16c1/unpack"]);
+    site.run("$ rm killed/.heliograph-partial* described/.heliograph-partial*");
+    site.run(&read_steps("faaa16c1/jobs"));
 }
 
-/// What fb2e7839 added.
-mod fourth_release {
-    use super::site;
-
-    #[test]
-    fn every_flag_is_understood() {
-        site().run(include_str!("fb2e7839/flags.steps"));
-    }
-
-    #[test]
-    fn commands_find_erase_and_audit() {
-        site().run(include_str!("fb2e7839/commands.steps"));
-    }
-
-    #[test]
-    fn definitions_are_exported_and_applied() {
-        site().run(include_str!("fb2e7839/definitions.steps"));
-    }
-
-    #[test]
-    fn every_key_of_the_configuration_is_understood() {
-        site().run(include_str!("fb2e7839/config.steps"));
-    }
-
-    #[test]
-    fn every_route_answers() {
-        site().run(include_str!("fb2e7839/http.steps"));
-    }
-
-    #[test]
-    fn s3_decodes_labels() {
-        site().run(include_str!("fb2e7839/s3.steps"));
-    }
-
-    #[test]
-    fn stored_node_keeps_its_images_reviews_and_audit_trail() {
-        let mut site = site();
-        site.run(include_str!("fb2e7839/unpack.steps"));
-        site.run(include_str!("fb2e7839/stored.steps"));
-    }
-
-    #[test]
-    fn values_are_those_of_the_release() {
-        site().run(include_str!("fb2e7839/values.steps"));
-    }
-
-    #[test]
-    fn jobs_that_the_release_began_are_finished() {
-        site().run(include_str!("fb2e7839/jobs.steps"));
-    }
-
-    #[test]
-    fn stored_definitions_rebuild_a_cluster() {
-        let mut site = site();
-        site.run(include_str!("fb2e7839/unpack.steps"));
-        site.run(include_str!("fb2e7839/rebuild.steps"));
-    }
+#[test]
+fn stored_sealed_image_opens_with_the_stored_key() {
+    let mut site = site_after(&["238621f/unpack"]);
+    let keys = seal::Keys::parse(&fs::read_to_string(site.path("config/heliograph/vault.seal-key")).unwrap()).unwrap();
+    let mut picture = Vec::new();
+    let name = seal::open(&keys, &include_bytes!("238621f/stored/sealed.tar.age")[..], &mut picture).unwrap().unwrap();
+    fs::create_dir(site.path("opened")).unwrap();
+    fs::write(site.path(&format!("opened/000000000001-{name}")), picture).unwrap();
+    site.run("$ sh check opened sealed-1.png");
 }
 
-/// What e34648de added.
-mod fifth_release {
-    use super::site;
-
-    #[test]
-    fn every_flag_is_understood() {
-        site().run(include_str!("e34648de/flags.steps"));
-    }
-
-    #[test]
-    fn commands_send_frames_and_make_keys_for_reading() {
-        site().run(include_str!("e34648de/commands.steps"));
-    }
-
-    #[test]
-    fn commands_archive_find_erase_and_replay() {
-        site().run(include_str!("e34648de/archive.steps"));
-    }
-
-    #[test]
-    fn node_uses_only_its_drive_gains_a_core_and_takes_an_image_back() {
-        site().run(include_str!("e34648de/config.steps"));
-    }
-
-    #[test]
-    fn every_route_answers() {
-        site().run(include_str!("e34648de/http.steps"));
-    }
-
-    #[test]
-    fn stored_node_and_archives_open_whole_and_continue() {
-        let mut site = site();
-        site.run(include_str!("e34648de/unpack.steps"));
-        site.run(include_str!("e34648de/stored.steps"));
-    }
-
-    #[test]
-    fn values_are_those_of_the_release() {
-        site().run(include_str!("e34648de/values.steps"));
-    }
-
-    #[test]
-    fn jobs_that_the_release_began_are_finished() {
-        site().run(include_str!("e34648de/jobs.steps"));
-    }
+/// A cluster from before 0.6.0 stops all nodes, and starts them with today's program. One of them may come later.
+#[test]
+fn stored_cluster_of_0_1_0_delivers_every_image_while_a_member_is_missing() {
+    site_after(&["238621f/unpack", "member_missing"]);
 }
 
-/// What faaa16c1 added.
-mod sixth_release {
-    use super::{Site, site};
+/// Kills all nodes while they give their chunk files lists, and again while they write their first pages. Then runs `stored`.
+fn kill_while_converting(mut site: Site, stored: &str) {
+    let starts: Vec<&str> = stored.lines().filter(|line| line.starts_with("& n")).take(3).collect();
+    let mut round = |steps: &str| {
+        site.run(&starts.join("\n"));
+        site.run(&format!("$ helio cluster upgraded\n    soon\n{steps}\n! n1 KILL\n! n2 KILL\n! n3 KILL"));
+    };
+    round("");
+    round(
+        "$ helio register filler; deep=filler/$(printf %0250d/ 1 2 3); mkdir -p $deep; seq 6000 | split -l 1 -a 4 - $deep\n\
+         & filler helio send -r filler --to filler\n\
+         $ until ls node?/snapshots | grep -q pages; do sleep 0.002; done",
+    );
+    round("! filler KILL\n$ helio unregister filler --yes\n    soon");
+    site.run(stored);
+}
 
-    fn unpacked() -> Site {
-        let mut site = site();
-        site.run(include_str!("faaa16c1/unpack.steps"));
-        site
-    }
+#[test]
+fn stored_cluster_of_238621f_is_whole_after_kills_while_it_converts() {
+    kill_while_converting(site_after(&["238621f/unpack"]), &read_steps("238621f/stored"));
+}
 
-    #[test]
-    fn every_flag_is_understood() {
-        site().run(include_str!("faaa16c1/flags.steps"));
-    }
-
-    #[test]
-    fn commands_create_archives_split_streams_and_verify_images() {
-        site().run(include_str!("faaa16c1/commands.steps"));
-    }
-
-    #[test]
-    fn stored_archive_keeps_its_stages_and_erasures() {
-        unpacked().run(include_str!("faaa16c1/stored.steps"));
-    }
-
-    #[test]
-    fn jobs_that_the_release_began_are_finished() {
-        unpacked().run(include_str!("faaa16c1/jobs.steps"));
-    }
-
-    #[test]
-    fn killed_receivers_lose_no_image_with_their_drafts() {
-        let mut site = unpacked();
-        site.run("$ rm killed/.heliograph-partial* described/.heliograph-partial*");
-        site.run(include_str!("faaa16c1/jobs.steps"));
-    }
+#[test]
+fn stored_cluster_of_981ba18_is_whole_after_kills_while_it_converts() {
+    kill_while_converting(site_after(&["981ba18/unpack"]), &read_steps("981ba18/stored"));
 }
 
 /// The lines that `sha256sum` prints for all files in `folder`.
@@ -412,7 +238,7 @@ fn frozen_files_are_unchanged() {
     let odd: Vec<&String> = odd.collect();
     assert!(
         odd.is_empty(),
-        "Frozen files were changed, added or removed: {odd:#?}\nThey stand for programs and data that users have, and \
-         are never edited to follow a change. Restore them, and mend the product."
+        "Frozen files were changed, added or removed: {odd:#?}\nThey stand for programs and data that users have. \
+         Restore them, and mend the product. tests/compat/README.md says when a program may change."
     );
 }
