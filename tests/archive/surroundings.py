@@ -101,8 +101,8 @@ def proxy(plant):
 
 
 def released(plant):
-    """An archiver of 0.4.0 shares pool and archive, and its rewriting drops the column `original`."""
-    old = os.environ["HELIO_0_4_0"]
+    """An archiver of 0.6.0 shares pool and archive, and each program erases what the other has written."""
+    old = os.environ["HELIO_RELEASED"]
     plant.start_cluster(history=True)
     plant.run("register", "detect", "--pool")
     sent = plant.fill(300, to="records,detect")
@@ -114,7 +114,7 @@ def released(plant):
         archiver.kill()
     plant.execute(old, "erase", "--archive-only", "--archive", ARCHIVE, "--label=camera=camera-3", "--yes")
     kept = [image["path"] for image in sent if image["labels"]["camera"] != "camera-3"]
-    equal({image["original"] is None for image in plant.find("--archive", ARCHIVE)}, {True, False})
+    equal({image["original"] is None for image in plant.find("--archive", ARCHIVE)}, {False})
     latest = plant.find("--archive", ARCHIVE, "--latest")
     equal(sorted((image["path"], image["labels"].get("verdict")) for image in latest), sorted((path, "pass") for path in kept))
 

@@ -1,7 +1,7 @@
 //! The released program beside today's build, with every image checked. `tests/compat/upgrade` builds it and runs this.
 //!
 //! All load comes from the released `helio send` and `helio inbox`, and the released program makes the keys.
-//! Nodes have several cores, unless they run a release that fails with those.
+//! Nodes have keys and several cores.
 
 #![allow(clippy::unwrap_used)]
 
@@ -60,26 +60,23 @@ fn main() -> ExitCode {
         return ExitCode::from(EXIT_NOT_RUN);
     };
     let release = Release::of(&program).unwrap_or_else(|problem| panic!("{problem}"));
-    println!("release {}: {}", release.name, release.limit(SHAPE));
+    println!("release {}: {SHAPE}", release.name);
     let test = |name, check: fn(&Release) -> Result<(), Problem>| {
         let release = release.clone();
         trial(name, move || check(&release).map(|()| Completion::Completed))
     };
-    let details =
-        if release.speaks(Version::DETAILS) { upgrade_details::check_kept } else { upgrade_details::check_left_out };
     let trials = [
         test("released-clients", |release| under_load(release, false, restart_each)),
         test("rolling-upgrade", |release| under_load(release, true, upgrade_each)),
-        test("paths-and-labels", details),
+        test("paths-and-labels", upgrade_details::check_kept),
     ];
     strict_exit_code(&runner.run(trials, Some(1)))
 }
 
 /// A cluster whose nodes begin with this release, or with today's program.
 fn setup(first: Option<&Release>, nodes: u64) -> Setup {
-    let shape = first.map_or(SHAPE, |release| release.limit(SHAPE));
     let others = first.map_or_else(Vec::new, |release| vec![release.clone(); nodes as usize]);
-    Setup { nodes, others, ..Setup::of_shape(TODAY, shape) }
+    Setup { nodes, others, ..Setup::of_shape(TODAY, SHAPE) }
 }
 
 /// Kills each of today's nodes in turn.
@@ -121,7 +118,7 @@ fn upgrade_each(cluster: &mut Cluster, released: &Released) -> Result<(), Proble
     released.ask(&["peek", "archive", "--key", "auditor.pem"]).map(drop)
 }
 
-/// A node that does not know keys for reading must give them no other right.
+/// At a node of either version, a key for reading has no other right.
 fn check_auditor_takes_nothing(released: &Released, node: &str) -> Result<(), Problem> {
     for words in ["drop archive 2 --yes", "unregister archive --yes", "inbox archive --out taken", "register new"] {
         let words: Vec<&str> = words.split(' ').chain(["--key", "auditor.pem", "--nodes", node]).collect();

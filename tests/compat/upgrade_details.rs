@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use cluster::nodes::READY_PATIENCE;
 use cluster::{Cluster, Problem, Release};
 use serde_json::Value;
 
@@ -16,7 +15,7 @@ struct User<'a> {
     folder: &'a Path,
 }
 
-/// For a release that knows details and pools: both programs use them, before and after the upgrade.
+/// Both programs use details and pools, before and after the upgrade.
 pub fn check_kept(release: &Release) -> Result<(), Problem> {
     let folder = tempfile::tempdir().unwrap();
     let user = User::with_card(&release.program, folder.path());
@@ -50,49 +49,6 @@ pub fn check_kept(release: &Release) -> Result<(), Problem> {
     user.released(&old, "work detect --result-to review -- cat")?;
     assert_eq!(user.released(&old, "peek review --label line=3 --json")?.matches("101/b.png").count(), 2);
     assert_eq!(user.names(&old, "review")?, ["a.png", "b.png"].repeat(2));
-    Ok(())
-}
-
-/// For the first release, which knows only file names.
-pub fn check_left_out(release: &Release) -> Result<(), Problem> {
-    let folder = tempfile::tempdir().unwrap();
-    let user = User::with_card(&release.program, folder.path());
-    let mut old = Cluster::start(setup(Some(release), 1))?;
-    let new = Cluster::start(setup(None, 1))?;
-    user.released(&old, "register gallery linked")?;
-    user.released(&old, "register vault --seal")?;
-    let send = |to: &str, more: &str| format!("send -r card --from camera --to {to} {more}");
-
-    // A cluster of the release takes the images, and the sender hears what it leaves out.
-    for to in ["gallery", "vault"] {
-        user.released(&old, &send(to, &format!("--idempotency-key before-{to}")))?;
-    }
-    let said = cluster::run(user.command(Path::new(TODAY), &old, &send("gallery", "--idempotency-key during"))).ok();
-    assert!(said.stderr.contains("upgrade"), "{said:?}");
-    let refused = user.today(&old, &send("gallery", "--label line=3")).unwrap_err();
-    assert!(refused.0.contains("upgraded"), "{refused}");
-    user.today(&old, &send("vault", "--label line=3"))?;
-
-    user.link(&new, &old)?;
-    user.today(&new, "register linked@old")?;
-    user.today(&new, &send("linked@old", "--label line=3"))?;
-    old.wait_for("the link counts what it dropped", PATIENCE, |_| match user.today(&new, "link list")? {
-        list if list.contains("2 images may have arrived without") => Ok(()),
-        list => Err(Problem(list)),
-    })?;
-    assert_eq!(user.names(&old, "linked")?, ["a.png", "b.png"]);
-
-    // After the upgrade nothing is sent twice, and the released receiver sees base names.
-    old.stop(1)?;
-    old.start_node(1)?;
-    old.wait_ready(READY_PATIENCE)?;
-    for (to, key) in [("gallery", "before-gallery"), ("vault", "before-vault"), ("gallery", "during")] {
-        user.today(&old, &send(to, &format!("--idempotency-key {key}")))?;
-    }
-    user.today(&old, &send("gallery", "--label line=3"))?;
-    assert_eq!(user.today(&old, "peek gallery --label line=3 --json")?.matches("101/b.png").count(), 1);
-    assert_eq!(user.names(&old, "gallery")?, ["a.png", "b.png"].repeat(3));
-    assert_eq!(user.names(&old, "vault")?, ["a.png", "b.png"].repeat(2));
     Ok(())
 }
 

@@ -30,11 +30,7 @@ helio, released, folder = sys.argv[1:]
 ip = f"127.253.{random.randrange(2, 250)}.{random.randrange(2, 250)}"  # Of this run alone.
 NODE, GATEWAY = f"http://{ip}:7480", f"http://{ip}:7481"
 USERS = [[sys.executable, ROOT / "net/python/tests/client/programs/user.py"], ["node", Path(folder, "user.mjs")]]
-VERSION = subprocess.check_output([released, "--version"], text=True).split()[1]
-# 981ba18 has the version of the first release, but knows pools and details.
-IS_FIRST = VERSION == "0.1.0" and subprocess.run([released, "work", "--help"], capture_output=True).returncode != 0
-# These drop images that pass between their own cores.
-SHAPE = Shape(cores=1 if VERSION in ("0.1.0", "0.2.0") else 3, keys=True, drives=1, history=True, nodes=1)
+SHAPE = Shape(cores=3, keys=True, drives=1, history=True, nodes=1)
 LABELS = {"labels": {"line": "3"}}
 
 
@@ -65,8 +61,8 @@ def use(user, addresses, do, **job):
     return json.loads(subprocess.run([*user, json.dumps(job)], stdout=subprocess.PIPE, check=True).stdout)
 
 
-def send_as_ever(address, key):
-    """A body and an upload, as programs sent them to the first release. Returns the notes."""
+def send_plainly(address, key):
+    """A body and an upload with only a name and a type. Returns the notes."""
     headers = {"Content-Type": "image/png", "Idempotency-Key": key, "Content-Disposition": "attachment; filename=a.png"}
     sent = ask(address, "POST", "/v1/images?from=a&to=gallery", headers, b"abc")
     pairs = {"from": "a", "to": "gallery", "key": f"tus-{key}", "filename": "a.png", "relativePath": "b/a.png", "checksum": "md5"}
@@ -95,8 +91,8 @@ def send_with_details():
 
 
 def check_kept():
-    """Before and after the upgrade of a release that knows details. Nothing arrives twice."""
-    assert send_as_ever(NODE, "node") == send_as_ever(GATEWAY, "gateway")
+    """Before and after the upgrade. Nothing arrives twice."""
+    assert send_plainly(NODE, "node") == send_plainly(GATEWAY, "gateway")
     paths = send_with_details()
     assert waiting() == 8
     for user in USERS:
@@ -108,39 +104,8 @@ def check_kept():
             assert found == [(path, 1, LABELS["labels"]) for path in paths], images
 
 
-def check_left_out():
-    """Before the upgrade of the first release."""
-    send_as_ever(NODE, "old")
-    assert all("upgraded" in notes for notes in send_as_ever(GATEWAY, "mixed"))
-    headers = {"Tus-Resumable": "1.0.0", "Upload-Length": "3"}
-    assert ask(GATEWAY, "POST", "/v1/uploads?from=a&to=gallery&label=a=b", headers)[0] == 503
-    for number, user in enumerate(USERS):
-        for address, status, word in (NODE, 501, "too old"), (GATEWAY, 503, "upgrade"):
-            for details in LABELS, {"path": "a/cat.png"}:
-                facts = use(user, [address], "send", details=details)
-                assert facts.get("status") == status and word in facts["error"], facts
-            facts = use(user, [address], "send", details={"modified": 1}, key=f"{number} {status}")
-            assert word in str(facts["result"]["notes"]), facts
-        assert use(user, [NODE], "waiting", **LABELS).get("status") == 501
-    assert waiting() == 8
-
-
-def check_caught_up():
-    """After it."""
-    for key in "old", "mixed":
-        send_as_ever(NODE, key)
-    for number, user in enumerate(USERS):
-        for status in 501, 503:
-            assert "result" in use(user, [NODE], "send", details={"modified": 1}, key=f"{number} {status}")
-    assert waiting() == 8
-    for count, user in enumerate(USERS, 1):
-        assert "result" in use(user, [GATEWAY, NODE], "send", details=LABELS)
-        assert len(use(user, [GATEWAY, NODE], "waiting", **LABELS)["result"]) == count
-        assert [image["is_known"] for image in use(user, [GATEWAY], "waiting")["result"]] == [False] * (8 + count)
-
-
 def check_backlog():
-    """Each module drains an inbox through each address, whether or not that serves batches."""
+    """Each module drains an inbox through each address."""
     pictures = [os.urandom(1000 + number) for number in range(40)]
     ask(NODE, "PUT", "/v1/inboxes/backlog")
     for user in USERS:
@@ -150,19 +115,18 @@ def check_backlog():
             assert use(user, [address], "drain", name="backlog") == {"result": [data.hex() for data in pictures]}
 
 
-before_the_upgrade, after_the_upgrade = (check_left_out, check_caught_up) if IS_FIRST else (check_kept, check_kept)
 with workspace("released") as site, Cluster(released, site / "cluster", SHAPE, "--http={host}:7480", [ip]) as cluster:
     os.chdir(cluster.folder)
     os.environ["XDG_CONFIG_HOME"] = str(site)
     Path("cat.png").write_bytes(os.urandom(300_000))
     with gateway(helio):
         ask(NODE, "PUT", "/v1/inboxes/gallery")
-        before_the_upgrade()
+        check_kept()
         check_backlog()
     cluster.stop([1])
     cluster.helio = helio
     cluster.start()
     with gateway(released):
         cluster.run("cluster", "upgraded")
-        after_the_upgrade()
+        check_kept()
         check_backlog()

@@ -15,7 +15,6 @@ use cluster::{Problem, Process, Shape, discards, node_arguments, problem};
 use proto::client::NodeStatus;
 use proto::ids::{ClusterId, NodeId};
 use proto::ring::Ring;
-use proto::versions::Version;
 
 use crate::hosts::{Host, Site};
 use crate::{Bed, ensure};
@@ -170,11 +169,9 @@ impl<'a> Nodes<'a> {
         Ok(status)
     }
 
-    /// Turns off the default history. Older releases have none.
+    /// Turns off the default history.
     pub fn stop_retaining(&self) -> Result<(), Problem> {
-        if self.status(1)?.version >= Version::HISTORY {
-            self.administrator().run(&["cluster", "set", "--retain-for", "off"])?;
-        }
+        self.administrator().run(&["cluster", "set", "--retain-for", "off"])?;
         Ok(())
     }
 

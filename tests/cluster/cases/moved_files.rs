@@ -1,7 +1,6 @@
 //! `helio inbox` is stopped before each system call that changes its folder, beside a program that moves files away.
 //!
-//! `HELIO_RELEASED` may name the program of a release from 0.3.0 on, which then runs in between. Otherwise the test
-//! removes the files that such a release does.
+//! `HELIO_RELEASED` may name the program of release 0.6.0, which then runs in between. Otherwise today's program does.
 
 mod power;
 mod site;
@@ -178,19 +177,9 @@ fn sweep_that_takes_the_witness_file_last_loses_nothing() {
 }
 
 #[test]
-fn older_release_in_between_loses_nothing() {
+fn release_in_between_loses_nothing() {
     let site = Site::new("", "");
-    let Ok(released) = std::env::var("HELIO_RELEASED") else {
-        let is_removed = |file: &&PathBuf| {
-            let rest = &file.file_name().unwrap().to_str().unwrap()[".heliograph-partial".len()..];
-            rest.chars().all(|letter| letter == '-' || letter.is_ascii_hexdigit())
-        };
-        return site.at_each_step(Times::AtLeastOnce, |at| {
-            let steps = kill(&site, at);
-            site.partials().iter().filter(is_removed).for_each(|file| remove(file));
-            steps
-        });
-    };
+    let released = std::env::var("HELIO_RELEASED").unwrap_or_else(|_| HELIO.to_owned());
     // It continues whatever this version left, and repeats nothing if the files stay.
     site.at_each_step(Times::Once, |at| {
         let steps = site.receive_in_steps(HELIO, |step| step.kill_at(at));

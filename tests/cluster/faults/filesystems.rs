@@ -7,7 +7,7 @@ use client::Routing;
 use cluster::drive::{Device, Mounted};
 use cluster::network::run;
 use cluster::nodes::Place;
-use cluster::{Cluster, Problem, Release, problem};
+use cluster::{Cluster, Problem, problem};
 
 use crate::HELIO;
 use crate::case::Case;
@@ -69,7 +69,6 @@ fn live(case: &mut Case, kinds: &[(&str, Option<&str>)], flush: &str) -> Result<
     let mut disks = disks.collect::<Result<Vec<_>, _>>()?;
     let places = points.iter().map(|point| Place { data: Some(point.join("data")), ..Place::default() });
     let mut setup = case.setup(kinds.len() as u64, places.collect());
-    setup.others.retain(Release::runs_on_large_sectors);
     setup.settings.push(format!("flush = {flush:?}"));
     let mut cluster = case.start(setup)?;
     for (number, (kind, warning)) in (1..).zip(kinds) {

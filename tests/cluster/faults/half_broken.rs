@@ -4,7 +4,7 @@
 //! `bench/gray` judges the rates.
 
 use cluster::network::Network;
-use cluster::{Cluster, Problem, Release, ensure};
+use cluster::{Cluster, Problem, ensure};
 
 use crate::case::Case;
 use crate::load::{Load, PATIENCE, Plan};
@@ -19,8 +19,7 @@ struct Scene {
     load: Load,
     cluster: Cluster,
     network: Network,
-    victim: u64,  // the leader or a follower
-    judges: bool, // all nodes judge their network
+    victim: u64, // the leader or a follower
 }
 
 /// Many senders have many small images under way, on thin lines.
@@ -35,10 +34,6 @@ pub fn backlog(case: &mut Case) -> Result<(), Problem> {
 
 /// The port of one node drops jumbo frames.
 pub fn wrong_mtu(case: &mut Case) -> Result<(), Problem> {
-    if !case.others.iter().all(Release::judges_its_network) {
-        case.outcome.notes.push("left out: an older release goes on with large packets".to_owned());
-        return Ok(());
-    }
     play(case, cameras(), |case, scene| {
         scene.network.set_port_mtu(scene.victim, 1500)?;
         case.count("wrong MTU");
@@ -55,9 +50,7 @@ pub fn slow_port(case: &mut Case) -> Result<(), Problem> {
     play(case, cameras(), |case, scene| {
         scene.network.limit_port(scene.victim, 1_000_000)?;
         case.count("slow port");
-        if scene.judges {
-            scene.wait_named("its network port")?;
-        }
+        scene.wait_named("its network port")?;
         scene.load.wait_accepted(20, "a slow port")?;
         scene.network.unlimit_port(scene.victim)
     })
@@ -74,7 +67,7 @@ pub fn flaps(case: &mut Case) -> Result<(), Problem> {
             scene.network.heal()?;
             scene.cluster.wait_ready(PATIENCE)?;
             case.pass(4_000, 5_000)?;
-            if flap >= 2 && (!scene.judges || is_named(&scene.cluster, scene.victim, "keeps failing").is_ok()) {
+            if flap >= 2 && is_named(&scene.cluster, scene.victim, "keeps failing").is_ok() {
                 return scene.load.wait_accepted(20, "flaps");
             }
         }
@@ -84,10 +77,6 @@ pub fn flaps(case: &mut Case) -> Result<(), Problem> {
 
 /// A firewall forgets the connections between the nodes.
 pub fn forgetful_firewall(case: &mut Case) -> Result<(), Problem> {
-    if !case.others.iter().all(Release::replaces_dead_connections) {
-        case.outcome.notes.push("left out: an older release keeps its dead connections".to_owned());
-        return Ok(());
-    }
     play(case, cameras(), |case, scene| {
         for _ in 0..case.scale(5, 1) {
             scene.network.forget_connections()?;
@@ -118,8 +107,7 @@ fn play(
     let load = case.load(&cluster, plan)?;
     load.wait_accepted(200, "before the fault")?;
     let victim = case.random.between(1, NODES);
-    let judges = case.others.iter().all(Release::judges_its_network);
-    let mut scene = Scene { load, cluster, network, victim, judges };
+    let mut scene = Scene { load, cluster, network, victim };
     act(case, &mut scene)?;
     case.settle(scene.load, 0)?;
     scene.cluster.check_alive()

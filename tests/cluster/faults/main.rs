@@ -10,8 +10,7 @@
 //! repeats the choices of a run (not the timing of the machine), `--only PART` runs one part, `--keep` keeps the files. With
 //! `--other PROGRAM` each cluster has nodes of two versions. Exit code 0 only if nothing was lost, doubled, changed, reordered or given up.
 //!
-//! Clusters have the shape in `tests/shape`, or in `HELIO_SHAPE`. A fault that needs a certain number of nodes names it. A release
-//! in `--other` gets as much of that shape as it can take, and is left out of the parts whose subject it lacks.
+//! Clusters have the shape in `tests/shape`, or in `HELIO_SHAPE`. A fault that needs a certain number of nodes names it.
 //!
 //! Without any of these arguments nothing is run, so that `cargo test --workspace` stays short.
 
@@ -173,7 +172,7 @@ fn inner(arguments: Arguments) -> Result<ExitCode, Problem> {
     let folder = arguments.inside.expect("the inner half gets it");
     let seed = arguments.seed.unwrap_or_else(|| RandomState::new().build_hasher().finish());
     let others = arguments.other.iter().map(|program| Release::of(program)).collect::<Result<Vec<_>, _>>()?;
-    let shape = others.iter().fold(Shape::of_run()?, |shape, other| other.limit(shape));
+    let shape = Shape::of_run()?;
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     println!("faults --seed {seed}: {cpus} CPUs, rights {rights:?}, {shape}");
     let interrupt = ground::arrive(rights)?;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use cluster::network::Network;
-use cluster::{Cluster, Problem, Release};
+use cluster::{Cluster, Problem};
 use proto::client::RoleKind;
 
 use crate::case::Case;
@@ -121,7 +121,7 @@ pub fn partitions(case: &mut Case) -> Result<(), Problem> {
             load.wait_received(name)?;
         }
         let is_one_pair = matches!(cut, Cut::OneWayToOne | Cut::OnePair);
-        if is_one_pair && case.others.iter().all(Release::detects_cuts) {
+        if is_one_pair {
             // Another node leads, so all are up again, and nothing but the cut is wrong.
             wait_troubles(&mut cluster, name, &["cut"])?;
             load.wait_accepted(10, name)?;

@@ -10,7 +10,6 @@ use client::{Client, Inbox, Options, Routing, Rules, Sender};
 use cluster::network::Network;
 use cluster::{Cluster, Problem, Process, problem};
 use proto::ids::InboxSeq;
-use proto::versions::Version;
 
 use crate::case::{Case, Rights};
 use crate::clients::command;
@@ -32,8 +31,7 @@ pub fn pools(case: &mut Case) -> Result<(), Problem> {
     if network.is_none() {
         case.outcome.not_run.push("cuts of the network beside pools: they need network namespaces".to_owned());
     }
-    let mut setup = case.setup(3, network.as_ref().map_or_else(Vec::new, Network::places));
-    setup.others.retain(|other| other.speaks(Version::POOLS));
+    let setup = case.setup(3, network.as_ref().map_or_else(Vec::new, Network::places));
     let mut cluster = case.start(setup)?;
     let options = cluster.options(Routing::Any, PATIENCE);
     let mut client = Client::new(options.clone()).map_err(problem("client"))?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cluster::drive::{Cut, Volume};
 use cluster::nodes::Place;
-use cluster::{Cluster, Problem, Release, problem};
+use cluster::{Cluster, Problem, problem};
 
 use crate::case::{Case, Rights};
 use crate::load::{Load, PATIENCE, Plan};
@@ -134,9 +134,7 @@ impl Machines {
 fn mount(case: &Case, life: u64, number: u64) -> Result<Volume, Problem> {
     let base = case.path(&format!("drive-{life}-{number}"));
     let (point, mounted) = (case.path(&format!("point-{number}")), case.path(&format!("mounted-{number}")));
-    // What this node runs besides today's program: see `Case::setup`.
-    let other = case.others.get(number as usize - 1).or(case.others.first().filter(|_| number == NODES));
-    let sector_bytes = if number > 1 && other.is_none_or(Release::runs_on_large_sectors) { 4096 } else { 512 };
+    let sector_bytes = if number > 1 { 4096 } else { 512 };
     Volume::mount_with_sectors(&base, &point, &mounted, sector_bytes)
 }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 use client::{Client, MemorySource, Options, Routing, Rules, Sender, Worker};
 use cluster::ledger::{bytes_of, receive_some};
 use cluster::{Cluster, Problem, Process, problem};
-use proto::versions::Version;
 
 use crate::case::Case;
 use crate::clients::command;
@@ -26,7 +25,6 @@ const BATCH: usize = 500;
 pub fn replay(case: &mut Case) -> Result<(), Problem> {
     let images = case.scale(50_000, 2000);
     let mut setup = case.setup(3, Vec::new());
-    setup.others.retain(|other| other.speaks(Version::HISTORY));
     // The replay takes its images from there.
     setup.has_history = true;
     let mut cluster = case.start(setup)?;

@@ -13,7 +13,6 @@ use std::time::Duration;
 use client::{Client, Description, Details, Image, Inbox, Options, Routing, Rules, Sender};
 use cluster::random::Random;
 use cluster::{Cluster, Problem, Process, problem};
-use proto::versions::Version;
 
 use self::audit::Arrival;
 use self::rules::{CAMERAS, INBOXES, Item, LINE, POOL, Part, Revisions};
@@ -26,9 +25,7 @@ const BATCH: usize = 8;
 
 /// See the module.
 pub fn routes(case: &mut Case) -> Result<(), Problem> {
-    let mut setup = case.setup(3, Vec::new());
-    setup.others.retain(|other| other.speaks(Version::ROUTES));
-    let mut cluster = case.start(setup)?;
+    let mut cluster = case.cluster()?;
     let options = cluster.options(Routing::Any, PATIENCE);
     let mut client = Client::new(options.clone()).map_err(problem("client"))?;
     let lease_ms = Some(case.scale(2000, 1000));

@@ -14,7 +14,6 @@ use cluster::ledger::bytes_of;
 use cluster::network::{Network, run};
 use cluster::random::Random;
 use cluster::{Cluster, Problem, Process, problem};
-use proto::versions::Version;
 
 use crate::case::{Case, Rights};
 use crate::clients::command;
@@ -220,7 +219,6 @@ fn wait_until_said(cluster: &mut Cluster, log: &Path, part: &str, count: usize) 
 
 fn start_cluster(case: &mut Case, nodes: u64, places: Vec<cluster::nodes::Place>) -> Result<Cluster, Problem> {
     let mut setup = case.setup(nodes, places);
-    setup.others.retain(|other| other.speaks(Version::TRACKS));
     setup.settings.extend(["session_idle_seconds = 2", "upload_idle_seconds = 2"].map(str::to_owned));
     let cluster = case.start(setup)?;
     Client::new(cluster.options(Routing::Any, PATIENCE))

@@ -29,7 +29,7 @@ use crate::{Problem, Release, Shape, discards, ensure, files, keyring, problem};
 pub const STOP_PATIENCE: Duration = Duration::from_secs(20);
 /// Lines of each node's log shown when a test fails.
 const LOG_TAIL_LINES: usize = 40;
-/// The offset of the floor in a node's identity file. The first release has zeros there.
+/// The offset of the floor in a node's identity file.
 const IDENTITY_FLOOR_AT: usize = 42;
 
 /// What `Setup::observer` hears.
@@ -639,14 +639,9 @@ impl Cluster {
         Ok(leader)
     }
 
-    /// Turns off the default history of a new cluster, so that receiving frees space. One with a node of a release has none.
+    /// Turns off the default history of a new cluster, so that receiving frees space.
     pub fn stop_retaining(&mut self) -> Result<(), Problem> {
         self.wait_for("history is turned off", READY_PATIENCE, |cluster| {
-            for number in cluster.running() {
-                if cluster.status(number)?.version < Version::HISTORY {
-                    return Ok(());
-                }
-            }
             // It is refused until the version is enabled.
             let client = Client::new(cluster.options(Routing::Any, READY_PATIENCE));
             client.and_then(|mut client| client.retain_by_default(Duration::ZERO)).map_err(problem("the request"))
@@ -749,7 +744,7 @@ mod tests {
 
     #[test]
     fn cluster_stays_mixed_until_its_floor_is_past_the_release() {
-        let release = Release { program: "released".into(), name: "0.4.0", protocol: Version(11) };
+        let release = Release { program: "released".into(), name: "0.6.0", protocol: Version(13) };
         let setup = Setup { others: vec![release], stays_mixed: true, ..Setup::new("helio") };
         let cluster = Cluster::prepare(setup).unwrap();
         fs::create_dir(cluster.data_path(2)).unwrap();
@@ -758,8 +753,8 @@ mod tests {
             fs::write(cluster.data_path(2).join("identity"), identity).unwrap();
             [1, 2, 3].map(|number| cluster.command(number).get_program().to_owned())
         };
-        assert_eq!(programs(11), ["released", "helio", "released"]);
-        assert_eq!(programs(12), ["helio"; 3]);
+        assert_eq!(programs(13), ["released", "helio", "released"]);
+        assert_eq!(programs(14), ["helio"; 3]);
     }
 
     #[test]
