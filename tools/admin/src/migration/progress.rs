@@ -166,3 +166,20 @@ fn failure(path: &Path) -> impl FnOnce(io::Error) -> Failure {
         )
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use proto::ids::InboxId;
+
+    use super::Progress;
+
+    #[test]
+    fn journal_in_an_unknown_encoding_is_refused_with_the_remedy() {
+        let folder = tempfile::tempdir().unwrap();
+        let unmarked: Vec<u8> = "a b\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        std::fs::write(folder.path().join("1-2"), unmarked).unwrap();
+        let failure = Progress::open(folder.path()).unwrap().journal(1, InboxId(2)).err().unwrap();
+        assert!(format!("{failure:?}").contains("save it as UTF-8"), "{failure:?}");
+    }
+}
