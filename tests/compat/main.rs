@@ -148,7 +148,6 @@ mod rust {
 mod stored {
     steps! {
         cluster_of_0_1_0_delivers_every_image: "238621f/unpack", "238621f/stored";
-        files_of_0_1_0_are_whole_until_they_are_damaged: "238621f/unpack", "238621f/inspect";
         pools_drives_folders_and_journal_of_981ba18_continue: "981ba18/unpack", "981ba18/stored";
         node_of_0_2_0_opens_whole_and_empties_its_outboxes: "93aacb89/unpack", "93aacb89/stored", "93aacb89/cores";
         outboxes_that_0_2_0_mixed_up_lose_no_image: "93aacb89/mixed";
@@ -163,6 +162,11 @@ mod stored {
         jobs_of_0_6_0_are_finished: "5adb3b5a/unpack", "5adb3b5a/jobs";
         definitions_of_0_6_0_rebuild_a_cluster: "5adb3b5a/unpack", "5adb3b5a/rebuild";
     }
+}
+
+#[test]
+fn stored_files_are_whole_until_they_are_damaged() {
+    site_after(&["238621f/unpack", "238621f/inspect"]);
 }
 
 #[test]
