@@ -13,7 +13,6 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Callable, Iterable, Iterator, Optional, Union, overload
 
-from . import _aliases
 from ._administration import history as _history
 from ._administration import registering as _registering
 from ._administration.erasure import Eraser, Erasure, KeptPlace
@@ -64,8 +63,6 @@ __all__ = [
     "SupersededError",
     "Trace",
 ]
-
-_aliases.install()
 
 
 class Image(BaseImage):

@@ -35,10 +35,6 @@ class BaseImage:
     _prefetched: builtins.bytes | None = None
     #: A receiver's are used only up to this time.
     _prefetched_until = math.inf
-    #: For a copy that an earlier release has pickled.
-    _proof = ""
-    image_id: str | None = None
-    worker: str | None = None
 
     def __init__(self, helio: Client, page: Mapping[str, Any], facts: Mapping[str, Any], reads: Reads | None = None) -> None:
         self._door = helio._door
@@ -46,7 +42,7 @@ class BaseImage:
         self.receiver: str = page["name"]
         #: The id of the inbox. A name that is registered anew gets another one, whose places begin at 1 again.
         self.inbox: str = page["inbox"]
-        self._proof = facts.get("proof", "")
+        self._proof: str = facts.get("proof", "")
         self._reads = reads or Reads(page)
         self._is_read = self._is_saved = False
         self._is_light: bool = facts["bytes"] <= LIGHT_BYTES_MAX
@@ -54,7 +50,7 @@ class BaseImage:
         #: Its place in the inbox.
         self.place: int = facts["place"]
         #: As in its receipt, and in the label `input` of its results. None if the gateway is too old to tell it.
-        self.image_id = facts.get("id")
+        self.image_id: str | None = facts.get("id")
         #: Who sent it.
         self.sender: str = facts["from"]
         #: Its first sender, if it comes from a worker or a replay.
@@ -62,7 +58,7 @@ class BaseImage:
         #: Only from `find`: "waiting", "leased", "failed" or "received".
         self.state: str | None = facts.get("state")
         #: Only from `find`: the worker that has it or had it last, or the reviewer who has, rejected or finished it.
-        self.worker = facts.get("worker") or None
+        self.worker: str | None = facts.get("worker") or None
         #: The sender's file name: a hint. Use `safe_name` for files.
         self.name: str = facts["name"]
         #: The sender's relative path, which ends with the name. Use `safe_path` for files.

@@ -45,10 +45,6 @@ _UNCONNECTED = (errno.ECONNREFUSED, errno.ENETUNREACH, errno.EHOSTUNREACH, errno
 _CLEARED_SECONDS = 1.0
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
 
-#: Earlier releases have pickled clients with these names.
-_Gateway = Gateway
-_Gateways = Gateways
-
 
 class _Call(NamedTuple):
     """A request, for any gateway."""

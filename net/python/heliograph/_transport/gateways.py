@@ -11,7 +11,6 @@ import random
 import socket
 import time
 from collections.abc import Iterable
-from typing import Any
 from urllib.parse import quote, urlsplit
 
 from .._shared.runtime import Origin
@@ -118,10 +117,6 @@ class Gateways:
         self.present = self.first = random.SystemRandom().choice(local or self.hosts).pick()
         self.failback = Failback()
         self.affinity = Affinity()
-
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        """An earlier release has pickled only `all`."""
-        vars(self).update(state if "hosts" in state else vars(Gateways(one.address for one in state["all"])))
 
     @property
     def all(self) -> list[Gateway]:
