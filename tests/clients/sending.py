@@ -60,12 +60,22 @@ def test_name_in_another_encoding_is_sent_with_a_note(ground):
 
 
 def test_key_file_may_have_been_saved_on_windows(ground):
-    text = Path(ground.site.key_file).read_text()
-    for encoding in "utf-8", "utf-16-le", "utf-16-be":
-        for start in text, "\ufeff" + text, "\ufeff" + text[text.index("Token:") :]:
-            saved = ground.folder / "saved.pem"
-            saved.write_bytes(start.replace("\n", "\r\n").encode(encoding))
+    text = Path(ground.site.key_file).read_text().replace("\n", "\r\n")
+    marked = ["\ufeff" + text, "\ufeff" + text[text.index("Token:") :]]
+    saved = ground.folder / "saved.pem"
+    for encoding, starts in ("utf-8", [text, *marked]), ("utf-16-le", marked), ("utf-16-be", marked):
+        for start in starts:
+            saved.write_bytes(start.encode(encoding))
             assert User(ground, "waiting", key_file=saved, patience=0).result() == [], encoding
+
+
+def test_key_file_in_utf16_without_a_mark_is_refused(ground):
+    saved = ground.folder / "saved.pem"
+    job = {"do": "waiting", "name": ground.name, "addresses": ground.site.addresses, "key_file": saved, "patience": 0, "folder": ground.folder}
+    for encoding in "utf-16-le", "utf-16-be":
+        saved.write_bytes(Path(ground.site.key_file).read_text().encode(encoding))
+        ended = subprocess.run([*ground.user_command, json.dumps(job, default=str)], capture_output=True, text=True, timeout=PATIENCE)
+        assert ended.returncode and f"{saved} has zero bytes, like UTF-16 without a byte order mark: save it as UTF-8" in ended.stderr, ended
 
 
 def test_proxy_is_a_gateway_that_knows_no_labels(ground):

@@ -2,6 +2,8 @@
 
 /** Folders below a dropped one. A path with more cannot be sent, and links may lead in a circle. */
 const DEPTH_MAX = 512;
+/** `TextDecoder` drops a byte order mark, but does not choose the encoding by it. */
+const ENCODINGS_BY_MARK = new Map([["255,254", "utf-16le"], ["254,255", "utf-16be"]]);
 
 /** @typedef {{ path: string, file: File } | { path: string, error: Error }} Found */
 
@@ -57,11 +59,12 @@ async function walk(entry, path, found) {
 }
 
 /**
- * The text of a file that begins with an ASCII character. Windows may have saved it as UTF-16, with or without a byte order mark.
+ * The text of a file: UTF-16 if a byte order mark says so, and otherwise UTF-8.
  * @param {Blob} file
  */
 export async function textOf(file) {
   const bytes = new Uint8Array(await file.arrayBuffer());
-  const encoding = bytes[0] === 0xff || bytes[1] === 0 ? "utf-16le" : bytes[0] === 0xfe || bytes[0] === 0 ? "utf-16be" : "utf-8";
-  return new TextDecoder(encoding).decode(bytes);
+  const encoding = ENCODINGS_BY_MARK.get(bytes.subarray(0, 2).join());
+  if (!encoding && bytes.includes(0)) throw new Error("the file has zero bytes, like UTF-16 without a byte order mark: save it as UTF-8");
+  return new TextDecoder(encoding ?? "utf-8").decode(bytes);
 }

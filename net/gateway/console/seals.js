@@ -19,7 +19,8 @@ export const hasKey = (name) => sessionStorage.getItem(slot(name)) !== null;
 /** Asks for the key file of a receiver. */
 export function keyForm(name, onKey) {
   const take = async (event) => {
-    const text = await textOf(event.target.files[0]);
+    const text = await textOf(event.target.files[0]).catch((error) => warn(`This key cannot be read: ${error.message}`));
+    if (text === undefined) return;
     try {
       await load();
       public_of(text);

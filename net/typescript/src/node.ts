@@ -17,6 +17,8 @@ import { slices } from "./source.js";
 export const UNASKED_BYTES_MAX = 64 << 10;
 const CONTINUE_MS = 1000;
 const KEPT_BYTES_MAX = 8 << 20;
+/** `TextDecoder` drops a byte order mark, but does not choose the encoding by it. */
+const ENCODINGS_BY_MARK: Record<string, string> = { fffe: "utf-16le", feff: "utf-16be" };
 
 export const isNode: boolean = typeof process === "object" && Boolean(process.versions?.node);
 
@@ -81,12 +83,13 @@ function load<T>(name: string): Promise<T> {
   return import(/* webpackIgnore: true */ /* @vite-ignore */ name);
 }
 
+/** UTF-16 if a byte order mark says so, and otherwise UTF-8. */
 export async function readText(path: string): Promise<string> {
   if (!isNode) throw new TypeError("a browser cannot open a path: pass the text of the key file as `keyFile`");
   const bytes = await (await load<typeof Files>("node:fs/promises")).readFile(path);
-  // Windows may have saved it as UTF-16, with or without a byte order mark. A key file begins with an ASCII character.
-  const encoding = bytes[0] === 0xff || bytes[1] === 0 ? "utf-16le" : bytes[0] === 0xfe || bytes[0] === 0 ? "utf-16be" : "utf-8";
-  return new TextDecoder(encoding).decode(bytes);
+  const encoding = ENCODINGS_BY_MARK[bytes.toString("hex", 0, 2)];
+  if (!encoding && bytes.includes(0)) throw new TypeError(`${path} has zero bytes, like UTF-16 without a byte order mark: save it as UTF-8`);
+  return new TextDecoder(encoding ?? "utf-8").decode(bytes);
 }
 
 export async function hostName(): Promise<string> {

@@ -33,6 +33,9 @@ export async function keys() {
   await refused("does not know the key");
   await page.setInputFiles("input[name=key]", join(work, "heliograph-keys/authority.pem"));
   await refused("must stay offline");
+  const unmarked = Buffer.from(`Token: ${"0".repeat(64)}\r\n`, "utf16le");
+  await page.setInputFiles("input[name=key]", { name: "key", mimeType: "text/plain", buffer: unmarked });
+  await refused("without a byte order mark: save it as UTF-8");
   await inspect(page, "sign-in");
 
   // Each key lands on what it allows. This file is as Notepad saves it.

@@ -11,6 +11,7 @@ import time
 from dataclasses import dataclass, field
 
 from .._shared.runtime import Runtime
+from .._shared.text_file import decoded
 
 #: A key file has less.
 _FILE_BYTES_MAX = 256 << 10
@@ -52,7 +53,7 @@ class Keys:
 def _read_key(path: str | os.PathLike[str]) -> Key:
     """Reads a client's key file."""
     with open(path, "rb") as file:
-        text = _text_of(file.read(_FILE_BYTES_MAX))
+        text = decoded(file.read(_FILE_BYTES_MAX), os.fspath(path), errors="replace")
     token = re.search(r"^Token:[ \t]*([0-9a-fA-F]{64})\s*$", text, re.MULTILINE)
     authorities = "\n".join(re.findall(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----", text))
     try:
@@ -62,16 +63,6 @@ def _read_key(path: str | os.PathLike[str]) -> Key:
     except (ssl.SSLError, TypeError):
         pass
     raise ValueError(f"{os.fspath(path)} is not the key file of a client: make one with `helio keys client`")
-
-
-def _text_of(data: bytes) -> str:
-    """The text of a file that begins with an ASCII character. Windows may have saved it with a byte order mark, or as UTF-16."""
-    encoding = "utf-8"
-    if data[:1] == b"\xff" or data[1:2] == b"\0":
-        encoding = "utf-16-le"
-    elif data[:1] in (b"\xfe", b"\0"):
-        encoding = "utf-16-be"
-    return data.decode(encoding, errors="replace").lstrip("\ufeff").replace("\r", "")
 
 
 def cluster_context(key: Key) -> ssl.SSLContext:

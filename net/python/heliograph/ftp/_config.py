@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from .._shared.source import IMAGE_BYTES_MAX
+from .._shared.text_file import decoded
 from .._spool.stream import SPOOL_BYTES
 from ._passwords import HASH
 
@@ -87,9 +88,11 @@ class _Section:
 def read_config(file: Path) -> Config:
     parser = configparser.ConfigParser(interpolation=None, default_section="", inline_comment_prefixes=["#"])
     try:
-        parser.read_string(file.read_text(encoding="utf-8-sig"), source=file.name)
+        parser.read_string(decoded(file.read_bytes(), "the file"), source=file.name)
     except (configparser.Error, UnicodeDecodeError) as error:
         raise ConfigError(f"expected sections with lines of `key = value`, in UTF-8: {error}") from None
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
 
     def path(text: str) -> Path:
         return file.absolute().parent / _matching(r".+", "a path", text)[0]

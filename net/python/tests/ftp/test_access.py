@@ -77,6 +77,22 @@ def test_default_is_loopback_and_sigterm_ends_it(server):
     assert read_config(file).listen == ("127.0.0.1", 2121)
 
 
+def test_configuration_is_read_by_its_byte_order_mark(server):
+    from heliograph.ftp._config import read_config
+
+    server.configure(more="# Tor für Lkw\n")
+    file = server.folder / "ftp.conf"
+    clean = read_config(file)
+    text = file.read_text().replace("\n", "\r\n")
+    for mark, encoding in ("", "utf-8"), ("\ufeff", "utf-8"), ("\ufeff", "utf-16-le"), ("\ufeff", "utf-16-be"):
+        file.write_bytes((mark + text).encode(encoding))
+        assert read_config(file) == clean, encoding
+    for encoding, remedy in ("utf-16-le", "without a byte order mark: save it as UTF-8"), ("latin-1", "in UTF-8"):
+        file.write_bytes(text.encode(encoding))
+        ended = run(server, "--config=ftp.conf", timeout=60)
+        assert ended.returncode == 1 and remedy in ended.stderr and "Traceback" not in ended.stderr
+
+
 @pytest.mark.parametrize(
     "settings, remedy",
     [
