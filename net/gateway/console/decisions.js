@@ -54,7 +54,7 @@ export async function reject(hold, text) {
 export async function sendOn(hold, to, labels) {
   const { selection, rights, image } = hold;
   const pairs = Object.entries(labels).map((label) => label.join("="));
-  const keepsSeal = isSealed(image) && !pairs.length && selection.hasHistory && await haveOneKey(`${selection.name},${to}`);
+  const keepsSeal = isSealed(image) && !pairs.length && await haveOneKey(`${selection.name},${to}`);
   if (isSealed(image) && !keepsSeal && !hasKey(selection.name)) throw new Error("a sealed image must be opened to be sent on: choose its key file first");
   const body = keepsSeal ? undefined : await resealFor(to, isSealed(image), async () => {
     const file = await original(selection.name, image);
@@ -64,7 +64,7 @@ export async function sendOn(hold, to, labels) {
   });
   const reviewer = senderName(rights, reviewerName(rights) || "console");
   const address = [["from", reviewer], ["to", to]];
-  // An older gateway behind the same proxy would ignore the labels of a plain `forward`.
+  // A gateway that would drop the labels refuses the longer route.
   const forward = pairs.length ? "forward/described" : "forward";
   let result = "";
   await hold.decide(async () => {

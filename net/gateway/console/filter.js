@@ -13,7 +13,7 @@ const ORDERS = [["newest", "Newest first"], ["oldest", "Oldest first"]];
  * @param {import("./selection.js").Selection} selection
  * @returns {HTMLElement}
  */
-export function filterForm({ name, filter, state, isNewestFirst, isHistory, hasHistory, signal }) {
+export function filterForm({ name, filter, state, isNewestFirst, isHistory, signal }) {
   const address = `#/inboxes/${encodeURIComponent(name)}`;
   /** @type {(title: string, key: string, placeholder: string) => HTMLElement} */
   const field = (title, key, placeholder) => el("label", {}, title,
@@ -34,14 +34,14 @@ export function filterForm({ name, filter, state, isNewestFirst, isHistory, hasH
     say("");
     if (!word) location.hash = `${address}?${typed()}`;
   };
-  const states = [...(state.pool ? POOL_STATES : ORDERED_STATES), ...(hasHistory ? [HISTORY] : [])];
+  const states = [...(state.pool ? POOL_STATES : ORDERED_STATES), HISTORY];
   const isFiltered = filter.size > Number(isHistory);
   /** @type {HTMLFormElement} */
   const form = el("form", { role: "search", submit },
-    hasHistory && !state.is_sealed ? field("Camera", "origin", "first sender") : undefined,
+    state.is_sealed ? undefined : field("Camera", "origin", "first sender"),
     field("Sender", "from", "last sender"),
     ...(state.is_sealed ? [] : [field("Path", "path", "a part of it"), field("Label", "label", "key=value")]),
-    states.length > 1 ? choice("State", "state", states, filter.get("state") ?? "") : undefined,
+    choice("State", "state", states, filter.get("state") ?? ""),
     choice("Order", "order", ORDERS, isNewestFirst ? "newest" : "oldest"),
     el("div", { class: "row" }, el("button", {}, "Filter"),
       isFiltered ? el("a", { href: `${address}${isHistory ? "?state=received" : ""}` }, "Clear") : undefined),

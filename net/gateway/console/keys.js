@@ -6,7 +6,7 @@ const PATIENCE_MS = 15_000;
 
 /**
  * @typedef {{ has_keys: boolean, administer: boolean, name: string, send_as: string[], send_to: string[], receive: string[],
- *   read?: string[] }} Rights An older gateway tells no `read`.
+ *   read: string[] }} Rights
  */
 
 /** @type {{ token: string, rights: Rights } | undefined} */
@@ -34,7 +34,7 @@ export const isShutOut = (error) => error.status === 401 || error.status === 403
 export const maySend = (rights) => rights.administer || rights.send_to.length > 0;
 
 /** @param {Rights} rights */
-export const mayRead = (rights) => rights.administer || rights.receive.length > 0 || Boolean(rights.read?.length);
+export const mayRead = (rights) => rights.administer || rights.receive.length > 0 || rights.read.length > 0;
 
 /** @type {(patterns: string[], name: string) => boolean} */
 const fits = (patterns, name) => patterns.some((pattern) => new RegExp(`^${pattern.replaceAll(".", "\\.").replaceAll("*", ".*")}$`).test(name));
@@ -46,7 +46,7 @@ export const maySendTo = (rights, name) => !name.startsWith("@") && (rights.admi
 export const mayReceiveFrom = (rights, name) => rights.administer || fits(rights.receive, name);
 
 /** @type {(rights: Rights, name: string) => boolean} */
-export const mayReadFrom = (rights, name) => !name.includes("@") && (mayReceiveFrom(rights, name) || fits(rights.read ?? [], name));
+export const mayReadFrom = (rights, name) => !name.includes("@") && (mayReceiveFrom(rights, name) || fits(rights.read, name));
 
 /**
  * A name under which the key may send: the wanted one if that is allowed. A key that only receives puts images back under its own.

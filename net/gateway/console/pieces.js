@@ -6,8 +6,8 @@ import { token } from "./parts.js";
 const PIECE_BYTES = 512 << 10;
 /** Stands for an answer after which the whole file is sent again. */
 const AGAIN = 503;
-/** Behind a balancer, a gateway of the first release may answer. */
-export const TOO_OLD = "not sent: the gateway is too old to keep a path or labels; upgrade it";
+/** For a gateway that cannot prove that it keeps a path or labels. Behind a balancer, it may be another than the one of this page. */
+export const UPGRADE = "check any proxy, or upgrade the cluster to 0.6.0 or newer";
 
 /** @param {string} text */
 const base64 = (text) => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
@@ -29,7 +29,7 @@ export async function uploadInPieces(file, fields, from, to, key, onProgress) {
     const headers = { ...always, "Upload-Length": `${file.size}`, "Upload-Metadata": metadata.join(",") };
     const created = await fetch(`v1/uploads/?${new URLSearchParams(parameters(fields))}`, { method: "POST", headers });
     if (created.status !== 201) return await refusal(created);
-    if (isDemanded(fields) && !created.headers.has("Heliograph-Receipt")) return { status: 404, text: TOO_OLD };
+    if (isDemanded(fields) && !created.headers.has("Heliograph-Receipt")) return { status: 404, text: `not sent, since its path or labels may be lost: ${UPGRADE}` };
     const notes = [created.headers.get("Heliograph-Note")];
     const place = new URL(created.headers.get("Location") ?? "", created.url);
     for (let offset = 0; offset < file.size; offset += PIECE_BYTES) {

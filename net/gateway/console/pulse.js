@@ -30,7 +30,6 @@ export async function report(signal, patienceMs = PATIENCE_MS) {
   let state;
   try {
     state = await json("v1/cluster", { signal: AbortSignal.any([signal, AbortSignal.timeout(patienceMs)]) });
-    state.health ??= unknown("this node is too old to say how the cluster is");
   } catch (error) {
     if (signal.aborted || isShutOut(refusal(error))) throw error;
     state = { health: unknown(refusal(error).status ? refusal(error).message : "the server of this page does not answer, or reaches no node") };

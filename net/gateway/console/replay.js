@@ -20,7 +20,7 @@ const MISSING_MAX = 20;
  * @param {{ signal?: AbortSignal, onProgress?: (progress: Progress) => void }} [watcher]
  * @returns {Promise<Progress>}
  */
-export async function replay(selection, rights, { to, places, key }, { signal, onProgress } = {}) {
+async function replay(selection, rights, { to, places, key }, { signal, onProgress } = {}) {
   const query = new URLSearchParams(places ? [] : selection.historyFilter);
   query.set("from", senderName(rights, "console"));
   query.set("to", to);

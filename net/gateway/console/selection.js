@@ -2,14 +2,13 @@
 
 import { mayReceiveFrom } from "./keys.js";
 import { json } from "./parts.js";
-import { refusal } from "./widgets.js";
 
 /** Parameters of the address. The gateway's search has them too, but for `origin`. */
 const FILTERS = ["origin", "from", "path", "label", "state"];
 /** Those that only history has. */
 const TIMES = ["since", "until"];
 const LIMIT_MAX = 256;
-/** Requests for one count. Each counts some thousand images, or lists `LIMIT_MAX` if the cluster has no history. */
+/** Requests for one count. Each counts some thousand images. */
 const COUNTS_MAX = 16;
 
 /**
@@ -20,12 +19,12 @@ const COUNTS_MAX = 16;
  * @typedef {{ inbox: string, waiting: number, bytes: number, last_place: number, is_sealed: boolean,
  *   pool: { fresh: number, leased: number, waiting: number, failed: number } | null, images: Image[], next_past: number | null }} Findings
  * @typedef {{ images: number, bytes: number, oldest_ms: number | null, retention: { for_ms: number | null, bytes: number | null } | null }} Retained
- * @typedef {{ retained: Retained, images: Image[], next_past: number | null }} History
+ * @typedef {{ retained: Retained, images: Image[], next_past: number | null, count: number }} History
  */
 
 export class Selection {
   #address = location.hash;
-  /** @type {History | undefined} As `state`, with its history. A cluster that is not upgraded has none. */
+  /** @type {History | undefined} As `state`, with its history. `open` sets it. */
   history;
   /** Whether what is received now enters the history. */
   retains = false;
@@ -42,11 +41,8 @@ export class Selection {
   static async open(name, query, signal, rights) {
     const selection = new Selection(name, query, signal, await json(`v1/inboxes/${encodeURIComponent(name)}/search?limit=1`, { signal }));
     selection.mayChange = mayReceiveFrom(rights, name);
-    await selection.#refreshHistory().catch((error) => {
-      if (selection.isHistory || refusal(error).status !== 501) throw error;
-    });
-    if (!selection.history) return selection;
-    const retention = selection.history.retained.retention ?? { for_ms: (await json("v1/retention", { signal })).default_for_ms, bytes: null };
+    const { retained } = await selection.#refreshHistory();
+    const retention = retained.retention ?? { for_ms: (await json("v1/retention", { signal })).default_for_ms, bytes: null };
     selection.retains = retention.for_ms !== 0 && retention.bytes !== 0;
     return selection;
   }
@@ -67,10 +63,6 @@ export class Selection {
     this.filter = new URLSearchParams([...query].filter(([key, value]) => keys.includes(key) && value));
     // A pool is a queue of work. In other inboxes, people look for what has just come.
     this.isNewestFirst = (query.get("order") ?? (state.pool && !this.isHistory ? "oldest" : "newest")) === "newest";
-  }
-
-  get hasHistory() {
-    return this.history !== undefined;
   }
 
   get isReviewable() {
@@ -110,11 +102,12 @@ export class Selection {
 
   /** Brings `state` and `history` up to date. */
   async refresh() {
-    [this.state] = await Promise.all([this.#search([["limit", "1"]]), this.hasHistory && this.#refreshHistory()]);
+    [this.state] = await Promise.all([this.#search([["limit", "1"]]), this.#refreshHistory()]);
   }
 
   async #refreshHistory() {
     this.history = await this.#find([["limit", "1"]]);
+    return this.history;
   }
 
   /**
@@ -125,7 +118,7 @@ export class Selection {
    */
   beside(place, direction, most) {
     // Only the routes of history know origins and patterns.
-    const needsHistory = this.hasHistory && (this.filter.has("origin") || this.filter.get("path")?.includes("*"));
+    const needsHistory = this.filter.has("origin") || this.filter.get("path")?.includes("*");
     return this.#collect(place, this.#orderOf(direction), most, this.isHistory || needsHistory ? this.#listedFilter() : undefined);
   }
 
@@ -142,9 +135,8 @@ export class Selection {
     for (let asked = 0; past !== null && asked < COUNTS_MAX; asked++) {
       /** @type {string[][]} */
       const range = [["order", this.#orderOf(direction)], ["past", `${past}`]];
-      /** @type {(History | Findings) & { count?: number }} */
-      const found = await (this.hasHistory ? this.#find([...filter, ...range, ["count", "true"]]) : this.#search([...this.filter, ...range]));
-      count += found.count ?? found.images.length;
+      const found = await this.#find([...filter, ...range, ["count", "true"]]);
+      count += found.count;
       past = found.next_past;
     }
     return { count, hasMore: past !== null };
@@ -152,7 +144,7 @@ export class Selection {
 
   /** The newest image. Unless the filter names a state, also a received one: a quick receiver leaves no other. */
   async newest() {
-    return (await this.#collect(0, "newest", 1, this.hasHistory ? this.historyFilter : undefined)).images[0];
+    return (await this.#collect(0, "newest", 1, this.historyFilter)).images[0];
   }
 
   /**
@@ -195,7 +187,7 @@ export class Selection {
    */
   async at(place) {
     const range = [["past", `${Math.max(0, place - 1)}`], ["limit", "1"]];
-    const { images } = await (this.hasHistory ? this.#find(range) : this.#search(range));
+    const { images } = await this.#find(range);
     return images.find((image) => image.place === place);
   }
 

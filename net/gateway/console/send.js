@@ -4,7 +4,7 @@ import { fieldsOfFile, isDemanded, parameters, typedLabels } from "./details.js"
 import { chosen, dropped } from "./files.js";
 import { senderName } from "./keys.js";
 import { bytes, el, token, warn } from "./parts.js";
-import { TOO_OLD, uploadInPieces } from "./pieces.js";
+import { UPGRADE, uploadInPieces } from "./pieces.js";
 import { receiverList } from "./receivers.js";
 import { sealFor } from "./seals.js";
 
@@ -94,12 +94,11 @@ function upload(file, fields, from, to, key, onProgress) {
       try {
         const problem = JSON.parse(request.responseText);
         text = problem.detail ?? text;
-        // Gateways up to 0.3.0 send only the text.
-        reason = problem.reason ?? (text.startsWith("there is nothing here") ? "no_such_route" : undefined);
+        reason = problem.reason;
       } catch {
         // Not from the gateway.
       }
-      if (isDemanded(fields) && reason === "no_such_route") text = TOO_OLD;
+      if (isDemanded(fields) && request.status === 404 && reason !== "unknown_receiver") text += `; or ${UPGRADE}`;
       done({ status: request.status, text, notes: request.getResponseHeader("Heliograph-Note") });
     };
     // A slice has no type: the query says all about the image.

@@ -50,11 +50,7 @@ export function signIn(draw, why, onSignedIn) {
  * @param {string} code
  */
 export async function redeem(code) {
-  const answer = await json("v1/sign-in/link", { method: "POST", headers: { Authorization: `Bearer ${code}` } }).catch((error) => {
-    // An older `helio console` puts the token itself into its link.
-    if (error.status === 400) return { token: code };
-    throw error;
-  });
+  const answer = await json("v1/sign-in/link", { method: "POST", headers: { Authorization: `Bearer ${code}` } });
   await accept(answer.token);
 }
 

@@ -2,7 +2,6 @@
 
 import { changePool, whoWasFirst } from "./hold.js";
 import { json } from "./parts.js";
-import { replay } from "./replay.js";
 import { stageOf } from "./selection.js";
 import { refusal } from "./widgets.js";
 
@@ -27,12 +26,8 @@ export function ofFinished({ selection: { name, retains }, rights, image }, sent
     } catch (error) {
       const { status, message } = refusal(error);
       if (status === 403 || status === 409) return message;
-      if (status !== 404 && status !== 501) throw error;
+      throw error;
     }
-    // The gateway or the cluster is not upgraded.
-    if (sent) return "withdrawing what was sent on needs a newer version on all nodes";
-    const { replayed } = await replay(selection, rights, { to: name, places: [image.place], key: `undo-${image.place}` });
-    return replayed ? undefined : "it has left the history";
   };
 }
 

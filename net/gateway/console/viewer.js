@@ -245,7 +245,7 @@ class View {
    * @param {Image} image
    */
   #load(shown, image) {
-    const { name, hasHistory } = this.selection;
+    const { name } = this.selection;
     const { signal } = shown.loading;
     this.#pane.show(name, image, signal, (inside) => {
       shown.inside = inside;
@@ -254,7 +254,7 @@ class View {
       // The gateway and the browser keep the next one, so it appears at once.
       this.selection.beside(shown.place, 1, 1).then(({ images: [next] }) => next && pictureOf(name, next, "large", signal)).catch(() => undefined);
     });
-    if (hasHistory) void persist(signal, () => this.#loadCounterpart(shown).then(() => true, () => false));
+    void persist(signal, () => this.#loadCounterpart(shown).then(() => true, () => false));
   }
 
   /** @param {Shown} shown */

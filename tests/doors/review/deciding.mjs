@@ -251,6 +251,13 @@ export async function unproven() {
     return uploadInPieces(new File(["cat"], "cat.png"), [], "emil", "proof", "one", () => {});
   });
   assert.match(outcome.text ?? "accepted", /not sent/);
+  // A gateway that would drop the label lacks this route.
+  await page.route(/images\/described/, (route) => route.fulfill({ status: 404, json: { detail: "there is nothing here" } }));
+  await page.goto(`${site()}/#/send`);
+  await page.fill("input[name=to]", "proof");
+  await page.fill("textarea[name=labels]", "line=3");
+  await page.setInputFiles(".drop input", { name: "cat.png", mimeType: "image/png", buffer: Buffer.from("cat") });
+  await page.locator(".sent .bad", { hasText: "upgrade the cluster to 0.6.0 or newer" }).waitFor();
 
   await page.goto(`${site()}/#/inboxes/proof/1`);
   await page.getByText("Received up to here").click();

@@ -117,8 +117,6 @@ export async function undo() {
   await inspect(page, "viewer-undo", { isBrief: true });
   await page.keyboard.press("d");
   await page.getByText("No image waits here").waitFor();
-  // A cluster that is not upgraded replays the image instead.
-  await page.route(/undo\?/, (route) => route.fulfill({ status: 501 }), { times: 1 });
   for (const name of [names[2], names[1]]) {
     await page.keyboard.press("z");
     await told(page, `${name} waits again`);
