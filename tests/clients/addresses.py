@@ -1,7 +1,6 @@
 """A client stays with its cluster, and follows a host name through all its addresses.
 
-These scenarios take minutes and need `unshare`, so all of them count as slow. If HELIO is a release whose answers do not name their
-cluster, leave out those through a gateway, and `swap_is_refused_by_the_node`.
+These scenarios take minutes and need `unshare`, so all of them count as slow.
 """
 
 import signal

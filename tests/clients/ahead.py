@@ -1,6 +1,5 @@
 """A receiver fetches ahead in batches. They are bounded by time, so these scenarios need an idle machine."""
 
-import json
 import os
 import time
 from pathlib import Path
@@ -286,14 +285,13 @@ def test_ahead_an_outage_within_a_batch_is_waited_out(ground):
 
 
 @slow
-def test_ahead_a_gateway_without_batches_is_asked_once(ground):
-    # Older gateways, and a proxy that passes on only the routes of inboxes.
-    for status, detail in (404, "there is nothing here"), (405, "this resource does not know that method"), (403, None):
+def test_ahead_a_proxy_that_refuses_batches_is_asked_once(ground):
+    # It passes on only the routes of inboxes.
+    for status in 403, 404, 405:
 
-        def lie(exchange, _places, status=status, detail=detail):
+        def lie(exchange, _places, status=status):
             if not exchange.is_download:
-                problem = json.dumps({"status": status, "detail": detail}).encode()
-                exchange.answer(status, {}, problem if detail else PAGE % b"Forbidden")
+                exchange.answer(status, {}, PAGE % b"Refused")
 
         ground.name = ground.register()
         backlog = Backlog(ground, 40, lie=lie)

@@ -15,6 +15,7 @@ from harness import checks
 from heliograph import Heliograph
 
 PATIENCE = 60
+UPGRADE = "upgrade the cluster to 0.6.0 or newer"
 DETAILS = {
     "path": "写真/C:\\..\\x\n/a&b +%41.tif",
     "modified": -86399.5,

@@ -127,11 +127,11 @@ def test_proxy_breaks_the_claim_while_a_handler_runs(ground):
 
 
 def test_proxy_knows_no_claims_or_holds_them_back(ground):
-    def older(exchange):
+    def refuse(exchange):
         if exchange.route.endswith("/claim"):
-            exchange.answer(405, {}, b'{"detail": "this resource does not know that method"}')
+            exchange.answer(405, {}, b"Method Not Allowed")
 
-    for lie in older, lambda exchange: exchange.answer(*exchange.fetch()):
+    for lie in refuse, lambda exchange: exchange.answer(*exchange.fetch()):
         user = User(ground, "receive", ground.proxy(lie), forever=True)
         for _ in range(2):
             ground.send()

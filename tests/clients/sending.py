@@ -7,8 +7,8 @@ import threading
 import uuid
 from pathlib import Path
 
-from clients.ground import DETAILS, PATIENCE, User, slow
-from clients.lies import PAGE
+from clients.ground import DETAILS, PATIENCE, UPGRADE, User, slow
+from clients.lies import PAGE, drops_details, refusing
 
 
 def test_send_takes_every_kind_of_source_whole(ground):
@@ -78,31 +78,53 @@ def test_key_file_in_utf16_without_a_mark_is_refused(ground):
         assert ended.returncode and f"{saved} has zero bytes, like UTF-16 without a byte order mark: save it as UTF-8" in ended.stderr, ended
 
 
-def test_proxy_is_a_gateway_that_knows_no_labels(ground):
-    def older(exchange):
-        if exchange.route == "/v1/images/described":
-            return exchange.answer(404, {}, b'{"detail": "there is nothing here; see docs/http.md"}')
-        status, headers, body = exchange.fetch()
-        facts = {key: value for key, value in json.loads(body).items() if key != ("name" if status == 201 else "filter")}
-        exchange.answer(status, headers, json.dumps(facts).encode())
-
-    path, proxy = ground.picture(100), ground.proxy(older)
-    User(ground, "send", proxy, path=path, details=DETAILS).fails(501, "too old")
-    User(ground, "waiting", proxy, labels={"line": "3"}).fails(501, "too old")
+def test_gateway_that_would_drop_details_is_refused(ground):
+    path, proxy = ground.picture(100), ground.proxy(drops_details)
+    for details in {"path": "a/b.jpg"}, {"labels": {"line": "3"}}:
+        User(ground, "send", proxy, path=path, details=details).fails(404, UPGRADE)
     assert not ground.waiting()
-    assert "too old" in str(User(ground, "send", proxy, path=path).result()["notes"])
-    User(ground, "send", path=path, details=DETAILS, addresses=[proxy.address, *ground.site.addresses]).result()
-    assert ground.helio.waiting(ground.name)[1].labels == DETAILS["labels"]
+    ground.send()
+    User(ground, "waiting", proxy, labels={"line": "3"}).fails(501, UPGRADE)
+    User(ground, "receive", proxy).fails(501, UPGRADE)
+    assert ground.waiting() == [1]
+
+
+def test_upload_in_pieces_needs_a_receipt(ground):
+    def lie(exchange):
+        if exchange.length > 1 << 20:
+            return exchange.answer(413, {}, PAGE % b"413 Request Entity Too Large")
+        status, headers, body = exchange.fetch()
+        exchange.answer(status, {name: value for name, value in headers.items() if name.lower() != "heliograph-receipt"}, body)
+
+    User(ground, "send", ground.proxy(lie), path=ground.picture(1_500_000), details=DETAILS).fails(413, UPGRADE)
+    assert not ground.waiting()
 
 
 def test_proxy_refusal_of_a_route_is_not_retried_under_a_new_key(ground):
     def refuse_second(exchange):
         if "/after/" in exchange.route:
-            exchange.read()
-            exchange.answer(422, {}, b'{"status": 422, "detail": "the image cannot be routed: no rule matches"}')
+            refusing(exchange, 422, "no rule matches", reason="unrouted")
 
-    User(ground, "send_in_turn", ground.proxy(refuse_second), texts="ab").fails(422, "cannot be routed")
+    User(ground, "send_in_turn", ground.proxy(refuse_second), texts="ab").fails(422, "no rule matches")
     assert ground.waiting() == [1]
+
+
+def test_new_client_passes_a_refusal_by_its_code_or_its_text(ground):
+    def send(status, detail, **members):
+        """The first of two gateways that gets the image refuses it."""
+        refusals = [status]
+
+        def lie(exchange):
+            if exchange.command == "POST" and refusals:
+                refusing(exchange, refusals.pop(), detail, **members)
+
+        return User(ground, "send", path=ground.picture(100), addresses=[ground.proxy(lie).address for _ in range(2)])
+
+    for status, reason, text in (403, "unknown_key", "this cluster does not know the key"), (404, "unknown_receiver", "unknown receiver"):
+        send(status, "other words", reason=reason).result()
+        send(status, text).result()
+        send(status, text, reason="another_code").fails(status, text)
+    assert ground.waiting() == [1, 2, 3, 4]
 
 
 def test_proxy_alters_an_upload(ground):

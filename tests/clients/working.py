@@ -2,7 +2,8 @@
 
 import os
 
-from clients.ground import PATIENCE, User
+from clients.ground import PATIENCE, UPGRADE, User
+from clients.lies import refusing
 
 
 def test_workers_share_a_pool_and_each_result_arrives_once(ground):
@@ -73,11 +74,16 @@ def test_handler_outcomes_arrive_once_and_bad_ones_fail_alone(ground):
     assert [(image.name, image.attempt) for image in ground.helio.waiting(pool)] == [(name, 2) for name in bad]
 
 
-def test_proxy_to_an_older_gateway_drops_no_label_of_a_result(ground):
+def test_result_keeps_its_labels_or_its_image_stays(ground):
     def forget_route(exchange):
         exchange.path = exchange.path.replace("/described?", "/unknown?")
 
+    def send_no_code(exchange):
+        if exchange.route.endswith("/described"):
+            refusing(exchange, 404, "there is nothing here; see docs/http.md")
+
     pool = ground.pool()
     ground.helio.send(b"cat", sender="camera", to=pool, name="pass")
-    User(ground, "work_outcomes", ground.proxy(forget_route), name=pool, to=ground.name, patience=0).fails(501, "upgrade")
-    assert ground.waiting() == [] and [image.attempt for image in ground.helio.waiting(pool)] == [0]
+    for lie in forget_route, send_no_code:
+        User(ground, "work_outcomes", ground.proxy(lie), name=pool, to=ground.name, patience=0).fails(404, UPGRADE)
+        assert ground.waiting() == [] and [image.attempt for image in ground.helio.waiting(pool)] == [0]

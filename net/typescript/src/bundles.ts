@@ -62,7 +62,7 @@ export class Bundles {
   }
 }
 
-/** The size of later bundles, if a proxy or an older gateway has refused this one. */
+/** The size of later bundles, if a proxy has refused this one, or has passed it on to a wrong address. */
 function limitAfter(failure: HeliographError, bytes: number): number | undefined {
   const { status } = failure;
   const isUnknown = status === 405 || (status === 404 && codeOf(failure) === NO_SUCH_ROUTE);

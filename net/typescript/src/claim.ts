@@ -116,12 +116,12 @@ export class Claim {
     if (this.#until < Infinity) this.#permit(performance.now() + HELD_BACK_MS, Infinity);
     let answer: Answer;
     try {
-      answer = await this.#open("POST", `${this.#path}/claim${this.#query}`);
+      answer = this.#answer = await this.#door.once("POST", `${this.#path}/claim${this.#query}`, { signal: this.#stop.signal });
+      if (this.#stop.signal.aborted) answer.close();
     } catch (error) {
       const { status } = ours(error);
-      if (status === 405) return this.#watch();
       // A proxy does not pass claims on. Or the name is unknown, which the receiver hears by itself.
-      if (status === 404 || status === 501) return this.#permit(0, Infinity);
+      if ([404, 405, 501].includes(status)) return this.#permit(0, Infinity);
       if (!(error instanceof SilenceError)) this.#permit(0, 0);
       throw error;
     }
@@ -137,7 +137,7 @@ export class Claim {
   async #follow(answer: Answer, retries: Retries): Promise<void> {
     let last: number | undefined;
     let detail = "the gateway does not confirm the claim: check `helio status`";
-    for await (const [event, facts] of events(answer, SILENT_MS)) {
+    for await (const [event, facts] of events(answer)) {
       if (event === "superseded") throw new SupersededError(409, facts.detail);
       if (event === "lost") detail = facts.detail;
       if (event !== "held") continue;
@@ -151,22 +151,6 @@ export class Claim {
       this.#onEvent(false);
     }
     if (last === undefined) throw new HeliographError(503, detail);
-  }
-
-  /** An older gateway knows no claims. It only tells when images come. */
-  async #watch(): Promise<void> {
-    this.#permit(0, Infinity);
-    const answer = await this.#open("GET", `${this.#path}/events`).catch(() => undefined);
-    for (const arriving = answer && events(answer, SILENCE_MS); arriving && !(await arriving.next()).done; ) {
-      this.#hasNews = true;
-      this.#wake();
-    }
-  }
-
-  async #open(method: string, path: string): Promise<Answer> {
-    this.#answer = await this.#door.once(method, path, { signal: this.#stop.signal });
-    if (this.#stop.signal.aborted) this.#answer.close();
-    return this.#answer;
   }
 
   #permit(from: number, until: number): void {
@@ -189,11 +173,11 @@ export class Claim {
 }
 
 /** The name and data of each event. A gateway writes the data in one line. */
-async function* events(answer: Answer, silenceMs: number): AsyncGenerator<[string, Facts]> {
+async function* events(answer: Answer): AsyncGenerator<[string, Facts]> {
   const decoder = new TextDecoder();
   let [event, rest] = ["", ""];
   try {
-    for (let piece; rest.length < LINE_LENGTH_MAX && (piece = await answer.piece(silenceMs)); ) {
+    for (let piece; rest.length < LINE_LENGTH_MAX && (piece = await answer.piece(SILENT_MS)); ) {
       const lines = (rest + decoder.decode(piece, { stream: true })).split("\n");
       rest = lines.pop() ?? "";
       for (const line of lines) {

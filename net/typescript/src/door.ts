@@ -1,12 +1,12 @@
 // The gateways of a cluster: which one is asked, and when a request is repeated.
 
 import { CLUSTER_HEADER, clusterId } from "./affinity.js";
-import { ForeignError, HeliographError, SilenceError, StrangerError, UnconnectedError, UntrustedError, ours } from "./errors.js";
+import { ForeignError, HeliographError, SilenceError, StrangerError, UPGRADE, UnconnectedError, UntrustedError, ours } from "./errors.js";
 import { type Gateway, Gateways } from "./gateways.js";
 import { type Key, KeyFile } from "./keys.js";
 import { RETRY_MS } from "./lookup.js";
 import { type Outgoing, UNASKED_BYTES_MAX, fetchInSlices, isNode, request, toAddress } from "./node.js";
-import { UNKNOWN_KEY, codeOf, isUnknown, withCode } from "./refusals.js";
+import { NO_SUCH_ROUTE, UNKNOWN_KEY, codeOf, isUnknown, withCode } from "./refusals.js";
 import { Round } from "./round.js";
 import { TIMER_MS_MAX, pause } from "./time.js";
 
@@ -60,7 +60,7 @@ export interface Observer {
 export class Answer {
   readonly status: number;
   readonly headers: Headers;
-  /** The gateway's cluster, unless it is too old to tell, or has no node. */
+  /** The gateway's cluster. `helio gateway` names none, and a proxy may drop the header. */
   readonly cluster: string | undefined;
   readonly #reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
   readonly #gateway: Gateway;
@@ -181,21 +181,10 @@ export class Door {
     }
   }
 
-  /** The answer of the first gateway that knows labels. `ask` gives none if the present one is older. */
-  async jsonOfNewer<T>(ask: () => Promise<T | undefined>, what: string): Promise<T> {
-    for (let asked = 0; asked < this.size; asked++) {
-      const gateway = await this.choose();
-      const answer = await ask();
-      if (answer) return answer;
-      this.leave(gateway);
-    }
-    throw new HeliographError(501, `the gateway is too old to ${what}: upgrade it`);
-  }
-
   /** One attempt in the client's cluster, which fails unless the status is 2xx. */
   async once(method: string, path: string, asking: Asking = {}): Promise<Answer> {
     const call = { ...asking, method, path };
-    let gateway = await this.choose();
+    let gateway = await this.#choose();
     for (const round = new Round(this.#gateways, gateway); ; gateway = await round.next()) {
       let answer: Answer;
       try {
@@ -220,8 +209,13 @@ export class Door {
     if (gateway === this.#gateways.present) this.#gateways.replace(gateway, this.#gateways.after(gateway)[0]!);
   }
 
+  /** Meanwhile only a failure leads to another gateway. */
+  pinned<T>(upload: () => Promise<T>): Promise<T> {
+    return this.#gateways.failback.pinned(upload);
+  }
+
   /** The gateway for the next request. */
-  async choose(): Promise<Gateway> {
+  async #choose(): Promise<Gateway> {
     const gateways = this.#gateways;
     gateways.refresh();
     const { first } = gateways;
@@ -235,11 +229,6 @@ export class Door {
       gateways.refresh();
     }
     return gateways.present;
-  }
-
-  /** Meanwhile only a failure leads to another gateway. */
-  pinned<T>(upload: () => Promise<T>): Promise<T> {
-    return this.#gateways.failback.pinned(upload);
   }
 
   /** Throws `StrangerError` if the gateway is not of `cluster`. */
@@ -344,6 +333,7 @@ export class Door {
     }
     if (answer.status >= 200 && answer.status < 300) return answer;
     const failure = await answer.refusal();
+    if (lacksRoute(call.path, failure)) failure.message += `. Check the address and any proxy, or ${UPGRADE}`;
     if (answer.cluster) gateway.clearedAt = performance.now();
     if (!isFinal(failure)) this.leave(gateway);
     throw failure;
@@ -515,6 +505,12 @@ function isUntrusted(error: unknown): boolean {
 function isSuccess(path: string, answer: Answer): boolean {
   if (path.startsWith("/v1/uploads")) return (answer.headers.get("Heliograph-Receipt") ?? "pending") !== "pending";
   return path !== "/v1/rights";
+}
+
+/** A gateway that would drop a path or labels has no routes under `/described`, and sends no codes. */
+function lacksRoute(path: string, failure: HeliographError): boolean {
+  const code = codeOf(failure);
+  return code === NO_SUCH_ROUTE || (code === undefined && failure.status === 404 && path.includes("/described?"));
 }
 
 function unreachable({ address, ip }: Gateway, error: unknown, isSilent: boolean): HeliographError {

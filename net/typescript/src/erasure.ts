@@ -1,7 +1,7 @@
 // Erases the images that match a filter. The gateway does the work, a step for each request.
 
 import type { Door } from "./door.js";
-import { type Filter, ask, filterQuery, query } from "./history.js";
+import { type Filter, filterQuery, query } from "./history.js";
 import { isPlain, labelQuery } from "./labels.js";
 
 /** In 1973. An earlier `Date` was more likely made of seconds, a year or an age. */
@@ -66,10 +66,9 @@ export async function eraseMatching(door: Door, erasing: Erasing): Promise<Erasu
   if (!wanted) throw new TypeError("erasing needs a filter, such as `labels` or `until`");
   const path = `/v1/erase?${query({ name: receiver, derived, dry_run: dryRun })}${wanted}`;
   const tally = new Tally();
-  const what = atMost === undefined ? "erase by a filter" : "erase with `atMost`";
   // The first request counts for all.
   for (let position = query({ at_most: atMost }); ; ) {
-    const step = await ask<Step>(door, "POST", path + position, { expects: "remaining", signal }, what);
+    const step = await door.json<Step>("POST", path + position, { expects: "remaining", signal });
     const progress = tally.add(step);
     await onProgress?.(progress);
     if (step.next_past === null) return progress;

@@ -1,5 +1,7 @@
 // What can go wrong.
 
+export const UPGRADE = "upgrade the cluster to 0.6.0 or newer";
+
 /** The cluster refused a request, or nobody answered in time. The message says what to do. */
 export class HeliographError extends Error {
   override name = "HeliographError";

@@ -1,11 +1,10 @@
 // The requests about history: retaining, finding, tracing and deleting.
 
 import { type GivenLabels, isPlain, labelQuery } from "./labels.js";
-import type { Asking, Door } from "./door.js";
-import { HeliographError, ours } from "./errors.js";
+import type { Door } from "./door.js";
+import { HeliographError } from "./errors.js";
 import type { Facts } from "./image.js";
 import { proofQuery, proofs } from "./proof.js";
-import { NOT_UNDERSTOOD, NO_SUCH_ROUTE, codeOf } from "./refusals.js";
 
 /** Of an image that is in an inbox. */
 export type State = "waiting" | "leased" | "failed" | "received";
@@ -135,7 +134,7 @@ interface Spread extends Omit<Facts, "place"> {
 export async function* pages<T>(door: Door, name: string, { newestFirst, ...filter }: Finding): AsyncGenerator<InboxPage<T>> {
   let path = `${inboxPath(name)}/history?order=${newestFirst ? "newest" : "oldest"}${filterQuery(filter)}`;
   for (let past: number | null = 0; past !== null; ) {
-    const page: InboxPage<T> = await ask(door, "GET", `${path}&past=${past}`, { expects: "retained" });
+    const page: InboxPage<T> = await door.json("GET", `${path}&past=${past}`, { expects: "retained" });
     if (!past) path += query({ inbox: page.inbox, seen: page.seen, before: page.seen + 1 });
     past = page.next_past;
     yield page;
@@ -146,7 +145,7 @@ export async function* pages<T>(door: Door, name: string, { newestFirst, ...filt
 export async function* hits(door: Door, { newestFirst, ...filter }: Finding): AsyncGenerator<{ name: string; inbox: string; facts: Facts }> {
   let path = `/v1/history?order=${newestFirst ? "newest" : "oldest"}${filterQuery(filter)}`;
   for (let past: number | null = 0; past !== null; ) {
-    const page: Page<Spread> = await ask(door, "GET", `${path}&past=${past}`, { expects: "next_past" }, "search all inboxes");
+    const page: Page<Spread> = await door.json("GET", `${path}&past=${past}`, { expects: "next_past" });
     if (!past) path += query({ seen: page.seen, before: page.seen + 1 });
     past = page.next_past;
     for (const { receivers, ...shared } of page.images) {
@@ -161,7 +160,7 @@ export async function* hits(door: Door, { newestFirst, ...filter }: Finding): As
 export async function retention(door: Door, method: string, name: string, { forMs, maxBytes, ...rest }: Retaining = {}): Promise<Retention> {
   refuseUnknown(rest);
   const path = `${inboxPath(name)}/retention?${query({ for_ms: forMs, bytes: maxBytes })}`;
-  const answer = await ask<Retained>(door, method, path, { expects: "retention" });
+  const answer = await door.json<Retained>(method, path, { expects: "retention" });
   const limits = answer.retention ?? { for_ms: answer.default_for_ms, bytes: null };
   return {
     forMs: limits.for_ms ?? undefined,
@@ -174,7 +173,7 @@ export async function retention(door: Door, method: string, name: string, { forM
 }
 
 export async function retainByDefault(door: Door, forMs: number): Promise<void> {
-  await ask(door, "PUT", `/v1/retention?${query({ for_ms: forMs })}`, { expects: "default_for_ms" });
+  await door.json("PUT", `/v1/retention?${query({ for_ms: forMs })}`, { expects: "default_for_ms" });
 }
 
 export async function where(door: Door, sought: Sought): Promise<Trace[]> {
@@ -182,7 +181,7 @@ export async function where(door: Door, sought: Sought): Promise<Trace[]> {
   const isMeant = (found: Located): boolean => typeof sought === "string" || !("checksum" in sought) || sought.checksum === found.checksum;
   const traces: Trace[] = [];
   for (let rest = ""; ; ) {
-    const page = await ask<Page<Located>>(door, "GET", `/v1/where?${soughtQuery(sought)}${rest}`, { expects: "next_past" });
+    const page = await door.json<Page<Located>>("GET", `/v1/where?${soughtQuery(sought)}${rest}`, { expects: "next_past" });
     traces.push(...page.images.filter(isMeant).map(traceOf));
     if (page.next_past === null) return traces;
     rest = query({ past: page.next_past, seen: page.seen });
@@ -211,20 +210,6 @@ export function deleteRetained(door: Door, image: Placed): Promise<number> {
   return count(door, "DELETE", `${inboxPath(to)}/history?inbox=${inbox}&upto=${place}` + proofQuery(proofs.get(image)));
 }
 
-/** The answer of the first gateway that has the route; the others are too old to do `what`. It does not wait for an upgrade. */
-export function ask<T>(door: Door, method: string, path: string, asking: Asking, what = "know history"): Promise<T> {
-  const attempt = async (): Promise<T | undefined> => {
-    try {
-      return await door.json<T>(method, path, { ...asking, final: [501] });
-    } catch (error) {
-      const code = codeOf(ours(error));
-      if (code === NO_SUCH_ROUTE || code === NOT_UNDERSTOOD) return undefined;
-      throw error;
-    }
-  };
-  return door.jsonOfNewer(attempt, what);
-}
-
 export function filterQuery(filter: Filter): string {
   const { since, until, modifiedSince, modifiedUntil, sentBy, origin, path, contentType, labels, state, ...rest } = filter;
   refuseUnknown(rest);
@@ -243,7 +228,7 @@ export function inboxPath(name: string): string {
 }
 
 async function count(door: Door, method: string, path: string): Promise<number> {
-  return (await ask<{ images: number }>(door, method, path, { expects: "images" })).images;
+  return (await door.json<{ images: number }>(method, path, { expects: "images" })).images;
 }
 
 /** For calls that delete. JavaScript would drop options that they do not take, such as `{ dryRun: true }`. */

@@ -2,6 +2,7 @@
 
 import type { Door } from "./door.js";
 import { type Wanted, download, downloadBlocks } from "./download.js";
+import { HeliographError, UPGRADE } from "./errors.js";
 import type { State } from "./history.js";
 import { safeName, safePath } from "./names.js";
 import { proofs } from "./proof.js";
@@ -26,19 +27,19 @@ export const filtered = new WeakSet<Image>();
 /** An image as the gateway describes it. */
 export interface Facts {
   place: number;
-  id?: string;
+  id: string;
   proof?: string;
   from: string;
   name: string;
   path?: string | null;
   modified?: string | null;
   content_type?: string | null;
-  labels?: Record<string, string>;
+  labels: Record<string, string>;
   bytes: number;
   checksum: string;
   accepted_ms: number;
   is_damaged: boolean;
-  is_erased?: boolean;
+  is_erased: boolean;
   origin?: string | null;
   state?: State;
   worker?: string;
@@ -63,8 +64,8 @@ export class Image {
   readonly inbox: string;
   /** Its place in the inbox. */
   readonly place: number;
-  /** As in its receipt, and in the label `input` of its results. Missing if the gateway is too old to tell it. */
-  readonly imageId: string | undefined;
+  /** As in its receipt, and in the label `input` of its results. */
+  readonly imageId: string;
   /** Who sent it. */
   readonly from: string;
   /** Its first sender, if it comes from a worker or a replay. */
@@ -85,8 +86,8 @@ export class Image {
   readonly contentType: string | undefined;
   /** The sender's labels. */
   readonly labels: Readonly<Record<string, string>>;
-  /** False if the gateway is too old to tell path, time, content type and labels. The image may have them. */
-  readonly areDetailsKnown: boolean;
+  /** Always true: every gateway tells path, time, content type and labels. */
+  readonly areDetailsKnown: boolean = true;
   /** Its length. */
   readonly length: number;
   /** CRC-64 of its bytes. */
@@ -104,6 +105,8 @@ export class Image {
 
   /** @internal */
   constructor(door: Door, page: Pick<Page, "name" | "inbox" | "filter">, facts: Facts, reads = newReads(door, page), signal?: AbortSignal) {
+    // Such a gateway may hide labels, ignore a filter, and delete without proof.
+    if (!facts.id) throw new HeliographError(501, `the gateway is too old for this module: ${UPGRADE}`);
     this.#signal = signal;
     readsOf.set(this, reads);
     proofs.set(this, facts.proof);
@@ -123,14 +126,13 @@ export class Image {
     this.path = facts.path ?? undefined;
     this.modified = facts.modified ? new Date(facts.modified) : undefined;
     this.contentType = facts.content_type ?? undefined;
-    this.labels = facts.labels ?? {};
-    this.areDetailsKnown = facts.labels !== undefined;
+    this.labels = facts.labels;
     if (facts.state || Object.keys(page.filter ?? {}).length) filtered.add(this);
     this.length = facts.bytes;
     this.checksum = facts.checksum;
     this.accepted = new Date(facts.accepted_ms);
     this.isDamaged = facts.is_damaged;
-    this.isErased = facts.is_erased ?? false;
+    this.isErased = facts.is_erased;
     this.attempt = facts.work?.attempts ?? 0;
   }
 

@@ -124,11 +124,7 @@ export class Heliograph {
 
   async #list(door: Door, name: string, after: Image | undefined, wanted: string, signal?: AbortSignal): Promise<Image[]> {
     for (let start = following(after); ; ) {
-      const ask = async () => {
-        const page = await door.json<Page>("GET", inbox(name) + (start + wanted).replace(/^&/, "?"), { expects: "received_upto", signal });
-        return page.filter || !wanted ? page : undefined;
-      };
-      const page = await door.jsonOfNewer(ask, "filter by label");
+      const page = await door.json<Page>("GET", inbox(name) + (start + wanted).replace(/^&/, "?"), { expects: "received_upto", signal });
       if (page.images.length || !page.next_after) {
         const reads = (after && readsOf.get(after)) ?? newReads(door, page);
         const images = page.images.map((facts) => new Image(door, page, facts, reads));

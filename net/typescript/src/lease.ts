@@ -21,31 +21,28 @@ export interface Renewal {
   attempt_ms?: number;
 }
 
-export interface LeaseRoutes {
-  lease(rest: string, query: Query): string;
-  /** Lists the pool. */
-  listing: string;
-}
+/** The path of a request about one lease. */
+export type LeasePath = (rest: string, query: Query) => string;
 
 /** The lease of one image. */
 export class Lease {
   readonly #door: Door;
-  readonly #routes: LeaseRoutes;
+  readonly #pathOf: LeasePath;
 
-  constructor(readonly id: string, readonly renewer: Renewer, door: Door, routes: LeaseRoutes) {
+  constructor(readonly id: string, readonly renewer: Renewer, door: Door, pathOf: LeasePath) {
     this.#door = door;
-    this.#routes = routes;
+    this.#pathOf = pathOf;
     renewer.add(id);
   }
 
   /** Starts the attempt's time anew. False if the lease is over. */
   async restart(): Promise<boolean> {
-    const renewal = await this.#door.json<Renewal>("POST", this.#routes.lease("/renew", { waits: true }), { expects: "is_over" });
+    const renewal = await this.#door.json<Renewal>("POST", this.#pathOf("/renew", { waits: true }), { expects: "is_over" });
     return !renewal.is_over;
   }
 
   async giveBack(how: "failed" | "rejected" | "untouched", reason = ""): Promise<void> {
-    await this.#door.json("POST", this.#routes.lease("/back", { how, reason }), { expects: "images" });
+    await this.#door.json("POST", this.#pathOf("/back", { how, reason }), { expects: "images" });
   }
 
   close(): void {
@@ -58,7 +55,7 @@ export class Renewer {
   /** Why a renewal last went unanswered, if one did. */
   outage: HeliographError | undefined;
   readonly #door: Door;
-  readonly #routes: LeaseRoutes;
+  readonly #pathOf: LeasePath;
   readonly #batch: number | undefined;
   readonly #open = new Set<string>();
   readonly #closed = new AbortController();
@@ -68,9 +65,9 @@ export class Renewer {
   #deadline: ReturnType<typeof setTimeout> | undefined;
 
   /** `batch` is the number of consecutive leases, if they are shared. */
-  constructor(door: Door, routes: LeaseRoutes, leaseMs: number, batch?: number) {
+  constructor(door: Door, pathOf: LeasePath, leaseMs: number, batch?: number) {
     this.#door = door;
-    this.#routes = routes;
+    this.#pathOf = pathOf;
     this.#batch = batch;
     void this.#keep(leaseMs);
   }
@@ -128,18 +125,12 @@ export class Renewer {
 
   /** One try. The worker meets a lasting error by itself when its job ends. */
   async #renew(silenceMs: number): Promise<Renewal | undefined> {
-    const ask = async <T>(method: string, path: string, expects: string): Promise<T> =>
-      (await this.#door.once(method, path, { silenceMs, signal: this.#closed.signal })).document<T>(expects);
     // The cluster cannot know when the attempt of a shared image begins.
     const query: Query = this.#batch ? { batch: this.#batch, waits: true } : this.#running ? {} : { waits: true };
     try {
-      const renewal = await ask<Renewal>("POST", this.#routes.lease("/renew", query), "is_over");
+      const answer = await this.#door.once("POST", this.#pathOf("/renew", query), { silenceMs, signal: this.#closed.signal });
+      const renewal = await answer.document<Renewal>("is_over");
       this.#attemptMs = renewal.attempt_ms;
-      // An older gateway tells the time only with the pool's rules.
-      if (renewal.is_over && this.#attemptMs === undefined) {
-        const page = await ask<{ rules?: { attempt_time_ms?: number } }>("GET", this.#routes.listing, "pool");
-        this.#attemptMs = page.rules?.attempt_time_ms || ATTEMPT_MS_DEFAULT;
-      }
       return renewal;
     } catch (error) {
       if (!(error instanceof HeliographError)) return undefined;

@@ -5,7 +5,7 @@
 import type { Door } from "./door.js";
 import { randomHex } from "./identity.js";
 import type { Facts } from "./image.js";
-import { Lease, type LeaseRoutes, type Renewal, Renewer } from "./lease.js";
+import { Lease, type LeasePath, type Renewal, Renewer } from "./lease.js";
 import type { Outages } from "./outages.js";
 import { type Query, poolPath } from "./pools.js";
 import { type Shift, hasSuspect } from "./shift.js";
@@ -80,17 +80,14 @@ export class Leasing {
   /** Shared images that wait now. */
   async takeAhead(shift: Shift, batch: number): Promise<Input[]> {
     const id = randomHex(8);
-    const { alone, shared } = this.#hold(id, await this.#ask(id, { wait_ms: 0, batch, ahead: true }), shift);
-    // From an older gateway.
-    await alone?.lease.giveBack("untouched").finally(() => alone.lease.close());
-    return shared;
+    return this.#hold(id, await this.#ask(id, { wait_ms: 0, batch, ahead: true }), shift).shared;
   }
 
   /** Ends the leases of shared images, and charges none. After `failed`, each is next leased alone. */
   async giveBack(inputs: readonly Input[], how: "untouched" | "failed"): Promise<void> {
     for (const { lease } of inputs) lease.close();
     for (const { first, batch } of runsOf(inputs, idOf)) {
-      await first.door.json("POST", this.#routes(first.lease.id).lease("/back", { how, batch }), { expects: "images" });
+      await first.door.json("POST", this.#pathOf(first.lease.id)("/back", { how, batch }), { expects: "images" });
     }
   }
 
@@ -98,21 +95,21 @@ export class Leasing {
   async abandon(inputs: readonly Input[]): Promise<void> {
     for (const { lease } of inputs) lease.close();
     const paths = runsOf(inputs, idOf).map(({ first, batch }) =>
-      this.#routes(first.lease.id).lease("/back", { how: "untouched", ...(batch > 1 && { batch }) }),
+      this.#pathOf(first.lease.id)("/back", { how: "untouched", ...(batch > 1 && { batch }) }),
     );
     await Promise.allSettled(paths.map(async (path) => (await this.#setup.door.once("POST", path)).text()));
   }
 
   /** Whether only failed images are left. */
   async isDrained(): Promise<boolean> {
-    const { listing } = this.#routes(this.#id);
+    const listing = `/v1/inboxes/${encodeURIComponent(this.#setup.pool)}?inbox=${this.#inbox}&limit=1`;
     const page = await this.#setup.door.json<{ waiting: number; pool: { failed: number } }>("GET", listing, { expects: "pool" });
     return page.waiting === page.pool.failed;
   }
 
   async #ask(id: string, query: Query): Promise<Offer> {
     const { door, outages, isForever } = this.#setup;
-    const path = this.#routes(id).lease("", { ...query, ...(hasSuspect() && { avoid_suspects: true }) });
+    const path = this.#pathOf(id)("", { ...query, ...(hasSuspect() && { avoid_suspects: true }) });
     // Without patience, a stop ends the wait for the cluster at once.
     const offer = await door.observed(outages, isForever ? 0 : door.patience).json<Offer>("PUT", path, { expects: "is_over" });
     this.#inbox = offer.inbox;
@@ -131,23 +128,20 @@ export class Leasing {
       },
     });
     const span = batch?.length ? Math.max(...batch.map(({ lease }) => distance(id, lease))) + 1 : undefined;
-    const renewer = new Renewer(door, this.#routes(id), leaseMs, span);
+    const renewer = new Renewer(door, this.#pathOf(id), leaseMs, span);
     const inputOf = (facts: Facts, own: string): Input => {
       const attempt = facts.work?.attempts ?? 1;
       const subject = `${who}, image ${facts.place} ${JSON.stringify(facts.name)}, attempt ${attempt}`;
-      const lease = new Lease(own, renewer, door, this.#routes(own));
+      const lease = new Lease(own, renewer, door, this.#pathOf(own));
       return { inbox, facts, attempt, subject, door, lease, leasedAt: performance.now(), shift };
     };
     return batch?.length ? { shared: batch.map((facts) => inputOf(facts, facts.lease)) } : { alone: inputOf(image, id), shared: [] };
   }
 
-  #routes(id: string): LeaseRoutes {
+  #pathOf(id: string): LeasePath {
     const { pool, name, session } = this.#setup;
     const known: Query = { ...(this.#inbox && { inbox: this.#inbox }), worker: name };
-    return {
-      lease: (rest, query) => poolPath(pool, `/leases/${id}${rest}`, { ...known, failures: session.failures, ...query }),
-      listing: `/v1/inboxes/${encodeURIComponent(pool)}?inbox=${this.#inbox}&limit=1`,
-    };
+    return (rest, query) => poolPath(pool, `/leases/${id}${rest}`, { ...known, failures: session.failures, ...query });
   }
 }
 

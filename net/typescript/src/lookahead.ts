@@ -63,7 +63,7 @@ export class Lookahead {
     try {
       await this.#take(this.#answer, image);
     } catch (error) {
-      // An older gateway says 404 or 405. If the failure concerns the image, the ordinary read reports it.
+      // A proxy may refuse the route, as with 404 or 405. If the failure concerns the image, the ordinary read reports it.
       this.#pause(error instanceof HeliographError && isFinal(error) ? PAUSE_MS_MAX : PAUSE_MS_MIN);
       this.close();
     }

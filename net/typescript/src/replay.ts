@@ -2,7 +2,7 @@
 
 import type { Door } from "./door.js";
 import { HeliographError } from "./errors.js";
-import { type Filter, type Placed, ask, filterQuery, inboxPath, query } from "./history.js";
+import { type Filter, type Placed, filterQuery, inboxPath, query } from "./history.js";
 
 export interface Replaying extends Filter {
   /** Who sends. Each image keeps its first sender as `origin`. */
@@ -54,7 +54,8 @@ export async function replay(door: Door, source: string | readonly Placed[], rep
   const headers = key ? { "Idempotency-Key": key } : undefined;
   while (progress.stage !== "done") {
     const body = new TextEncoder().encode(JSON.stringify({ places, next: progress.next }));
-    const { stage, found, bytes, replayed, missing, next } = await ask<Replay>(door, "POST", path, { expects: "replayed", headers, body, signal });
+    const step = await door.json<Replay>("POST", path, { expects: "replayed", headers, body, signal });
+    const { stage, found, bytes, replayed, missing, next } = step;
     progress = { stage, found, bytes, replayed, missing: progress.missing.concat(missing), next };
     await onProgress?.(progress);
   }

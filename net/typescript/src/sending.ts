@@ -155,7 +155,7 @@ export class SendQueue {
       const receipt = await this.#uploader.send(this.#door, upload, key);
       this.#shift().resolve(receipt);
     } catch (error) {
-      if (error instanceof HeliographError && !isFinal(error) && error.status !== 501) throw error;
+      if (error instanceof HeliographError && !isFinal(error)) throw error;
       this.#shift().reject(error);
     }
   }

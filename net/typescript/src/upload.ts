@@ -2,7 +2,7 @@
 
 import { type Details, described } from "./details.js";
 import { type Answer, type Door, Retries, isFinal, parsed } from "./door.js";
-import { ForeignError, HeliographError, ours } from "./errors.js";
+import { ForeignError, HeliographError, UPGRADE, ours } from "./errors.js";
 import { NO_SUCH_ROUTE, UNROUTED, codeOf } from "./refusals.js";
 import { type Picture, type Source, measure } from "./source.js";
 
@@ -18,7 +18,6 @@ const SENDERS_MAX = 1024;
 const KEY_IDLE_MS_MAX = 3_600_000;
 const IMAGE_ID = /^s[0-9]+\.[0-9]+$/;
 const TUS = { "Tus-Resumable": "1.0.0" };
-const NOT_KEPT = "the image is sent without its time and content type: the gateway is too old to keep them";
 
 export interface Sending extends Details {
   /** Who sends, as receivers see it. */
@@ -92,8 +91,7 @@ export class Uploader {
   /** Checks the receipt, and keeps the key for another picture. */
   onAccepted({ picture, query, ownKey }: Upload, key: string, receipt: Receipt): Receipt {
     checked(picture, receipt);
-    // Only receipts of the first release have no name.
-    if (ownKey !== undefined || !Object.hasOwn(receipt, "name") || !IMAGE_ID.test(receipt.image)) return receipt;
+    if (ownKey !== undefined || !IMAGE_ID.test(receipt.image)) return receipt;
     if (this.#idle.size > SENDERS_MAX) this.#idle.clear();
     const idle = this.#idle.get(query.from) ?? [];
     idle.push({ key, after: receipt.image, since: Date.now() });
@@ -136,7 +134,7 @@ async function uploadAfter(door: Door, upload: Upload, { key, after, mayHaveArri
       if (isRefused || (isFirst && isFinal(failure))) return undefined;
       const isUnheard = failure instanceof ForeignError || codeOf(failure) === NO_SUCH_ROUTE;
       if (isUnheard && [404, 413].includes(failure.status)) {
-        // An earlier attempt may have been accepted. Only a gateway that takes this request can tell.
+        // A proxy refuses it, but an earlier attempt may have been accepted. Only a gateway that gets it can tell.
         door.leave();
         failure = new HeliographError(0, `no gateway can tell whether the picture has arrived: ${failure.message}`);
       }
@@ -149,19 +147,10 @@ async function uploadFirst(door: Door, { picture, query, details }: Upload, key:
   const { body, length, checksum } = picture;
   const headers = { ...bodyHeaders(picture), "Idempotency-Key": key };
   const { query: more, isDemanded } = described(picture, details);
+  // A gateway that would drop a path or labels refuses the longer route.
   const path = `/v1/images${isDemanded ? "/described" : ""}?${new URLSearchParams(query)}${more}`;
-  const post = async (): Promise<Receipt | undefined> => {
-    try {
-      const receipt = await door.json<Receipt>("POST", path, { headers, body });
-      // Only receipts of the first release have no name.
-      return more && !Object.hasOwn(receipt, "name") ? { ...receipt, notes: [NOT_KEPT] } : receipt;
-    } catch (error) {
-      if (isDemanded && ours(error).status === 404 && codeOf(ours(error)) === NO_SUCH_ROUTE) return undefined;
-      throw error;
-    }
-  };
   try {
-    return await door.jsonOfNewer(post, "keep a path or labels, so it did not take the picture");
+    return await door.json<Receipt>("POST", path, { headers, body });
   } catch (error) {
     if (!(error instanceof ForeignError) || error.status !== 413 || length <= PIECE_BYTES) throw error;
     const facts = { from: query.from, to: query.to, filename: query.name, key, checksum };
@@ -175,18 +164,12 @@ export async function uploadResult(door: Door, picture: Picture | undefined, pat
   const retries = new Retries(door);
   let receipt: Receipt | { was_sent: true } | undefined;
   while (!receipt) {
-    const gateway = await door.choose();
     try {
       const answer = await door.once("POST", path, asking);
       receipt = await answer.document(answer.status === 208 ? "was_sent" : "checksum");
     } catch (error) {
-      let failure = ours(error);
-      if ([403, 507].includes(failure.status)) throw failure;
-      if (failure.status === 404 && codeOf(failure) === NO_SUCH_ROUTE) {
-        door.leave(gateway);
-        failure = new HeliographError(501, "the gateway is too old for a result's name, type, labels or outputs: upgrade it");
-      }
-      await retries.after(failure);
+      if ([403, 507].includes(ours(error).status)) throw error;
+      await retries.after(error);
     }
   }
   retries.onProgress();
@@ -280,7 +263,8 @@ class Resumable {
     if (!this.#path) {
       [this.#path, offset] = [`/v1/uploads/${answer.headers.get("Location")?.split("/").pop()}`, 0];
       this.#notes = answer.headers.get("Heliograph-Note");
-      if (said === null) throw this.#refusal; // This gateway gives no receipts for uploads, and keeps no details.
+      const remedy = `An upload in pieces gets no receipt: check the proxy, or ${UPGRADE}`;
+      if (said === null) throw new ForeignError(413, `${this.#refusal.message}. ${remedy}`);
     }
     const receipt = parsed<Receipt>(said ?? "");
     const notes = [this.#notes, answer.headers.get("Heliograph-Note")].flatMap((note) => note ?? []);

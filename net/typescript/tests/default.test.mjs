@@ -1,3 +1,4 @@
+import "./refusals.mjs";
 import { describeScenarios } from "./scenarios.mjs";
 
 // They mostly wait.

@@ -173,7 +173,7 @@ async function streamWithLostAnswers() {
   const lies = {
     lost: (ask) => ask().then((answer) => new Response(answer.body, { status: 502 })),
     short: async (ask) => Response.json({ answers: (await (await ask()).json()).answers.slice(0, 1) }),
-    older: async () => Response.json({ status: 404, detail: "there is nothing here" }, { status: 404 }),
+    misrouted: async () => Response.json({ status: 404, detail: "no such URL", reason: "no_such_route" }, { status: 404 }),
   };
   const texts = [];
   for (const [name, lie] of Object.entries(lies)) {

@@ -10,7 +10,7 @@ from urllib.parse import urlencode
 
 from .._shared.log import LOG
 from .._transport.door import Door
-from .history import Filter, ask, filter_pairs
+from .history import Filter, filter_pairs
 
 #: In 1973. A smaller number is more likely a year, a date without dashes, or an age.
 _SECONDS_MIN = 100_000_000
@@ -65,7 +65,6 @@ class Eraser:
         self._door = door
         self._path = f"/v1/erase?{urlencode(pairs)}"
         self._position = "" if at_most is None else f"&at_most={at_most}"  # The first request counts for all.
-        self._what = "erase by a filter" if at_most is None else "erase with `at_most`"
         self._erased: set[str] = set()
         self._remaining: dict[str, None] = {}  # in order, and none of `_erased`
         self.progress = Erasure()
@@ -74,7 +73,7 @@ class Eraser:
         """The progress after one more request; none after the last."""
         if self.progress.is_done:
             return None
-        answer = await ask(self._door, "POST", self._path + self._position, "remaining", what=self._what)
+        answer = await self._door.json("POST", self._path + self._position, expects="remaining")
         self._position = f"&past={answer['next_past']}&before={answer['before']}"
         self._add(answer)
         if self.progress.other_spelling:

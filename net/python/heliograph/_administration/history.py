@@ -14,9 +14,7 @@ from .._sending.parcel import Receipt, names_of
 from .._shared.details import moment_of, ns_of
 from .._shared.errors import HeliographError
 from .._shared.labels import Labels, label_pairs
-from .._shared.runtime import Body
-from .._transport.door import Door, Retries
-from .._transport.reasons import NO_SUCH_ROUTE, NOT_UNDERSTOOD, reason_of
+from .._transport.door import Door
 
 
 class Filter(TypedDict, total=False):
@@ -104,7 +102,7 @@ class Search(Generic[AnyImage]):
     async def next_page(self) -> list[AnyImage]:
         """Empty only at the end."""
         while self._past is not None:
-            page = await ask(self._door, "GET", f"{self._path}&past={self._past}", "retained")
+            page = await self._door.json("GET", f"{self._path}&past={self._past}", expects="retained")
             if not self._past:
                 self._path += f"&inbox={page['inbox']}&seen={page['seen']}&before={page['seen'] + 1}"
             self._past = page["next_past"]
@@ -126,7 +124,7 @@ class SearchEverywhere(Generic[AnyImage]):
     async def next_page(self) -> list[AnyImage]:
         """Empty only at the end."""
         while self._past is not None:
-            page = await ask(self._door, "GET", f"{self._path}&past={self._past}", "next_past", what="search all inboxes")
+            page = await self._door.json("GET", f"{self._path}&past={self._past}", expects="next_past")
             if not self._past:
                 self._path += f"&seen={page['seen']}&before={page['seen'] + 1}"
             self._past = page["next_past"]
@@ -141,22 +139,22 @@ class SearchEverywhere(Generic[AnyImage]):
 
 
 async def retention(door: Door, name: str) -> Retention:
-    return _retention_of(await ask(door, "GET", f"{inbox_path(name)}/retention", "retention"))
+    return _retention_of(await door.json("GET", f"{inbox_path(name)}/retention", expects="retention"))
 
 
 async def retain(door: Door, name: str, time: timedelta | None, max_bytes: int | None) -> Retention:
     limits = {"for_ms": None if time is None else _ms_of(time), "bytes": max_bytes}
     if not (query := _query_of(limits)):
         raise TypeError("give `time`, `max_bytes` or both; `reset_retention` returns to the cluster's default")
-    return _retention_of(await ask(door, "PUT", f"{inbox_path(name)}/retention?{query}", "retention"))
+    return _retention_of(await door.json("PUT", f"{inbox_path(name)}/retention?{query}", expects="retention"))
 
 
 async def reset_retention(door: Door, name: str) -> Retention:
-    return _retention_of(await ask(door, "DELETE", f"{inbox_path(name)}/retention", "retention"))
+    return _retention_of(await door.json("DELETE", f"{inbox_path(name)}/retention", expects="retention"))
 
 
 async def retain_by_default(door: Door, time: timedelta) -> None:
-    await ask(door, "PUT", f"/v1/retention?for_ms={_ms_of(time)}", "default_for_ms")
+    await door.json("PUT", f"/v1/retention?for_ms={_ms_of(time)}", expects="default_for_ms")
 
 
 async def where(door: Door, image: str | Receipt | BaseImage | None, **others: str | int | None) -> list[Trace]:
@@ -166,7 +164,7 @@ async def where(door: Door, image: str | Receipt | BaseImage | None, **others: s
         sought = _query_of({"id": image.image if isinstance(image, Receipt) else image})
     traces: list[Trace] = []
     while True:
-        page = await ask(door, "GET", f"/v1/where?{sought}&{_query_of(others)}", "next_past")
+        page = await door.json("GET", f"/v1/where?{sought}&{_query_of(others)}", expects="next_past")
         traces += map(_trace_of, page["images"])
         if page["next_past"] is None:
             # Another cluster may have another image under a receipt's id.
@@ -228,39 +226,8 @@ def filter_pairs(wanted: Mapping[str, Any]) -> list[tuple[str, str]]:
     return pairs
 
 
-async def ask(
-    door: Door,
-    method: str,
-    path: str,
-    expects: str,
-    headers: Mapping[str, str] | None = None,
-    body: Body | None = None,
-    what: str = "know history",
-) -> dict[str, Any]:
-    """The answer of the first gateway that has the route. The others are too old to do `what`."""
-
-    async def attempt() -> dict[str, Any] | None:
-        try:
-            return await door.with_retries(_UnlessOutdated).json(method, path, expects=expects, headers=headers, body=body)
-        except HeliographError as failure:
-            if reason_of(failure) in (NO_SUCH_ROUTE, NOT_UNDERSTOOD):
-                return None
-            raise
-
-    return await door.json_of_newer(attempt, what)
-
-
-class _UnlessOutdated(Retries):
-    """Does not wait for a cluster to be upgraded."""
-
-    async def after(self, failure: HeliographError) -> None:
-        if failure.status == 501:
-            raise failure
-        await super().after(failure)
-
-
 async def _count(door: Door, method: str, path: str) -> int:
-    return int((await ask(door, method, path, "images"))["images"])
+    return int((await door.json(method, path, expects="images"))["images"])
 
 
 def _query_of(parameters: Mapping[str, object]) -> str:

@@ -14,7 +14,7 @@ from .._sending.parcel import names_of
 from .._shared.errors import HeliographError
 from .._shared.runtime import Body
 from .._transport.door import Door
-from .history import Filter, ask, filter_pairs
+from .history import Filter, filter_pairs
 
 
 @dataclass(frozen=True)
@@ -85,7 +85,8 @@ class Replayer:
         if self._progress.stage == "done":
             return None
         text = json.dumps({"places": self._places, "next": self._progress.next}).encode()
-        answer = await ask(self._door, "POST", self._path, "replayed", self._headers, Body(len(text), lambda: [text]))
+        body = Body(len(text), lambda: [text])
+        answer = await self._door.json("POST", self._path, expects="replayed", headers=self._headers, body=body)
         missing = (*self._progress.missing, *answer["missing"])
         self._progress = Replay(answer["stage"], answer["found"], answer["bytes"], answer["replayed"], missing, answer["next"])
         return self._progress

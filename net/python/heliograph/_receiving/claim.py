@@ -114,9 +114,7 @@ class Claim:
         try:
             answer = await self._door.once("POST", f"{self._path}/claim{self._query}", on_stream=self._on_claiming)
         except HeliographError as failure:
-            if failure.status == 405:
-                return await self._watch()
-            if failure.status in (404, 501):
+            if failure.status in (404, 405, 501):
                 # A proxy does not pass claims on. Or the name is unknown, which the receiver hears by itself.
                 return self._permit(0, math.inf)
             if not isinstance(failure.__cause__, socket.timeout):
@@ -163,26 +161,13 @@ class Claim:
             self._changed.set()
         await self._on_event(False)
 
-    async def _watch(self) -> None:
-        """An older gateway knows no claims. It only tells when images come."""
-        self._permit(0, math.inf)
-        path = f"{self._path}/events"
-        with contextlib.suppress(HeliographError), await self._door.once("GET", path, on_stream=self._on_stream) as answer:
-            while await _next_event(answer):
-                with self._lock:
-                    self._has_news = True
-                    self._changed.set()
-
     def _on_claiming(self, wake_reader: Callable[[], None]) -> None:
-        self._on_stream(wake_reader)
-        if self._until != math.inf:
-            self._permit(time.monotonic() + _HELD_BACK_SECONDS, math.inf)
-
-    def _on_stream(self, wake_reader: Callable[[], None]) -> None:
         with self._lock:
             if self._end:
                 raise self._end
             self._wake_reader = wake_reader
+        if self._until != math.inf:
+            self._permit(time.monotonic() + _HELD_BACK_SECONDS, math.inf)
 
     def _permit(self, start: float, end: float) -> None:
         with self._lock:

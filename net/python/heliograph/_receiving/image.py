@@ -13,7 +13,7 @@ from typing import IO, Any, Protocol, TypeVar
 from .._files.names import safe_name, safe_path
 from .._files.saving import saving
 from .._shared.details import ns_of_moment
-from .._shared.errors import HeliographError
+from .._shared.errors import UPGRADE, HeliographError
 from .._shared.runtime import LIGHT_BYTES_MAX, entered
 from .._transport.door import Door
 from .download import Download, Progress
@@ -37,6 +37,9 @@ class BaseImage:
     _prefetched_until = math.inf
 
     def __init__(self, helio: Client, page: Mapping[str, Any], facts: Mapping[str, Any], reads: Reads | None = None) -> None:
+        # Such a gateway may hide labels, ignore a filter, and delete without proof.
+        if "id" not in facts:
+            raise HeliographError(501, f"the gateway is too old for this module: {UPGRADE}")
         self._door = helio._door
         #: For whom it waits.
         self.receiver: str = page["name"]
@@ -49,8 +52,8 @@ class BaseImage:
         self._progress = Progress()
         #: Its place in the inbox.
         self.place: int = facts["place"]
-        #: As in its receipt, and in the label `input` of its results. None if the gateway is too old to tell it.
-        self.image_id: str | None = facts.get("id")
+        #: As in its receipt, and in the label `input` of its results.
+        self.image_id: str = facts["id"]
         #: Who sent it.
         self.sender: str = facts["from"]
         #: Its first sender, if it comes from a worker or a replay.
@@ -68,9 +71,9 @@ class BaseImage:
         #: As the sender gave it. Nobody has compared it with the bytes.
         self.content_type: str | None = facts.get("content_type")
         #: The sender's labels.
-        self.labels: dict[str, str] = facts.get("labels", {})
-        #: False if the gateway is too old to tell path, time, content type and labels. The image may have them.
-        self.are_details_known: bool = "labels" in facts
+        self.labels: dict[str, str] = facts["labels"]
+        #: Always true: every gateway tells path, time, content type and labels.
+        self.are_details_known: bool = True
         self._is_filtered = bool(page.get("filter") or self.state)
         #: Its length in bytes.
         self.bytes: int = facts["bytes"]
@@ -81,7 +84,7 @@ class BaseImage:
         #: No server has its bytes any more. Reading it fails.
         self.is_damaged: bool = facts["is_damaged"]
         #: It is damaged because it was erased, and only its place is left.
-        self.is_erased: bool = facts.get("is_erased", False)
+        self.is_erased: bool = facts["is_erased"]
         #: How many attempts workers have begun with it, if it is in a pool.
         self.attempt: int = facts.get("work", {}).get("attempts", 0)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from typing import Any
 from urllib.parse import urlencode
 
 from .._shared.labels import Labels, label_pairs
@@ -18,14 +17,9 @@ async def waiting(
 ) -> list[AnyImage]:
     wanted = urlencode(label_pairs(labels))
     start = f"?inbox={after.inbox}&after={after.place}{proof_of(after)}" if after else ""
-
-    async def ask() -> dict[str, Any] | None:
+    while True:
         query = f"{start}{'&' if start else '?'}{wanted}" if wanted else start
         page = await door.json("GET", inbox_path(name) + query, expects="received_upto")
-        return page if "filter" in page or not wanted else None
-
-    while True:
-        page = await door.json_of_newer(ask, "filter by label")
         if page["images"] or page["next_after"] is None:
             reads = after._reads if after else Reads(page)
             images = [image_of(page, facts, reads) for facts in page["images"]]

@@ -65,7 +65,7 @@ class Lookahead:
                 self._left = len(batch)
             await self._take(self._answer, images[index])
         except HeliographError as failure:
-            # An older gateway says 404 or 405. If the failure concerns the image, the ordinary read reports it.
+            # A proxy may refuse the route, as with 404 or 405. If the failure concerns the image, the ordinary read reports it.
             self._pause(_PAUSE_SECONDS_MAX if is_final(failure) else _PAUSE_SECONDS_MIN)
             self.close()
         return True

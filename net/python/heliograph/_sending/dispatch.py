@@ -11,6 +11,7 @@ from .._shared.errors import HeliographError
 from .._shared.source import Picture, picture_of
 from .._transport.bundle import ITEMS_MAX, Item
 from .._transport.door import Door, is_final
+from .._transport.reasons import refusal_of
 from .upload import Ticket, Uploader, query_of
 
 
@@ -80,7 +81,7 @@ class Dispatcher:
         for entry, answer in zip(entries, answers):
             if answer["status"] == 201:
                 self._uploader.on_accepted(sender, self._ticket_of(entry), answer)
-        return [answer if answer["status"] == 201 else HeliographError(answer["status"], answer["detail"]) for answer in answers]
+        return [answer if answer["status"] == 201 else refusal_of(answer["status"], answer) for answer in answers]
 
     def _item_of(self, entry: Entry) -> Item:
         assert isinstance(entry.source, bytes)

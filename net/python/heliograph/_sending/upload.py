@@ -13,11 +13,11 @@ from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
 from .._shared.details import Details
-from .._shared.errors import ForeignError, HeliographError
+from .._shared.errors import UPGRADE, ForeignError, HeliographError
 from .._shared.source import Picture
 from .._transport.bundle import Bundles
 from .._transport.door import Answer, Door, document, is_final
-from .._transport.reasons import NO_SUCH_ROUTE, UNKNOWN_RECEIVER, UNROUTED, reason_of
+from .._transport.reasons import UNKNOWN_RECEIVER, UNROUTED, reason_of
 
 #: Half of what nginx allows by default.
 _PIECE_BYTES = 512 << 10
@@ -31,7 +31,6 @@ _SENDERS_MAX = 1024
 _IDLE_SECONDS_MAX = 3600.0
 _IMAGE_ID = re.compile(r"s[0-9]+\.[0-9]+")
 _TUS = {"Tus-Resumable": "1.0.0"}
-_NOT_KEPT = "the image is sent without its time and content type: the gateway is too old to keep them"
 
 
 class Ticket(NamedTuple):
@@ -70,8 +69,7 @@ class Uploader:
     def on_accepted(self, sender: str, ticket: Ticket, receipt: Mapping[str, Any]) -> None:
         if len(self._idle) > _SENDERS_MAX:
             self._idle = {}
-        # Only receipts of the first release have no name.
-        if ticket.is_reusable and "name" in receipt and _IMAGE_ID.fullmatch(str(receipt.get("image"))):
+        if ticket.is_reusable and _IMAGE_ID.fullmatch(str(receipt.get("image"))):
             self._idle.setdefault((os.getpid(), sender), []).append((Ticket(ticket.key, receipt["image"]), time.time()))
 
     async def send(
@@ -106,14 +104,8 @@ async def offer_result(door: Door, picture: Picture | None, path: str) -> dict[s
     """One attempt to send a worker's result or output. It needs no key: the path identifies it."""
     headers = _body_headers(picture) if picture else None
     body = picture.body(0, picture.length) if picture else None
-    try:
-        with await door.once("POST", path, headers=headers, body=body) as answer:
-            return await answer.document("was_sent" if answer.status == 208 else "checksum")
-    except HeliographError as failure:
-        if failure.status != 404 or reason_of(failure) != NO_SUCH_ROUTE:
-            raise
-    door.leave()
-    raise HeliographError(501, "the gateway is too old for a result's name, type, labels or outputs: upgrade it")
+    with await door.once("POST", path, headers=headers, body=body) as answer:
+        return await answer.document("was_sent" if answer.status == 208 else "checksum")
 
 
 async def offer_after(door: Door, picture: Picture, query: str, ticket: Ticket) -> dict[str, Any]:
@@ -154,7 +146,7 @@ async def _send_after(door: Door, picture: Picture, address: str, key: str, is_i
             if is_refused or (attempts == 1 and failure.status > 0 and is_final(failure)):
                 return None
             if failure.status in (404, 413) and reason_of(failure) != UNKNOWN_RECEIVER:
-                # An earlier attempt may have been accepted. Only a gateway that takes this request can tell.
+                # A proxy refuses it, but an earlier attempt may have been accepted. Only a gateway that gets it can tell.
                 door.leave()
                 failure = HeliographError(0, f"no gateway can tell whether the picture has arrived: {failure}")
             await retries.after(failure)
@@ -162,20 +154,10 @@ async def _send_after(door: Door, picture: Picture, address: str, key: str, is_i
 
 async def _send_first(door: Door, picture: Picture, query: Mapping[str, str], details: Details, key: str) -> dict[str, Any]:
     body = picture.body(0, picture.length)
+    # A gateway that would drop a path or labels refuses the longer route.
     route = "/v1/images/described" if details.is_demanded else "/v1/images"
-
-    async def post() -> dict[str, Any] | None:
-        try:
-            receipt = await door.json("POST", f"{route}?{query_of(query, details)}", headers=_headers(picture, key), body=body)
-        except HeliographError as failure:
-            if details.is_demanded and failure.status == 404 and reason_of(failure) == NO_SUCH_ROUTE:
-                return None
-            raise
-        # Only receipts of the first release have no name.
-        return {**receipt, "notes": [_NOT_KEPT]} if details.query and "name" not in receipt else receipt
-
     try:
-        return await door.json_of_newer(post, "keep a path or labels, so it did not take the picture")
+        return await door.json("POST", f"{route}?{query_of(query, details)}", headers=_headers(picture, key), body=body)
     except ForeignError as refusal:
         if refusal.status != 413 or picture.length <= _PIECE_BYTES:
             raise
@@ -263,7 +245,7 @@ class _Resumable:
             self._path, offset = "/v1/uploads/" + answer.headers.get("Location", "").rsplit("/", 1)[-1], "0"
             self._notes = answer.headers.get_all("Heliograph-Note", [])
             if receipt is None:
-                raise self._refusal  # This gateway gives no receipts for uploads, and keeps no details.
+                raise ForeignError(413, f"{self._refusal}. An upload in pieces gets no receipt: check the proxy, or {UPGRADE}")
         if receipt is not None and receipt != "pending":
             notes = dict.fromkeys([*self._notes, *answer.headers.get_all("Heliograph-Note", [])])
             return {"notes": list(notes), **document(receipt)}

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+UPGRADE = "upgrade the cluster to 0.6.0 or newer"
+
 
 class HeliographError(Exception):
     """The cluster refused a request, or nobody answered in time. The text says what to do."""

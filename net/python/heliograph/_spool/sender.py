@@ -23,7 +23,7 @@ from .._shared.source import Picture
 from .._transport.blocking import Blocking
 from .._transport.bundle import BUNDLE_BYTES_MAX, ITEMS_MAX, Item
 from .._transport.door import Door, Retries, is_final, is_key_refused
-from .._transport.reasons import FORGOTTEN, NO_SUCH_ROUTE, UNKNOWN_KEY, UNROUTED, reason_of
+from .._transport.reasons import FORGOTTEN, NO_SUCH_ROUTE, UNKNOWN_KEY, UNROUTED, reason_of, refusal_of
 from .folder import Frame, SpoolFolder
 from .format import DamagedError, Head, Note
 from .turns import Lane, Turns
@@ -125,9 +125,6 @@ class SpoolSender:
                 if batch and loaded.head.sender != batch[0].head.sender:
                     break
                 batch.append(loaded)
-                # Its key is from an earlier attempt. If an older cluster has forgotten that, the next frame could overtake it.
-                if frame.name.after:
-                    break
         return batch[: max(1, self._uploader.bundles.fitting((one.item_query() + one.head.key, one.data) for one in batch))]
 
     def _read(self, frame: Frame) -> _Loaded | None:
@@ -171,7 +168,7 @@ class SpoolSender:
                 self._on_accepted(one.frame, answer)
                 self._uploader.on_accepted(sender, ticket, answer)
             else:
-                self._set_aside(one.frame, HeliographError(answer["status"], answer["detail"]))
+                self._set_aside(one.frame, refusal_of(answer["status"], answer))
         return len(answers) == len(batch)
 
     async def _send_one(self, one: _Loaded) -> bool:

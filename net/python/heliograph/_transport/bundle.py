@@ -79,7 +79,8 @@ class Bundles:
             with await door.once("POST", path, headers={"Content-Type": "application/octet-stream"}, body=Body(length, transmit)) as answer:
                 answers = (await answer.document("answers"))["answers"]
         except HeliographError as failure:
-            if failure.status in (404, 405, 413, 501):
+            # A proxy does not pass this route on, or limits the size of bodies.
+            if failure.status in (404, 405, 413):
                 self._lowered_bytes = min(length // 2, _PROXY_BYTES_MAX) if failure.status == 413 else 0
                 self._lowered_until = time.monotonic() + _REMEMBER_SECONDS
             return Reply([], is_rest_in_doubt=transmissions > (1 if is_final(failure) else 0))

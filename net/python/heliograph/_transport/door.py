@@ -12,18 +12,18 @@ import re
 import socket
 import ssl
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any, NamedTuple, final
 
-from .._shared.errors import ForeignError, HeliographError, SourceError, StrangerError, UntrustedError
+from .._shared.errors import UPGRADE, ForeignError, HeliographError, SourceError, StrangerError, UntrustedError
 from .._shared.runtime import Body, OnStream, Request, Response, Runtime
 from .affinity import CLUSTER_HEADER
 from .gateways import Gateway, Gateways
 from .keys import Keys, cluster_context, public_context
 from .liveness import CHECK_SECONDS_MAX, Other, Probing, spawn
 from .lookup import RETRY_SECONDS
-from .reasons import UNKNOWN_KEY, is_unknown, reason_of
+from .reasons import NO_SUCH_ROUTE, UNKNOWN_KEY, is_unknown, reason_of, refusal_of
 from .round import LOOKUP_SECONDS_MAX, Round
 
 #: A request that hears nothing for this long is repeated, even if its node answers probes. A node itself waits 30 seconds for its cluster.
@@ -63,7 +63,7 @@ class Answer:
     def __init__(self, door: Door, gateway: Gateway, response: Response) -> None:
         self.status = response.status
         self.headers = response.headers
-        #: The gateway's cluster, unless it is too old to tell, or has no node.
+        #: The gateway's cluster. `helio gateway` names none, and a proxy may drop the header.
         self.cluster = _cluster_id(response.headers.get(CLUSTER_HEADER))
         self.silence_seconds = door.silence_seconds
         self._door = door
@@ -127,9 +127,7 @@ class Answer:
             problem = document(text)
             # Many web frameworks write a `detail`, too.
             kind = HeliographError if problem.get("status") == self.status else ForeignError
-            failure = kind(self.status, str(problem["detail"]))
-            failure._reason = problem.get("reason")
-            return failure
+            return refusal_of(self.status, problem, kind)
         remedy = "check the address, and any proxy in between"
         if self.status == 413:
             remedy = "raise the proxy's limit for bodies (client_max_body_size in nginx)"
@@ -220,16 +218,6 @@ class Door:
                 return found
             except HeliographError as failure:
                 await retries.after(failure)
-
-    async def json_of_newer(self, ask: Callable[[], Awaitable[dict[str, Any] | None]], what: str) -> dict[str, Any]:
-        """The answer of the first gateway that knows labels. `ask` returns none if the present one is older."""
-        asked = 0
-        while asked < len(self):
-            if (answer := await ask()) is not None:
-                return answer
-            asked += 1
-            self.leave()
-        raise HeliographError(501, f"the gateway is too old to {what}: upgrade it")
 
     async def once(
         self,
@@ -372,6 +360,8 @@ class Door:
             return answer
         with answer:
             failure = await answer.refusal()
+        if _lacks_route(call.path, failure):
+            failure.args = (f"{failure}. Check the address and any proxy, or {UPGRADE}",)
         if answer.cluster:
             gateway.cleared_at = time.monotonic()
         if not is_final(failure):
@@ -540,6 +530,12 @@ def _is_success(path: str, answer: Answer) -> bool:
     if path.startswith("/v1/uploads"):
         return answer.headers.get("Heliograph-Receipt", "pending") != "pending"
     return path != "/v1/rights"
+
+
+def _lacks_route(path: str, failure: HeliographError) -> bool:
+    """A gateway that would drop a path or labels has no routes under `/described`, and sends no codes."""
+    reason = reason_of(failure)
+    return reason == NO_SUCH_ROUTE or (reason is None and failure.status == 404 and "/described?" in path)
 
 
 def _unreachable(gateway: Gateway, error: BaseException) -> HeliographError:

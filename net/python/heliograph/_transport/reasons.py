@@ -1,15 +1,16 @@
-"""Why a gateway has refused a request, as a code. Only this file knows the texts of gateways that send none."""
+"""Why a gateway has refused a request, as a code. Only this file knows the texts of 0.6.0, which lacks most codes."""
 
 from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
 
 from .._shared.errors import ForeignError, HeliographError
 
 #: No rule of a route takes the image.
 UNROUTED = "unrouted"
-#: The gateway has no such URL.
+#: The gateway has no such URL, or no such method for it.
 NO_SUCH_ROUTE = "no_such_route"
-#: It is too old for the method, for a word after an inbox's name, or for `at_most`.
-NOT_UNDERSTOOD = "not_understood"
 #: The cluster does not know the idempotency key that a request continues.
 FORGOTTEN = "forgotten"
 #: The cluster has never heard of the client's key, or the client has none.
@@ -20,15 +21,18 @@ UNKNOWN_RECEIVER = "unknown_receiver"
 UNKNOWN_HOST = "unknown_host"
 
 
+def refusal_of(status: int, problem: Mapping[str, Any], kind: type[HeliographError] = HeliographError) -> HeliographError:
+    """The error for a problem document, or for one answer of a bundle."""
+    failure = kind(status, str(problem["detail"]))
+    failure._reason = problem.get("reason")
+    return failure
+
+
 def reason_of(failure: HeliographError) -> str | None:
-    """The gateway's code, or else the one for its text."""
+    """The gateway's code, or else the one for its text in 0.6.0."""
     if failure._reason is not None:
         return failure._reason
     text = str(failure)
-    if text.startswith("there is nothing here"):
-        return NO_SUCH_ROUTE
-    if text.startswith(("this resource does not know", "Invalid URL: Cannot parse", 'the query parameter "at_most"')):
-        return NOT_UNDERSTOOD
     if failure.status == 403 and text.startswith("requests for the host"):
         return UNKNOWN_HOST
     if failure.status == 409 and "the sending session has expired" in text:
@@ -38,6 +42,7 @@ def reason_of(failure: HeliographError) -> str | None:
             return UNKNOWN_KEY
         if failure.status == 404 and ("unknown receiver" in text or "registered" in text):
             return UNKNOWN_RECEIVER
+    # 0.6.0 sends this code, except in the answers of a bundle.
     return UNROUTED if "the image cannot be routed" in text else None
 
 

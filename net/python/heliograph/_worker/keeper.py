@@ -59,12 +59,8 @@ class Keeper:
 
     async def _renew(self, door: Door, grant: Grant) -> None:
         answer = await grant.lease.renew(door, is_waiting=grant.is_shared or not self._attempts.running)
-        attempt_ms = answer.get("attempt_ms")
-        if attempt_ms is None and answer["is_over"]:
-            # An older gateway.
-            attempt_ms = (await grant.lease.pool.page(door)).get("rules", {}).get("attempt_time_ms")
         for job in grant.jobs:
-            job.attempt_seconds = (attempt_ms or math.inf) / 1000
+            job.attempt_seconds = answer.get("attempt_ms", math.inf) / 1000
         if answer["is_over"]:
             grant.renew_at = time.monotonic() + grant.renew_seconds
         else:

@@ -106,9 +106,6 @@ class Supply:
             if self.wants_bytes:
                 self._prefetcher.add(jobs)
             self._holdings.add(Grant(lease, jobs, answer["lease_ms"]))
-        elif is_ahead:
-            # An older gateway may have leased an image alone.
-            await lease.give_back(self._door)
         elif answer["image"]:
             lone = Lone(self._job_of(lease, answer, answer["image"]), answer["image"]["work"]["is_suspect"])
             self._holdings.add(Grant(lease, [lone.job], answer["lease_ms"]))

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.parametrize("client", ["blocking"])
 
 def test_proxy_fails_a_picture_that_follows_another(ground):
     lost = answer_is_lost
-    older = route_is_unknown
+    unknown = route_is_unknown
     lies = []
     proxy = ground.proxy(lambda exchange: "/after/" in exchange.route and lies and lies.pop(0)(exchange))
     own = Heliograph(proxy.address, key_file=ground.site.key_file, patience=2)
@@ -25,8 +25,8 @@ def test_proxy_fails_a_picture_that_follows_another(ground):
         except HeliographError as failure:
             return failure.status
 
-    assert [send(b"a"), send(b"b"), send(b"c", lost), send(b"d", lost, older), send(b"e", older)] == list("12341")
-    assert [send(b"x", to="nobody"), send(b"f"), send(b"g", lost, *[older] * 99), send(b"h")] == [404, "1", 0, "1"]
+    assert [send(b"a"), send(b"b"), send(b"c", lost), send(b"d", lost, unknown), send(b"e", unknown)] == list("12341")
+    assert [send(b"x", to="nobody"), send(b"f"), send(b"g", lost, *[unknown] * 99), send(b"h")] == [404, "1", 0, "1"]
     assert b"".join(image.read() for image in ground.helio.waiting(ground.name)) == b"abcdefgh"
 
 
