@@ -1,5 +1,7 @@
 //! A few short seeds for `cargo test`. Without optimisation each takes seconds, so the others run by `cargo test-optimised`.
 
+mod logs;
+
 use sim::scenario::Limits;
 use sim::shrink::{command, try_run};
 
