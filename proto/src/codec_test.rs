@@ -135,11 +135,11 @@ fn samples_keep_their_bytes() {
     found.extend(
         samples::pieces().iter().map(|piece| format!("{:08x} piece", crc32(encode_piece(&mut encoder, piece)))),
     );
-    let known: Vec<&str> = include_str!("samples.crc32").lines().collect();
+    let known: Vec<&str> = include_str!("../../tests/samples/encodings.crc32").lines().collect();
     let changed: Vec<_> = known.iter().filter(|line| !found.iter().any(|other| other == *line)).collect();
     assert!(changed.is_empty(), "these have other bytes: {changed:#?}");
     found.retain(|line| !known.contains(&line.as_str()));
-    assert!(found.is_empty(), "add these to samples.crc32:\n{}\n", found.join("\n"));
+    assert!(found.is_empty(), "add these to tests/samples/encodings.crc32:\n{}\n", found.join("\n"));
 }
 
 #[test]

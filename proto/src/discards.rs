@@ -89,7 +89,7 @@ impl Discards {
     }
 
     /// From the counts in the order of the codes. Reasons of a later program are left out.
-    pub(crate) fn from_counts(counts: impl IntoIterator<Item = u64>) -> Discards {
+    pub fn from_counts(counts: impl IntoIterator<Item = u64>) -> Discards {
         let mut discards = Discards::default();
         Discard::ALL.into_iter().zip(counts).for_each(|(reason, messages)| discards.add(reason, messages));
         discards

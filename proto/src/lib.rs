@@ -43,7 +43,6 @@ pub mod ring;
 pub mod routes;
 pub mod rules;
 pub mod runs;
-pub mod samples;
 pub mod seals;
 pub mod search;
 pub mod slips;
@@ -68,3 +67,11 @@ mod generated;
 mod ring_test;
 #[cfg(test)]
 mod schema_test;
+
+// A dependency on the crate `samples` would bring a second copy of this crate, with other types.
+#[cfg(test)]
+extern crate self as proto;
+#[cfg(test)]
+#[allow(unused_qualifications, clippy::field_reassign_with_default)]
+#[path = "../../tests/samples/src/lib.rs"]
+pub mod samples;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use client::Sender;
 use cluster::{Cluster, Ledger, Setup};
 use proto::codec::Encoder;
-use proto::samples::Message;
+use samples::Message;
 
 use crate::setup::{PATIENCE, cluster, receive_and_check, register, send, shaped, start};
 

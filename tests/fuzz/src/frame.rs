@@ -9,7 +9,7 @@
 
 use proto::codec::Encoder;
 use proto::frame::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits, Kind, KindGroup};
-use proto::samples::{BODY_BYTES, Message, SOURCE, TARGET};
+use samples::{BODY_BYTES, Message, SOURCE, TARGET};
 
 use crate::memory;
 

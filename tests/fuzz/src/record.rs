@@ -26,7 +26,6 @@ use proto::limits::{DROP_IMAGES_MAX, SEQUENCE_MAX, WEIGHT_MAX};
 use proto::members::{Leaving, Seat, Settings};
 use proto::record::{Copies, Ready, Record, RecordBody};
 use proto::ring::Member;
-use proto::samples;
 
 use crate::memory;
 use crate::script::Script;

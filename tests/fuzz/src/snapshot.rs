@@ -14,7 +14,6 @@ use logic::group::state::State;
 use logic::seam::start::NO_PAGES;
 use proto::codec::{Encoder, encode_piece};
 use proto::ids::{ClusterId, LogIndex, Term};
-use proto::samples;
 
 use crate::memory;
 use crate::script::Script;

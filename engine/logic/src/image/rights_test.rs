@@ -6,7 +6,6 @@ use proto::grants::{Grant, KeyId};
 use proto::history::Forwarding;
 use proto::ids::{ImageId, InboxId, InboxSeq, RequestId};
 use proto::inboxes::InboxDrop;
-use proto::samples;
 
 use super::{fault, grant_of, trim_status};
 use crate::seam::io::{Caller, Now};

@@ -18,7 +18,6 @@ use proto::record::{Copies, Ready, Record, RecordBody};
 use proto::ring::Member;
 use proto::routes::{Route, RouteChange, RouteRule};
 use proto::rules::Rules;
-use proto::samples;
 use proto::versions::Version;
 
 use self::model::Model;
@@ -52,7 +51,7 @@ pub(super) fn check(script: &mut Script<'_>) {
         image_bytes_max: 1 << 20,
         is_new: true,
     });
-    cluster.apply(RecordBody::Enable { version: Version::HISTORY, is_new: true });
+    cluster.apply(RecordBody::Enable { version: Version(9), is_new: true });
     for (key, sender) in (1..).zip(SENDERS) {
         cluster.apply(RecordBody::OpenSession { sender: sender.to_owned(), key });
     }
@@ -76,7 +75,7 @@ pub(super) fn seeds() -> impl Iterator<Item = Vec<u8>> {
 
 impl Cluster {
     fn apply(&mut self, body: RecordBody) {
-        let by = (self.state.enabled() >= Version::UNDO).then(|| Author::new(SENDERS[0], "0a1b2c3d").into());
+        let by = (self.state.enabled() >= Version(11)).then(|| Author::new(SENDERS[0], "0a1b2c3d").into());
         let record = Record { time_ms: self.time_ms, behind_s: 0, by, body };
         if record.check().is_err() {
             return;
@@ -145,8 +144,8 @@ impl Cluster {
 
     /// The next step of a reviewer, who often undoes a decision, and may name it wrongly.
     fn review(&self, script: &mut Script<'_>) -> Option<RecordBody> {
-        if self.state.enabled() < Version::UNDO {
-            return Some(RecordBody::Enable { version: Version::UNDO, is_new: false });
+        if self.state.enabled() < Version(11) {
+            return Some(RecordBody::Enable { version: Version(11), is_new: false });
         }
         let name = POOL.to_owned();
         let (inbox, _) = self.state.inboxes().inbox_of(POOL)?;

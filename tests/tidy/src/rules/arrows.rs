@@ -13,7 +13,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("proto", &["wire-derive"]),
     ("executor", &[]),
     ("units", &[]),
-    ("logic", &["proto"]),
+    ("logic", &["proto", "samples"]),
     ("disk", &["logic", "proto", "executor"]),
     ("link", &["proto", "executor"]),
     ("seal", &[]),
@@ -33,6 +33,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("server", &["admin", "client", "disk", "gateway", "inspect", "node", "proto", "terminal"]),
     ("local", &["client", "proto"]),
     ("cluster", &["local", "client", "proto"]),
+    ("samples", &["proto"]),
     ("sim", &["logic", "client", "proto"]),
     ("tidy", &[]),
     (
@@ -40,6 +41,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "node", "watch", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster", "inspect",
             "local", "picture", "units", "archive", "admin", "server", "sources", "splitter", "terminal", "workers",
+            "samples",
         ],
     ),
     ("bench", &["node", "client", "seal", "gateway", "disk", "logic", "proto", "executor", "cluster", "admin"]),

@@ -1,21 +1,21 @@
-//! Samples of what `Version::HEALTH` adds.
+//! Samples of conditions and the comparison of histories.
 
-use crate::chain::{Checkpoint, Comparison};
-use crate::condition::{Condition, FailedDrive};
-use crate::discards::Discards;
-use crate::ids::{LogIndex, NodeId};
-use crate::peer::PeerMessage;
+use proto::chain::{Checkpoint, Comparison};
+use proto::condition::{Condition, FailedDrive};
+use proto::discards::Discards;
+use proto::ids::{LogIndex, NodeId};
+use proto::peer::PeerMessage;
 
 pub(super) const CHECKPOINT: Checkpoint = Checkpoint { index: LogIndex(12), checksum: u64::MAX - 3 };
 
 pub(super) fn condition() -> Condition {
-    Condition {
-        failed_drives: vec![FailedDrive {
+    literal!(Condition {
+        failed_drives: vec![literal!(FailedDrive {
             path: "/mnt/b".into(),
             id: "5c1e0a77".into(),
             is_retired: true,
             ..FailedDrive::default()
-        }],
+        })],
         unreadable: 7,
         stranded: 2,
         is_log_unreadable: true,
@@ -26,12 +26,12 @@ pub(super) fn condition() -> Condition {
         in_one_zone: 4,
         memory: None,
         ..Condition::default()
-    }
+    })
 }
 
 pub(super) fn stalled() -> Condition {
     let discarded = Discards::from_counts([3, 0, 1]);
-    Condition { stalled_uploads: 1, stalled_deliveries: 2, stalled_relays: 3, discarded, ..condition() }
+    literal!(Condition { stalled_uploads: 1, stalled_deliveries: 2, stalled_relays: 3, discarded, ..condition() })
 }
 
 pub(super) fn peer_messages() -> [PeerMessage; 4] {

@@ -1,13 +1,13 @@
 //! The samples about pools and rules.
 
-use crate::batches::{LeasedImage, Leases};
-use crate::ids::{InboxId, InboxSeq, LogIndex, NodeId};
-use crate::inboxes::{InboxStatus, WaitingImage};
-use crate::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolStatus, Stage, Work};
-use crate::postponing::{Postponed, PostponedPage, Postponement, Tally};
-use crate::rules::Rules;
-use crate::snapshot::{ExtraItem, InboxItem, OutItem, Piece, SpentItem, UndeliveredItem};
-use crate::workers::{Retries, WorkerFacts};
+use proto::batches::{LeasedImage, Leases};
+use proto::ids::{InboxId, InboxSeq, LogIndex, NodeId};
+use proto::inboxes::{InboxStatus, WaitingImage};
+use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolStatus, Stage, Work};
+use proto::postponing::{Postponed, PostponedPage, Postponement, Tally};
+use proto::rules::Rules;
+use proto::snapshot::{ExtraItem, InboxItem, OutItem, Piece, SpentItem, UndeliveredItem};
+use proto::workers::{Retries, WorkerFacts};
 
 const RULES: Rules = Rules {
     max_images: Some(0),
@@ -91,7 +91,7 @@ pub(super) fn renewal(inbox: InboxId) -> InboxChange {
 }
 
 pub(super) fn worker() -> Box<WorkerFacts> {
-    Box::new(WorkerFacts {
+    Box::new(literal!(WorkerFacts {
         name: "gpu:7".to_owned(),
         failures: 3,
         is_waiting: true,
@@ -100,11 +100,11 @@ pub(super) fn worker() -> Box<WorkerFacts> {
         batch: 0,
         witnesses: Vec::new(),
         near: NodeId(0),
-    })
+    }))
 }
 
 pub(super) fn near_worker() -> Box<WorkerFacts> {
-    Box::new(WorkerFacts { near: NodeId(2), ..*worker() })
+    Box::new(literal!(WorkerFacts { near: NodeId(2), ..*worker() }))
 }
 
 pub(super) fn lapsed_piece(mut piece: Piece) -> Piece {

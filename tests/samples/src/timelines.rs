@@ -1,10 +1,10 @@
-//! Samples of what `Version::TIMELINES` adds.
+//! Samples of timelines.
 
-use crate::client::{ClientReply, ClientRequest};
-use crate::condition::Condition;
-use crate::ids::{Address, Holder, Incarnation, LogIndex, NodeId, RequestId};
-use crate::record::{Copies, RecordBody};
-use crate::timelines::Timeline;
+use proto::client::{ClientReply, ClientRequest};
+use proto::condition::Condition;
+use proto::ids::{Address, Holder, Incarnation, LogIndex, NodeId, RequestId};
+use proto::record::{Copies, RecordBody};
+use proto::timelines::Timeline;
 
 const TIMELINE: Timeline = Timeline { id: u64::MAX - 5, start: LogIndex(7), end: LogIndex(30) };
 
@@ -13,13 +13,13 @@ pub(super) fn requests(request: RequestId) -> [ClientRequest; 1] {
 }
 
 pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
-    let condition = Condition {
+    let condition = literal!(Condition {
         last_copies: vec![(NodeId(2), 9)],
         is_log_full: true,
         shortages: vec!["file descriptors".to_owned()],
         missing_files: vec!["/data/vote".to_owned()],
         ..Condition::default()
-    };
+    });
     vec![
         ClientReply::Timelines { request, timelines: vec![TIMELINE], applied: LogIndex(40) },
         ClientReply::Status { request, status: Box::default(), condition: Some(Box::new(condition)) },

@@ -1,11 +1,11 @@
-//! Samples of what `Version::BATCHES` adds.
+//! Samples of batches of small images.
 
-use crate::description::Description;
-use crate::ids::{
+use proto::description::Description;
+use proto::ids::{
     Address, Fingerprint, Holder, ImageId, Incarnation, LogIndex, NodeId, ObjectId, RequestId, Sequence, SessionId,
 };
-use crate::peer::{Intent, LeaderRequest, PeerMessage};
-use crate::runs::{Accepted, Run};
+use proto::peer::{Intent, LeaderRequest, PeerMessage};
+use proto::runs::{Accepted, Run};
 
 const OBJECT: ObjectId = ObjectId {
     image: ImageId { session: SessionId(5), sequence: Sequence(8) },

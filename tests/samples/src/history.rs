@@ -1,15 +1,15 @@
 //! The samples about history.
 
-use crate::client::{ClientReply, ClientRequest};
-use crate::description::{Description, Details};
-use crate::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
-use crate::history::{
+use proto::client::{ClientReply, ClientRequest};
+use proto::description::{Description, Details};
+use proto::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
+use proto::history::{
     Forward, Forwarded, Forwarding, Histories, HistoryAction, HistoryChange, HistoryLimit, InboxHistory, Retention,
 };
-use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, RequestId, Sequence, SessionId};
-use crate::postponing::Tally;
-use crate::record::RecordBody;
-use crate::routes::{Route, RouteStatus};
+use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, RequestId, Sequence, SessionId};
+use proto::postponing::Tally;
+use proto::record::RecordBody;
+use proto::routes::{Route, RouteStatus};
 
 const IMAGE: ImageId = ImageId { session: SessionId(9), sequence: Sequence(2) };
 const RETENTION: Option<Retention> = Some(Retention::new(Some(7000), Some(1 << 41)));
@@ -31,7 +31,7 @@ pub(super) fn forwarding() -> Forwarding {
 }
 
 pub(super) fn forwarded() -> Forwarded {
-    Forwarded { session: SessionId(9), upto: InboxSeq(6), missing: vec![InboxSeq(8)], ..Forwarded::default() }
+    literal!(Forwarded { session: SessionId(9), upto: InboxSeq(6), missing: vec![InboxSeq(8)], ..Forwarded::default() })
 }
 
 pub(super) fn records() -> impl Iterator<Item = RecordBody> {
@@ -54,14 +54,14 @@ pub(super) fn records() -> impl Iterator<Item = RecordBody> {
 }
 
 pub(super) fn requests(request: RequestId) -> Vec<ClientRequest> {
-    let query = Query {
+    let query = literal!(Query {
         since_ms: Some(-1),
         modified_until_ms: Some(0),
         image: Some(IMAGE),
         path: "*.png".into(),
         fates: Fate::Received.bit(),
         ..Query::of("detect").at(6)
-    };
+    });
     vec![
         ClientRequest::Query { request, query: Box::new(query), is_lenient: false },
         ClientRequest::Histories { request, first: InboxId(4) },
@@ -72,7 +72,7 @@ pub(super) fn requests(request: RequestId) -> Vec<ClientRequest> {
 }
 
 pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
-    let history = InboxHistory {
+    let history = literal!(InboxHistory {
         name: "detect".into(),
         inbox: InboxId(4),
         retention: RETENTION,
@@ -80,9 +80,9 @@ pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
         bytes: 2,
         oldest_ms: 3,
         rejected: 0,
-    };
+    });
     let details = Details::default().with_origin("camera@west").expect("it is a name");
-    let image = FoundImage {
+    let image = literal!(FoundImage {
         record: LogIndex(12),
         image: IMAGE,
         fingerprint: Fingerprint { length: 2, checksum: 1 },
@@ -90,21 +90,25 @@ pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
         description: Description::new("a.png", details).expect("there is no path"),
         input: Some(LogIndex(11)),
         results: vec![LogIndex(13)],
-        receivers: vec![Whereabouts {
+        receivers: vec![literal!(Whereabouts {
             name: "detect".into(),
             fate: Fate::Failed,
             reason: "no cat".into(),
             ..Whereabouts::default()
-        }],
+        })],
         ..FoundImage::default()
-    };
-    let findings =
-        Findings { images: vec![image], next: Some(7), applied: LogIndex(14), history: Some(history.clone()) };
+    });
+    let findings = literal!(Findings {
+        images: vec![image],
+        next: Some(7),
+        applied: LogIndex(14),
+        history: Some(history.clone())
+    });
     vec![
         ClientReply::Findings { request, findings },
         ClientReply::Histories {
             request,
-            histories: Histories { default_ms: 8000, inboxes: vec![history], ..Histories::default() },
+            histories: literal!(Histories { default_ms: 8000, inboxes: vec![history], ..Histories::default() }),
             next: InboxId(5),
         },
         ClientReply::Forwarded { request, forwarded: forwarded() },
@@ -114,7 +118,8 @@ pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
 /// Those of version 10.
 pub(super) fn later_requests(request: RequestId) -> [ClientRequest; 2] {
     let change = HistoryLimit { retention: RETENTION, keep_ms: Some(9000) };
-    let route = RouteStatus { route: Route::new("line").into(), revision: LogIndex(30), ..RouteStatus::default() };
+    let route =
+        literal!(RouteStatus { route: Route::new("line").into(), revision: LogIndex(30), ..RouteStatus::default() });
     [
         ClientRequest::PreviewHistory { request, name: "detect".into(), change, counted: Tally::default() },
         ClientRequest::Query {

@@ -1,10 +1,10 @@
 //! A sample of what the leader has measured of a pool.
 
-use crate::activity::{ActivityPage, PoolActivity, WorkerActivity};
-use crate::ids::InboxId;
+use proto::activity::{ActivityPage, PoolActivity, WorkerActivity};
+use proto::ids::InboxId;
 
 pub(super) fn page() -> ActivityPage {
-    let worker = WorkerActivity {
+    let worker = literal!(WorkerActivity {
         name: "gpu-1:4711".into(),
         span_ms: 52_000,
         finished: 90,
@@ -14,8 +14,8 @@ pub(super) fn page() -> ActivityPage {
         leased: 3,
         running_ms: 120,
         silent_ms: 110,
-    };
-    let pool = PoolActivity {
+    });
+    let pool = literal!(PoolActivity {
         name: "detect".into(),
         inbox: InboxId(4),
         span_ms: 57_000,
@@ -26,6 +26,6 @@ pub(super) fn page() -> ActivityPage {
         failures_total: 8,
         slowest_job_us: 480_000,
         workers: vec![worker, WorkerActivity::default()],
-    };
+    });
     ActivityPage { pools: vec![pool], next: InboxId(9) }
 }

@@ -1,15 +1,15 @@
 //! Samples of what versions 11 and 12 add.
 
-use crate::client::{ClientReply, ClientRequest};
-use crate::condition::{Condition, Repair};
-use crate::copies::HolderSet;
-use crate::error::Refusal;
-use crate::history::{HistoryAction, HistoryChange};
-use crate::ids::{
+use proto::client::{ClientReply, ClientRequest};
+use proto::condition::{Condition, Repair};
+use proto::copies::HolderSet;
+use proto::error::Refusal;
+use proto::history::{HistoryAction, HistoryChange};
+use proto::ids::{
     Fingerprint, ImageId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId, ObjectId, RequestId, Sequence, SessionId,
 };
-use crate::peer::{Bootstrap, PeerMessage};
-use crate::versions::Version;
+use proto::peer::{Bootstrap, PeerMessage};
+use proto::versions::Version;
 
 const OBJECT: ObjectId = ObjectId {
     image: ImageId { session: SessionId(8), sequence: Sequence(3) },
@@ -37,9 +37,10 @@ pub(super) fn requests(request: RequestId) -> [ClientRequest; 6] {
 
 pub(super) fn replies(request: RequestId) -> Vec<ClientReply> {
     let holder_sets = Some(vec![HolderSet::new(vec![NodeId(1), NodeId(3)], 9)]);
-    let condition = Condition { reads_all: Some(false), holder_sets, ..Condition::default() };
-    let repair = Some(Repair { missing_bytes: 1, own_bytes: 2, bytes_per_second: 3, bytes_per_second_min: 4 });
-    let repairing = Condition { repair, ..Condition::default() };
+    let condition = literal!(Condition { reads_all: Some(false), holder_sets, ..Condition::default() });
+    let repair =
+        Some(literal!(Repair { missing_bytes: 1, own_bytes: 2, bytes_per_second: 3, bytes_per_second_min: 4 }));
+    let repairing = literal!(Condition { repair, ..Condition::default() });
     vec![
         ClientReply::Status { request, status: Box::default(), condition: Some(Box::new(repairing)) },
         ClientReply::Missing { request, objects: vec![OBJECT], unconfirmed: 3 },
@@ -54,7 +55,7 @@ pub(super) fn peer_messages() -> [PeerMessage; 3] {
         PeerMessage::Bootstrap(Bootstrap::Deferred {
             incarnation: Incarnation(3),
             text: "it has last copies".to_owned(),
-            enabled: Version::LAST_COPIES,
+            enabled: Version(11),
             is_refused: true,
         }),
     ]

@@ -1,15 +1,16 @@
-//! Samples of what `Version::PAGES` adds.
+//! Samples of paged snapshots and capacities.
 
-use crate::capacity::{Capacity, Memory};
-use crate::ids::{Holder, InboxId, LogIndex, NodeId};
-use crate::pages::{DescribedItem, HoldersItem, PageRef, PartiesItem};
-use crate::peer::PeerMessage;
-use crate::snapshot::Piece;
+use proto::capacity::{Capacity, Memory};
+use proto::ids::{Holder, InboxId, LogIndex, NodeId};
+use proto::pages::{DescribedItem, HoldersItem, PageRef, PartiesItem};
+use proto::peer::PeerMessage;
+use proto::snapshot::Piece;
 
 pub(super) const CAPACITY: Capacity =
     Capacity { node: NodeId(2), memory_bytes: 1 << 33, disk_bytes: 1 << 44, is_filling: true, is_full: true };
-pub(super) const MEMORY: Memory =
-    Memory { node: NodeId(2), image_bytes: 1, image_bytes_max: 6, key_bytes: 3, key_bytes_max: 2 };
+pub(super) fn memory() -> Memory {
+    literal!(Memory { node: NodeId(2), image_bytes: 1, image_bytes_max: 6, key_bytes: 3, key_bytes_max: 2 })
+}
 const PAGE: PageRef = PageRef { index: LogIndex(900), part: 2, offset: 544, length: 3, checksum: u32::MAX - 1 };
 
 pub(super) fn peer_messages() -> Vec<PeerMessage> {

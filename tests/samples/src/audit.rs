@@ -1,15 +1,15 @@
 //! Samples of the audit trail, of reviews, and of erasing families.
 
-use crate::audit::{AuditEvent, AuditPage, Author};
-use crate::client::{ClientReply, ClientRequest};
-use crate::finding::Query;
-use crate::history::{HistoryAction, HistoryChange, Original};
-use crate::ids::{ImageId, InboxId, InboxSeq, LogIndex, RequestId, Sequence, SessionId};
-use crate::record::{Record, RecordBody};
-use crate::snapshot::{FinisherItem, Piece};
+use proto::audit::{AuditEvent, AuditPage, Author};
+use proto::client::{ClientReply, ClientRequest};
+use proto::finding::Query;
+use proto::history::{HistoryAction, HistoryChange, Original};
+use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, RequestId, Sequence, SessionId};
+use proto::record::{Record, RecordBody};
+use proto::snapshot::{FinisherItem, Piece};
 
 fn event() -> AuditEvent {
-    AuditEvent {
+    literal!(AuditEvent {
         record: LogIndex(30),
         time_ms: 1000,
         last_record: LogIndex(33),
@@ -19,7 +19,7 @@ fn event() -> AuditEvent {
         subject: "detect".into(),
         detail: "to review".into(),
         images: 4,
-    }
+    })
 }
 
 fn erasure() -> HistoryChange {
@@ -33,7 +33,7 @@ pub(super) fn requests(request: RequestId) -> [ClientRequest; 3] {
         ClientRequest::Audit { request, after: LogIndex(29) },
         ClientRequest::Query {
             request,
-            query: Query { made_of: vec![LogIndex(12)], ..Query::everywhere() }.into(),
+            query: literal!(Query { made_of: vec![LogIndex(12)], ..Query::everywhere() }).into(),
             is_lenient: false,
         },
         ClientRequest::ChangeHistory { request, change: erasure() },
@@ -41,7 +41,7 @@ pub(super) fn requests(request: RequestId) -> [ClientRequest; 3] {
 }
 
 pub(super) fn reply(request: RequestId) -> ClientReply {
-    ClientReply::Audit { request, page: AuditPage { events: vec![event()], forgotten: 2, forgotten_ms: 900 } }
+    ClientReply::Audit { request, page: literal!(AuditPage { events: vec![event()], forgotten: 2, forgotten_ms: 900 }) }
 }
 
 pub(super) fn record() -> Record {
