@@ -1,4 +1,4 @@
-//! The audit trail: which key did what, and when. All of this needs `Version::AUDIT`. See `docs/design/history.md`.
+//! The audit trail: which key did what, and when. See `docs/design/history.md`.
 
 use wire_derive::Wire;
 

@@ -1,4 +1,4 @@
-//! Batches: one record leases, renews or gives back several images of a pool. They need `Version::WORKERS`.
+//! Batches: one record leases, renews or gives back several images of a pool.
 //!
 //! Each image has a lease of its own, and their ids follow each other. So whatever ends one lease also works within a batch.
 

@@ -1,4 +1,4 @@
-//! What each node has room for, and how much of the cluster's memory is in use. From `Version::PAGES` on.
+//! What each node has room for, and how much of the cluster's memory is in use.
 
 use wire_derive::Wire;
 

@@ -1,5 +1,5 @@
 //! The checksum that nodes chain over the entries that they apply, and the message in which they compare it.
-//! See `docs/design/log.md#two-histories`. All of this needs `Version::HEALTH`.
+//! See `docs/design/log.md#two-histories`.
 
 use wire_derive::Wire;
 

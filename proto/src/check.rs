@@ -255,7 +255,7 @@ fn settings(settings: &Settings) -> Result<(), CheckError> {
 }
 
 fn later_version(version: Version) -> Result<(), CheckError> {
-    range("version", version.0.into(), Version::GATE.0.into(), u16::MAX.into())
+    range("version", version.0.into(), u64::from(Version::FIRST.0) + 1, u16::MAX.into())
 }
 
 fn node(field: &'static str, node: NodeId) -> Result<(), CheckError> {

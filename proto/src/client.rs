@@ -240,7 +240,7 @@ pub enum ClientRequest {
         /// The node first applies everything that was committed before the question. It needs a leader for that.
         is_fresh: bool,
         /// If no image is past `after`, the node waits this many milliseconds for a change of the inbox; more than
-        /// `RECEIVED_WAIT_MS_MAX` has no effect. A node of the first release answers at once.
+        /// `RECEIVED_WAIT_MS_MAX` has no effect.
         wait_ms: u32,
     },
     /// Reads a piece of an image that waits in an inbox, and leaves it there. Its receiver does not notice. Answered by `Peeked`.
@@ -254,7 +254,7 @@ pub enum ClientRequest {
         seq: InboxSeq,
         /// Of the first byte; a multiple of `CHUNK_BYTES_MAX`.
         offset: u64,
-        /// The image may be a retained one. Nodes before `Version::HISTORY` have none.
+        /// The image may be a retained one.
         with_history: bool,
     },
     /// Asks for which public keys images for these receivers must be sealed. The node first applies everything that was committed
@@ -272,7 +272,7 @@ pub enum ClientRequest {
         /// The name.
         name: String,
     },
-    /// Changes the rules of an inbox, or works on a pool. Needs `Version::POOLS`. Answered by `InboxChanged`.
+    /// Changes the rules of an inbox, or works on a pool. Answered by `InboxChanged`.
     #[wire(kind = 0x0119)]
     ChangeInbox {
         /// Comes back in the answer.
@@ -282,7 +282,7 @@ pub enum ClientRequest {
         /// Who. With it, a `Lease` that has waited is answered without an image when one comes: ask again.
         worker: Option<Box<WorkerFacts>>,
     },
-    /// Asks for the slip of an image, when everything is applied that was committed before. Needs `Version::SLIPS`.
+    /// Asks for the slip of an image, when everything is applied that was committed before.
     #[wire(kind = 0x011a)]
     Slip {
         /// Comes back in the answer.
@@ -294,7 +294,7 @@ pub enum ClientRequest {
         /// Under which path.
         path: String,
     },
-    /// Searches an inbox. Any node of `Version::SEARCH` answers, with `Found`.
+    /// Searches an inbox. Any node answers, with `Found`.
     #[wire(kind = 0x011b)]
     Search {
         /// Comes back in the answer.
@@ -302,7 +302,7 @@ pub enum ClientRequest {
         /// For what.
         search: crate::search::Search,
     },
-    /// Counts the images that a change of limits would delete. Needs `Version::EVIDENCE`. Answered by `Previewed`.
+    /// Counts the images that a change of limits would delete. Answered by `Previewed`.
     #[wire(kind = 0x011c)]
     Preview {
         /// Comes back in the answer.
@@ -314,7 +314,7 @@ pub enum ClientRequest {
         /// The last answer; empty at first.
         counted: Tally,
     },
-    /// Changes limits later. Needs `Version::EVIDENCE`. Answered by `InboxChanged`.
+    /// Changes limits later. Answered by `InboxChanged`.
     #[wire(kind = 0x011d)]
     Postpone {
         /// Comes back in the answer.
@@ -322,7 +322,7 @@ pub enum ClientRequest {
         /// What, and when.
         postponement: Postponement,
     },
-    /// Lists the changes that have not begun. Needs `Version::EVIDENCE`.
+    /// Lists the changes that have not begun.
     #[wire(kind = 0x011e)]
     Postponed {
         /// Comes back in the answer.
@@ -331,7 +331,7 @@ pub enum ClientRequest {
         first: InboxId,
     },
     /// Makes a node give up the copies that it cannot read now, even the last ones. Only that node takes it, and answers with
-    /// `ProbeDone`. Needs a node of `Version::HEALTH`.
+    /// `ProbeDone`.
     #[wire(kind = 0x011f)]
     GiveUp {
         /// Comes back in the answer.
@@ -339,7 +339,7 @@ pub enum ClientRequest {
         /// The node.
         node: NodeId,
     },
-    /// Gives a key a grant without `Right::Manage`. Needs `Version::TERMS`. Answered by `ProbeDone`.
+    /// Gives a key a grant without `Right::Manage`. Answered by `ProbeDone`.
     #[wire(kind = 0x0120)]
     Restrict {
         /// Comes back in the answer.
@@ -347,7 +347,7 @@ pub enum ClientRequest {
         /// What the key allows otherwise.
         grant: Grant,
     },
-    /// Makes, exchanges or revokes a key for the console. Needs `Version::TERMS`. Answered by `ProbeDone`.
+    /// Makes, exchanges or revokes a key for the console. Answered by `ProbeDone`.
     #[wire(kind = 0x0121)]
     SignIn {
         /// Comes back in the answer.
@@ -357,17 +357,17 @@ pub enum ClientRequest {
         /// That key.
         secret: Secret,
     },
-    /// Finds images that wait or are retained. Needs `Version::HISTORY`. Answered by `Findings`.
+    /// Finds images that wait or are retained. Answered by `Findings`.
     #[wire(kind = 0x0122)]
     Query {
         /// Comes back in the answer.
         request: RequestId,
         /// Which.
         query: Box<Query>,
-        /// Whether `True` matches `true`. Older clients erase all that they find, and never ask for that.
+        /// Always true. A node of 0.6.0 needs it to match `True` with `true`.
         is_lenient: bool,
     },
-    /// Lists what is retained. Needs `Version::HISTORY`.
+    /// Lists what is retained.
     #[wire(kind = 0x0123)]
     Histories {
         /// Comes back in the answer.
@@ -375,7 +375,7 @@ pub enum ClientRequest {
         /// From this inbox on.
         first: InboxId,
     },
-    /// Changes what is retained. Needs `Version::HISTORY`. Answered by `InboxChanged`.
+    /// Changes what is retained. Answered by `InboxChanged`.
     #[wire(kind = 0x0124)]
     ChangeHistory {
         /// Comes back in the answer.
@@ -383,7 +383,7 @@ pub enum ClientRequest {
         /// What.
         change: HistoryChange,
     },
-    /// Sends images again, without their bytes. Needs `Version::HISTORY`. Answered by `Forwarded`.
+    /// Sends images again, without their bytes. Answered by `Forwarded`.
     #[wire(kind = 0x0125)]
     Forward {
         /// Comes back in the answer.
@@ -391,7 +391,7 @@ pub enum ClientRequest {
         /// Which, and to whom.
         forwarding: Forwarding,
     },
-    /// Lists routes. Needs `Version::ROUTES`.
+    /// Lists routes.
     #[wire(kind = 0x0126)]
     Routes {
         /// Comes back in the answer.
@@ -401,7 +401,7 @@ pub enum ClientRequest {
         /// The node first applies everything that was committed before the question. It needs a leader for that.
         is_fresh: bool,
     },
-    /// Changes a route. Needs `Version::ROUTES`. Answered by `InboxChanged`.
+    /// Changes a route. Answered by `InboxChanged`.
     #[wire(kind = 0x0127)]
     ChangeRoute {
         /// Comes back in the answer.
@@ -417,7 +417,7 @@ pub enum ClientRequest {
         /// All of them, after a read barrier. Otherwise only the newest that the node knows.
         is_whole: bool,
     },
-    /// Counts the retained images that a change would delete. Needs `Version::FAIR_LIMITS`. Answered by `Previewed`.
+    /// Counts the retained images that a change would delete. Answered by `Previewed`.
     #[wire(kind = 0x0129)]
     PreviewHistory {
         /// Comes back in the answer.
@@ -429,7 +429,7 @@ pub enum ClientRequest {
         /// The last answer; empty at first.
         counted: Tally,
     },
-    /// Reads the audit trail. Needs `Version::AUDIT`. Answered by `Audit`.
+    /// Reads the audit trail. Answered by `Audit`.
     #[wire(kind = 0x012a)]
     Audit {
         /// Comes back in the answer.
@@ -437,7 +437,7 @@ pub enum ClientRequest {
         /// The `AuditEvent::record` before the first one that is wanted.
         after: LogIndex,
     },
-    /// Lists the images whose bytes are needed and missing. Needs a node of `Version::LAST_COPIES`. Answered by
+    /// Lists the images whose bytes are needed and missing. Answered by
     /// `Missing`.
     #[wire(kind = 0x012b)]
     Missing {
@@ -472,7 +472,7 @@ pub enum ClientRequest {
         bytes_per_second: u64,
     },
     /// A sender or a gateway has refused images without offering them. The node counts them among
-    /// `Condition::refused_lately`, and does not answer. Needs `Version::REFUSALS`.
+    /// `Condition::refused_lately`, and does not answer.
     #[wire(kind = 0x012e)]
     CountRefusals {
         /// Why.
@@ -480,7 +480,7 @@ pub enum ClientRequest {
         /// How many.
         times: u16,
     },
-    /// Asks the leader how fast pools and their workers are. Needs `Version::ACTIVITY`.
+    /// Asks the leader how fast pools and their workers are.
     #[wire(kind = 0x012f)]
     Activity {
         /// Comes back in the answer.
@@ -526,12 +526,12 @@ pub struct Begin {
     /// again without it.
     pub after: Option<ImageId>,
     /// The image of a pool whose result this is. One record accepts the result and removes that image; if it is gone, the result
-    /// is refused with `NotWaiting`. Needs `Version::POOLS`.
+    /// is refused with `NotWaiting`.
     pub input: Option<Box<PoolPlace>>,
-    /// The result shares the bytes of its `input`, so none follow. Needs `Version::ROUTES`.
+    /// The result shares the bytes of its `input`, so none follow.
     pub passes: bool,
     /// Unless it is 0, this is no result, but that further output of `input`, which stays. Input and number are its idempotency key, for
-    /// all senders: a number that was accepted is `Repeated`, and one that skips another is `Withdrawn`. Needs `Version::ROUTES`.
+    /// all senders: a number that was accepted is `Repeated`, and one that skips another is `Withdrawn`.
     pub output: u32,
     /// Unless 0, the `Witness::digest` of `input`. With another image at that place, this one is refused.
     pub witness: u64,
@@ -702,7 +702,7 @@ pub enum ClientReply {
         request: RequestId,
         /// The node's state.
         status: Box<NodeStatus>,
-        /// Its faults; `None` from a node before `Version::HEALTH`.
+        /// Its faults.
         condition: Option<Box<Condition>>,
     },
     /// Answers `Ping`.
@@ -781,7 +781,7 @@ pub enum ClientReply {
         request: RequestId,
         /// CRC-32 of the body.
         crc32: u32,
-        /// The image that the bytes are of. A node of the first release leaves it out.
+        /// The image that the bytes are of.
         placed: Option<Box<PlacedImage>>,
     },
     /// Answers `Find`. Comes again after a change of the ring, before the next answer.
@@ -919,69 +919,6 @@ pub enum ClientReply {
     },
 }
 
-impl ClientReply {
-    /// What a client of that protocol version gets for this reply: only kinds and codes that it knows. It ignores new fields.
-    #[must_use]
-    pub fn known_in(mut self, version: Version) -> ClientReply {
-        let fit = |details: &mut Details| *details = std::mem::take(details).known_in(version);
-        match &mut self {
-            ClientReply::Head(head) => fit(&mut head.details),
-            ClientReply::Peeked { placed, .. } => placed.iter_mut().for_each(|placed| fit(&mut placed.image.details)),
-            ClientReply::Waiting { page, .. } => page.images.iter_mut().for_each(|image| fit(&mut image.details)),
-            ClientReply::Found { found, .. } => found.images.iter_mut().for_each(|image| fit(&mut image.details)),
-            ClientReply::Leased { leases, .. } => leases.images.iter_mut().for_each(|one| fit(&mut one.image.details)),
-            ClientReply::InboxChanged { changed, .. } => {
-                changed.leased.iter_mut().for_each(|one| fit(&mut one.details))
-            }
-            ClientReply::Findings { findings, .. } => {
-                for image in &mut findings.images {
-                    image.description = image.description.clone().known_in(version);
-                }
-            }
-            ClientReply::Refused { refusal, .. } | ClientReply::Failure { refusal, .. } => {
-                *refusal = refusal.known_in(version);
-            }
-            ClientReply::Status { status, .. } => {
-                let (RoleKind::Follower | RoleKind::Candidate | RoleKind::Leader) = status.role; // Every version knows these.
-                for (refusal, times) in std::mem::take(&mut status.counts.refused) {
-                    status.counts.refuse(refusal.known_in(version), times);
-                }
-            }
-            ClientReply::Welcome { .. }
-            | ClientReply::Registered { .. }
-            | ClientReply::SessionOpened { .. }
-            | ClientReply::BeginAnswer { .. }
-            | ClientReply::Progress { .. }
-            | ClientReply::Accepted { .. }
-            | ClientReply::Credit { .. }
-            | ClientReply::InboxOpened { .. }
-            | ClientReply::Chunk { .. }
-            | ClientReply::Acked { .. }
-            | ClientReply::InboxEnd { .. }
-            | ClientReply::ProbeDone { .. }
-            | ClientReply::Inboxes { .. }
-            | ClientReply::Dropped { .. }
-            | ClientReply::Received { .. }
-            | ClientReply::Links { .. }
-            | ClientReply::Grants { .. }
-            | ClientReply::Seals { .. }
-            | ClientReply::Slip { .. }
-            | ClientReply::Histories { .. }
-            | ClientReply::Forwarded { .. }
-            | ClientReply::Routes { .. }
-            | ClientReply::Timelines { .. }
-            | ClientReply::Audit { .. }
-            | ClientReply::Missing { .. }
-            | ClientReply::Activity { .. }
-            | ClientReply::Previewed { .. }
-            | ClientReply::Postponed { .. }
-            | ClientReply::Guide(_)
-            | ClientReply::Pong => {}
-        }
-        self
-    }
-}
-
 /// See `ClientReply::Head`.
 #[derive(Clone, Debug, PartialEq, Eq, Wire)]
 #[wire(table = reply::Head)]
@@ -1108,22 +1045,22 @@ pub struct NodeStatus {
     /// Whether the cluster may be about to enable this node's version: no member is known to prevent it. Also while its
     /// limits for inboxes wait for the capacity of a new member.
     pub is_enabling: bool,
-    /// The version of each member, as it last reported it. Empty from a node of the first release.
+    /// The version of each member, as it last reported it.
     #[wire(with = sparse)]
     pub versions: Vec<(NodeId, Version)>,
     /// Nodes that are much slower than the others. They get no new images, receivers or leadership.
     #[wire(with = sparse)]
     pub slow: Vec<NodeId>,
-    /// The directories in which this node stores images. Empty from a node of the first release.
+    /// The directories in which this node stores images.
     #[wire(with = sparse)]
     pub drives: Vec<DriveStatus>,
     /// How long reading all images of this node takes, if that is longer than its setting `scrub_seconds`; else 0.
     pub scrub_seconds: u64,
-    /// Waiting or retained images with a copy on a node that is down. 0 from a node of the first release.
+    /// Waiting or retained images with a copy on a node that is down.
     pub copies_down: u64,
-    /// Undelivered images whose bytes no node has any more. 0 from a node of the first release.
+    /// Undelivered images whose bytes no node has any more.
     pub damaged: u64,
-    /// What the asker's key allows, unless it may do everything. `None` from a node of the first release.
+    /// What the asker's key allows, unless it may do everything.
     pub grant: Option<Grant>,
 }
 

@@ -1,4 +1,4 @@
-//! What a node reports about faults and copies, beside `NodeStatus`, whose shape is frozen. Nodes before `Version::HEALTH` report none.
+//! What a node reports about faults and copies, beside `NodeStatus`.
 
 use wire_derive::Wire;
 
@@ -63,11 +63,11 @@ pub struct Condition {
     /// Frames between its core 0 and other nodes since it started, in both directions.
     pub frames: u64,
     /// Whether it knows of no fault in any copy that the log counts on it. New copies that it is still fetching are no
-    /// fault. `None` before `Version::LAST_COPIES`.
+    /// fault.
     pub reads_all: Option<bool>,
-    /// Where all images are. `None` before `Version::LAST_COPIES`, or if there are more than `HOLDER_SETS_MAX`.
+    /// Where all images are. `None` if there are more than `HOLDER_SETS_MAX`.
     pub holder_sets: Option<Vec<HolderSet>>,
-    /// How far repairs are. `None` before `Version::REPAIR_RATE`.
+    /// How far repairs are.
     pub repair: Option<Repair>,
     /// How often this node has refused senders within about `LATELY_SECONDS`, by reason.
     #[wire(with = sparse)]

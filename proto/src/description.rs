@@ -10,13 +10,12 @@ use std::time::{Duration, SystemTime};
 
 use wire_derive::Wire;
 
-pub use self::labels::{LEFT_OUT_LABEL, OWN_LABELS};
+pub use self::labels::OWN_LABELS;
 use crate::limits::{
     CONTENT_TYPE_BYTES_MAX, ETAG_BYTES_MAX, FILE_NAME_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX,
     PATH_BYTES_MAX, WORKED_LABEL_BYTES_MAX, WORKED_LABELS_MAX,
 };
 use crate::name::{check_file_name, check_inner_name};
-use crate::versions::Version;
 
 /// The file name of an image and its details. Cloning it allocates nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,17 +63,6 @@ impl Description {
         match &self.0 {
             Said::Name(_) => &NO_DETAILS,
             Said::More(more) => &more.1,
-        }
-    }
-
-    /// See `Details::known_in`.
-    #[must_use]
-    pub fn known_in(self, version: Version) -> Description {
-        match &self.0 {
-            Said::More(more) if more.1.needs() > version => {
-                Description(Said::More(Arc::new((more.0.clone(), more.1.clone().known_in(version)))))
-            }
-            Said::Name(_) | Said::More(_) => self,
         }
     }
 
@@ -359,17 +347,13 @@ impl Details {
         fields.extend(self.modified_ns().map(|ns| ("modified_ns".to_owned(), ns.to_string())));
         fields.extend(self.content_type().map(|text| ("content_type".to_owned(), text.to_owned())));
         fields.extend(self.origin().map(|sender| ("origin".to_owned(), sender.to_owned())));
-        // Earlier versions skip what they have no room for.
-        let known = self.clone().known_in(Version::FIRST);
-        fields.extend(known.labels().map(|(key, value)| (format!("label.{key}"), value.to_owned())));
-        if known != *self {
-            fields.extend(self.labels().map(|(key, value)| (format!("all_labels.{key}"), value.to_owned())));
-        }
+        fields.extend(self.labels().map(|(key, value)| (format!("label.{key}"), value.to_owned())));
         fields
     }
 
     /// The inverse of `to_fields`. It skips keys of later versions.
     pub fn from_fields(fields: &[(String, String)]) -> Result<Details, DetailsError> {
+        // Releases 0.3.0 to 0.6.0 sealed a long list of labels under this prefix, beside a shortened one.
         let has_more = fields.iter().any(|(key, _)| key.starts_with("all_labels."));
         let labels = if has_more { "all_labels." } else { "label." };
         fields.iter().try_fold(Details::default(), |details, (key, text)| match key.as_str() {
@@ -382,7 +366,7 @@ impl Details {
         })
     }
 
-    /// Whether this is the place of a verdict that its reviewer took back. Nodes say so from protocol 12 on.
+    /// Whether this is the place of a verdict that its reviewer took back.
     pub fn is_withdrawn(&self) -> bool {
         self.0.as_ref().is_some_and(|fields| fields.is_withdrawn)
     }

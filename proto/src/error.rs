@@ -1,10 +1,8 @@
 //! The reasons with which a node refuses a request.
 
-use crate::versions::Version;
-
-/// Declares each reason once. One that the first release lacks adds `(version, what older programs are told)`.
+/// Declares each reason once.
 macro_rules! refusals {
-    ($($(#[$doc:meta])* $name:ident = $code:literal $(($since:expr, $before:ident))?,)*) => {
+    ($($(#[$doc:meta])* $name:ident = $code:literal,)*) => {
         /// Why a request was refused. Programs decide by this code; the text sent with it is for people.
         #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
         #[repr(u16)]
@@ -15,13 +13,6 @@ macro_rules! refusals {
         impl Refusal {
             /// All reasons.
             pub const ALL: [Refusal; [$($code),*].len()] = [$(Refusal::$name),*];
-
-            /// For a reason that the first release lacks: the version that added it, and what older ones are told instead.
-            pub(crate) fn added(self) -> Option<(Version, Refusal)> {
-                match self {
-                    $(Refusal::$name => None$(.or(Some(($since, Refusal::$before))))?,)*
-                }
-            }
         }
     };
 }
@@ -79,7 +70,7 @@ refusals! {
     /// The image is not sealed for the keys that its receivers have now.
     WrongSeal = 25,
     /// The same image was accepted a short while ago, and arrives once: see `slips`.
-    Repeated = 26 (Version::SLIPS, AlreadyFinished),
+    Repeated = 26,
 }
 
 impl Refusal {
@@ -91,14 +82,6 @@ impl Refusal {
     /// The reason with that code, if this build knows it.
     pub fn from_code(code: u16) -> Option<Refusal> {
         Refusal::ALL.into_iter().find(|refusal| refusal.code() == code)
-    }
-
-    /// What a program of that version is told for this reason.
-    pub fn known_in(self, version: Version) -> Refusal {
-        match self.added() {
-            Some((since, before)) if version < since => before.known_in(version),
-            _ => self,
-        }
     }
 
     /// Whether the same request may succeed later.

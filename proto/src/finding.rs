@@ -1,4 +1,4 @@
-//! Finding images that wait or are retained, in one inbox or in the whole cluster. Needs `Version::HISTORY`.
+//! Finding images that wait or are retained, in one inbox or in the whole cluster.
 
 use std::fmt;
 
@@ -63,7 +63,6 @@ pub struct Query {
     pub(crate) missed: Option<Missed>,
     /// Only the images of these records, their forwards, results and outputs. Of an image that is no result, also all
     /// that was made of those. At most `WAITING_PAGE`, and only in a search of the cluster, from the oldest image on.
-    /// Needs `Version::FAMILIES`.
     #[wire(with = sparse)]
     pub made_of: Vec<LogIndex>,
 }
@@ -94,7 +93,7 @@ impl Query {
     }
 
     /// Only what a target of a route has missed: the images from before the route's last change that its rules now send
-    /// there, and that the target has not got. The key must be able to read the route. Needs `Version::ROUTED_REPLAYS`.
+    /// there, and that the target has not got. The key must be able to read the route.
     #[must_use]
     pub fn missed_by(self, route: &RouteStatus, target: &str) -> Query {
         let missed = Missed { route: route.route.name.clone(), target: target.to_owned() };

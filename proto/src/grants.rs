@@ -119,7 +119,7 @@ impl Grant {
         self.receive.iter().filter_map(|item| item.strip_prefix(READ_ONLY))
     }
 
-    /// With the right to read these inboxes, and perhaps the audit trail. Nodes before `Version::READERS` give neither.
+    /// With the right to read these inboxes, and perhaps the audit trail.
     #[must_use]
     pub fn with_reading(mut self, patterns: &[String], may_audit: bool) -> Grant {
         self.receive.extend(patterns.iter().map(|pattern| format!("{READ_ONLY}{pattern}")));

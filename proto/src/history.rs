@@ -1,5 +1,5 @@
-//! History: received images stay in their inbox for a while. They can be found, forwarded without their bytes, and erased. All of
-//! this needs `Version::HISTORY`. See `docs/design/history.md`.
+//! History: received images stay in their inbox for a while. They can be found, forwarded without their bytes, and erased.
+//! See `docs/design/history.md`.
 
 use wire_derive::Wire;
 
@@ -172,7 +172,7 @@ pub enum HistoryAction {
         bytes: u64,
     },
     /// As `Erase`, with an order. Of the cluster it takes several images, and the answer counts those, not places. Of
-    /// an inbox it takes one, by its own record. Needs `Version::FAMILIES`.
+    /// an inbox it takes one, by its own record.
     EraseAll {
         /// At most `ORIGINALS_MAX`.
         originals: Vec<Original>,
@@ -183,7 +183,7 @@ pub enum HistoryAction {
         order: String,
     },
     /// Takes back the decision with which a reviewer finished an image of a pool. The image leaves the pool's history
-    /// and waits again, and its result is withdrawn; or nothing changes. Needs `Version::UNDO`.
+    /// and waits again, and its result is withdrawn; or nothing changes.
     Undo {
         /// Where the pool retains the image.
         place: InboxSeq,
@@ -194,8 +194,7 @@ pub enum HistoryAction {
         /// See `Witness::digest`; 0 for none.
         witness: u64,
     },
-    /// Of the cluster: enters an erasure in an archive into the audit trail, and changes nothing else. Needs
-    /// `Version::ARCHIVE_AUDIT`.
+    /// Of the cluster: enters an erasure in an archive into the audit trail, and changes nothing else.
     NoteErasure {
         /// As in `EraseAll`. Notes with one order are one event.
         order: String,

@@ -55,7 +55,7 @@ pub struct InboxDrop {
     pub unregister: bool,
 }
 
-/// The two requests that travel as an `InboxDrop`: protocol 7 has no other way to ask the leader about an inbox.
+/// The two requests that travel as an `InboxDrop`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InboxRequest<'a> {
     /// Asks for the status of this name's inbox, and changes nothing. It travels with inbox 0.

@@ -116,7 +116,7 @@ pub fn is_outbox(name: &str) -> bool {
     name.starts_with('@')
 }
 
-/// As the prefix of a list: all receivers in linked clusters. Nodes before `Version::TIMELINES` list none for it.
+/// As the prefix of a list: all receivers in linked clusters.
 pub const ALL_REMOTE: &str = "@@";
 
 /// The name of an outbox.

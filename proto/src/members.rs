@@ -21,7 +21,7 @@ pub enum ClusterChange {
     Grant(Grant),
     /// A key allows nothing any more.
     Revoke(KeyId),
-    /// Changes nothing, and is refused unless the cluster has enabled this version. Nodes of the first release do not know it.
+    /// Changes nothing, and is refused unless the cluster has enabled this version.
     Require(Version),
 }
 

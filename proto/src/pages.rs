@@ -1,4 +1,4 @@
-//! From `Version::PAGES` on, a snapshot is a root that lists pages. The pages lie in files that several roots share.
+//! A snapshot is a root that lists pages. The pages lie in files that several roots share.
 
 use std::sync::Arc;
 

@@ -145,7 +145,7 @@ pub enum PeerMessage {
         request: RequestId,
         /// How many more times it may be forwarded on its way to the leader.
         hops: u8,
-        /// Another copy of it may have been answered. Nodes before version 12 neither set nor read this.
+        /// Another copy of it may have been answered.
         is_repeat: bool,
         /// What is asked.
         #[wire(union)]
@@ -195,7 +195,7 @@ pub enum PeerMessage {
         fingerprint: Fingerprint,
         /// Exclusive end of the durable prefix.
         stored_end: u64,
-        /// Whether all bytes are on disk. A holder that was asked says so again when they are. The first release never does.
+        /// Whether all bytes are on disk. A holder that was asked says so again when they are.
         is_whole: bool,
         /// Of an image with several chunks: the node at which its upload began, which may hold it, too. An ingest may ignore it.
         first_ingest: Option<NodeId>,
@@ -326,7 +326,7 @@ pub enum PeerMessage {
         /// As this cluster calls them: `gallery@east`.
         receivers: Vec<String>,
     },
-    /// To the leader, once `Version::SLOW` is enabled: this node is held up by its disks or by pauses. Others say nothing.
+    /// To the leader: this node is held up by its disks or by pauses. Others say nothing.
     #[wire(kind = 0x041a)]
     Lag {
         /// For how long, typically, since its last report.
@@ -342,17 +342,17 @@ pub enum PeerMessage {
         /// Why.
         refusal: Refusal,
     },
-    /// To the leader, once `Version::POOLS` is enabled: receivers of these inboxes are connected here, so their oldest images must
+    /// To the leader: receivers of these inboxes are connected here, so their oldest images must
     /// not be dropped.
     #[wire(kind = 0x041b)]
     Receiving {
         /// At most `ACKS_MAX`.
         inboxes: Vec<InboxId>,
     },
-    /// Core 0 to core 0, once `Version::HEALTH` is enabled: have we applied the same entries?
+    /// Core 0 to core 0: have we applied the same entries?
     #[wire(kind = 0x041c)]
     Compare(Comparison),
-    /// Core 0 to core 0, once `Version::HEALTH` is enabled: do messages get there and back?
+    /// Core 0 to core 0: do messages get there and back?
     #[wire(kind = 0x041d)]
     Ping {
         /// From a leader: the members that do not answer it.
@@ -363,7 +363,7 @@ pub enum PeerMessage {
     Pong {
         /// Those of them that answer this node, if it can lead and reaches all that the leader does.
         reached: Vec<NodeId>,
-        /// The most bytes a second that its port has carried lately. It is only a hint, and 0 from older nodes.
+        /// The most bytes a second that its port has carried lately. It is only a hint.
         peak: u64,
         /// The most that it has received from nodes, likewise.
         nodes_peak: u64,
@@ -410,17 +410,17 @@ pub enum PeerMessage {
         /// The holder's life.
         incarnation: Incarnation,
     },
-    /// Leader to an ingest, once `Version::BATCHES` is enabled.
+    /// Leader to an ingest.
     #[wire(kind = 0x0429)]
     Accepted(Accepted),
-    /// To the leader, once `Version::BATCHES` is enabled: a client waits here for new images, so their commits should
+    /// To the leader: a client waits here for new images, so their commits should
     /// be told at once.
     #[wire(kind = 0x042a)]
     Listening {
         /// Of this inbox.
         inbox: InboxId,
     },
-    /// Leader to core 0, once `Version::LAST_COPIES` is enabled: can you read all your copies?
+    /// Leader to core 0: can you read all your copies?
     #[wire(kind = 0x042b)]
     CopiesAsk {
         /// Those that the records up to this one name.
@@ -487,8 +487,7 @@ pub enum Bootstrap {
         /// Its versions.
         #[wire(flat(runs, floor))]
         span: Span,
-        /// Whether it wants to be refused if its former directory has last copies. Leaders before
-        /// `Version::LAST_COPIES` ignore this.
+        /// Whether it wants to be refused if its former directory has last copies.
         keeps_last_copies: bool,
     },
     /// The leader: "You are a member." The record that says so is committed and applied.
@@ -601,8 +600,7 @@ pub enum LeaderRequest {
     Drop(#[wire(flat(name, inbox, upto, unregister))] InboxDrop, #[wire(name = witness)] u64),
     /// Changes a link to another cluster.
     ChangeLink(#[wire(name = change)] LinkChange),
-    /// The asking core has all bytes of these records, and has freed what the log up to that index frees. The index is
-    /// 0 before version 11.
+    /// The asking core has all bytes of these records, and has freed what the log up to that index frees.
     Copied(#[wire(flat(holder, records))] Copies, #[wire(name = as_of)] LogIndex),
     /// Changes the cluster.
     ChangeCluster(#[wire(name = change)] ClusterChange),

@@ -1,7 +1,7 @@
 //! Codes for the reasons on which programs act, and that `Refusal` does not tell apart.
 //!
-//! Released programs know each by a phrase in the text of a message, and the released types have no other place for it.
-//! So the phrase is its encoding, and never changes. Only this file knows it: `Display` encodes, and `Reason::of`
+//! Programs of 0.6.0 send and recognise each as a phrase in the text of a message. So the phrase is its encoding, and
+//! does not change. Only this file knows it: `Display` encodes, and `Reason::of`
 //! decodes. The rest of a text may be reworded.
 
 use std::fmt;

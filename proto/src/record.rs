@@ -64,7 +64,7 @@ pub enum RecordBody {
         copies: u8,
         /// Largest image.
         image_bytes_max: u64,
-        /// The program has `Version::PAGES`, so the cluster gets its defaults.
+        /// The program has protocol 9 or newer, so the cluster gets its defaults.
         #[wire(name = recent)]
         is_new: bool,
     },

@@ -374,7 +374,7 @@ pub fn serving_core(client: &str, cores: u16) -> CoreId {
     }
 }
 
-/// The same before version 10, when every core served.
+/// The core to which `client` hashes, if every core served.
 pub fn core_of(client: &str, cores: u16) -> CoreId {
     let core = pick(hash(client, CORE_SEED), u32::from(cores)).expect("a node has at least one core");
     CoreId(core as u16)

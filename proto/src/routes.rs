@@ -1,4 +1,4 @@
-//! Routes: names to which senders send, and whose rules choose the inboxes. They need `Version::ROUTES`. See
+//! Routes: names to which senders send, and whose rules choose the inboxes. See
 //! `docs/design/routes.md`.
 
 use std::borrow::Cow;
@@ -15,7 +15,6 @@ use crate::links::is_remote;
 use crate::reasons::Reason;
 pub use crate::reasons::TEXT_OF_UNROUTED;
 use crate::spelling::{fits, fits_path, folded, is_same_but_for_case, is_same_value, other_spelling};
-use crate::versions::Version;
 
 /// Routes of a cluster. Every core knows their rules.
 pub const ROUTES_MAX: usize = 256;
@@ -117,14 +116,9 @@ impl Route {
 
     /// Where an image goes. One from another cluster, whose sender is `NAME@LINK`, reaches only inboxes of this one.
     pub fn choose(&self, sender: &str, description: &Description) -> Choice<'_> {
-        self.choose_in(Version::OWN, sender, description)
-    }
-
-    /// The same in a cluster that has `enabled` this version.
-    pub fn choose_in(&self, enabled: Version, sender: &str, description: &Description) -> Choice<'_> {
         let is_local = !is_remote(sender);
         let is_reached = |target: &&String| is_local || !is_remote(target);
-        let candidate = Candidate { sender, description, enabled, path: OnceCell::new() };
+        let candidate = Candidate { sender, description, path: OnceCell::new() };
         let fit_of = |(position, rule): (usize, &RouteRule)| {
             let fit = rule.fit(&candidate)?;
             rule.to.iter().any(|target| is_reached(&target)).then_some((position, fit))
@@ -179,7 +173,6 @@ enum Fit {
 struct Candidate<'a> {
     sender: &'a str,
     description: &'a Description,
-    enabled: Version,
     path: OnceCell<Cow<'a, str>>, // folded
 }
 
@@ -190,7 +183,6 @@ impl Candidate<'_> {
         let is_near =
             |(own_key, own): (&str, &str)| own_key.eq_ignore_ascii_case(key) && is_same_but_for_case(own, value);
         match own {
-            _ if self.enabled < Version::SPELLING => (own == Some(value)).then_some(Fit::Exact),
             Some(own) if is_same_value(own, value) => Some(Fit::Exact),
             Some(own) if other_spelling(own) == Some(value) => Some(Fit::OtherSpelling),
             Some(own) => is_same_but_for_case(own, value).then_some(Fit::OtherCase),
@@ -199,8 +191,8 @@ impl Candidate<'_> {
     }
 
     fn has_path(&self, pattern: &str) -> bool {
-        let path = self.path.get_or_init(|| fold_in(self.enabled, self.description.shown()));
-        fits_path(&fold_in(self.enabled, pattern), path)
+        let path = self.path.get_or_init(|| fold(self.description.shown()));
+        fits_path(&fold(pattern), path)
     }
 }
 
@@ -216,8 +208,7 @@ impl RouteRule {
         for (key, value) in self.labels.labels() {
             fit = fit.max(image.fit_of_label(key, value)?);
         }
-        let counts = fit == Fit::Exact || image.enabled >= Version::BOOLEANS;
-        (counts && self.admits_file(image)).then_some(fit)
+        self.admits_file(image).then_some(fit)
     }
 
     /// Whether this rule, which an image fits exactly, asks for a label that the other one spells differently. Then the
@@ -259,12 +250,8 @@ pub fn has_type(pattern: &str, content_type: Option<&str>) -> bool {
 }
 
 /// For the letters whose case `fits` does not know.
-fn fold_in(enabled: Version, text: &str) -> Cow<'_, str> {
-    match text.is_ascii() {
-        true => text.into(),
-        false if enabled < Version::SPELLING => text.to_lowercase().into(),
-        false => folded(text).into(),
-    }
+fn fold(text: &str) -> Cow<'_, str> {
+    if text.is_ascii() { text.into() } else { folded(text).into() }
 }
 
 /// A route, and what it has done.
@@ -348,7 +335,7 @@ pub struct Routed {
     pub names: Vec<String>,
     /// For each rule that matched: its route's position in `names` times `RULES_MAX`, plus its own position.
     pub matched: Vec<u64>,
-    /// The same for `Choice::case_misses`. Needs `Version::BOOLEANS`.
+    /// The same for `Choice::case_misses`.
     #[wire(with = sparse)]
     pub case_misses: Vec<u64>,
 }

@@ -15,7 +15,7 @@ pub const SLIP_MS: u64 = 15 * 60_000;
 pub const SLIPS_MAX: usize = 1_000_000;
 
 /// As the lease of `InboxAction::Discard`: the sender takes back images that nobody has read, so sending them again is no
-/// repetition. It deletes nothing before `Version::EVIDENCE`.
+/// repetition.
 pub const WITHDRAWAL: u64 = u64::MAX;
 
 /// File attributes that tools send, and that change while the file's bytes and modification time stay.

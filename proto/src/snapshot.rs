@@ -137,7 +137,7 @@ pub struct Head {
     pub reports: Vec<(NodeId, Reported)>,
     /// A change of the limits for all inboxes that has not begun.
     pub postponed: Option<Postponed>,
-    /// The chained checksum of all entries since `Version::HEALTH` was enabled.
+    /// The chained checksum of all entries since version 9 was enabled.
     #[wire(with = zero)]
     pub chain: Option<u64>,
     /// Some of its earlier values, ascending.
@@ -276,7 +276,7 @@ pub struct UndeliveredItem {
     pub description: Description,
     /// Log time of the record, in seconds.
     pub accepted_s: u32,
-    /// When it was accepted, by log time; 0 if that was before `Version::POOLS`.
+    /// When it was accepted, by log time; 0 if that was before version 8.
     pub log_ms: u64,
 }
 
@@ -298,7 +298,7 @@ pub struct ExtraItem {
     pub postponed: Option<Postponed>,
     /// `None` if it has the cluster's default.
     pub retention: Option<Retention>,
-    /// Its places whose images were erased, since `Version::FAIR_LIMITS`. They count for no limit.
+    /// Its places whose images were erased, since version 10. They count for no limit.
     pub erased_images: u64,
     /// The bytes that those had.
     pub erased_bytes: u64,
@@ -364,7 +364,7 @@ pub struct SlipItem {
     pub log_ms: u64,
     /// What its sender may learn.
     pub slip: crate::slips::Slip,
-    /// The receiver; 0 before `Version::PAGES`.
+    /// The receiver; 0 before version 9.
     pub inbox: InboxId,
 }
 

@@ -36,7 +36,7 @@ pub fn other_spelling(value: &str) -> Option<&'static str> {
     }
 }
 
-/// Whether two values of a label match from `Version::BOOLEANS` on.
+/// Whether two values of a label match.
 pub fn is_equivalent(one: &str, other: &str) -> bool {
     is_same_value(one, other) || other_spelling(one) == Some(other)
 }

@@ -1,5 +1,5 @@
 //! Tells one past from another. A cluster that is restored from a backup gives the same places and log indices to other
-//! images, so a number alone proves nothing. See `docs/design/restores.md`. All of this needs `Version::TIMELINES`.
+//! images, so a number alone proves nothing. See `docs/design/restores.md`.
 
 use crate::checksum::crc64;
 use crate::ids::{InboxSeq, LogIndex};

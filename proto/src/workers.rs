@@ -8,7 +8,7 @@ use crate::timelines::Witness;
 /// Bytes of a worker's name.
 pub const WORKER_NAME_BYTES_MAX: usize = 64;
 
-/// Who asks. A cluster ignores it until `Version::WORKERS` is enabled.
+/// Who asks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 #[wire(table = ids::WorkerFacts)]
 #[non_exhaustive]

@@ -523,7 +523,7 @@ impl Group {
                 }
                 if cx.now.mono_us >= self.expiry_us {
                     self.expiry_us = cx.now.mono_us + EXPIRY_US;
-                    if running.manager.is_serving()
+                    if leader::may_propose(&running.state, &running.manager)
                         && running.duties.expire(&running.state, cx.now, self.config.session_idle_ms)
                     {
                         self.expiry_us = cx.now.mono_us + EXPIRY_AGAIN_US;
@@ -618,7 +618,7 @@ fn identity_of(config: &ShardConfig, start: &GroupStart<'_>) -> Result<Identity,
             cores: config.cores,
             nonce: u128::from(config.entropy[0]) << 64 | u128::from(config.entropy[1]),
             state: IdentityState::Empty,
-            floor: Version::FIRST,
+            floor: Version::BASE,
             is_contradicted: false,
         },
     };

@@ -121,9 +121,8 @@ async fn refuse(core: Rc<Core>, accepted: Accepted, refusal: Refusal, text: &str
     connection.serve(&outbox, future::pending()).await;
 }
 
-/// In the codes that every client knows.
 fn failure(refusal: Refusal, text: &str) -> ClientReply {
-    ClientReply::Failure { request: None, refusal, text: text.to_owned() }.known_in(Version::FIRST)
+    ClientReply::Failure { request: None, refusal, text: text.to_owned() }
 }
 
 /// Serves a connection on its core until it ends.
@@ -133,7 +132,7 @@ pub(crate) async fn serve(core: Rc<Core>, client: NewClient) {
     let token = if let ClientRequest::Hello { credentials, .. } = &hello { &credentials[..] } else { &[] };
     let version = match hello {
         ClientRequest::Hello { version_max, .. } => Version(version_max).min(Version::OWN),
-        _ => Version::FIRST,
+        _ => Version::BASE,
     };
     let caller = voucher.map_or_else(|| caller(&accepted, core.keys.is_some(), token), |voucher| voucher.caller);
     let vouching_key = voucher.and(accepted.certificate()).map(|shown| key_id(shown));
@@ -150,9 +149,9 @@ pub(crate) async fn serve(core: Rc<Core>, client: NewClient) {
     let meter = CreditMeter::new(UPLOAD_CREDIT_BYTES);
     let reader = connection.reader(FrameLimits::CLIENT_REQUEST).with_credit(meter.clone());
     let reader = reader.with_pulse(pulse(&core, conn, &meter));
-    let upload = Upload::new(&core, (conn, caller), &hello, share, &outbox);
+    let upload = Upload::new(&core, (conn, caller), share, &outbox);
     core.inputs.push(Input::ClientOpened { conn, hello, caller });
-    let registered = Registered::new(&core, conn, &outbox, version, assignment);
+    let registered = Registered::new(&core, conn, &outbox, assignment);
     let passable = voucher.is_none().then(|| (connection.raw(), caller, version));
     let reading = or(read(&core, registered, &outbox, reader, &upload, passable), grant(&core, &outbox, &meter));
     let disowned = async {
@@ -185,8 +184,8 @@ struct Registered {
 }
 
 impl Registered {
-    fn new(core: &Rc<Core>, conn: ConnId, outbox: &Outbox, version: Version, assignment: Assignment) -> Registered {
-        core.replies.add(conn, outbox, version);
+    fn new(core: &Rc<Core>, conn: ConnId, outbox: &Outbox, assignment: Assignment) -> Registered {
+        core.replies.add(conn, outbox);
         Registered { core: core.clone(), conn, assignment }
     }
 }

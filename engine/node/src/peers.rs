@@ -18,11 +18,11 @@ use proto::codec::{decode_client_request, decode_peer_hello};
 use proto::discards::Discard;
 use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, CoreId, NodeId};
-use proto::limits::{LANE_CREDIT_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+use proto::limits::{LANE_CREDIT_BYTES, PROTOCOL_VERSION_MAX};
 use proto::peer::{Lane, PeerHello, PeerMessage, PeerWelcome};
 use proto::reasons::Reason;
 use proto::tunnel::{has_name, name_of_node};
-use proto::versions::Version;
+use proto::versions::{Version, mismatch};
 
 use crate::clients;
 use crate::core::pools;
@@ -181,10 +181,7 @@ fn text_of_keyless(node: NodeId) -> String {
 fn judge(hello: &PeerHello, me: Address, (ours, enabled): (ClusterId, Version), is_member: bool) -> PeerWelcome {
     let refused = |refusal, text: String| PeerWelcome::Refused { refusal, text };
     let version = hello.version_max.min(PROTOCOL_VERSION_MAX);
-    if version < hello.version_min.max(PROTOCOL_VERSION_MIN) {
-        let text = format!(
-            "this node supports versions {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION_MAX}; upgrade the older node"
-        );
+    if let Some(text) = mismatch(hello.version_min..=hello.version_max, &hello.source.node.to_string()) {
         return refused(Refusal::VersionUnsupported, text);
     }
     if hello.target != me {
@@ -271,7 +268,7 @@ mod tests {
         check(PeerHello { cluster: ClusterId(8), ..hello() }, ClusterId::UNKNOWN, true, "welcome");
         check(PeerHello { cluster: ClusterId::UNKNOWN, ..hello() }, OURS, true, "welcome");
         check(PeerHello { version_min: PROTOCOL_VERSION_MAX + 1, ..hello() }, OURS, true, "VersionUnsupported");
-        check(PeerHello { version_max: Version::FIRST.0, ..hello() }, OURS, true, "VersionUnsupported");
+        check(PeerHello { version_max: Version::BASE.0, ..hello() }, OURS, true, "VersionUnsupported");
         check(PeerHello { source: Address { core: CoreId(3), ..ME }, ..hello() }, OURS, true, "NotMember");
         let other_node = Address { node: NodeId(9), ..ME };
         check(PeerHello { target: other_node, ..hello() }, OURS, true, "NotMember");

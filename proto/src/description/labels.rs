@@ -7,12 +7,9 @@ use crate::limits::{
 };
 use crate::name::check_name;
 use crate::spelling::is_same_value;
-use crate::versions::Version;
 
 /// The labels that results and outputs get by themselves. They have room of their own.
 pub const OWN_LABELS: [&str; OWN_LABELS_MAX] = ["input", "output", "output_of"];
-/// Says how many labels were left out for a program that has no room for them.
-pub const LEFT_OUT_LABEL: &str = "labels_left_out";
 
 type Label<'a> = (&'a str, &'a str);
 
@@ -59,24 +56,8 @@ impl Details {
         self.with_label(key, value)
     }
 
-    /// What a program of this version can decode. If that lacks labels, `LEFT_OUT_LABEL` counts them.
-    #[must_use]
-    pub fn known_in(self, version: Version) -> Details {
-        if version >= Version::MORE_LABELS || !self.has_many_labels() {
-            return self;
-        }
-        let mut labels: Vec<Label<'_>> = self.labels().filter(|(key, _)| *key != LEFT_OUT_LABEL).collect();
-        labels.sort_by_key(|(key, _)| !OWN_LABELS.contains(key));
-        let add = |kept: Details, (key, value): &Label<'_>| kept.clone().with_label(key, value).unwrap_or(kept);
-        // Two digits keep the room for the count.
-        let empty = add(self.clone().change(|fields| fields.labels.clear()), &(LEFT_OUT_LABEL, "00"));
-        let kept = labels.iter().fold(empty, add).without_label(LEFT_OUT_LABEL);
-        let left_out = labels.len() - kept.texts().len();
-        add(kept, &(LEFT_OUT_LABEL, &left_out.to_string()))
-    }
-
     /// Whether it has more than a sender may give.
-    pub(crate) fn has_many_labels(&self) -> bool {
+    fn has_many_labels(&self) -> bool {
         let texts = self.texts();
         texts.len() > LABELS_MAX || texts.iter().map(|text| text.len() - "=".len()).sum::<usize>() > LABEL_BYTES_MAX
     }
@@ -133,7 +114,6 @@ mod tests {
             (0..LABELS_MAX).try_fold(Details::default(), |all, key| all.with_label(&format!("s{key:02}"), &value));
         let sent = sent.unwrap();
         assert_eq!(sent.clone().with_label("a", ""), Err(DetailsError::Labels));
-        assert_eq!(sent.needs(), Version::DETAILS);
         let keys = (0..LABELS_MAX).map(|key| format!("w{key:02}")).chain(OWN_LABELS.map(str::to_owned));
         keys.fold(sent, |all, key| all.with_worked_label(&key, &value).unwrap())
     }
@@ -142,7 +122,6 @@ mod tests {
     fn workers_have_as_much_room_as_the_sender_beside_our_own_labels() {
         let details = fullest();
         assert_eq!(details.clone().with_worked_label("a", ""), Err(DetailsError::WorkedLabels));
-        assert_eq!(details.needs(), Version::MORE_LABELS);
         assert_eq!(Details::from_fields(&details.to_fields()), Ok(details.clone()));
         let description = Description::new("a", details).unwrap();
         let mut packed = Vec::new();
@@ -151,15 +130,9 @@ mod tests {
     }
 
     #[test]
-    fn earlier_version_gets_what_fits_and_the_count_of_the_rest() {
-        let known = fullest().known_in(Version::HISTORY);
-        assert_eq!(known.needs(), Version::DETAILS);
-        assert!(OWN_LABELS.iter().all(|key| known.label(key).is_some()));
-        assert_eq!(known.label(LEFT_OUT_LABEL), Some("36"));
-        assert_eq!(known.labels().count(), 67 - 36 + 1);
-        let mut sealed = fullest().to_fields();
-        sealed.retain(|(key, _)| key.starts_with("label."));
-        assert_eq!(Details::from_fields(&sealed), Ok(known));
-        assert_eq!(fullest().known_in(Version::OWN), fullest());
+    fn sealed_fields_with_a_shortened_list_give_all_labels() {
+        let fields = [("label.a", "1"), ("label.labels_left_out", "1"), ("all_labels.a", "1"), ("all_labels.b", "2")];
+        let details = Details::from_fields(&fields.map(|(key, text)| (key.to_owned(), text.to_owned()))).unwrap();
+        assert_eq!(Vec::from_iter(details.labels()), [("a", "1"), ("b", "2")]);
     }
 }

@@ -24,21 +24,21 @@ fn floor_of(cluster: &Cluster, number: u64) -> (u8, u8) {
 fn new_cluster_enables_its_version_and_shows_it() {
     let mut cluster = three_nodes();
     let nodes = cluster.client_addresses().join(",");
-    assert_eq!(helio(&nodes, &["cluster", "upgraded"]).ok().stdout.trim(), "version 13 is enabled");
+    assert_eq!(helio(&nodes, &["cluster", "upgraded"]).ok().stdout.trim(), "version 14 is enabled");
     (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
-    assert_eq!([1, 2, 3].map(|number| floor_of(&cluster, number)), [(3, 13); 3]);
-    assert!(helio(&nodes, &["status"]).ok().stdout.contains("version 13 on all nodes"));
+    assert_eq!([1, 2, 3].map(|number| floor_of(&cluster, number)), [(3, 14); 3]);
+    assert!(helio(&nodes, &["status"]).ok().stdout.contains("version 14 on all nodes"));
 
     cluster.stop(3).unwrap();
     let status: Value = serde_json::from_str(&helio(&nodes, &["status", "--json"]).ok().stdout).unwrap();
     let of_nodes =
         |field: &str| Value::from_iter(status["nodes"].as_array().unwrap().iter().map(|node| node[field].clone()));
-    assert_eq!((&status["enabled_version"], of_nodes("version")), (&json!(13), json!([13, 13, 13])));
+    assert_eq!((&status["enabled_version"], of_nodes("version")), (&json!(14), json!([14, 14, 14])));
     assert_eq!(of_nodes("intents"), json!([0, 0, null]));
 
     let data = cluster.data_path(3);
     let log = helio(&nodes, &["log", "dump", data.to_str().unwrap()]).ok().stdout;
-    for part in ["n3 i1 runs version 13, and none below 13", "version 13 is enabled"] {
+    for part in ["n3 i1 runs version 14, and none below 14", "version 14 is enabled"] {
         assert!(log.contains(part), "{part}: {log}");
     }
 }
@@ -49,7 +49,7 @@ fn request_that_needs_a_later_version_names_the_nodes_to_upgrade() {
     let later = Version(Version::OWN.0 + 1);
     let error = cluster.client().change_cluster(ClusterChange::Require(later)).unwrap_err();
     assert!(matches!(error, ClientError::Refused { refusal: Refusal::VersionUnsupported, .. }), "{error:?}");
-    assert!(error.to_string().contains("this needs version 14 on every node: upgrade n1 n2 n3"), "{error}");
+    assert!(error.to_string().contains("this needs version 15 on every node: upgrade n1 n2 n3"), "{error}");
 
     // No client can speak for a node.
     let report = Report { node: NodeId(1), incarnation: Incarnation(1), span: Span { floor: later, runs: later } };
@@ -63,7 +63,7 @@ fn node_that_joins_later_gets_the_floor() {
     (1..=3).for_each(|number| wait_enabled(&mut cluster, number));
     cluster.join_node(4).unwrap();
     wait_enabled(&mut cluster, 4);
-    assert_eq!(floor_of(&cluster, 4), (3, 13));
+    assert_eq!(floor_of(&cluster, 4), (3, 14));
 }
 
 #[test]
@@ -82,5 +82,5 @@ fn node_without_room_for_its_floor_keeps_running_and_raises_it_later() {
     assert_eq!(floor_of(&cluster, 3), (2, 0));
 
     fs::remove_file(path.with_extension("new")).unwrap();
-    cluster.until("the floor is raised", |cluster| floor_of(cluster, 3), |found| *found == (3, 13));
+    cluster.until("the floor is raised", |cluster| floor_of(cluster, 3), |found| *found == (3, 14));
 }

@@ -273,7 +273,7 @@ impl Rogue {
         let inbox = common.pools[self.pool];
         let mut images = world.checks.pools.images();
         images.retain(|((pool, _), _)| *pool == inbox);
-        if world.checks.enabled() < Version::POOLS || common.is_ending && images.is_empty() && inbox.0 > 0 {
+        if world.checks.enabled() < Version::BASE || common.is_ending && images.is_empty() && inbox.0 > 0 {
             return None;
         }
         if inbox.0 == 0 {
@@ -284,7 +284,7 @@ impl Rogue {
             );
             return Some(Doing::Registering);
         }
-        if !common.is_ending && world.checks.enabled() >= Version::EVIDENCE && common.random.chance(15) {
+        if !common.is_ending && common.random.chance(15) {
             self.change_limits(world, common);
             return Some(Doing::Telling);
         }
@@ -374,7 +374,7 @@ impl Rogue {
             7 if place.0.is_multiple_of(2) => {
                 (InboxAction::Discard { places: vec![place], is_received: false, lease }, Doing::Telling)
             }
-            13.. if self.pool == 0 && common.pools[1].0 > 0 && world.checks.enabled() >= Version::ROUTES => {
+            13.. if self.pool == 0 && common.pools[1].0 > 0 => {
                 let (content, length) = common.next_image();
                 self.sender.input = Some(common.input(place));
                 self.sender.output = 1 + u32::from(common.random.chance(30));
@@ -382,7 +382,7 @@ impl Rogue {
                 return Some(Doing::SendingOutput(place));
             }
             8.. if self.pool == 0 && common.pools[1].0 > 0 => {
-                if world.checks.enabled() >= Version::ROUTES && common.random.chance(70) {
+                if common.random.chance(70) {
                     let receiver = common.line_or(POOLS[1], world);
                     self.sender.pass_on(world, common.input(place), receiver);
                 } else {

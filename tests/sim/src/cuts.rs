@@ -40,9 +40,6 @@ impl Run {
     /// Cuts the network while images flow. Only a node that hears nobody may count as down.
     pub fn cut_lasts(&mut self, cut: Cut) -> Done {
         let leader = self.warm_up();
-        while self.world.checks.enabled() < Version::HEALTH {
-            self.pass(SECOND_US);
-        }
         let nodes = self.world.nodes();
         let usual_us = nodes.iter().map(|node| self.time_sends_at(*node)).sum::<u64>() / nodes.len() as u64;
         let mut followers: Vec<NodeId> = nodes.iter().copied().filter(|node| *node != leader).collect();

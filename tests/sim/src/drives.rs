@@ -181,7 +181,7 @@ impl World {
             assert!(is_safe || node.is_spoiled(), "{at} confirms {} on a drive that has failed", object.image);
         };
         match *effect {
-            Effect::FileClose { is_list: true, .. } if self.checks.state().enabled() < Version::PAGES => {
+            Effect::FileClose { is_list: true, .. } if self.checks.state().enabled() < Version::BASE => {
                 panic!("{at} writes a list too early")
             }
             Effect::FileCreate { file, .. } if disk.files.contains_key(&file) => panic!("{at} creates {file:?} again"),

@@ -14,7 +14,7 @@ const IMAGES: u64 = 30;
 /// The longest time between the first node and the last one that tells of an image.
 pub fn spread_us(nodes: u64, seed: u64) -> u64 {
     let mut world = World::new(Plan::quiet(seed, nodes));
-    while world.checks.enabled() < Version::BATCHES || ask_once(&mut world, register_as(NAME)).is_err() {
+    while ask_once(&mut world, register_as(NAME)).is_err() {
         assert!(world.now_us < 60_000_000, "the cluster does not form");
         world.run();
     }

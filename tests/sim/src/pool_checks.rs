@@ -271,10 +271,7 @@ impl PoolChecks {
             RecordBody::ChangeInbox(InboxChange { inbox, body, .. }, _) if *inbox == place.0 => body,
             _ => return false,
         };
-        let was_seen = image
-            .work
-            .as_ref()
-            .is_some_and(|work| image.lease != 0 || !work.reason.is_empty() || state.enabled() < Version::EVIDENCE);
+        let was_seen = image.work.as_ref().is_some_and(|work| image.lease != 0 || !work.reason.is_empty());
         match action {
             InboxAction::Done { places } => places.contains(&place.1) && was_seen,
             InboxAction::Lease { done, .. } => *done == place.1 && was_seen,

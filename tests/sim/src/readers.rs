@@ -102,10 +102,8 @@ impl Readers {
                 let after = random.pick(&["", "detect", "gallery1"]).to_string();
                 ClientRequest::Inboxes { request: QUERY, prefix, after }
             }
-            3 | 4 if state.enabled() >= Version::SLIPS => slip_query(QUERY),
-            5..=9 if state.enabled() >= Version::SEARCH => {
-                ClientRequest::Search { request: QUERY, search: draw_search(random, state) }
-            }
+            3 | 4 => slip_query(QUERY),
+            5..=9 => ClientRequest::Search { request: QUERY, search: draw_search(random, state) },
             _ => ClientRequest::Seals { request: QUERY, names: vec!["gallery0".to_owned(), RECEIVER.to_owned()] },
         }
     }

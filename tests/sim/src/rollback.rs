@@ -18,9 +18,6 @@ impl Run {
     /// and the others go on.
     pub fn one_node_is_rolled_back(&mut self, images: u64, records: u64) -> Done {
         self.warm_up();
-        while self.world.checks.enabled() < Version::HEALTH {
-            self.pass(SECOND_US);
-        }
         self.settle();
         self.send_away(true);
         let backup = self.world.back_up();

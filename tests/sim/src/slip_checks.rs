@@ -28,7 +28,7 @@ struct Upload {
 impl SlipChecks {
     /// `state` has just applied the record.
     pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
-        let is_deletion = state.enabled() >= Version::EVIDENCE && deletes(&record.body);
+        let is_deletion = deletes(&record.body);
         self.accepted.retain_mut(|upload| {
             let has_left = upload.is_waiting && !state.inboxes().is_waiting(upload.inbox, upload.place);
             upload.is_waiting &= !has_left;
@@ -61,7 +61,7 @@ impl SlipChecks {
             });
         } else if *outcome == Outcome::Refused {
             let is_first = |upload: &Upload| {
-                let is_recent = wall_ms < upload.wall_ms + REPEAT_MS || state.enabled() < Version::EVIDENCE;
+                let is_recent = wall_ms < upload.wall_ms + REPEAT_MS;
                 upload.fingerprint == ready.fingerprint && log_ms < upload.log_ms + REPEAT_MS && is_recent
             };
             assert!(self.accepted.iter().any(is_first), "a new upload counts as a repetition at {wall_ms}: {self:?}");

@@ -174,12 +174,9 @@ impl Run {
         true
     }
 
-    /// Until the version is enabled, and every core has a chunk file: one without refuses images, which are then sent again.
+    /// Until every core has a chunk file: one without refuses images, which are then sent again.
     fn wait_for_start(&mut self) {
         self.pass(6 * SECOND_US);
-        while self.world.checks.enabled() < Version::SLOW {
-            self.pass(ROUND_US);
-        }
     }
 
     /// Lets the nodes learn what is usual. Returns the leader.

@@ -291,7 +291,7 @@ impl SenderUser {
         if std::mem::take(&mut self.changes_next) {
             self.changed.insert(key);
         }
-        let is_detailed = content.is_multiple_of(3) && world.checks.enabled() >= Version::DETAILS;
+        let is_detailed = content.is_multiple_of(3);
         let name = format!("{}{content}.img", if is_detailed { "0" } else { "" });
         let (fingerprint, details) = (fingerprint(content, length), details_of(&name));
         let job = ImageJob { key, receivers: receivers.to_vec(), fingerprint, name, seals: 0 };
@@ -311,12 +311,9 @@ impl SenderUser {
         self.links.break_all(world);
     }
 
-    /// Sends a file as the S3 API does, once slips are enabled. Each length makes other bytes under the same path.
+    /// Sends a file as the S3 API does. Each length makes other bytes under the same path.
     pub fn upload(&mut self, world: &mut World, content: u64, receiver: &str, length: u64) {
         let key = Key(content);
-        if world.checks.enabled() < Version::SLIPS {
-            return;
-        }
         self.images.insert(key, length);
         let name = format!("0{content}.img");
         let details = details_of(&name).with_etag(&format!("{length:x}")).expect("hex digits are an ETag");
@@ -336,10 +333,8 @@ impl SenderUser {
         let name = image.description.name().to_owned();
         let key = Key(name.trim_end_matches(".img").parse().expect("a name of this world"));
         // The rules have the composed form.
-        let passed = if world.checks.enabled() >= Version::SPELLING { "re\u{301}ussi" } else { "réussi" };
+        let passed = "re\u{301}ussi";
         let verdict = ["raté", passed, "True", passed, "true", "TRUE"][key.0 as usize % 6];
-        // What a leader has chosen before version 11 was enabled may be applied afterwards.
-        let verdict = if verdict.is_ascii() && world.checks.enabled() < Version::BOOLEANS { "raté" } else { verdict };
         let mut details = details_of(&name).with_label("verdict", verdict);
         if input.place.0.is_multiple_of(2) {
             details = details.and_then(|details| details.with_origin(&image.sender));

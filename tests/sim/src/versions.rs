@@ -1,7 +1,6 @@
 //! Clusters of mixed versions: which program a node runs at each start, and an operator who finishes the upgrade.
 //!
-//! A node of the first release is today's logic with `Version::FIRST`: it reports nothing, leaves the reports of others out of its
-//! snapshots, and refuses a directory with a floor.
+//! A node of 0.6.0 is today's logic with `Version::BASE`. The logs of older releases are replayed by `tests/logs.rs`.
 
 use logic::group::membership::identity::Identity;
 use proto::client::ClientRequest;
@@ -25,25 +24,20 @@ const OLDER_PERCENT: (u64, u64) = (40, 20);
 pub(crate) struct Programs {
     random: Option<Random>, // none: only today's
     next: Option<Version>,  // for the next start, whatever is drawn
-    older: Version,
 }
 
 impl Programs {
     pub fn new(plan: &Plan) -> Programs {
-        let older = [Version::GATE, Version::FIRST, Version::HISTORY, Version::FIRST][plan.seed as usize % 4];
-        let older = if plan.seed % 8 == 6 { Version::TIMELINES } else { older };
-        let older = if plan.seed % 16 == 12 { Version::LAST_COPIES } else { older };
-        let older = if plan.seed % 32 == 20 { Version::ARCHIVE_AUDIT } else { older };
-        Programs { older, random: plan.is_mixed.then(|| Random::new(plan.seed ^ 0x0001_de57)), next: None }
+        Programs { random: plan.is_mixed.then(|| Random::new(plan.seed ^ 0x0001_de57)), next: None }
     }
 
     /// The program for this start of a node.
     pub fn draw(&mut self, node: &Node) -> Version {
         let percent = if node.start <= 1 { OLDER_PERCENT.0 } else { OLDER_PERCENT.1 };
         let is_older = self.random.as_mut().is_some_and(|random| random.chance(percent));
-        let drawn = self.next.take().unwrap_or(if is_older { self.older } else { Version::OWN });
+        let drawn = self.next.take().unwrap_or(if is_older { Version::BASE } else { Version::OWN });
         // The operator reads why the older one is refused, and starts the newer one.
-        drawn.max(node.identity().map_or(Version::FIRST, |identity| identity.floor))
+        drawn.max(node.identity().map_or(Version::BASE, |identity| identity.floor))
     }
 }
 
@@ -99,17 +93,17 @@ impl Run {
     }
 
     /// One node after the other is upgraded, and one goes back meanwhile. The last one is down for long. `false` if the seed did
-    /// not draw a cluster whose third node runs the first release.
+    /// not draw a cluster whose third node runs 0.6.0.
     pub fn upgrade_with_second_thoughts(&mut self) -> bool {
         let [first, second, third] = [1, 2, 3].map(NodeId);
-        if self.world.nodes[&third].version != Version::FIRST {
+        if self.world.nodes[&third].version != Version::BASE {
             return false;
         }
         self.run_as(first, Version::OWN);
         self.run_as(second, Version::OWN);
-        self.run_as(first, Version::FIRST);
+        self.run_as(first, Version::BASE);
         self.run_as(third, Version::OWN);
-        self.run_as(third, Version::FIRST);
+        self.run_as(third, Version::BASE);
         self.run_as(first, Version::OWN);
         self.world.crash(third, Fault::End);
         self.restarts.insert(third, u64::MAX);
@@ -118,7 +112,7 @@ impl Run {
         self.run_as(third, Version::OWN);
         assert_eq!((self.require(), self.world.checks.enabled()), (Ok(()), Version::OWN));
         for id in [first, second, third] {
-            let refusal = self.world.refusal_as(id, Version::FIRST).unwrap_or_default();
+            let refusal = self.world.refusal_as(id, Version::BASE).unwrap_or_default();
             assert!(refusal.contains("upgrade the program"), "{id}: {refusal}");
         }
         self.settle();

@@ -118,7 +118,7 @@ impl Watcher {
         if self.process.as_ref().and_then(SenderSession::wake_at).is_some_and(|at| world.now_us >= at) {
             self.step(world, SenderInput::Tick);
         }
-        if world.now_us < self.switch_us || self.receiver.inbox.is_none() || world.checks.enabled() < Version::TRACKS {
+        if world.now_us < self.switch_us || self.receiver.inbox.is_none() {
             return;
         }
         if self.process.is_some() && !self.is_ending {

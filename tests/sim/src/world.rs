@@ -310,8 +310,6 @@ pub struct World {
     pub(crate) finished_us: BTreeMap<NodeId, u64>,
     /// No core hears what waits in the inboxes that it delivers.
     pub(crate) loses_entries: bool,
-    // A message that needs `Version::BATCHES`. The checks learn only after a step whether it has enabled that.
-    sent_early: Option<String>,
 }
 
 impl World {
@@ -351,7 +349,6 @@ impl World {
             caught_up: 0,
             finished_us: BTreeMap::new(),
             loses_entries: false,
-            sent_early: None,
         };
         world.after(PULSE_US, Event::Pulse);
         for node in 1..=plan.nodes {
@@ -603,9 +600,6 @@ impl World {
         let Some(process) = &node.process else { return };
         let disks = Disks { nodes: &self.nodes };
         self.checks.after_step(id, node.start, &process[0].shard, &disks);
-        if let Some(sent) = self.sent_early.take() {
-            assert!(self.checks.state().enabled() >= Version::BATCHES, "{sent} before its version is enabled");
-        }
         for core in process {
             self.checks.bounds(id, &core.shard, core.buffers.len());
         }
@@ -652,21 +646,6 @@ impl World {
             if let Effect::Send { message: PeerMessage::Accepted(accepted), .. } = &effect {
                 let leader = &self.nodes[&at.node].process.as_ref().expect("it runs")[0].shard;
                 accepted.iter().for_each(|(_, index, _)| self.checks.told_ready(at, index, leader));
-            }
-            if let Effect::Send { message, .. } = &effect {
-                let is_of_batches = matches!(
-                    message,
-                    PeerMessage::Accepted(_)
-                        | PeerMessage::Whole { .. }
-                        | PeerMessage::Listening { .. }
-                        | PeerMessage::Store { is_batched: true, .. }
-                        | PeerMessage::Request { body: LeaderRequest::Batch { .. }, .. }
-                );
-                let is_of_copies = matches!(message, PeerMessage::CopiesAsk { .. } | PeerMessage::CopiesTold { .. });
-                let enabled = self.checks.state().enabled();
-                if is_of_batches && enabled < Version::BATCHES || is_of_copies && enabled < Version::LAST_COPIES {
-                    self.sent_early = Some(format!("{at} sends {message:?}"));
-                }
             }
             match effect {
                 Effect::Tell { note: CoreNote::ClaimsTaken, .. } => {

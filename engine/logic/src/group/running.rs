@@ -18,7 +18,7 @@ use proto::peer::{self, LeaderRequest, PeerMessage};
 use proto::reasons::Reason;
 use proto::record::RecordBody;
 use proto::timelines::Past;
-use proto::versions::{Span, Version};
+use proto::versions::Span;
 
 use super::histories::{Histories, Source};
 use crate::group::claims::Claims;
@@ -26,9 +26,9 @@ use crate::group::consensus::is_from_follower;
 use crate::group::consensus::{
     Audience, Committed, HealAnswer, LogRoom, ManagerConfig, RaftManager, Request, group_address,
 };
-use crate::group::leader::Duties;
 use crate::group::leader::admission::LeaderDesk;
 use crate::group::leader::answers::refuse_all;
+use crate::group::leader::{Duties, may_propose};
 use crate::group::membership::catching_up::CatchingUp;
 use crate::group::membership::copied::Copied;
 use crate::group::membership::gate::{Gate, text_of_outdated};
@@ -204,7 +204,7 @@ impl Running {
             PeerMessage::Capacity { capacity } => {
                 let is_news =
                     capacity.node == from.node && state.cluster().capacities().get(&from.node) != Some(&capacity);
-                if is_news && manager.is_serving() && state.enabled() >= Version::PAGES {
+                if is_news && may_propose(state, manager) {
                     duties.admission.propose(None, RecordBody::Capacity(capacity));
                 }
             }
@@ -217,7 +217,7 @@ impl Running {
             PeerMessage::CopiesTold { applied, asked_us, reads_all } => {
                 duties.admission.other_copies.on_told(from.node, applied, asked_us, reads_all, cx.now);
             }
-            PeerMessage::Lag { lag_us } => duties.on_lag(state, from.node, lag_us, cx.now),
+            PeerMessage::Lag { lag_us } => duties.on_lag(from.node, lag_us, cx.now),
             PeerMessage::Ping { unreached } => {
                 reach.on_ping(cx, from.node, unreached, manager.can_lead(), self.lags.port.peaks());
             }
@@ -297,9 +297,6 @@ impl Running {
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, heard: &Heard) {
-        if self.gate.runs() < Version::GATE {
-            self.state.forget_reports();
-        }
         self.gate.on_tick(cx, &self.state);
         self.scribe.on_tick(self.state.trail(), cx.now.mono_us);
         self.reach.on_tick(cx, &self.state);
@@ -333,7 +330,7 @@ impl Running {
     /// A node cannot be reached.
     pub fn on_unreachable(&mut self, node: NodeId, now: Now) {
         self.manager.report_unreachable(now, node);
-        if self.manager.is_serving() {
+        if may_propose(&self.state, &self.manager) {
             self.duties.admission.mark_down(&self.state, node, now);
         }
     }
@@ -364,15 +361,14 @@ impl Running {
     /// All pending inputs were given: proposes, lets raft work, applies. Returns whether the view may have changed.
     pub fn turn(&mut self, cx: &mut Context<'_>, config: &ShardConfig) -> bool {
         let before = self.manager.state();
-        if before.serving && self.state.ring().members().is_empty() {
-            self.duties.found(&self.membership, config);
-        }
         let mut changed = false;
         let mut audience = Audience::default();
         loop {
-            if self.manager.is_serving() {
+            if may_propose(&self.state, &self.manager) {
                 let (term, directory) = (self.manager.state().term, self.copied.directory());
                 self.duties.begin_timeline(&self.state, term, cx.now, config.entropy[1], directory);
+            } else if self.manager.is_serving() {
+                self.duties.open_log(&self.state, &self.membership, config, cx.now);
             }
             self.propose(cx);
             let (admission, state, mut answers) = (&mut self.duties.admission, &self.state, Vec::new());

@@ -65,7 +65,7 @@ pub use self::routing::{Links, RouteTable, text_of_unknown};
 use self::sessions::Deduplication;
 pub use self::sessions::{Sessions, content_of, earlier_content_of, with_input};
 use self::shared::Moment;
-pub use self::shared::{Freed, Outcome};
+pub use self::shared::{ApplyRule, Freed, Outcome};
 pub use self::trail::Trail;
 pub use self::transactions::{Standing, Wanting, id_of_returned, text_of_no_pool, text_of_pool};
 pub(crate) use self::views::Fetched;
@@ -199,7 +199,7 @@ impl State {
 
     /// Adds the bytes of the entry that was applied last to the chain. `before` was enabled until then.
     pub fn extend_chain(&mut self, before: Version, data: &[u8]) {
-        let begins = before < Version::HEALTH && self.enabled() >= Version::HEALTH;
+        let begins = !ApplyRule::Chain.holds_in(before) && ApplyRule::Chain.holds_in(self.enabled());
         if begins || self.chain.last().is_some() {
             self.chain.extend(self.applied, data);
         }
@@ -305,7 +305,7 @@ impl State {
         self.images
     }
 
-    /// Forgets the reports of versions, as the first release does.
+    /// Forgets the reports of versions, which differ between nodes.
     pub(crate) fn forget_reports(&mut self) {
         self.cluster.forget_reports();
     }
@@ -313,6 +313,12 @@ impl State {
     /// Only a mutant forgets what recognises retries.
     pub(crate) fn forget_images(&mut self) {
         self.sessions.forget_decisions();
+    }
+
+    /// As if `Version::BASE` was enabled. It takes no index, on which the ids in tests depend.
+    #[cfg(test)]
+    pub(crate) fn pretend_base(&mut self) {
+        self.cluster.pretend_enabled(Version::BASE);
     }
 
     fn now(&self) -> Moment {

@@ -12,10 +12,10 @@ use proto::error::Refusal;
 use proto::grants::Grant;
 use proto::guide::Guide;
 use proto::ids::{ClusterId, CoreId, RequestId, RingEpoch, SessionId};
-use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
+use proto::limits::{PROTOCOL_VERSION_MAX, UPLOAD_CREDIT_BYTES};
 use proto::peer::{LeaderAnswer, LeaderRequest};
 use proto::terms::{Secret, SignIn, SignInStep, Terms};
-use proto::versions::Report;
+use proto::versions::{Report, mismatch};
 
 use crate::image::redaction::redacted;
 use crate::image::refusals::{NO_LEADER, Refusals};
@@ -77,11 +77,7 @@ impl Clients {
         let ClientRequest::Hello { version_min, version_max, cluster, target, .. } = hello else {
             return cx.dismiss(conn, Refusal::BadRequest, "a connection begins with a hello");
         };
-        if *version_min > PROTOCOL_VERSION_MAX || *version_max < PROTOCOL_VERSION_MIN {
-            let text = format!(
-                "this node speaks protocol versions {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION_MAX}, the client \
-                 {version_min} to {version_max}; use matching releases"
-            );
+        if let Some(text) = mismatch(*version_min..=*version_max, "the client") {
             return self.turn_away(cx, conn, Refusal::VersionUnsupported, &text);
         }
         if let Some(why) = cx.view.not_ready() {

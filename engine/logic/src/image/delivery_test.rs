@@ -14,6 +14,7 @@ use proto::limits::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use proto::ring::{Member, Ring, core_of};
 
 use proto::peer::{LeaderRequest, PeerMessage};
+use proto::versions::Version;
 
 use crate::group::forecast::config;
 use crate::image::store::layout::{SLOT_BYTES, TABLE_BYTES};
@@ -113,6 +114,7 @@ fn view(members: Vec<Member>) -> CoreNote {
         contact: true,
         copies: 1,
         image_bytes_max: 1 << 30,
+        enabled: Version::OWN,
         ..View::default()
     }))
 }
@@ -220,7 +222,7 @@ fn receiver_on_another_core_than_that_of_its_name_is_served_and_hears_when_the_l
     home.subscribed();
     assert!(home.says(|reply| matches!(reply, ClientReply::InboxOpened { .. })));
     let ring = Ring::new(RingEpoch(1), vec![Member { cores: 2, ..Member::new(NodeId(1)) }]);
-    home.note(CoreNote::View(Arc::new(View { ring, contact: false, ..View::default() })));
+    home.note(CoreNote::View(Arc::new(View { ring, contact: false, enabled: Version::OWN, ..View::default() })));
     assert!(home.says(|reply| matches!(reply, ClientReply::Failure { refusal: Refusal::NoLeader, .. })));
 }
 

@@ -470,7 +470,7 @@ impl Holder {
         }
         if self.claims_complete {
             self.sweep(cx);
-            self.chunks.space.on_tick(cx.view.enabled >= Version::PAGES);
+            self.chunks.space.on_tick(cx.view.enabled >= Version::BASE);
         }
         if self.claims_complete {
             let bytes =

@@ -28,7 +28,6 @@ use proto::error::Refusal;
 use proto::ids::{Address, CoreId, Holder, ImageId, NodeId, ObjectId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::peer::{Lane, LeaderAnswer};
-use proto::versions::Version;
 
 use self::repeats::Repeats;
 pub(crate) use self::upload::Told;
@@ -47,7 +46,7 @@ use crate::seam::lanes::Suspicion;
 use crate::seam::limits::{
     BATCH_COMPANY, CROWDED_IDLE_US, INGEST_UPLOADS_MAX, REPORT_US, STALL_US, TICK_US, UPLOADS_A_CLIENT,
 };
-use crate::seam::mutant::{Mutant, sized};
+use crate::seam::mutant::sized;
 use crate::seam::requests::Answer;
 use crate::seam::stalls::Stalls;
 use crate::seam::view::data_cores;
@@ -112,8 +111,7 @@ impl Ingest {
             return cx.out.push(Effect::ClientRest { conn });
         }
         let placement = Placement::new(cx, &begin, &self.crowding);
-        let is_batched = (cx.view.enabled >= Version::BATCHES || Mutant::BatchBeforeGate.is_planted())
-            && (begin.passes || begin.fingerprint.length <= CHUNK_BYTES_MAX as u64)
+        let is_batched = (begin.passes || begin.fingerprint.length <= CHUNK_BYTES_MAX as u64)
             && self.uploads.len() >= sized(BATCH_COMPANY, 0)
             && fault.is_none()
             && !begin.resumes;

@@ -108,7 +108,7 @@ impl PageFile {
 pub enum SnapshotFile {
     /// Copy 0 or 1 of a file of pages.
     Pages(PageFile, u8),
-    /// The root of the snapshot after that record; before `Version::PAGES`, all of it.
+    /// The root of the snapshot after that record; without `ApplyRule::PagedSnapshots`, all of it.
     Root(LogIndex),
 }
 
@@ -570,7 +570,7 @@ pub enum Effect {
         signature: u64,
         /// The slots.
         table: Vec<u8>,
-        /// They are a list, not a whole table. Programs before `Version::PAGES` cannot read that.
+        /// They are a list, not a whole table. Programs before 0.2.0 cannot read that.
         is_list: bool,
     },
     /// Removes a closed chunk file. That need not become durable.

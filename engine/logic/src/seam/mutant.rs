@@ -284,8 +284,6 @@ mutants! {
     SnapshotForgetsEvents = "snapshot-forgets-events",
     /// Erasing an image with all that was made of it misses what is beyond a result that has gone (P10).
     EraseStopsAtGaps = "erase-stops-at-gaps",
-    /// Images travel in batches before their version is enabled: an older node cannot read them (P4).
-    BatchBeforeGate = "batch-before-gate",
     /// A node is admitted although it runs a version below the enabled one (P4).
     AdmitOlder = "admit-older",
     /// An image that came over a link is sent to further clusters.

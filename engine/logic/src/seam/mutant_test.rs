@@ -36,6 +36,7 @@ fn founded() -> State {
         apply(&mut state, RecordBody::Register { name: name.into(), seal: String::new() });
     }
     apply(&mut state, RecordBody::OpenSession { sender: "cam".into(), key: 1 });
+    state.pretend_base();
     state
 }
 

@@ -93,7 +93,7 @@ impl View {
     }
 
     /// The guide for a sender that is connected to `node`. If moving gains nothing, it names `node` as the home,
-    /// without an address: senders of every release then stay on their core. A slow node lets them go.
+    /// without an address: senders then stay on their core. A slow node lets them go.
     pub(crate) fn guide_for_sender(&self, name: &str, node: NodeId) -> Guide {
         let mut guide = self.guide(name);
         if !self.attracts_senders(name)
@@ -121,7 +121,11 @@ impl View {
         match &self.shut_out {
             Some(why) => Some(why),
             None if self.is_starting => Some("this node is starting; try again"),
-            None if !self.ring.members().is_empty() => None,
+            None if self.enabled >= Version::BASE => None,
+            None if !self.ring.members().is_empty() => Some(
+                "the cluster is being formed or upgraded; try again. After a release before 0.6.0, it serves once a \
+                 majority of its nodes run this program, and none runs the old one",
+            ),
             // A member that has lost its state.
             None if self.incarnation > Incarnation(0) => {
                 Some("this node is still copying its state from the other nodes; try again")

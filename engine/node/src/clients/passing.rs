@@ -25,7 +25,7 @@ use proto::codec::{Encoder, decode_client_request, encode_kept};
 use proto::frame::{FrameLimits, Kept};
 use proto::grants::KeyId;
 use proto::ids::NodeId;
-use proto::limits::{PROTOCOL_VERSION_KEPT, PROTOCOL_VERSION_MIN};
+use proto::limits::PROTOCOL_VERSION_MIN;
 use proto::links::is_outbox;
 use proto::tunnel::{has_name, name_of_node};
 use proto::versions::Version;
@@ -65,7 +65,6 @@ impl Voucher {
 /// A connection to the home of a receiver, which has welcomed it.
 pub(crate) struct Passage {
     home: NodeId,
-    can_omit: bool, // the home knows `Kept`
     connection: Connection,
 }
 
@@ -90,9 +89,7 @@ impl Passage {
             // The home says nothing after its welcome until it is asked, so the reader takes no further byte.
             let mut reader = connection.reader(FrameLimits::CLIENT_REPLY);
             match asking::ask(&connection, &mut reader, &hello).await {
-                Ok(ClientReply::Welcome { node, version, .. }) if node == home => {
-                    Some(Passage { home, can_omit: version >= PROTOCOL_VERSION_KEPT, connection })
-                }
+                Ok(ClientReply::Welcome { node, .. }) if node == home => Some(Passage { home, connection }),
                 answer => {
                     tracing::debug!(%home, name, ?answer, "the home does not take a connection that is passed on");
                     None
@@ -123,7 +120,7 @@ impl Passage {
     }
 
     async fn carry_requests(&self, (kept, mut request): (Option<Kept>, ClientRequest), reader: &mut FrameReader) {
-        if let Some(kept) = kept.filter(|_| self.can_omit) {
+        if let Some(kept) = kept {
             let mut bytes = Vec::new();
             encode_kept(&mut Encoder::new(), kept, &mut bytes);
             // The socket is empty, and the next write reports a failure.

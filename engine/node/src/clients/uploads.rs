@@ -19,7 +19,6 @@ use proto::client::ClientRequest;
 use proto::codec::decode_client_request;
 use proto::frame::{FrameHeader, Kept};
 use proto::ids::ImageId;
-use proto::limits::PROTOCOL_VERSION_KEPT;
 
 use crate::core::Core;
 use crate::core::shares::Share;
@@ -45,7 +44,6 @@ pub(crate) struct Upload<'a> {
     caller: Caller,
     share: Option<Share>,
     outbox: &'a Outbox,
-    can_omit: bool,                // the client knows `Kept`
     is_slow: Cell<bool>,           // its chunk is `Arriving`
     offered: Cell<Option<ConnId>>, // the client was told of the chunk of that connection
 }
@@ -54,12 +52,10 @@ impl<'a> Upload<'a> {
     pub(crate) fn new(
         core: &'a Core,
         (conn, caller): (ConnId, Caller),
-        hello: &ClientRequest,
         share: Option<Share>,
         outbox: &'a Outbox,
     ) -> Upload<'a> {
-        let can_omit = matches!(hello, ClientRequest::Hello { version_max: PROTOCOL_VERSION_KEPT.., .. });
-        Upload { core, conn, caller, share, outbox, can_omit, is_slow: Cell::new(false), offered: Cell::new(None) }
+        Upload { core, conn, caller, share, outbox, is_slow: Cell::new(false), offered: Cell::new(None) }
     }
 
     /// A body is complete. If it was slow, waits until it has room in the share and in the pool again.
@@ -73,9 +69,7 @@ impl<'a> Upload<'a> {
 
     /// The client continues an image: tells it what has arrived of one of its chunks, if anything.
     pub(crate) async fn offer(&self, image: ImageId) {
-        if self.can_omit
-            && let Some(kept) = self.take_over(image).await
-        {
+        if let Some(kept) = self.take_over(image).await {
             self.core.replies.offer(self.outbox, kept);
         }
     }

@@ -9,20 +9,19 @@ use logic::seam::io::ConnId;
 use proto::client::ClientReply;
 use proto::codec::{Encoder, encode_client_reply, encode_kept};
 use proto::frame::Kept;
-use proto::versions::Version;
 
 /// The client connections of one core that logic knows.
 #[derive(Default)]
 pub(crate) struct Replies {
-    open: RefCell<HashMap<ConnId, (Outbox, Version)>>, // with the protocol of the client
-    resting: RefCell<BTreeSet<ConnId>>,                // from which nothing is read for a moment
-    welcomed: RefCell<BTreeSet<ConnId>>,               // by logic, and they have not asked for anything yet
+    open: RefCell<HashMap<ConnId, Outbox>>,
+    resting: RefCell<BTreeSet<ConnId>>,  // from which nothing is read for a moment
+    welcomed: RefCell<BTreeSet<ConnId>>, // by logic, and they have not asked for anything yet
     encoder: RefCell<Encoder>,
 }
 
 impl Replies {
-    pub(crate) fn add(&self, conn: ConnId, outbox: &Outbox, version: Version) {
-        let before = self.open.borrow_mut().insert(conn, (outbox.clone(), version));
+    pub(crate) fn add(&self, conn: ConnId, outbox: &Outbox) {
+        let before = self.open.borrow_mut().insert(conn, outbox.clone());
         assert!(before.is_none(), "{conn:?} was added twice");
     }
 
@@ -36,11 +35,11 @@ impl Replies {
 
     /// `Effect::ClientSend`. A client that does not read its replies is disconnected. Returns whether the reply was queued.
     pub(crate) fn send(&self, conn: ConnId, reply: ClientReply, body: Option<OutBody>) -> bool {
-        let Some((outbox, version)) = self.of(conn) else { return false };
+        let Some(outbox) = self.of(conn) else { return false };
         if matches!(reply, ClientReply::Welcome { .. }) {
             self.welcomed.borrow_mut().insert(conn);
         }
-        let queued = self.queue(&outbox, &reply.known_in(version), body);
+        let queued = self.queue(&outbox, &reply, body);
         if queued == Err(SendError::Full) {
             let (bytes, frames) = (outbox.queued_bytes(), outbox.queued_frames());
             tracing::warn!(conn = conn.0, bytes, frames, "closed a client that does not read its answers");
@@ -49,7 +48,7 @@ impl Replies {
         queued.is_ok()
     }
 
-    /// Puts a reply into a send queue, whether or not logic knows the connection. The client must know its kind and codes.
+    /// Puts a reply into a send queue, whether or not logic knows the connection.
     pub(crate) fn queue(&self, outbox: &Outbox, reply: &ClientReply, body: Option<OutBody>) -> Result<(), SendError> {
         let body_bytes = body.as_ref().map_or(0, |body| body.length() as usize);
         outbox.try_send(body, |out| encode_client_reply(&mut self.encoder.borrow_mut(), reply, body_bytes, out))
@@ -62,7 +61,7 @@ impl Replies {
 
     /// `Effect::ClientClose`: the connection ends once all its replies are sent.
     pub(crate) fn close(&self, conn: ConnId) {
-        if let Some((outbox, _)) = self.of(conn) {
+        if let Some(outbox) = self.of(conn) {
             outbox.close();
         }
     }
@@ -95,7 +94,7 @@ impl Replies {
         self.open.borrow().len()
     }
 
-    fn of(&self, conn: ConnId) -> Option<(Outbox, Version)> {
+    fn of(&self, conn: ConnId) -> Option<Outbox> {
         self.open.borrow().get(&conn).cloned()
     }
 }

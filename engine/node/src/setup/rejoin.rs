@@ -6,17 +6,14 @@
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use client::health::{Findings, Obstacle};
-use client::{KeySource, NodeReport};
+use client::KeySource;
 use disk::drives::Wanted;
 use disk::{DataDir, DataDirView, LogFiles, SnapshotMaps, last_start, small_files};
 use logic::group::forecast::{Rejoin, held_images, rejoin};
 use logic::group::membership::bootstrap::voters_of;
-use logic::seam::limits::REJOIN_REFUSED_US;
 use logic::seam::start::GroupStart;
 use proto::ids::{CoreId, NodeId};
 use proto::timelines::Past;
-use proto::versions::Version;
 
 use crate::config::NodeConfig;
 use crate::error::NodeError;
@@ -108,32 +105,22 @@ fn with_scratch(config: &NodeConfig, work: impl FnOnce(DataDir) -> Result<(), No
     done.and(remove())
 }
 
-/// No leader knows those of `held` that the cluster has lost by going back, and one of an older version judges nothing.
+/// No leader knows those of `held` that the cluster has lost by going back.
 /// Waits until another node has a leader, or this one is stopped.
 fn check_what_the_leader_cannot(config: &NodeConfig, held: &[Past], stop: &StopHandle) -> Result<(), NodeError> {
     let refusal = |text: String| NodeError::Recovery { text: format!("{}: {text}", config.data.display()) };
     let others = config.members.iter().filter(|member| member.node != config.node);
     let mut told = Instant::now();
-    let mut doubted_at = None;
     for other in others.cycle().take_while(|_| !stop.is_stopped()) {
-        match told_by(&other.client, config, held) {
-            Some(Told { forgotten: images @ 1.., .. }) => {
+        match forgotten_by(&other.client, config, held) {
+            Some(images @ 1..) => {
                 return Err(refusal(format!(
                     "--rejoin: this node may have the last copies of {images} images, and nothing was changed. The \
                      cluster does not know them: save them with `helio salvage {} --out FOLDER`, then add --lose",
                     config.data.display()
                 )));
             }
-            Some(Told { obstacle: None | Some(Obstacle::NoMember), .. }) => break,
-            Some(Told { obstacle: Some(obstacle), .. }) => {
-                if doubted_at.get_or_insert_with(Instant::now).elapsed() >= Duration::from_micros(REJOIN_REFUSED_US) {
-                    return Err(refusal(format!(
-                        "this node's former data directory may have the last copies of images, and nothing was \
-                         changed: {obstacle}. Start the node with that directory, or try again when the others are \
-                         healthy. Otherwise save its images with `helio salvage`, then add --lose"
-                    )));
-                }
-            }
+            Some(0) => break,
             None if told.elapsed() < TELL_EVERY => {}
             None => {
                 told = Instant::now();
@@ -149,34 +136,15 @@ fn check_what_the_leader_cannot(config: &NodeConfig, held: &[Past], stop: &StopH
     Ok(())
 }
 
-struct Told {
-    forgotten: usize,
-    obstacle: Option<Obstacle>,
-}
-
-/// `None` unless that node answers and has a leader.
-fn told_by(address: &str, config: &NodeConfig, held: &[Past]) -> Option<Told> {
-    let node = config.node_id();
+/// How many of `held` the cluster has lost. `None` unless that node answers and has a leader.
+fn forgotten_by(address: &str, config: &NodeConfig, held: &[Past]) -> Option<usize> {
     let key = config.key_file().map(|path| KeySource::File(path.to_owned()));
-    let report_of = |address: &str| client::report_of(address, key.as_ref(), config.cluster, TIMEOUT).ok();
-    let first = report_of(address)?;
-    let status = &first.status;
-    if [NodeId(0), node].contains(&status.leader) {
+    let status = client::report_of(address, key.as_ref(), config.cluster, TIMEOUT).ok()?.status;
+    if [NodeId(0), config.node_id()].contains(&status.leader) {
         return None;
     }
-    let mut told = Told { forgotten: 0, obstacle: None };
-    if status.version >= Version::TIMELINES {
-        let timelines = client::timelines_of(address, key.as_ref(), config.cluster, TIMEOUT).ok()?;
-        told.forgotten = held.iter().filter(|past| timelines.has_lost(**past)).count();
-    }
-    if status.enabled < Version::LAST_COPIES {
-        let others =
-            status.ring.members().iter().filter(|member| member.up && ![node, status.node].contains(&member.node));
-        let others: Vec<NodeReport> = others.filter_map(|member| report_of(&member.client_address)).collect();
-        let answers = others.iter().chain([&first]).map(|report| (&report.status, &report.condition));
-        told.obstacle = Obstacle::to_losing(&Findings::new(answers), node);
-    }
-    Some(told)
+    let timelines = client::timelines_of(address, key.as_ref(), config.cluster, TIMEOUT).ok()?;
+    Some(held.iter().filter(|past| timelines.has_lost(**past)).count())
 }
 
 fn set_aside(dir: &DataDir, why: &str) -> Result<(), NodeError> {

@@ -38,7 +38,6 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
     let owner = &model.images[&image.owner];
     let may_delete =
         |place: &Place| !model.waiting.contains(place) || state.inboxes().name_of(place.0).is_some_and(is_open);
-    let has_version = |version| state.enabled() >= version;
     Some(match random.within(0, 37) {
         0 => {
             let for_ms = *random.pick(&[0, 2000, 8000, DEFAULT_RETAIN_MS, DEFAULT_RETAIN_MS]);
@@ -65,7 +64,7 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
         17..=20 => Task::read(name, place),
         21 => Task::Find(draw_query(random, "", InboxId(0), image), None),
         22..=24 => Task::Find(draw_query(random, name, inbox, image), None),
-        31 | 32 if has_version(Version::FAMILIES) => {
+        31 | 32 => {
             let takes_derived = random.chance(70);
             let record = owner.parent.filter(|_| takes_derived).unwrap_or(image.owner);
             let mut places = model.family_of(record).into_iter().flat_map(|member| &model.images[&member].places);
@@ -75,13 +74,13 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
                 .all(may_delete)
                 .then(|| Task::change_cluster(HistoryAction::EraseAll { originals, takes_derived, order }))?
         }
-        33 | 34 if name == TRIAGE && has_version(Version::AUDIT) => Task::review(name, place, random.draw() | 1),
-        35 if has_version(Version::ARCHIVE_AUDIT) && random.chance(50) => {
+        33 | 34 if name == TRIAGE => Task::review(name, place, random.draw() | 1),
+        35 if random.chance(50) => {
             let order = format!("archive {}", random.within(0, 2));
             Task::change_cluster(HistoryAction::NoteErasure { order, images: random.within(0, 3) })
         }
-        35 if has_version(Version::AUDIT) => Task::Ask(Question::Audit(LogIndex(0))),
-        36 if has_version(Version::FAIR_LIMITS) => {
+        35 => Task::Ask(Question::Audit(LogIndex(0))),
+        36 => {
             let change =
                 HistoryLimit { retention: Some(Retention::new(None, Some(image.fingerprint.length))), keep_ms: None };
             Task::Ask(Question::PreviewHistory(name.to_owned(), change, Tally::default()))

@@ -110,7 +110,7 @@ impl Historian {
             }
             receiver.tick(world);
         }
-        if world.now_us >= self.next_us && world.checks.enabled() >= Version::HISTORY {
+        if world.now_us >= self.next_us && world.checks.enabled() >= Version::BASE {
             self.next_us = world.now_us + self.random.within(0, 50_000);
             self.decide(world);
         }
@@ -182,7 +182,7 @@ impl Historian {
                     self.send(world, receivers, length);
                 }
                 3..=5 => self.tasks.extend(self.replays.iter().nth_back(self.random.within(0, 3) as usize).cloned()),
-                6..=11 if checks.enabled() >= Version::UNDO => self.review(world),
+                6..=11 => self.review(world),
                 _ => self.tasks.extend(draw_task(&mut self.random, checks)),
             },
         }

@@ -36,7 +36,6 @@ pub(crate) struct Image {
     pub places: Vec<Place>,
     /// The owner of the bytes that it was made of, if it has others.
     pub parent: Option<LogIndex>,
-    is_traced: bool, // the cluster knew families when it came
     log_ms: u64,
 }
 
@@ -92,7 +91,7 @@ impl Model {
     pub fn after(&mut self, record: &Record, outcome: &Outcome, state: &State) {
         let mut change = None;
         match (&record.body, outcome) {
-            (RecordBody::Enable { version, is_new }, _) if *version >= Version::HISTORY => {
+            (RecordBody::Enable { is_new, .. }, _) => {
                 self.default_ms.get_or_insert(if *is_new { DEFAULT_RETAIN_MS } else { 0 });
             }
             (RecordBody::OpenSession { sender, .. }, Outcome::SessionOpened(session, ..)) => {
@@ -192,10 +191,9 @@ impl Model {
         for owner in named {
             let was_intact = self.needed.contains_key(&owner) && self.images[&owner].parent.is_none();
             let family = if *takes_derived { self.family_of(owner) } else { BTreeSet::from([owner]) };
-            let is_traced = was_intact && family.iter().all(|member| self.images[member].is_traced);
             for member in family {
                 let is_gone = state.images().is_erased(member) || state.images().image_at(member).is_none();
-                let is_due = !changed.is_unfinished && (member == owner || is_traced);
+                let is_due = !changed.is_unfinished && (member == owner || was_intact);
                 assert!(is_gone || !is_due, "record {member} is left after {change:?}");
                 if is_gone && self.needed.remove(&member).is_some() {
                     self.erased.insert(member, state.applied());
@@ -272,7 +270,6 @@ impl Model {
                         .input
                         .or(ready.output.as_ref().map(|output| output.input))
                         .map(|input| self.image_at(input).owner),
-                    is_traced: state.enabled() >= Version::FAMILIES,
                     log_ms: 0,
                 };
                 let image = match ready.input {
@@ -367,8 +364,10 @@ impl Model {
             if !is_received {
                 let is_newest = state.inboxes().last_of(inbox) == Some(seq);
                 let is_tidied = matches!(record, RecordBody::ChangeInbox(change, _) if matches!(change.body, InboxAction::Tidy { .. }));
-                let may_go = has_expired || state.enabled() < Version::FAIR_LIMITS;
-                assert!(!(is_newest && is_tidied) || may_go, "a full inbox has dropped its newest image, at {place:?}");
+                assert!(
+                    !(is_newest && is_tidied) || has_expired,
+                    "a full inbox has dropped its newest image, at {place:?}"
+                );
                 self.deleted_upto.insert(inbox, seq);
             }
         }
@@ -387,7 +386,7 @@ impl Model {
     }
 
     fn retains(&self, inbox: InboxId, image: &Image, state: &State) -> bool {
-        let fits = |room: u64| image.fingerprint.length <= room || state.enabled() < Version::FAIR_LIMITS;
+        let fits = |room: u64| image.fingerprint.length <= room;
         match self.retentions.get(&inbox) {
             Some(own) => own.for_ms != Some(0) && own.bytes != Some(0) && own.bytes.is_none_or(fits),
             None => {

@@ -35,7 +35,7 @@ impl Run {
 
     /// A settled cluster gets a small history again.
     pub(crate) fn retain_some(&mut self) {
-        if self.world.checks.enabled() >= Version::HISTORY {
+        if self.world.checks.enabled() >= Version::BASE {
             self.change_history(HistoryChange::of_cluster(HistoryAction::RetainByDefault {
                 for_ms: DEFAULT_RETAIN_MS,
             }));

@@ -44,7 +44,6 @@ impl TrailChecks {
         let Some(event) = state.trail().events().rev().take(64).find(|event| event.last_record == index) else {
             return assert_eq!(expected, None, "the trail lacks {record:?}");
         };
-        assert!(state.enabled() >= Version::AUDIT, "{event:?} comes before its version");
         assert!(record.by.as_deref().map_or(event.action == "member", |by| *by == event.by), "{event:?} of {record:?}");
         let before = self.counts.iter().find(|(first, _)| *first == event.record).map(|(_, images)| *images);
         assert_eq!(before.is_none(), event.record == index, "{event:?} continues nothing");

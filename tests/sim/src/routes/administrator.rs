@@ -47,7 +47,7 @@ impl Administrator {
         if let Some(answer) = self.caller.answer.take() {
             self.check(answer, &world.checks);
         }
-        if self.asked.is_some() || world.now_us < self.next_us || world.checks.enabled() < Version::ROUTES {
+        if self.asked.is_some() || world.now_us < self.next_us || world.checks.enabled() < Version::BASE {
             return;
         }
         self.next_us = world.now_us + self.random.within(0, 200_000);

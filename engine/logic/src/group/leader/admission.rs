@@ -115,8 +115,7 @@ impl Desk for LeaderDesk<'_> {
             return self.refuse(request, refusal, &text);
         }
         let asker = (request.origin, request.request);
-        let by =
-            request.by.take().filter(|_| self.state.enabled() >= Version::AUDIT && !self.merely_passes(&request.body));
+        let by = request.by.take().filter(|_| !self.merely_passes(&request.body));
         let first = self.admission.due.len();
         self.take_up(asker, request.body, request.is_repeat);
         for (waiter, body) in self.admission.due[first..].iter_mut().filter(|_| by.is_some()) {
@@ -580,7 +579,7 @@ impl Admission {
     /// Proposes to enable a version, unless that is under way, or a node is being admitted.
     pub fn enable(&mut self, version: Version, is_new: bool) {
         if self.waiters().all(|waiter| waiter.change.is_none()) {
-            tracing::info!(%version, "all nodes run this version: enabling it");
+            tracing::info!(%version, "enabling a version of the protocol");
             self.propose(None, RecordBody::Enable { version, is_new });
         }
     }
@@ -799,7 +798,7 @@ impl Admission {
             let found = lost.filter(|&index| state.images().image_at(index) == Some((image, fingerprint)));
             let has_room = self.proposals() < PENDING_MAX - PENDING_RESERVED;
             // Otherwise the core tells again.
-            if let Some(index) = found.filter(|_| has_room && state.enabled() >= Version::TIMELINES) {
+            if let Some(index) = found.filter(|_| has_room) {
                 self.propose(None, RecordBody::Found(Copies { holder, records: vec![index] }));
             }
             return true;

@@ -77,6 +77,15 @@ fn nothing_is_denied_that_may_be_in_a_newer_leaders_log() {
 }
 
 #[test]
+fn leader_of_an_older_cluster_refuses_requests_until_the_base_is_enabled() {
+    let mut feed = PoolFeed::of(true, Default::default()).with(1);
+    let mut admission = Admission::default();
+    assert_eq!((ask_lease(&mut admission, &feed, 1, 7, 0, false), admission.has_due()), (1, false));
+    feed.apply(RecordBody::Enable { version: Version::BASE, is_new: false });
+    assert_eq!((ask_lease(&mut admission, &feed, 2, 7, 0, false), admission.has_due()), (0, true));
+}
+
+#[test]
 fn leader_that_lacks_a_pool_lets_the_log_judge_its_worker() {
     let body = InboxAction::Done { places: vec![InboxSeq(1)] };
     let change = InboxChange { name: "detect".into(), inbox: InboxId(99), body };
@@ -105,7 +114,8 @@ fn ask_lease(
 
 #[test]
 fn repeated_lease_is_not_told_that_the_pool_is_empty_while_its_record_is_under_way() {
-    let feed = PoolFeed::of(true, Default::default()).with(1);
+    let mut feed = PoolFeed::of(true, Default::default()).with(1);
+    feed.state.pretend_base();
     let mut admission = Admission::default();
     assert_eq!([7, 7, 8].map(|lease| ask_lease(&mut admission, &feed, lease, lease, 0, false)), [0, 0, 1]);
 }
@@ -115,7 +125,7 @@ fn repeat_that_crosses_the_end_of_its_wait_leases_nothing() {
     // The worker is called, or its time is up.
     for mono_us in [0, 1_000_000] {
         let mut feed = PoolFeed::of(true, Default::default());
-        feed.apply(RecordBody::Enable { version: Version::WORKERS, is_new: false });
+        feed.apply(RecordBody::Enable { version: Version::BASE, is_new: false });
         let mut admission = Admission::default();
         assert_eq!(ask_lease(&mut admission, &feed, 1, 7, 1000, false), 0);
         assert_eq!(ask_lease(&mut admission, &feed, 1, 7, 1000, true), 0, "it still waits");

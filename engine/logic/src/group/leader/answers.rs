@@ -4,7 +4,6 @@ use proto::error::Refusal;
 use proto::ids::{Address, Holder, LogIndex, RequestId};
 use proto::peer::{Lane, LeaderAnswer, PeerMessage};
 use proto::runs::{Accepted, BATCH_IMAGES_MAX};
-use proto::versions::Version;
 
 use crate::group::consensus::Request;
 use crate::group::state::State;
@@ -38,7 +37,7 @@ fn send(out: &mut Vec<Effect>, to: Address, message: PeerMessage) {
 pub(crate) struct Acceptances(SmallMap<Address, Vec<Accepted>>);
 
 impl Acceptances {
-    /// Notes that the record at `index` has accepted an image. `Version::BATCHES` must be enabled.
+    /// Notes that the record at `index` has accepted an image.
     pub(super) fn add(&mut self, state: &State, (to, request): Asker, index: LogIndex, holders: &[Holder]) {
         let (timeline, messages) = (state.timelines().id_at(index), self.0.entry(to).or_default());
         if messages.last().is_none_or(|last| last.timeline != timeline || last.images.len() == BATCH_IMAGES_MAX) {
@@ -50,9 +49,7 @@ impl Acceptances {
     /// Answers about an image whose record was just applied: with the others if possible, and otherwise at once.
     pub(super) fn answer(&mut self, out: &mut Vec<Effect>, state: &State, asker: Asker, body: LeaderAnswer) {
         match body {
-            LeaderAnswer::Ready { index, holders, full, .. }
-                if full.is_empty() && state.enabled() >= Version::BATCHES =>
-            {
+            LeaderAnswer::Ready { index, holders, full, .. } if full.is_empty() => {
                 self.add(state, asker, index, &holders);
             }
             other => answer(out, asker, other),

@@ -6,7 +6,7 @@
 //! gives its orders first. A new leader begins them anew.
 //!
 //! A new holder chooses its own pace, so it gets orders at once until it has `COMING_MAX`. Further ones come at a fixed rate, because those
-//! that it has may wait for a node that never returns. So do all orders while nodes of the first release, which fetch at once, may run.
+//! that it has may wait for a node that never returns.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,6 @@ use proto::ids::{Holder, LogIndex, NodeId};
 use proto::limits::LOST_MAX;
 use proto::record::{Copies, RecordBody};
 use proto::ring::Member;
-use proto::versions::Version;
 
 use crate::group::leader::admission::Admission;
 use crate::group::state::{State, Wanting};
@@ -134,7 +133,7 @@ impl Copying {
             orders.entry((Holder { address, incarnation: member.incarnation }, *yielding)).or_default().push(*index);
             let coming = coming.entry(member.node).or_default();
             *coming += 1;
-            if *coming > COMING_MAX || state.enabled() == Version::FIRST {
+            if *coming > COMING_MAX {
                 self.paid_us += length * 1_000_000 / (COPY_BYTES_PER_SECOND * up.max(1));
             }
         }

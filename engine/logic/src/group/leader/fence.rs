@@ -28,9 +28,9 @@ impl Fence {
         }
     }
 
-    /// Whether a core still has the bytes that it reported. Nodes before version 11 name no index, and are believed.
+    /// Whether a core still has the bytes that it reported.
     pub fn admits(&self, core: Address, as_of: LogIndex) -> bool {
-        as_of == LogIndex(0) || self.freed.get(&core).or(self.since.as_ref()).is_some_and(|last| as_of >= *last)
+        self.freed.get(&core).or(self.since.as_ref()).is_some_and(|last| as_of >= *last)
     }
 }
 
@@ -51,7 +51,7 @@ mod tests {
         let freed = Freed { image: ImageId::default(), index: LogIndex(4), holders };
         fence.on_applied(LogIndex(20), &Outcome::Copied(vec![freed]));
         let verdicts = |core| [0, 9, 10, 19, 20].map(|as_of| fence.admits(core, LogIndex(as_of)));
-        assert_eq!(verdicts(freeing), [true, false, false, false, true]);
-        assert_eq!(verdicts(other), [true, false, true, true, true]);
+        assert_eq!(verdicts(freeing), [false, false, false, false, true]);
+        assert_eq!(verdicts(other), [false, false, true, true, true]);
     }
 }

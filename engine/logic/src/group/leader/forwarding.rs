@@ -5,7 +5,6 @@ use proto::history::{Forward, Forwarded, Forwarding};
 use proto::ids::InboxSeq;
 use proto::peer::LeaderAnswer;
 use proto::record::RecordBody;
-use proto::versions::Version;
 
 use super::admission::LeaderDesk;
 use super::answers::{Asker, answer};
@@ -44,7 +43,6 @@ impl LeaderDesk<'_> {
             }
             let mut forward = Forward { session, source: (inbox, first), previous: InboxSeq(0), receivers, is_guest };
             state.judge_forward(&forward)?;
-            forward.is_guest &= state.enabled() >= Version::ROUTED_REPLAYS;
             if let Some(name) = self.admission.full_there.find(&forward.receivers, self.now.mono_us) {
                 return Err((
                     Refusal::NoSpace,

@@ -12,7 +12,6 @@ use proto::pools::{InboxAction, InboxChange, InboxChanged};
 use proto::record::RecordBody;
 use proto::rules::LEASE_MS_MIN;
 use proto::timelines::Witness;
-use proto::versions::Version;
 use proto::workers::WorkerFacts;
 
 use super::admission::{Admission, LeaderDesk};
@@ -26,13 +25,11 @@ use crate::seam::mutant::Mutant;
 
 impl LeaderDesk<'_> {
     /// Proposes a change unless it would change nothing. A worker waits until there is an image.
-    pub(super) fn change_inbox(&mut self, asker: Asker, mut change: InboxChange, worker: Option<Box<WorkerFacts>>) {
+    pub(super) fn change_inbox(&mut self, asker: Asker, mut change: InboxChange, mut worker: Option<Box<WorkerFacts>>) {
         let (state, inbox, log_ms) = (self.state, change.inbox, self.admission.log_ms);
-        let mut worker = worker.filter(|_| state.enabled() >= Version::WORKERS);
         let node = asker.0.node;
         if let Some(worker) = &mut worker {
-            let has_choice = state.enabled() >= Version::BATCHES
-                && matches!(change.body, InboxAction::Lease { .. })
+            let has_choice = matches!(change.body, InboxAction::Lease { .. })
                 && self.admission.workers.roster.has_other_elsewhere(inbox, worker, node);
             worker.near = if has_choice { node } else { NodeId(0) };
         }

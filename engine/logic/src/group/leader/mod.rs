@@ -105,10 +105,16 @@ impl Duties {
         }
     }
 
-    /// The log has no record yet, and this node serves: proposes the first one, once.
-    pub fn found(&mut self, membership: &Membership, config: &ShardConfig) {
-        if let Some(leading) = self.leading.as_mut().filter(|leading| !leading.is_founded) {
-            leading.is_founded = true;
+    /// Proposes the records that must come before all others: the genesis of a new cluster, and then the one that
+    /// enables `Version::BASE`. This node must serve.
+    ///
+    /// That needs no gate, since a majority has elected this node, and no older program can talk to it.
+    pub fn open_log(&mut self, state: &State, membership: &Membership, config: &ShardConfig, now: Now) {
+        self.note_leading(state, true, now);
+        let leading = self.leading.as_mut().expect("it was noted above");
+        if !state.ring().members().is_empty() {
+            self.admission.enable(Version::BASE, state.cluster().is_new());
+        } else if !std::mem::replace(&mut leading.is_founded, true) {
             self.admission.propose(None, genesis(membership, config));
         }
     }
@@ -117,7 +123,7 @@ impl Duties {
     /// serve.
     pub fn begin_timeline(&mut self, state: &State, term: Term, now: Now, entropy: u64, directory: u64) {
         self.note_leading(state, true, now);
-        if state.enabled() >= Version::TIMELINES && !state.timelines().is_open() {
+        if !state.timelines().is_open() {
             let id = crc64([entropy, term.0, now.wall_ms].map(u64::to_le_bytes).as_flattened()).max(1);
             self.admission.begin_timeline(id, directory);
         }
@@ -128,8 +134,7 @@ impl Duties {
         self.admission.log_ms = self.log_time_ms(state, cx.now);
         let (room, enabled, mut shown) = (manager.log_room(), state.enabled(), Vec::new());
         self.admission.turn(cx.out, (room, cx.now.wall_ms), |records| {
-            for Record { body, .. } in records.iter().filter(|record| !matches!(record.body, RecordBody::Enable { .. }))
-            {
+            for Record { body, .. } in &records {
                 assert!(body.needs() <= enabled, "{body:?} is proposed while version {enabled} is enabled");
             }
             if Mutant::DeliverBeforeReady.is_planted() {
@@ -179,7 +184,7 @@ impl Duties {
         heard: &Heard,
     ) {
         let (now, log_time_ms) = (cx.now, self.log_time_ms(state, cx.now));
-        if let Some(leading) = self.leading.as_mut().filter(|_| manager.is_serving()) {
+        if let Some(leading) = self.leading.as_mut().filter(|_| may_propose(state, manager)) {
             let admission = &mut self.admission;
             for member in state.ring().members().iter().filter(|member| member.up && member.node != cx.me.node) {
                 let is_silent =
@@ -219,8 +224,8 @@ impl Duties {
     }
 
     /// A node says how long it is held up.
-    pub fn on_lag(&mut self, state: &State, node: NodeId, lag_us: u64, now: Now) {
-        if let Some(leading) = self.leading.as_mut().filter(|_| state.enabled() >= Version::SLOW) {
+    pub fn on_lag(&mut self, node: NodeId, lag_us: u64, now: Now) {
+        if let Some(leading) = &mut self.leading {
             leading.slowness.on_lag(node, lag_us, now);
         }
     }
@@ -238,7 +243,7 @@ impl Duties {
     /// A node asks to be admitted (`peer::Bootstrap::Rejoin`).
     pub fn on_rejoin(&mut self, cx: &mut Context<'_>, cluster: &Cluster<'_>, from: Address, question: peer::Bootstrap) {
         let standing = cluster.manager.state();
-        let Some(leading) = self.leading.as_ref().filter(|_| standing.serving) else {
+        let Some(leading) = self.leading.as_ref().filter(|_| may_propose(cluster.state, cluster.manager)) else {
             return self.introduce(cx, standing, from.node, question);
         };
         let has_just_run = cx.now.mono_us <= leading.silent_after_us(cluster.heard, from.node);
@@ -327,6 +332,11 @@ impl Leading {
     }
 }
 
+/// Whether this node leads, and may propose other records than those of `Duties::open_log`.
+pub(super) fn may_propose(state: &State, manager: &RaftManager) -> bool {
+    manager.is_serving() && state.enabled() >= Version::BASE
+}
+
 fn genesis(membership: &Membership, config: &ShardConfig) -> RecordBody {
     let address_of = |node: NodeId| config.members.iter().find(|member| member.node == node);
     let members: Vec<Member> = membership
@@ -341,11 +351,5 @@ fn genesis(membership: &Membership, config: &ShardConfig) -> RecordBody {
         })
         .collect();
     let (cluster, copies) = (membership.cluster, config.copies);
-    RecordBody::Genesis {
-        cluster,
-        members,
-        copies,
-        image_bytes_max: config.image_bytes_max,
-        is_new: config.version >= Version::PAGES,
-    }
+    RecordBody::Genesis { cluster, members, copies, image_bytes_max: config.image_bytes_max, is_new: true }
 }

@@ -1,13 +1,11 @@
 //! Whose copies the leader may rely on, before it lets those of another node go.
 //!
 //! The log says who should have an image; only that node can say whether it reads it. So the leader asks each node that
-//! a decision depends on, for as long as it does. Until `Version::LAST_COPIES` is enabled, it relies on those that are
-//! up.
+//! a decision depends on, for as long as it does.
 
 use proto::copies::LastCopies;
 use proto::ids::{LogIndex, NodeId};
 use proto::peer::PeerMessage;
-use proto::versions::Version;
 
 use crate::group::consensus::group_address;
 use crate::group::state::State;
@@ -52,9 +50,6 @@ impl OtherCopies {
     pub fn reads_all(&mut self, state: &State, node: NodeId, now: Now) -> Option<bool> {
         if state.ring().member(node).is_none_or(|member| !member.up) {
             return Some(Mutant::RelyOnDownHolder.is_planted());
-        }
-        if state.enabled() < Version::LAST_COPIES {
-            return Some(true);
         }
         let asked = self.asked.entry(node).or_insert(Asked { since_us: now.mono_us, ..Asked::default() });
         asked.needed_us = now.mono_us;

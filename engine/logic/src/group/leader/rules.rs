@@ -14,6 +14,7 @@ use proto::peer::LeaderRequest;
 use proto::pools::{InboxAction, InboxChange};
 use proto::timelines::Witness;
 use proto::tracks::is_track;
+use proto::versions::Version;
 
 use crate::group::consensus::Request;
 use crate::group::state::State;
@@ -28,7 +29,7 @@ type Verdict = Result<(), (Refusal, String)>;
 pub(super) fn check(state: &State, proposals: usize, request: &Request) -> Verdict {
     let body = &request.body;
     log_keeps_up(proposals, body)?;
-    cluster_is_formed(state)?;
+    base_is_enabled(state)?;
     new_inbox_fits_into_memory(state, body)?;
     remote_name_has_its_link(state, body)?;
     session_is_own_or_fits(state, body)?;
@@ -53,8 +54,8 @@ fn log_keeps_up(proposals: usize, request: &LeaderRequest) -> Verdict {
     require(proposals + needed < PENDING_MAX, Refusal::Busy, "the leader has too many uncommitted records; try again")
 }
 
-fn cluster_is_formed(state: &State) -> Verdict {
-    require(!state.ring().members().is_empty(), Refusal::NotReady, "the cluster is being formed")
+fn base_is_enabled(state: &State) -> Verdict {
+    require(state.enabled() >= Version::BASE, Refusal::NotReady, "the cluster is being formed or upgraded")
 }
 
 fn new_inbox_fits_into_memory(state: &State, request: &LeaderRequest) -> Verdict {

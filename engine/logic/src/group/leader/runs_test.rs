@@ -41,7 +41,7 @@ impl Leader {
     fn new() -> Leader {
         let (state, session) = cluster();
         let mut leader = Leader { state, session, admission: Admission::default(), log: Vec::new(), out: Vec::new() };
-        leader.propose(RecordBody::Enable { version: Version::BATCHES, is_new: false });
+        leader.propose(RecordBody::Enable { version: Version::BASE, is_new: false });
         leader.commit();
         leader
     }

@@ -16,7 +16,6 @@ use proto::ids::{Fingerprint, Holder, ImageId, Sequence, SessionId};
 use proto::peer::{Intent, LeaderAnswer};
 use proto::reasons::Reason;
 use proto::record::{Ready, RecordBody};
-use proto::versions::Version;
 
 use crate::group::leader::answers::Asker;
 use crate::group::state::{Addressed, Standing, State, content_of, earlier_content_of, with_input};
@@ -273,7 +272,7 @@ impl Open {
             let input = wanted.intent.finishes();
             match state.address_again(&wanted.intent, wanted.choice.as_ref()) {
                 Ok(Addressed { inboxes: receivers, routed, .. }) => {
-                    let description = kept_of(description, state.enabled());
+                    let description = description.clone();
                     let origin = origin.clone();
                     let ready = Ready {
                         image,
@@ -297,17 +296,6 @@ impl Open {
     }
 }
 
-/// Only an image from another cluster gets here with details that this one cannot keep yet.
-fn kept_of(description: &Description, enabled: Version) -> Description {
-    match description.details() {
-        details if details.needs() > enabled => Description::named(description.name()),
-        details if details.origin().is_some() && enabled < Version::HISTORY => {
-            Description::new(description.name(), details.clone().without_origin()).expect("its path is the same")
-        }
-        _ => description.clone(),
-    }
-}
-
 /// What to tell whoever wants this image, if it is decided. `reason` explains a refusal of this moment.
 pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) -> Option<LeaderAnswer> {
     let Intent { image, low_water, fingerprint, ref description, ref receivers, ref origin, .. } = *intent;
@@ -317,9 +305,8 @@ pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) ->
         .then(|| with_input(content_of(description, names(), origin.as_ref()), intent.finishes()));
     let mut standing = state.standing(image, low_water, fingerprint, content);
     if standing == Standing::Refused(Refusal::DifferentBytes) && origin.is_none() {
-        let mut earlier = earlier_contents(state, intent)
-            .into_iter()
-            .map(|content| state.standing(image, low_water, fingerprint, Some(content)));
+        let mut earlier =
+            earlier_contents(intent).into_iter().map(|content| state.standing(image, low_water, fingerprint, Some(content)));
         standing = earlier.find(|other| *other != standing).unwrap_or(standing);
     }
     match standing {
@@ -340,19 +327,18 @@ pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) ->
     }
 }
 
-/// The other checksums that a first attempt may have left, before its sender was upgraded.
-fn earlier_contents(state: &State, intent: &Intent) -> Vec<u64> {
+/// The other checksums that a first attempt of the same image may have left: with or without a time and a type, or with
+/// `True` for `true`.
+fn earlier_contents(intent: &Intent) -> Vec<u64> {
     let description = &intent.description;
     let names = || intent.receivers.iter().map(String::as_str);
     let mut contents = Vec::new();
     if intent.input.is_none() {
         contents.extend(earlier_content_of(description, names()));
     }
-    if state.enabled() >= Version::BOOLEANS {
-        for details in description.details().other_spellings() {
-            let respelled = Description::new(description.name(), details).expect("its path is the same");
-            contents.push(with_input(content_of(&respelled, names(), None), intent.finishes()));
-        }
+    for details in description.details().other_spellings() {
+        let respelled = Description::new(description.name(), details).expect("its path is the same");
+        contents.push(with_input(content_of(&respelled, names(), None), intent.finishes()));
     }
     contents
 }

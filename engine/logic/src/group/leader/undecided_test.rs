@@ -40,6 +40,7 @@ pub(in crate::group) fn cluster() -> (State, SessionId) {
     else {
         panic!("no session");
     };
+    state.pretend_base();
     (state, session)
 }
 

@@ -45,9 +45,7 @@ impl Workers {
     pub fn add(&mut self, idle: Idle) -> bool {
         let inbox = idle.change.inbox;
         if let Some(known) = self.arrivals.get(&(inbox, idle.lease)).and_then(|&at| self.idle.get_mut(&(inbox, at))) {
-            // A node before version 12 does not mark its repeats, which must not prolong the wait.
-            let until_us = if known.asker == idle.asker { known.until_us } else { idle.until_us };
-            *known = Idle { until_us, ..idle };
+            *known = idle;
             return true;
         }
         if self.idle.len() >= IDLE_WORKERS_MAX {

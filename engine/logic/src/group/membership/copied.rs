@@ -1,5 +1,5 @@
 //! A node that starts in a copy of its directory. If it follows a leader, the copy was a move. If it leads first, the
-//! cluster may have gone back, and its timeline says so. See `docs/design/restores.md#released-clients`.
+//! cluster may have gone back, and its timeline says so. See `docs/design/restores.md#clients-without-proof`.
 
 use proto::error::Refusal;
 use proto::peer::LeaderRequest;
@@ -62,7 +62,6 @@ impl Copied {
             && manager.mark_of(state.applied()).is_some_and(|mark| mark.term == standing.term);
         self.led_us = is_led.then(|| self.led_us.unwrap_or(now.mono_us));
         let is_over = |since_us: u64| now.mono_us >= since_us + PATIENCE_US;
-        // The backup of an older version has its first timeline only once this version is enabled.
         let has_told = state.timelines().is_open();
         if self.led_us.is_some_and(|led_us| has_told || is_over(led_us)) {
             self.directory = 0;

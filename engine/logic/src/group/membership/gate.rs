@@ -10,7 +10,6 @@
 
 use proto::error::Refusal;
 use proto::ids::NodeId;
-use proto::members::ClusterChange;
 use proto::peer::{LeaderRequest, PeerMessage};
 use proto::pools::{InboxAction, InboxChange};
 use proto::ring::Member;
@@ -20,7 +19,7 @@ use crate::group::consensus::group_address;
 use crate::group::state::State;
 use crate::seam::context::Context;
 use crate::seam::io::Now;
-use crate::seam::limits::{INBOX_BYTES_MAX, INBOX_IMAGES_MAX, REQUEST_HOPS, VERSION_REPORT_MS};
+use crate::seam::limits::{REQUEST_HOPS, VERSION_REPORT_MS};
 use crate::seam::mutant::Mutant;
 
 /// Nodes that a refusal names.
@@ -60,7 +59,7 @@ impl Gate {
             _ if state.enabled() < self.own.runs => state.cluster().report_interval_ms(),
             _ => return,
         };
-        if self.own.runs < Version::GATE || self.reported_us.is_some_and(|us| now_us < us + interval_ms * 1000) {
+        if self.reported_us.is_some_and(|us| now_us < us + interval_ms * 1000) {
             return;
         }
         self.reported_us = Some(now_us);
@@ -98,28 +97,14 @@ impl Gate {
 
     /// Why a request cannot be passed on or judged now.
     pub fn refusal_of(&self, state: &State, request: &LeaderRequest, now: Now) -> Option<(Refusal, String)> {
-        if self.is_early(state, request, now) {
+        if exceeds_provisional_limits(state, request) {
             return Some((Refusal::Busy, "the cluster is still choosing its default limits; try again".to_owned()));
         }
-        let (refusal, text) = self.refusal(state, request.needs(), now)?;
-        // Clients ask for this only once the version is enabled, so this leader is behind.
-        if matches!(
-            request,
-            LeaderRequest::ChangeInbox(..)
-                | LeaderRequest::Batch { .. }
-                | LeaderRequest::Postpone(_)
-                | LeaderRequest::RepairRate { .. }
-                | LeaderRequest::Activity { .. }
-                | LeaderRequest::ChangeHistory(_)
-                | LeaderRequest::Forward(_)
-                | LeaderRequest::ChangeRoute(_)
-        ) {
-            return Some((Refusal::Busy, text));
+        // The leader judges these. One of 0.6.0 needs reports and returns to get there.
+        if request.needs() <= Version::BASE {
+            return None;
         }
-        let LeaderRequest::Intent(intent) = request else { return Some((refusal, text)) };
-        // An image from another cluster must not wait for an upgrade: it arrives without its details. Any other one hears "not
-        // yet", since this node may lag, and only a record refuses an image for good.
-        (intent.origin.is_none() || refusal == Refusal::Busy).then_some((Refusal::Busy, text))
+        self.refusal(state, request.needs(), now)
     }
 
     /// Whether this node's version is not enabled, and no member is known to prevent that; or the limits that come
@@ -127,24 +112,6 @@ impl Gate {
     pub fn is_enabling(&self, state: &State, now: Now) -> bool {
         self.refusal(state, self.own.runs, now).is_some_and(|(refusal, _)| refusal == Refusal::Busy)
             || state.cluster().awaits_capacities()
-    }
-
-    /// Whether the limits that a new cluster is about to choose would undo this request, or may allow it.
-    fn is_early(&self, state: &State, request: &LeaderRequest, now: Now) -> bool {
-        match request {
-            // `RecordBody::Enable` takes these values for defaults, which then rise.
-            LeaderRequest::ChangeCluster(ClusterChange::Set(set)) => {
-                let looks_unset =
-                    set.inbox_images_max == Some(INBOX_IMAGES_MAX) || set.inbox_bytes_max == Some(INBOX_BYTES_MAX);
-                looks_unset && state.enabled() < Version::PAGES && self.is_enabling(state, now)
-            }
-            LeaderRequest::ChangeInbox(InboxChange { body: InboxAction::Configure { rules, .. }, .. }, _) => {
-                let most = state.cluster().settings();
-                let is_above = rules.max_images > most.inbox_images_max || rules.max_bytes > most.inbox_bytes_max;
-                is_above && state.cluster().awaits_capacities()
-            }
-            _ => false,
-        }
     }
 
     /// Why a request that needs this version is refused; `None` if the version is enabled.
@@ -176,6 +143,16 @@ impl Gate {
             ),
         })
     }
+}
+
+/// Whether a request sets limits that a new cluster may allow once it knows the capacities of its members.
+fn exceeds_provisional_limits(state: &State, request: &LeaderRequest) -> bool {
+    let LeaderRequest::ChangeInbox(InboxChange { body: InboxAction::Configure { rules, .. }, .. }, _) = request else {
+        return false;
+    };
+    let most = state.cluster().settings();
+    let is_above = rules.max_images > most.inbox_images_max || rules.max_bytes > most.inbox_bytes_max;
+    is_above && state.cluster().awaits_capacities()
 }
 
 /// Why a program of version `own` must not take part where `needed` is in use.

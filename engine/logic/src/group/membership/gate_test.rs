@@ -1,7 +1,6 @@
 use proto::error::Refusal;
-use proto::ids::{ClusterId, InboxId, InboxSeq, Incarnation, LogIndex, NodeId};
+use proto::ids::{ClusterId, Incarnation, LogIndex, NodeId};
 use proto::peer::LeaderRequest;
-use proto::pools::{InboxAction, InboxChange};
 use proto::record::{Record, RecordBody};
 use proto::ring::Member;
 use proto::versions::{Report, Span, Version};
@@ -56,13 +55,12 @@ fn gate_opens_when_every_member_has_the_floor() {
     check(&[report(3, 8, 8), RecordBody::Enable { version: Version(8), is_new: false }], (8, false, "admitted"));
 }
 
+/// A leader of 0.6.0 enables that version only once it has the reports.
 #[test]
-fn leader_that_lacks_the_enabling_refuses_no_worker_for_good() {
-    let body = InboxAction::Done { places: vec![InboxSeq(1)] };
-    let request = LeaderRequest::ChangeInbox(InboxChange { name: "detect".into(), inbox: InboxId(99), body }, None);
-    let gate = Gate { led_since_us: Some(0), ..Gate::new(Span { floor: Version(7), runs: Version(8) }) };
-    let refusal = gate.refusal_of(&state_after(&[]), &request, Now { mono_us: 60_000_000, wall_ms: 0 });
-    assert!(matches!(refusal, Some((Refusal::Busy, _))), "{refusal:?}");
+fn requests_pass_before_the_base_is_enabled() {
+    let gate = Gate::new(Span { floor: Version::BASE, runs: Version::OWN });
+    let request = LeaderRequest::Probe { payload: Vec::new() };
+    assert_eq!(gate.refusal_of(&state_after(&[]), &request, Now { mono_us: 0, wall_ms: 0 }), None);
 }
 
 #[test]

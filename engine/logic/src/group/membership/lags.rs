@@ -4,7 +4,6 @@
 use proto::condition::Condition;
 use proto::ids::{CoreId, NodeId};
 use proto::peer::PeerMessage;
-use proto::versions::Version;
 
 use super::flaps::Flaps;
 use super::port::Port;
@@ -40,7 +39,7 @@ impl Lags {
         let is_flapping = self.flaps.is_flapping(cx.now);
         self.had_slow_port = has_slow_port || self.had_slow_port && is_marked;
         self.has_flapped = is_flapping || self.has_flapped && is_marked;
-        if cx.view.leader == NodeId(0) || cx.view.enabled < Version::SLOW {
+        if cx.view.leader == NodeId(0) {
             return;
         }
         let network_us = if has_slow_port || is_flapping { NETWORK_LAG_US } else { 0 };

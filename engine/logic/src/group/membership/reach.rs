@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use proto::ids::NodeId;
 use proto::peer::PeerMessage;
-use proto::versions::Version;
 
 use super::port::Peaks;
 use crate::group::consensus::group_address;
@@ -60,7 +59,7 @@ impl Reach {
 
     /// Time passes.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State) {
-        if cx.now.mono_us < self.round_us || state.enabled() < Version::HEALTH {
+        if cx.now.mono_us < self.round_us {
             return;
         }
         self.round_us = cx.now.mono_us + ROUND_US;

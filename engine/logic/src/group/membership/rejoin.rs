@@ -17,7 +17,7 @@ use proto::codec::decode_record;
 use proto::ids::{Incarnation, LogIndex, NodeId};
 use proto::peer::{self, PeerMessage};
 use proto::record::{Record, RecordBody};
-use proto::versions::{Span, Version};
+use proto::versions::Span;
 
 use crate::group::consensus::group_address;
 use crate::group::log::vote::{Healing, Vote};
@@ -60,7 +60,7 @@ impl Rejoining {
             peer_address: me.peer_address.clone(),
             joins: config.beginning == Beginning::Joins,
             span,
-            keeps_last_copies: config.beginning != Beginning::RejoinsAnyway && span.runs >= Version::LAST_COPIES,
+            keeps_last_copies: config.beginning != Beginning::RejoinsAnyway,
         };
         let known = BTreeSet::from_iter(config.members.iter().map(|member| member.node).chain(self.leader));
         for node in known.into_iter().filter(|node| *node != me.node) {

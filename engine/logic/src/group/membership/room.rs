@@ -25,7 +25,7 @@ pub(crate) struct RoomReports {
 impl RoomReports {
     /// Time passes. `drives`: the bytes that images take, and the room for more, once they are known.
     pub fn on_tick(&mut self, cx: &mut Context<'_>, state: &State, memory_bytes: u64, drives: Option<(u64, u64)>) {
-        if cx.now.mono_us < self.due_us || !cx.view.contact || state.enabled() < Version::PAGES {
+        if cx.now.mono_us < self.due_us || !cx.view.contact || state.enabled() < Version::BASE {
             return;
         }
         let known = state.cluster().capacities().get(&cx.me.node).copied();

@@ -68,7 +68,7 @@ impl Queries {
                     }
                 })
             }
-            ClientRequest::Query { request, query, is_lenient } => {
+            ClientRequest::Query { request, query, is_lenient: _ } => {
                 if let Some(Err((refusal, text))) =
                     query.missed().map(|missed| state.check_missed(missed, asker.grant.as_deref()))
                 {
@@ -78,7 +78,7 @@ impl Queries {
                 let wanted = if query.inbox.0 == 0 { inbox.unwrap_or_default() } else { query.inbox };
                 return match state.check_inbox(&query.name, wanted) {
                     Err((refusal, text)) if !query.name.is_empty() => asker.refuse(cx, request, refusal, &text),
-                    _ => self.scan(cx, state, asker, request, Box::new(Scan::new(*query, inbox, is_lenient))),
+                    _ => self.scan(cx, state, asker, request, Box::new(Scan::new(*query, inbox))),
                 };
             }
             other => unreachable!("{other:?} needs no description"),

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use proto::ids::{InboxId, NodeId};
 use proto::limits::RECEIVED_WAIT_MS_MAX;
 use proto::peer::PeerMessage;
-use proto::versions::Version;
 
 use crate::group::consensus::group_address;
 use crate::seam::context::Context;
@@ -29,7 +28,7 @@ impl Listeners {
     /// A client waits at this node.
     pub(super) fn on_watch(&mut self, cx: &mut Context<'_>, inbox: InboxId) {
         let leader = cx.view.leader;
-        let may_tell = cx.view.enabled >= Version::BATCHES && ![NodeId(0), cx.me.node].contains(&leader);
+        let may_tell = ![NodeId(0), cx.me.node].contains(&leader);
         if may_tell && self.told.len() < WATCHES_MAX && self.told.insert(inbox, leader) != Some(leader) {
             cx.send(group_address(leader), PeerMessage::Listening { inbox });
         }

@@ -13,13 +13,13 @@ use proto::ids::{Address, ClusterId, LogIndex};
 use proto::limits::SNAPSHOT_PART_BYTES_MAX;
 use proto::pages::PageRef;
 use proto::peer::{LeaderRequest, PeerMessage};
-use proto::versions::Version;
 
 use super::making::{Making, Wait};
 use super::page_files::{PageFiles, Purpose};
 use super::writer::{Writer, Written};
 use crate::group::consensus::RaftManager;
 use crate::group::log::{Log, SnapshotMark};
+use crate::group::state::ApplyRule;
 use crate::group::state::State;
 use crate::seam::context::Context;
 use crate::seam::io::{DiskError, Effect, PageFile, SnapshotFile, Ticket};
@@ -133,7 +133,7 @@ impl Local {
     /// Whether a snapshot is due for the sake of the page files. It needs a record of its own, which this asks for in an idle cluster.
     fn ask_to_tidy(&mut self, cx: &mut Context<'_>, state: &State) -> bool {
         let has_shrunk = state.rows() < self.rows / 2;
-        if cx.now.mono_us < self.tidy_us || state.enabled() < Version::PAGES || !self.files.needs_tidying(has_shrunk) {
+        if cx.now.mono_us < self.tidy_us || !has_pages(state) || !self.files.needs_tidying(has_shrunk) {
             return false;
         }
         if self.newest().is_none_or(|kept| kept.mark.index < state.applied()) {
@@ -162,7 +162,7 @@ impl Local {
         is_corrupt
             || self.is_one_missing
             || self.lastingly_unreadable().is_some()
-            || state.enabled() >= Version::PAGES && state.descriptions().unstored_bytes() >= DESCRIPTIONS_UNSTORED_BYTES
+            || has_pages(state) && state.descriptions().unstored_bytes() >= DESCRIPTIONS_UNSTORED_BYTES
             || frees_a_segment
             || log.bytes_after(newest) >= self.log_bytes_min.max(next_bytes)
     }
@@ -383,4 +383,8 @@ impl Local {
             }
         }
     }
+}
+
+fn has_pages(state: &State) -> bool {
+    ApplyRule::PagedSnapshots.holds_in(state.enabled())
 }

@@ -25,7 +25,7 @@ use crate::seam::io::{ConnId, CoreNote, Effect, Now, SnapshotFile};
 use crate::seam::mutant::{Mutant, with_tiny_pages};
 use crate::seam::start::PageSource;
 
-const ENABLE: RecordBody = RecordBody::Enable { version: Version::PAGES, is_new: false };
+const ENABLE: RecordBody = RecordBody::Enable { version: Version(9), is_new: false };
 
 #[derive(Default)]
 struct Disk {
@@ -270,7 +270,7 @@ fn search_is_refused_if_its_inbox_is_unregistered_during_a_read() {
     let search = ClientRequest::Query {
         request: RequestId(1),
         query: Box::new(proto::finding::Query::of("a")),
-        is_lenient: false,
+        is_lenient: true,
     };
     let unregister =
         |feed: &PoolFeed| RecordBody::Dropped { inbox: feed.inbox, upto: InboxSeq(u64::MAX), unregister: true };

@@ -14,7 +14,6 @@ use proto::postponing::Postponement;
 use proto::record::{Record, RecordBody};
 use proto::routes::{Route, RouteChange, RouteRule};
 use proto::rules::Rules;
-use proto::versions::Version;
 
 use crate::group::state::cluster::Cluster;
 use crate::group::state::history::History;
@@ -22,6 +21,7 @@ use crate::group::state::images::Images;
 use crate::group::state::inboxes::Inboxes;
 use crate::group::state::keys::Keys;
 use crate::group::state::routing::RouteTable;
+use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::Outcome;
 use crate::group::state::trail::Step;
 
@@ -40,7 +40,7 @@ pub(super) fn step_of(state: &Before<'_>, record: &Record) -> Option<Step> {
     let member = |node: &NodeId, detail: &str| Some(step(Action::Member, &format!("node {}", node.0), detail));
     match &record.body {
         RecordBody::RingChange { .. } | RecordBody::Gone { .. } | RecordBody::Removed { .. }
-            if state.cluster.versions().enabled() < Version::AUDIT =>
+            if !ApplyRule::MemberAudit.holds_in(state.cluster.versions().enabled()) =>
         {
             None
         }

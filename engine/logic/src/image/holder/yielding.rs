@@ -7,7 +7,6 @@ use proto::ids::{Holder as Named, ObjectId};
 use proto::limits::LOST_MAX;
 use proto::peer::LeaderRequest;
 use proto::record::Copies;
-use proto::versions::Version;
 
 use super::Holder;
 use crate::seam::context::Context;
@@ -16,10 +15,8 @@ use crate::seam::mutant::Mutant;
 impl Holder {
     /// The default history gives way to a repair.
     pub(super) fn ask_for_room(&self, cx: &mut Context<'_>, object: ObjectId) {
-        if cx.view.enabled >= Version::HISTORY {
-            let change = HistoryChange::of_cluster(HistoryAction::Trim { bytes: object.fingerprint.length });
-            cx.requests.tell(cx.me, LeaderRequest::ChangeHistory(change), cx.out);
-        }
+        let change = HistoryChange::of_cluster(HistoryAction::Trim { bytes: object.fingerprint.length });
+        cx.requests.tell(cx.me, LeaderRequest::ChangeHistory(change), cx.out);
     }
 
     /// Asks for the chunk all the same, unless no node could take this one's place: if no holder has it, a successor is of no use.
@@ -28,7 +25,7 @@ impl Holder {
         let holds = |node| node == cx.me.node || repair.holders.iter().flatten().any(|holder| holder.node == node);
         let has_successor =
             cx.view.ring.members().iter().any(|member| member.up && member.weight > 0 && !holds(member.node));
-        if !has_successor || cx.view.enabled < Version::YIELDING {
+        if !has_successor {
             return self.repairs.pause(object, cx.now.mono_us);
         }
         repair.is_yielding = true;

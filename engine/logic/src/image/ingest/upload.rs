@@ -12,7 +12,6 @@ use proto::error::Refusal;
 use proto::ids::{Address, CoreId, NodeId, ObjectId, RequestId};
 use proto::links::{self, Origin};
 use proto::peer::{Intent, Lane, LeaderRequest, PeerMessage};
-use proto::versions::Version;
 
 use crate::image::batching::Batching;
 use crate::image::crowding::QUEUED_US;
@@ -372,8 +371,7 @@ impl Upload {
 
     /// Gives a holder a rival if the image waits for it alone, and for far too long.
     pub fn hurry(&mut self, cx: &mut Context<'_>, rivals: &Rivals) {
-        // An older holder never says that it has the bytes.
-        if !self.is_sent() || self.is_resuming() || self.rivalled.is_some() || cx.view.enabled < Version::SLOW {
+        if !self.is_sent() || self.is_resuming() || self.rivalled.is_some() {
             return;
         }
         let is_timed = self.targets.iter().all(|target| target.is_timed);

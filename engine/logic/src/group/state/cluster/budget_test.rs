@@ -11,7 +11,7 @@ use crate::group::state::PoolFeed as Feed;
 
 fn pool(is_new: bool, images: usize) -> Feed {
     let mut feed = Feed::of(true, Rules::default());
-    feed.apply(RecordBody::Enable { version: Version::PAGES, is_new });
+    feed.apply(RecordBody::Enable { version: Version(9), is_new });
     feed.with(images)
 }
 

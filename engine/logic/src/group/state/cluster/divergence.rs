@@ -1,4 +1,4 @@
-//! The checksum that is chained over all applied entries, from the one that enables `Version::HEALTH` on.
+//! The checksum that is chained over all applied entries, from the one with which `ApplyRule::Chain` begins.
 //!
 //! Two nodes can only compare it at an entry for which both still know it. So a node remembers it for its latest
 //! entries, and the state keeps checkpoints where histories part: at a term's first entry, and at the next, since first

@@ -36,6 +36,7 @@ pub(crate) use self::placement::{Lack, Placement};
 pub use self::timelines::Timelines;
 pub(crate) use self::versions::Versions;
 use super::shared::{Amount, Outcome};
+use crate::group::state::shared::ApplyRule;
 use crate::seam::limits::{GONE_S, INBOX_BYTES_MAX, INBOX_IMAGES_MAX, VOTERS_MIN};
 use crate::seam::mutant::Mutant;
 use crate::seam::view::{Capacities, Fill, fill_of};
@@ -54,7 +55,7 @@ pub(crate) struct Config {
     pub inbox_max: Amount,
     /// See `RecordBody::RepairRate`.
     pub repair_rate_min: u64,
-    // Before `Version::PAGES` these three may differ between nodes, and decide nothing.
+    // Without `ApplyRule::SizedDefaults` these three may differ between nodes, and decide nothing.
     pub is_new: bool,
     pub has_own_images_max: bool, // an operator has set it
     pub has_own_bytes_max: bool,
@@ -133,7 +134,7 @@ impl Cluster {
         self.voters_among(self.members.staying())
     }
 
-    /// Whether it was formed by a program with `Version::PAGES`.
+    /// Whether it was formed by a program with `ApplyRule::SizedDefaults`.
     pub fn is_new(&self) -> bool {
         self.config.is_new
     }
@@ -146,7 +147,6 @@ impl Cluster {
     /// Whether the limits for inboxes may be about to rise: all members that have not told their capacity are up.
     pub fn awaits_capacities(&self) -> bool {
         self.config.is_new
-            && self.versions.enabled() >= Version::PAGES
             && self.capacities.len() < self.members.count()
             && self.members.all().all(|member| member.up || self.capacities.contains_key(&member.node))
     }
@@ -242,16 +242,17 @@ impl Cluster {
         Outcome::Changed
     }
 
-    /// Returns whether `Version::PAGES` begins with this.
+    /// Returns whether `ApplyRule::SizedDefaults` begins with this.
     pub(crate) fn enable(&mut self, version: Version, is_new: bool) -> bool {
-        let begins_pages = self.versions.enabled() < Version::PAGES && version >= Version::PAGES;
-        if begins_pages {
+        let rule = ApplyRule::SizedDefaults;
+        let sets_defaults = !rule.holds_in(self.versions.enabled()) && rule.holds_in(version);
+        if sets_defaults {
             self.config.is_new = is_new;
             self.config.has_own_images_max = self.config.inbox_max.images != INBOX_IMAGES_MAX;
             self.config.has_own_bytes_max = self.config.inbox_max.bytes != INBOX_BYTES_MAX;
         }
         self.versions.enable(version);
-        begins_pages
+        sets_defaults
     }
 
     /// Applies `RecordBody::RingChange`.
@@ -274,7 +275,7 @@ impl Cluster {
         Outcome::Nothing
     }
 
-    /// Forgets the reports, as the first release does.
+    /// Forgets the reports of versions.
     pub(crate) fn forget_reports(&mut self) {
         self.versions = Versions::restore(self.versions.enabled(), Vec::new());
     }

@@ -19,6 +19,7 @@ use proto::ring::Member;
 use proto::versions::Version;
 
 use super::members::Members;
+use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::Holders;
 use crate::seam::mutant::Mutant;
 use crate::seam::small_map::SmallMap;
@@ -55,7 +56,7 @@ impl<'a> Placement<'a> {
             members,
             capacities,
             copies,
-            is_spread: enabled >= Version::HEALTH && copies > 1 && name_several_zones(takers(members)),
+            is_spread: ApplyRule::ZoneSpread.holds_in(enabled) && copies > 1 && name_several_zones(takers(members)),
             has_room: has(Fill::Full) && has(Fill::Low),
         }
     }

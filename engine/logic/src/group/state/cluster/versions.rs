@@ -1,6 +1,6 @@
 //! The version that the cluster has enabled, and what each member has reported.
 //!
-//! A node of the first release leaves the reports out of its snapshots, so two nodes may know different ones. Therefore
+//! Snapshots of the first release lack the reports, so two nodes may know different ones. Therefore
 //! no record is judged by them. A missing report only keeps the gate closed until its member repeats it.
 
 use proto::ids::NodeId;

@@ -53,7 +53,7 @@ pub(crate) struct Image {
     pub receivers: Receivers,       // those that the record names
     pub left: u32,                  // of them, those that have not acknowledged
     pub accepted_s: u32,            // by the leader's wall clock
-    pub log_ms: u64,                // the same by log time; 0 before `Version::POOLS`
+    pub log_ms: u64,                // the same by log time; 0 without `ApplyRule::AcceptanceTimes`
     pub kept: u32,                  // the receivers that retain it
     pub owner: LogIndex,            // the row with its holders: its own, unless it is a forward
     pub input: Option<LogIndex>,    // whose result or output it is

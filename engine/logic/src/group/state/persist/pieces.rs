@@ -5,13 +5,13 @@ use proto::codec::{Encoder, encode_piece};
 use proto::ids::{InboxId, InboxSeq, LogIndex, SessionId};
 use proto::postponing::ALL_INBOXES;
 use proto::snapshot::{Head, Piece};
-use proto::versions::Version;
 
 use super::frozen::{Cursor, Frozen, Tables};
 use crate::group::state::State;
 use crate::group::state::cluster::Config;
 use crate::group::state::images::Descriptions;
 use crate::group::state::images::row::KEPT;
+use crate::group::state::shared::ApplyRule;
 use crate::seam::limits::{PAGE_ROWS_MAX, ROW_BYTES, SNAPSHOT_ITEM_BYTES};
 
 impl State {
@@ -41,7 +41,7 @@ impl State {
     /// Freezes it for a snapshot in the format that the cluster uses. The pieces lack the tables that this returns.
     pub(crate) fn freeze_with_pages(&mut self) -> Tables {
         self.freeze();
-        let is_paged = self.enabled() >= Version::PAGES;
+        let is_paged = ApplyRule::PagedSnapshots.holds_in(self.enabled());
         let frozen = self.frozen.as_mut().expect("it was frozen a line above");
         frozen.head.is_paged = is_paged;
         frozen.head.wall_ms = if is_paged { self.wall_ms } else { 0 };
@@ -72,7 +72,7 @@ impl State {
     pub fn snapshot_bytes(&self) -> u64 {
         let items = 1 + self.inboxes.len() + self.leases.all().len() as u64 + self.deduplication.len();
         let items = items + self.trail.len() + self.history.finishers();
-        if self.enabled() < Version::PAGES {
+        if !ApplyRule::PagedSnapshots.holds_in(self.enabled()) {
             return SNAPSHOT_ITEM_BYTES * (items + self.sessions.len() + self.images.len());
         }
         let numbered = self.images.numbered() + self.sessions.senders();

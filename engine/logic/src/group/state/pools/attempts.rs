@@ -10,10 +10,10 @@ use proto::pools::{Back, PLACES_MAX, REASON_OF_TIME, Stage, reason_of};
 use proto::record::Output;
 use proto::rules::Rules;
 use proto::snapshot::OutItem;
-use proto::versions::Version;
 use proto::workers::{Retries, WORKER_NAME_BYTES_MAX, WorkerFacts};
 
 use super::{LeaseId, Leases};
+use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{Moment, Place};
 use crate::seam::mutant::Mutant;
 
@@ -123,7 +123,7 @@ impl Leases {
                 out.lapsed = 0;
             }
         }
-        let since_ms = if now.enabled >= Version::HISTORY { now.log_ms } else { 0 };
+        let since_ms = if ApplyRule::ReturnTimes.holds_in(now.enabled) { now.log_ms } else { 0 };
         self.set(OutItem { lease: 0, since_ms, was_failed: false, is_shared: false, ..out });
     }
 

@@ -65,7 +65,7 @@ fn lease_that_ran_out_names_its_worker_but_not_to_the_next_one() {
     let mut feed = leased(5);
     feed.tidy_after(LEASE_MS);
     assert_eq!(work(&feed).reason, format!("{REASON_OF_TIME} (worker a)"));
-    assert_eq!(feed.lease_at(2, 1).leased.unwrap().work.unwrap().reason, REASON_OF_TIME);
+    assert_eq!(feed.lease_at(2, 1).leased.unwrap().work.unwrap().reason, format!("{REASON_OF_TIME} (worker a)"));
 }
 
 #[test]

@@ -214,7 +214,7 @@ fn track_outlives_other_sessions_and_tells_what_it_accepted_last() {
     let (early, ..) = open(&mut feed);
     feed.apply(RecordBody::ExpireSessions { idle_since_ms: u64::MAX });
     assert_eq!(feed.state.sessions().next_of(early), None, "as on a node of the first release");
-    feed.apply(RecordBody::Enable { version: proto::versions::Version::TRACKS, is_new: false });
+    feed.apply(RecordBody::Enable { version: proto::versions::Version(8), is_new: false });
     let (session, ..) = open(&mut feed);
     feed.send(session, 1, &["gallery"], None);
     feed.apply(RecordBody::ExpireSessions { idle_since_ms: u64::MAX });

@@ -1,7 +1,7 @@
 //! Recognises repeated uploads that have an ETag, by their *slips*: see `proto::slips`. Only records add and remove
 //! those, so all nodes have the same.
 //!
-//! Several devices may send under one name and path. So from `Version::EVIDENCE` on, a slip that another upload
+//! Several devices may send under one name and path. So a slip that another upload
 //! replaces is kept under derived paths: `replaced_under` tells that this happened, and `earlier_under` recognises its
 //! file after other bytes.
 
@@ -13,8 +13,8 @@ use proto::description::Description;
 use proto::ids::{Fingerprint, InboxId, InboxSeq};
 use proto::slips::{REPEAT_MS, SLIP_MS, SLIPS_MAX, Slip, replaced_under};
 use proto::snapshot::SlipItem;
-use proto::versions::Version;
 
+use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{CowMap, Moment, Place};
 use crate::seam::mutant::Mutant;
 
@@ -85,11 +85,11 @@ impl Deduplication {
         let item = match self.first_attempt(new, now) {
             Some(first) => SlipItem { key, ..first.clone() },
             None => {
-                let inbox = if now.enabled >= Version::PAGES { new.inbox } else { InboxId(0) };
+                let inbox = if ApplyRule::SlipInboxes.holds_in(now.enabled) { new.inbox } else { InboxId(0) };
                 SlipItem { key, content: new.content, log_ms: now.log_ms, slip: new.slip.clone(), inbox }
             }
         };
-        let is_kept = |old: &&SlipItem| now.enabled >= Version::EVIDENCE && old.content != WITHDRAWN;
+        let is_kept = |old: &&SlipItem| ApplyRule::ReplacedSlipsStay.holds_in(now.enabled) && old.content != WITHDRAWN;
         if let Some(old) = self.within(key, SLIP_MS, now).filter(is_kept).cloned() {
             if let Some(key) = new.key_of_earlier(old.slip.fingerprint).filter(|_| old.slip.etag != item.slip.etag) {
                 self.insert(SlipItem { key, ..old.clone() });
@@ -159,7 +159,7 @@ impl Deduplication {
 /// Log time stands still while the cluster does, and wall clocks may be wrong, so the greater age counts. A slip that
 /// ends early costs a duplicate, while one that ends late takes a new picture for a repetition.
 fn age_of(item: &SlipItem, now: Moment) -> u64 {
-    let has_clock = now.enabled >= Version::EVIDENCE && !Mutant::SlipByLogTime.is_planted();
+    let has_clock = ApplyRule::SlipsAgeByClock.holds_in(now.enabled) && !Mutant::SlipByLogTime.is_planted();
     let wall_ms = if has_clock { now.wall_ms } else { 0 };
     now.log_ms.saturating_sub(item.log_ms).max(wall_ms.saturating_sub(item.slip.accepted_ms))
 }

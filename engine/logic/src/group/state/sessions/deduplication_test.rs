@@ -8,6 +8,7 @@ use proto::record::{Ready, Record, RecordBody};
 use proto::ring::Member;
 use proto::rules::Rules;
 use proto::slips::WITHDRAWAL;
+use proto::versions::Version;
 
 use super::*;
 use crate::group::state::{Outcome, Rebuild, State};
@@ -133,7 +134,7 @@ fn restart_does_not_stretch_the_time_for_repetitions() {
     assert!(feed.put("camera", "a", 1) && feed.put("camera", "b", 1));
     feed.behind_s = 3600;
     assert!(!feed.put("camera", "a", 1), "nodes of version 8 judge by log time alone");
-    feed.apply(RecordBody::Enable { version: Version::EVIDENCE, is_new: false });
+    feed.apply(RecordBody::Enable { version: Version(9), is_new: false });
     assert_eq!(feed.place("b"), None);
     assert!(feed.put("camera", "a", 1) && !feed.put("camera", "a", 1));
     // A clock that is set back stretches nothing either.
@@ -165,17 +166,17 @@ fn access_time_makes_no_new_image_but_any_other_label_does() {
         ("atime=1", "atime=2", false),
         ("note=atime:1", "note=atime:2", true),
     ] {
-        for version in [Version::SLIPS, Version::EVIDENCE] {
+        for version in [Version(8), Version(9)] {
             let mut feed = Feed::pool_at(version);
             assert!(feed.put_file(1, first));
-            assert_eq!(feed.put_file(1, second), is_new || version < Version::EVIDENCE, "{second} at {version}");
+            assert_eq!(feed.put_file(1, second), is_new || version < Version(9), "{second} at {version}");
         }
     }
 }
 
 #[test]
 fn file_is_recognised_after_other_devices_have_used_its_path() {
-    let mut feed = Feed::pool_at(Version::EVIDENCE);
+    let mut feed = Feed::pool_at(Version(9));
     assert!(feed.put_file(1, "mtime=1"));
     assert_eq!(feed.place(&replaced_under("a")), None);
     assert!(!feed.put_file(1, "mtime=1"));
@@ -192,7 +193,7 @@ fn file_is_recognised_after_other_devices_have_used_its_path() {
 
 #[test]
 fn withdrawn_image_is_accepted_again_but_a_received_one_is_not() {
-    let mut feed = Feed::pool_at(Version::EVIDENCE);
+    let mut feed = Feed::pool_at(Version(9));
     assert!((1..=3).all(|checksum| feed.put_file(checksum, "mtime=1")));
     assert_eq!([feed.discard(1, WITHDRAWAL), feed.discard(2, 0), feed.discard(3, WITHDRAWAL)], [2, 1, 0]);
     assert_eq!([3, 2, 1].map(|checksum| feed.put_file(checksum, "mtime=1")), [true, false, true]);
@@ -200,17 +201,17 @@ fn withdrawn_image_is_accepted_again_but_a_received_one_is_not() {
 
 #[test]
 fn slips_keep_the_rules_of_version_8_until_the_next_is_enabled() {
-    let mut feed = Feed::pool_at(Version::SLIPS);
+    let mut feed = Feed::pool_at(Version(8));
     assert!([1, 2, 1].into_iter().all(|checksum| feed.put_file(checksum, "mtime=1")));
     assert_eq!(feed.discard(3, WITHDRAWAL), 3);
     assert_eq!(feed.state.deduplication.items.len(), 1);
-    feed.state.cluster.pretend_enabled(Version::EVIDENCE);
+    feed.state.cluster.pretend_enabled(Version(9));
     assert!(!feed.put_file(1, "mtime=1"), "a slip of the older version still counts");
 }
 
 #[test]
 fn image_that_was_deleted_unreceived_is_accepted_again() {
-    for version in [Version::SLIPS, Version::EVIDENCE] {
+    for version in [Version(8), Version(9)] {
         let mut feed = Feed::pool_at(version);
         let rules = Rules { keep_ms: Some(1000), ..Rules::default() };
         feed.change(InboxId(0), InboxAction::Configure { is_pool: true, rules, seal: String::new() });
@@ -218,6 +219,6 @@ fn image_that_was_deleted_unreceived_is_accepted_again() {
         feed.change(InboxId(2), InboxAction::Discard { places: vec![InboxSeq(1)], is_received: false, lease: 0 });
         feed.now_ms = 1000;
         feed.change(InboxId(2), InboxAction::Tidy { may_drop: true });
-        assert_eq!(["dropped", "expired"].map(|path| feed.put("camera", path, 1)), [version == Version::EVIDENCE; 2]);
+        assert_eq!(["dropped", "expired"].map(|path| feed.put("camera", path, 1)), [version == Version(9); 2]);
     }
 }

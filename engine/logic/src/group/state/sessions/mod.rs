@@ -28,6 +28,7 @@ use proto::versions::Version;
 pub use self::content::{content_of, earlier_content_of, with_input};
 pub(crate) use self::deduplication::{Deduplication, Upload};
 use super::shared::{Interned, Outcome, id_at};
+use crate::group::state::shared::ApplyRule;
 use crate::seam::limits::EXPIRED_ROWS_MAX;
 use crate::seam::mutant::{Mutant, sized};
 use crate::seam::page::Page;
@@ -284,7 +285,8 @@ impl Sessions {
 
     /// Ends the least recently used ones first. The leader repeats the record if some are left.
     pub(crate) fn expire(&mut self, idle_since_ms: u64, enabled: Version) {
-        let mut rows_left = if enabled >= Version::PAGES { sized(EXPIRED_ROWS_MAX, 3) } else { usize::MAX };
+        let mut rows_left =
+            if ApplyRule::BoundedExpiry.holds_in(enabled) { sized(EXPIRED_ROWS_MAX, 3) } else { usize::MAX };
         for retention in self.expiring(enabled) {
             while rows_left > 0 {
                 let oldest = self.by_use(retention).next();
@@ -373,10 +375,11 @@ impl Sessions {
         rows.map(|[_, used_ms, id]| (used_ms, SessionId(id)))
     }
 
-    /// Which sessions expire. An older node would let tracks expire.
+    /// Which sessions expire.
     fn expiring(&self, enabled: Version) -> impl Iterator<Item = Retention> + use<> {
-        let keeps_tracks =
-            enabled >= Version::TRACKS && self.tracks <= TRACKS_MAX && !Mutant::TrackExpires.is_planted();
+        let keeps_tracks = ApplyRule::DurableTracks.holds_in(enabled)
+            && self.tracks <= TRACKS_MAX
+            && !Mutant::TrackExpires.is_planted();
         let links = Mutant::LinkSessionExpires.is_planted().then_some(Retention::Link);
         [Retention::Idle].into_iter().chain((!keeps_tracks).then_some(Retention::Durable)).chain(links)
     }

@@ -2,11 +2,13 @@
 //!
 //! | file | has |
 //! |---|---|
+//! | `apply_rules` | how the meaning of records differs between versions |
 //! | `cow_map` | a map that a snapshot reads while records change it |
 //! | `holders` | the cores that have the bytes of an image |
 //! | `interned` | values that many rows share |
 //! | `outcome` | what applying a record did |
 
+mod apply_rules;
 mod cow_map;
 mod holders;
 mod interned;
@@ -16,6 +18,7 @@ use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::versions::Version;
 
+pub use self::apply_rules::ApplyRule;
 pub(crate) use self::cow_map::CowMap;
 pub(crate) use self::holders::Holders;
 pub(crate) use self::interned::Interned;
@@ -38,9 +41,9 @@ pub(crate) struct Moment {
 }
 
 impl Moment {
-    /// What an image that is accepted now counts its age from. Older nodes would lose it in their snapshots.
+    /// What an image that is accepted now counts its age from.
     pub fn acceptance_ms(self) -> u64 {
-        if self.enabled >= Version::POOLS { self.log_ms } else { 0 }
+        if ApplyRule::AcceptanceTimes.holds_in(self.enabled) { self.log_ms } else { 0 }
     }
 
     pub fn wall_s(self) -> u32 {

@@ -13,13 +13,13 @@ use proto::ids::{Fingerprint, Holder, ImageId, InboxId, InboxSeq, LogIndex, Sequ
 use proto::record::Ready;
 use proto::slips::{Slip, stable_details};
 use proto::snapshot::{ImageItem, SessionItem};
-use proto::versions::Version;
 
 use crate::group::state::State;
 use crate::group::state::images::row::modified_of;
 use crate::group::state::images::{Image, Receivers};
 use crate::group::state::routing::sender_of;
 use crate::group::state::sessions::{Upload, content_of, with_input};
+use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{Holders, Outcome, Place};
 use crate::seam::mutant::Mutant;
 
@@ -186,11 +186,10 @@ impl State {
         let queues = record.receivers.iter().copied().filter(|&inbox| self.inboxes.at(inbox).is_queue());
         let queues: Vec<InboxId> = queues.collect();
         let whole = record.holders.iter().filter(|holder| self.members().of(holder).is_some()).copied().collect();
-        // A snapshot without pages would lose these columns.
-        let has_history = now.enabled >= Version::HISTORY;
-        let has_families = now.enabled >= Version::FAMILIES;
+        let has_inputs = ApplyRule::ResultInputs.holds_in(now.enabled);
+        let has_families = ApplyRule::Families.holds_in(now.enabled);
         let of_output = || self.inboxes.record_at(record.output.as_ref().filter(|_| has_families)?.input);
-        let parent = input.filter(|_| has_history).or_else(of_output);
+        let parent = input.filter(|_| has_inputs).or_else(of_output);
         let ancestor = parent.filter(|_| has_families && !record.passes()).and_then(|at| self.images.ancestor_of(at));
         let image = Image {
             image: record.image,
@@ -206,7 +205,7 @@ impl State {
             owner: input.filter(|_| record.passes()).map_or(index, |source| self.images.at(source).owner),
             input: parent,
             ancestor: ancestor.filter(|_| ancestor != parent),
-            modified: if has_history { modified_of(&record.description) } else { 0 },
+            modified: if has_inputs { modified_of(&record.description) } else { 0 },
             is_erased: false,
         };
         if let Some(output) = &record.output {
@@ -240,7 +239,7 @@ impl State {
 
     /// The checksum of an upload's description without what tools change by themselves.
     fn stable_content(&self, record: &Ready) -> Option<u64> {
-        if self.enabled() < Version::EVIDENCE || record.input.is_some() {
+        if !ApplyRule::StableSlipContent.holds_in(self.enabled()) || record.input.is_some() {
             return None;
         }
         let stable = Description::new(record.description.name(), stable_details(record.description.details())).ok()?;

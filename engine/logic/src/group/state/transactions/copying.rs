@@ -12,11 +12,11 @@ use proto::limits::LOST_MAX;
 use proto::members::{ClusterChange, Leaving, Seat, Settings};
 use proto::record::{Copies, RecordBody};
 use proto::ring::Member;
-use proto::versions::Version;
 
 use crate::group::state::State;
 use crate::group::state::cluster::Lack;
 use crate::group::state::images::{Image, Receivers};
+use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{Freed, Holders, Outcome};
 use crate::seam::io::Urgency;
 use crate::seam::limits::FORMER_LOOKS_MAX;
@@ -374,7 +374,7 @@ impl State {
             log_ms: self.now().acceptance_ms(),
             ..damaged
         };
-        if self.enabled() >= Version::PAGES {
+        if ApplyRule::SharedNotices.holds_in(self.enabled()) {
             self.images.insert_sharing(index, &notice);
         } else {
             // As a snapshot without pages would restore it.

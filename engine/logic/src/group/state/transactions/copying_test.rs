@@ -208,7 +208,7 @@ fn zones(state: &mut State, zones: &str) {
 
 fn in_zones(names: &str) -> State {
     let mut state = with_image();
-    state.cluster.pretend_enabled(Version::HEALTH);
+    state.cluster.pretend_enabled(Version(9));
     zones(&mut state, names);
     state
 }

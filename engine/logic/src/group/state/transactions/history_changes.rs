@@ -10,12 +10,12 @@ use proto::error::Refusal;
 use proto::history::{HistoryAction, HistoryChange, Original};
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex};
 use proto::pools::InboxChanged;
-use proto::versions::Version;
 
 use super::configuring::text_of_pool;
 use super::undoing;
 use crate::group::state::State;
 use crate::group::state::inboxes::Deletion;
+use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{Fault, Freed, Outcome, Place};
 use crate::seam::limits::TRIM_IMAGES_MAX;
 use crate::seam::mutant::{Mutant, sized};
@@ -192,7 +192,9 @@ impl Removal<'_> {
         for &inbox in self.state.images.at(record).receivers.as_slice() {
             self.steps += 1;
             let Some(place) = self.state.find_place(inbox, record) else { continue };
-            if self.state.inboxes.is_waiting(inbox, place) && self.state.enabled() >= Version::FAIR_LIMITS {
+            if self.state.inboxes.is_waiting(inbox, place)
+                && ApplyRule::ErasedImagesAreFree.holds_in(self.state.enabled())
+            {
                 self.state.inboxes.add_erased(inbox, self.state.images.length_of(record), self.state.log_time_ms);
             }
             if !self.remove((inbox, place)) {

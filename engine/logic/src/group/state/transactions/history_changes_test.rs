@@ -58,7 +58,7 @@ impl Site {
         let mut site = Site { state: State::default(), time_ms: 1000, ahead_ms: 0, stored: BTreeSet::new(), by: None };
         let members = [1, 2, 3].map(|node| Member::new(NodeId(node))).to_vec();
         site.apply(RecordBody::Genesis { cluster: ClusterId(7), members, copies: 2, image_bytes_max: 1000, is_new });
-        site.apply(RecordBody::Enable { version: Version::HISTORY, is_new });
+        site.apply(RecordBody::Enable { version: Version(9), is_new });
         NAMES.iter().for_each(|name| site.configure(name, Rules::default()));
         site
     }
@@ -216,7 +216,7 @@ impl Site {
         let mut images = Vec::new();
         let mut rest = Some(query);
         while let Some(query) = rest {
-            let page = with_tiny_pages(|| Scan::new(query.clone(), inbox, true).step(&self.state, grant)).unwrap();
+            let page = with_tiny_pages(|| Scan::new(query.clone(), inbox).step(&self.state, grant)).unwrap();
             rest = query.after(&page);
             images.extend(page.images);
         }

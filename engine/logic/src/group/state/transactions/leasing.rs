@@ -6,15 +6,15 @@ use proto::batches::{BATCH_BYTES_MAX, leases_from};
 use proto::description::Description;
 use proto::error::Refusal;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
-use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PLACES_MAX, REASON_OF_TIME, Stage};
+use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PLACES_MAX, Stage};
 use proto::slips::WITHDRAWAL;
 use proto::snapshot::FinisherItem;
-use proto::versions::Version;
 use proto::workers::{WORKER_NAME_BYTES_MAX, WorkerFacts};
 
 use super::configuring::text_of_no_pool;
 use crate::group::state::inboxes::Deletion;
 use crate::group::state::pools::{Lease, LeaseId};
+use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{Fault, Freed, Outcome, Place};
 use crate::group::state::{State, mutants};
 use crate::seam::mutant::Mutant;
@@ -127,7 +127,7 @@ impl State {
 
     /// Moves these images out of the queue. Returns whether that is done: earlier versions move all before them, too.
     fn move_named_out(&mut self, inbox: InboxId, places: &[InboxSeq]) -> bool {
-        if self.enabled() < Version::PAGES {
+        if !ApplyRule::OnlyNamedImagesLeave.holds_in(self.enabled()) {
             let last = places.iter().filter(|place| **place <= self.inboxes.at(inbox).last).max();
             return last.is_none_or(|last| self.move_out(inbox, last.0));
         }
@@ -135,8 +135,8 @@ impl State {
         true
     }
 
-    /// Removes an image unless no worker has seen it: before `Version::PAGES`, naming a later image took it out of the
-    /// queue, too.
+    /// Removes an image unless no worker has seen it: without `ApplyRule::OnlyNamedImagesLeave`, naming a later
+    /// image took it out of the queue, too.
     fn finish_worked(&mut self, place: Place, by: Option<&Author>, freed: &mut Vec<Freed>) -> bool {
         if Mutant::DoneTakesFresh.is_planted() && !self.leases.is_out(place) && place.1.0 > 0 {
             return mutants::finish_next_fresh(self, place.0, freed);
@@ -144,7 +144,8 @@ impl State {
         let is_unseen = self.leases.get(place).is_some_and(|out| out.work.is_untried());
         let reviewer = || self.leases.get(place).map(|out| out.reviewer.clone()).unwrap_or_default();
         let name = by.map(|by| if by.key.is_empty() { reviewer() } else { by.name.clone() });
-        !(is_unseen && self.enabled() >= Version::EVIDENCE) && self.finish_by(place, name.as_deref(), freed)
+        !(is_unseen && ApplyRule::UnseenImagesStay.holds_in(self.enabled()))
+            && self.finish_by(place, name.as_deref(), freed)
     }
 
     /// Answers with the image of this lease. A new lease gets the `named` one, or else the next.
@@ -164,11 +165,7 @@ impl State {
         changed.lease_ms = out.until_ms.saturating_sub(self.log_time_ms);
         changed.was_failed = out.was_failed;
         // Whoever answers the worker adds the description.
-        let mut image = self.waiting_image((inbox, out.place), &self.images.at(out.record), &Description::default());
-        // Clients of protocol 8 know a suspect image by exactly this reason.
-        if let Some(work) = image.work.as_mut().filter(|work| work.is_suspect()) {
-            work.reason.truncate(REASON_OF_TIME.len());
-        }
+        let image = self.waiting_image((inbox, out.place), &self.images.at(out.record), &Description::default());
         changed.leased = Some(Box::new(image));
     }
 
@@ -308,7 +305,8 @@ impl State {
     ) {
         let inbox = changed.inbox;
         changed.is_unfinished = !self.move_named_out(inbox, places);
-        let is_withdrawal = is_received && lease == WITHDRAWAL && self.enabled() >= Version::EVIDENCE;
+        let is_withdrawal =
+            is_received && lease == WITHDRAWAL && ApplyRule::WithdrawalEndsSlip.holds_in(self.enabled());
         let lease = if is_withdrawal { 0 } else { lease };
         for &place in places {
             if let Some(out) = self.leases.get((inbox, place)).filter(|out| out.lease == lease) {

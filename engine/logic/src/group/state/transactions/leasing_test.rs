@@ -41,7 +41,7 @@ impl Feed {
             image_bytes_max: 1000,
             is_new: false,
         });
-        feed.state.cluster.pretend_enabled(Version::POOLS);
+        feed.state.cluster.pretend_enabled(Version(8));
         feed.inbox = feed.change(InboxAction::Configure { is_pool, rules, seal: String::new() }).inbox;
         feed.apply(RecordBody::OpenSession { sender: "cam".into(), key: 1 });
         feed
@@ -149,7 +149,7 @@ impl Feed {
 /// A pool of 300 images, of which node 3 holds these.
 fn pool_with_third_holder(is_near: impl Fn(u64) -> bool) -> Feed {
     let mut feed = Feed::pool(0);
-    feed.state.cluster.pretend_enabled(Version::BATCHES);
+    feed.state.cluster.pretend_enabled(Version(10));
     for place in 1..=300 {
         let mut ready = feed.ready(None);
         ready.holders[1].address.node = NodeId(if is_near(place) { 3 } else { 2 });
@@ -468,7 +468,7 @@ fn lease_of_a_named_image_says_whether_somebody_has_rejected_it() {
 
 #[test]
 fn done_spares_an_image_that_only_lay_before_a_leased_one() {
-    for (enabled, finished) in [(Version::POOLS, 1), (Version::EVIDENCE, 0)] {
+    for (enabled, finished) in [(Version(8), 1), (Version(9), 0)] {
         let mut feed = Feed::pool(2);
         feed.state.cluster.pretend_enabled(enabled);
         feed.lease_at(1, 2);

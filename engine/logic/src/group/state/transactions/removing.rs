@@ -5,11 +5,11 @@ use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::inboxes::InboxDropped;
 use proto::limits::DROP_IMAGES_MAX;
 use proto::pools::PLACES_MAX;
-use proto::versions::Version;
 
 use super::history_changes;
 use crate::group::state::State;
 use crate::group::state::inboxes::Deletion;
+use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{Freed, Outcome, Place};
 use crate::seam::mutant::Mutant;
 
@@ -85,7 +85,7 @@ impl State {
     /// Deletes the first image of the queue, or one of a pool that is out.
     pub(super) fn delete(&mut self, place: Place, why: Deletion, freed: &mut Vec<Freed>) {
         let record = self.leases.remove(place).unwrap_or_else(|| self.inboxes.dequeue(place));
-        if self.enabled() >= Version::EVIDENCE {
+        if ApplyRule::DeletionEndsSlip.holds_in(self.enabled()) {
             self.withdraw(place, record);
         }
         self.leave_inbox(place, freed);

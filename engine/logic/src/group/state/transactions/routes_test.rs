@@ -398,24 +398,22 @@ fn rule_needs_all_its_labels_and_conditions() {
 
 /// The rules lead to `a` and `b`. Expects the targets, and the positions of the rules that miss by case.
 #[track_caller]
-fn check_spelling(enabled: Version, rules: &[&str], own: &str, expected: &str) {
+fn check_spelling(rules: &[&str], own: &str, expected: &str) {
     let mut route = route("line", &[("", "a"), ("", "b")][..rules.len()], "rest");
     route.rules.iter_mut().zip(rules).for_each(|(rule, text)| rule.labels = label(text));
-    let choice = route.choose_in(enabled, "camera", &Description::new("a.png", label(own)).unwrap());
+    let choice = route.choose("camera", &Description::new("a.png", label(own)).unwrap());
     assert_eq!(format!("{} {:?}", choice.targets.join(" "), choice.case_misses), expected);
 }
 
 #[test]
 fn rules_take_both_spellings_of_a_truth_value_and_nothing_more() {
-    let new = Version::BOOLEANS;
-    check_spelling(new, &["defect=True"], "defect=true", "a []");
-    check_spelling(new, &["defect=false"], "defect=False", "a []");
-    check_spelling(new, &["defect=True", "defect=true"], "defect=true", "b []");
-    check_spelling(new, &["defect=True", "defect=True"], "defect=true", "a b []");
-    check_spelling(new, &["defect=True", "defect=1"], "defect=TRUE", "rest [0]");
-    check_spelling(new, &["Teil=GRÜN"], "teil=grün", "rest [0]");
-    check_spelling(new, &["verdict=FAIL", "verdict=fail"], "verdict=fail", "b []");
-    check_spelling(Version::SPELLING, &["defect=True", "defect=TRUE"], "defect=true", "rest []");
+    check_spelling(&["defect=True"], "defect=true", "a []");
+    check_spelling(&["defect=false"], "defect=False", "a []");
+    check_spelling(&["defect=True", "defect=true"], "defect=true", "b []");
+    check_spelling(&["defect=True", "defect=True"], "defect=true", "a b []");
+    check_spelling(&["defect=True", "defect=1"], "defect=TRUE", "rest [0]");
+    check_spelling(&["Teil=GRÜN"], "teil=grün", "rest [0]");
+    check_spelling(&["verdict=FAIL", "verdict=fail"], "verdict=fail", "b []");
 }
 
 #[test]
@@ -610,20 +608,19 @@ fn outputs_count_once_and_in_order_whoever_sends_them_until_their_input_is_gone(
 }
 
 #[test]
-fn rules_take_other_spellings_once_all_nodes_do() {
+fn rules_take_decomposed_accents() {
     let mut route = route("line", &[], "b");
     let [mut by_path, mut by_label] = [(); 2].map(|()| RouteRule::to(["a"]));
     by_path.path = "prüfung*".into();
     by_label.labels = label("step=prüfung");
     _ = [route.add(&by_path), route.add(&by_label)];
-    for (mut site, expected) in [(Site::new(), "b"), (Site::upgraded(), "a")] {
-        site.change_route(route.clone(), false);
-        for description in
-            [Description::named("PRU\u{308}FUNG.png"), Description::new("", label("step=pru\u{308}fung")).unwrap()]
-        {
-            let intent = Intent { description, ..site.intent("cam", "line") };
-            assert_eq!(site.deliver(&intent), expected);
-        }
+    let mut site = Site::upgraded();
+    site.change_route(route, false);
+    for description in
+        [Description::named("PRU\u{308}FUNG.png"), Description::new("", label("step=pru\u{308}fung")).unwrap()]
+    {
+        let intent = Intent { description, ..site.intent("cam", "line") };
+        assert_eq!(site.deliver(&intent), "a");
     }
 }
 

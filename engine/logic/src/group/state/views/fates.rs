@@ -9,7 +9,6 @@ use proto::history::ERASED_TYPE;
 use proto::ids::{InboxId, LogIndex};
 use proto::links::{is_outbox, is_remote, queue_of};
 use proto::pools::Stage;
-use proto::versions::Version;
 
 use crate::group::state::State;
 use crate::group::state::images::Image;
@@ -31,8 +30,7 @@ pub(super) fn first_sender(state: &State, ready: &Image) -> Arc<str> {
 pub(super) fn shown_description(state: &State, record: LogIndex, ready: &Image, stored: Description) -> Description {
     if ready.holders.whole.is_empty() && state.images.is_erased(record) {
         let details = Details::default().with_content_type(ERASED_TYPE);
-        let is_marked = ready.is_withdrawn() && state.enabled() >= Version::WITHDRAWALS;
-        let details = details.map(|details| if is_marked { details.withdrawn() } else { details });
+        let details = details.map(|details| if ready.is_withdrawn() { details.withdrawn() } else { details });
         return details.and_then(|details| Description::new("erased", details)).expect("both are valid");
     }
     if ready.owner == record {

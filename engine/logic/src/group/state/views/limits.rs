@@ -11,12 +11,12 @@ use proto::links::{is_link, is_outbox};
 use proto::pools::Stage;
 use proto::postponing::{ALL_INBOXES, GRACE_MS, Tally};
 use proto::rules::Rules;
-use proto::versions::Version;
 
 use super::losses;
 use crate::group::state::State;
 use crate::group::state::cluster::{Usage, retained_images_max};
 use crate::group::state::history::Schedule;
+use crate::group::state::shared::ApplyRule;
 use crate::group::state::shared::{Amount, Fault, Place};
 use crate::seam::limits::SEARCH_LOOKS_MAX;
 use crate::seam::mutant::Mutant;
@@ -108,7 +108,8 @@ impl State {
     /// Whether an inbox that drops its oldest images has too many, and one that may go: not a leased one, and not the
     /// newest, for which the others have gone.
     pub fn overflows(&self, inbox: InboxId) -> bool {
-        let may_go = |(place, _)| place < self.inboxes.at(inbox).last || self.enabled() < Version::FAIR_LIMITS;
+        let may_go =
+            |(place, _)| place < self.inboxes.at(inbox).last || !ApplyRule::NewestImageStays.holds_in(self.enabled());
         self.inboxes.rules_of(inbox).is_dropping()
             && self.lack_of_room(inbox, 0, 0).is_some()
             && self.oldest_free(inbox).is_some_and(may_go)
@@ -141,7 +142,6 @@ impl State {
     /// Whether a full inbox makes room by itself.
     pub(crate) fn makes_room(&self, inbox: InboxId) -> bool {
         self.inboxes.rules_of(inbox).is_dropping()
-            && (self.enabled() >= Version::FAIR_LIMITS || self.oldest_free(inbox).is_some())
     }
 
     /// Goes on counting the images that the tighter limits in `change` would delete within `GRACE_MS`, if nobody
@@ -226,7 +226,7 @@ impl State {
 
     /// Whether an image would go again at once if an inbox retained it. Others must not make room for such a one.
     pub(crate) fn is_beyond_history(&self, inbox: InboxId, record: LogIndex) -> bool {
-        if self.enabled() < Version::FAIR_LIMITS || Mutant::EvictInVain.is_planted() {
+        if !ApplyRule::OversizedImagesSkipHistory.holds_in(self.enabled()) || Mutant::EvictInVain.is_planted() {
             return false;
         }
         let bytes_max = match self.inboxes.retention_of(inbox) {

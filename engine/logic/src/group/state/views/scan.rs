@@ -13,7 +13,6 @@ use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::WAITING_PAGE;
 use proto::routes::has_type;
 use proto::spelling::{composed, fits_path, folded};
-use proto::versions::Version;
 
 use super::fates::{fate_at, first_sender, found_image, is_hidden};
 use super::missed::is_missed;
@@ -37,7 +36,6 @@ type Candidates<'a> = Box<dyn Iterator<Item = Candidate> + 'a>;
 pub struct Scan {
     query: Query, // what is left of it
     inbox: Option<InboxId>,
-    is_lenient: bool, // see `ClientRequest::Query`
     hits: Vec<(Candidate, Description)>,
     receivers: usize, // that the hits list
     reads: usize,
@@ -45,9 +43,9 @@ pub struct Scan {
 
 impl Scan {
     /// `inbox` is that of the query's name.
-    pub fn new(mut query: Query, inbox: Option<InboxId>, is_lenient: bool) -> Scan {
+    pub fn new(mut query: Query, inbox: Option<InboxId>) -> Scan {
         query.path = if query.is_exact { composed(&query.path).into_owned() } else { folded(&query.path) };
-        Scan { query, inbox, is_lenient, hits: Vec::new(), receivers: 0, reads: 0 }
+        Scan { query, inbox, hits: Vec::new(), receivers: 0, reads: 0 }
     }
 
     /// The one that is searched, and its name.
@@ -203,11 +201,7 @@ impl Scan {
         let was_modified = |wanted: RangeInclusive<i64>| {
             packed.modified_ns().is_some_and(|ns| wanted.contains(&ns.div_euclid(1_000_000_000)))
         };
-        let has_labels = match self.is_lenient && state.enabled() >= Version::BOOLEANS {
-            true => packed.has_labels_of(&query.details),
-            false => packed.has_exact_labels_of(&query.details),
-        };
-        has_labels
+        packed.has_labels_of(&query.details)
             && (query.content_type.is_empty() || has_type(&query.content_type, packed.content_type()))
             && query.details.origin().is_none_or(is_from)
             && seconds(query.modified_since_ms, query.modified_until_ms).is_none_or(was_modified)
