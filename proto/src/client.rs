@@ -1092,8 +1092,6 @@ pub struct RelayStatus {
     pub images: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// Those of them whose details it may have dropped, since it was not upgraded.
-    pub without_details: u64,
 }
 
 /// What one core of a node knows.

@@ -309,12 +309,6 @@ impl Details {
         Ok(self.change(|fields| fields.origin = Some(sender.to_owned())))
     }
 
-    /// Without an origin.
-    #[must_use]
-    pub fn without_origin(self) -> Details {
-        self.change(|fields| fields.origin = None)
-    }
-
     /// For the same image under another file name. A path that cannot end with that name is left out.
     #[must_use]
     pub fn renamed(self, name: &str) -> Details {
@@ -334,10 +328,9 @@ impl Details {
         }
     }
 
-    /// Whether a sender may have added all of this unasked. Then its first attempt may have been made without any details, before
-    /// the sender or the cluster was upgraded.
-    pub fn may_be_implied(&self) -> bool {
-        self.labels().next().is_none()
+    /// Whether `identify` appends nothing: there is neither a path nor a label.
+    pub fn identify_nothing(&self) -> bool {
+        self.path().is_none() && self.labels().next().is_none()
     }
 
     /// As keys and texts, the form in which a sealed image holds them.

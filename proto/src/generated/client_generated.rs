@@ -9169,7 +9169,6 @@ impl<'a> RelayStatus<'a> {
   pub const VT_TEXT: ::flatbuffers::VOffsetT = 8;
   pub const VT_IMAGES: ::flatbuffers::VOffsetT = 10;
   pub const VT_BYTES: ::flatbuffers::VOffsetT = 12;
-  pub const VT_WITHOUT_DETAILS: ::flatbuffers::VOffsetT = 14;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -9181,7 +9180,6 @@ impl<'a> RelayStatus<'a> {
     args: &'args RelayStatusArgs<'args>
   ) -> ::flatbuffers::WIPOffset<RelayStatus<'bldr>> {
     let mut builder = RelayStatusBuilder::new(_fbb);
-    builder.add_without_details(args.without_details);
     builder.add_bytes(args.bytes);
     builder.add_images(args.images);
     if let Some(x) = args.text { builder.add_text(x); }
@@ -9226,13 +9224,6 @@ impl<'a> RelayStatus<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(RelayStatus::VT_BYTES, Some(0)).unwrap()}
   }
-  #[inline]
-  pub fn without_details(&self) -> u64 {
-    // Safety:
-    // Created from valid Table for this object
-    // which contains a valid value in this slot
-    unsafe { self._tab.get::<u64>(RelayStatus::VT_WITHOUT_DETAILS, Some(0)).unwrap()}
-  }
 }
 
 impl ::flatbuffers::Verifiable for RelayStatus<'_> {
@@ -9246,7 +9237,6 @@ impl ::flatbuffers::Verifiable for RelayStatus<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("text", Self::VT_TEXT, true)?
      .visit_field::<u64>("images", Self::VT_IMAGES, false)?
      .visit_field::<u64>("bytes", Self::VT_BYTES, false)?
-     .visit_field::<u64>("without_details", Self::VT_WITHOUT_DETAILS, false)?
      .finish();
     Ok(())
   }
@@ -9257,7 +9247,6 @@ pub struct RelayStatusArgs<'a> {
     pub text: Option<::flatbuffers::WIPOffset<&'a str>>,
     pub images: u64,
     pub bytes: u64,
-    pub without_details: u64,
 }
 impl<'a> Default for RelayStatusArgs<'a> {
   #[inline]
@@ -9268,7 +9257,6 @@ impl<'a> Default for RelayStatusArgs<'a> {
       text: None, // required field
       images: 0,
       bytes: 0,
-      without_details: 0,
     }
   }
 }
@@ -9299,10 +9287,6 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RelayStatusBuilder<'a, 'b, A>
     self.fbb_.push_slot::<u64>(RelayStatus::VT_BYTES, bytes, 0);
   }
   #[inline]
-  pub fn add_without_details(&mut self, without_details: u64) {
-    self.fbb_.push_slot::<u64>(RelayStatus::VT_WITHOUT_DETAILS, without_details, 0);
-  }
-  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> RelayStatusBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     RelayStatusBuilder {
@@ -9327,7 +9311,6 @@ impl ::core::fmt::Debug for RelayStatus<'_> {
       ds.field("text", &self.text());
       ds.field("images", &self.images());
       ds.field("bytes", &self.bytes());
-      ds.field("without_details", &self.without_details());
       ds.finish()
   }
 }

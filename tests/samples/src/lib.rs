@@ -128,7 +128,8 @@ impl Message {
             Message::Reply(ClientReply::Head(head)) => head.details = path.renamed(&head.name),
             Message::Reply(ClientReply::Waiting { page, .. }) => page.images.first_mut()?.details = path,
             Message::Reply(ClientReply::Status { status, .. }) => {
-                (status.is_enabling, status.relays.first_mut()?.without_details) = (true, 3);
+                status.relays.first()?;
+                status.is_enabling = true;
             }
             Message::Peer(PeerMessage::Request { body: LeaderRequest::Intent(intent), .. }) => {
                 intent.description = described(path);
@@ -668,7 +669,6 @@ pub fn node_status() -> NodeStatus {
             text: "no space".to_owned(),
             images: 16,
             bytes: 17,
-            without_details: 0,
         }],
         settings: settings(),
         gone: vec![NodeId(3)],

@@ -2,7 +2,6 @@
 
 use client::session::Routing;
 use proto::ids::NodeId;
-use proto::versions::Version;
 
 use crate::book::Want;
 use crate::scenario::{Done, Run};

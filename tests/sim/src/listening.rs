@@ -3,7 +3,6 @@
 use client::session::Routing;
 use proto::client::{ClientReply, ClientRequest, Target};
 use proto::ids::{Address, CoreId, InboxSeq, RequestId};
-use proto::versions::Version;
 
 use crate::user::{SenderUser, ask_once, hello, register_as};
 use crate::world::{Heard, Plan, World};

@@ -17,7 +17,6 @@ use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{Back, InboxAction, InboxChange, Stage, Work};
 use proto::record::{Record, RecordBody};
 use proto::slips::WITHDRAWAL;
-use proto::versions::Version;
 use proto::workers::Retries;
 
 use crate::limit_checks::LimitChecks;

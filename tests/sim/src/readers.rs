@@ -8,7 +8,6 @@ use proto::client::{ClientReply, ClientRequest};
 use proto::grants::KeyId;
 use proto::ids::{InboxSeq, RequestId};
 use proto::search::Search;
-use proto::versions::Version;
 
 use crate::crew::slip_query;
 use crate::random::Random;

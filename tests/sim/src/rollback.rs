@@ -2,7 +2,6 @@
 
 use proto::client::ClientRequest;
 use proto::ids::{NodeId, RequestId};
-use proto::versions::Version;
 
 use crate::faults::Fault;
 use crate::scenario::{Done, Run};

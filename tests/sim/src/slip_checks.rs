@@ -7,7 +7,6 @@ use proto::ids::{Fingerprint, InboxId, InboxSeq};
 use proto::pools::InboxAction;
 use proto::record::{Record, RecordBody};
 use proto::slips::{REPEAT_MS, WITHDRAWAL};
-use proto::versions::Version;
 
 /// See the top of this file. All uploads have one sender and one path.
 #[derive(Clone, Debug, Default)]

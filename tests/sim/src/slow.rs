@@ -1,7 +1,6 @@
 //! Nodes that stay slow, by pauses or by their disks, and what the cluster must do about them.
 
 use proto::ids::NodeId;
-use proto::versions::Version;
 
 use crate::faults::Fault;
 use crate::scenario::{Done, Run};

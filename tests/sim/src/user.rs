@@ -15,7 +15,6 @@ use proto::ids::{Address, ClusterId, CoreId, Fingerprint, InboxId, InboxSeq, Log
 use proto::limits::{CHUNK_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, UPLOAD_CREDIT_BYTES};
 use proto::pools::PoolPlace;
 use proto::ring::serving_core;
-use proto::versions::Version;
 
 use crate::disk::Facts;
 use crate::faults::Fault;

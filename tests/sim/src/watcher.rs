@@ -12,7 +12,6 @@ use proto::description::Details;
 use proto::ids::{ImageId, RequestId, Sequence, SessionId};
 use proto::seals::number_of;
 use proto::tracks::track_secret;
-use proto::versions::Version;
 
 use crate::random::Random;
 use crate::user::{InboxUser, Links, chunk_facts, connect_anywhere, fingerprint, options};

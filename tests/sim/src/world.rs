@@ -11,8 +11,7 @@ use logic::seam::mutant::sized;
 use proto::client::{ClientReply, ClientRequest};
 use proto::ids::{Address, CoreId, Fingerprint, Holder, ImageId, Incarnation, NodeId, ObjectId};
 use proto::links::Relay;
-use proto::peer::{Lane, LeaderAnswer, LeaderRequest, PeerMessage};
-use proto::versions::Version;
+use proto::peer::{Lane, LeaderAnswer, PeerMessage};
 
 use crate::black_holes::{BlackHoles, Connection};
 use crate::checks::Checks;

@@ -86,7 +86,7 @@ impl Replies {
 
     /// The node stops: every connection ends once all its replies are sent.
     pub(crate) fn close_all(&self) {
-        let open: Vec<Outbox> = self.open.borrow().values().map(|(outbox, _)| outbox.clone()).collect();
+        let open: Vec<Outbox> = self.open.borrow().values().cloned().collect();
         open.iter().for_each(Outbox::close);
     }
 

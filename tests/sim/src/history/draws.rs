@@ -10,7 +10,6 @@ use proto::inboxes::InboxDrop;
 use proto::pools::{InboxAction, InboxChange};
 use proto::postponing::Tally;
 use proto::rules::Rules;
-use proto::versions::Version;
 
 use super::model::{Image, Place};
 use super::tasks::Task;

@@ -20,7 +20,6 @@ use proto::links::is_outbox;
 use proto::pools::InboxAction;
 use proto::record::{Record, RecordBody};
 use proto::timelines::digest_of;
-use proto::versions::Version;
 
 pub(crate) type Place = (InboxId, InboxSeq);
 

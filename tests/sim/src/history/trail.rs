@@ -9,7 +9,6 @@ use proto::audit::Action;
 use proto::history::HistoryAction;
 use proto::ids::LogIndex;
 use proto::record::{Record, RecordBody};
-use proto::versions::Version;
 
 use super::model::Model;
 

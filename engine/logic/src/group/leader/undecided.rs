@@ -305,8 +305,9 @@ pub(super) fn answer_to(state: &State, intent: &Intent, reason: Option<&str>) ->
         .then(|| with_input(content_of(description, names(), origin.as_ref()), intent.finishes()));
     let mut standing = state.standing(image, low_water, fingerprint, content);
     if standing == Standing::Refused(Refusal::DifferentBytes) && origin.is_none() {
-        let mut earlier =
-            earlier_contents(intent).into_iter().map(|content| state.standing(image, low_water, fingerprint, Some(content)));
+        let mut earlier = earlier_contents(intent)
+            .into_iter()
+            .map(|content| state.standing(image, low_water, fingerprint, Some(content)));
         standing = earlier.find(|other| *other != standing).unwrap_or(standing);
     }
     match standing {

@@ -1,9 +1,8 @@
 //! How long the image stays after it was received, who shares its bytes, and whether it is erased.
 
-use logic::group::state::{Outcome, StoredImage, id_of_returned};
+use logic::group::state::{ApplyRule, Outcome, StoredImage, id_of_returned};
 use proto::history::{Forward, HistoryAction, HistoryChange};
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex};
-use proto::versions::Version;
 
 use super::{At, Life, Open, Portrait, Receiver, What};
 use crate::log::id_of_forward;
@@ -84,7 +83,7 @@ impl Life {
     /// Tells what has entered and left history, and when nobody waits or needs the bytes any more.
     pub(super) fn settle(&mut self, at: &At) {
         let state = self.state.as_ref();
-        self.has_history = state.map_or(self.has_history, |state| state.enabled() >= Version::HISTORY);
+        self.has_history = state.map_or(self.has_history, |state| ApplyRule::SizedDefaults.holds_in(state.enabled()));
         let mut told = Vec::new();
         self.open.retain_mut(|open| {
             if let Some(state) = state {
