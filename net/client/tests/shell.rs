@@ -690,17 +690,6 @@ fn sender_waits_until_all_receivers_have_an_image() {
 }
 
 #[test]
-fn node_that_cannot_wait_for_images_is_not_asked_without_a_pause() {
-    let fake = Fake::start(1);
-    fake.register("gallery");
-    let (mut client, began) = (Client::new(options(&fake)).unwrap(), Instant::now());
-    for _ in 0..3 {
-        assert_eq!(client.watch("gallery", InboxSeq(0), Duration::from_millis(50)).unwrap().images, []);
-    }
-    assert!(began.elapsed() >= Duration::from_millis(100), "{:?}", began.elapsed());
-}
-
-#[test]
 fn image_without_proper_receivers_is_refused() {
     let fake = Fake::start(1);
     let sender = Sender::connect(options(&fake), "camera").unwrap();

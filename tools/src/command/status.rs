@@ -314,6 +314,7 @@ mod tests {
         for (node, drives, scrub_seconds) in [(1, vec![drive("/a")], 0), (2, vec![drive("/b"), drive("/c")], 900)] {
             let status = NodeStatus { drives, scrub_seconds, slow: vec![NodeId(1)], ..NodeStatus::default() };
             survey.nodes.insert(NodeId(node), (String::new(), status));
+            survey.conditions.insert(NodeId(node), Default::default());
         }
         let remarks = remarks(&survey);
         let parts = ["n1 is much slower", "image bytes in /b, with room for 5", "in /c", "n2 takes 900 s to scrub"];

@@ -253,7 +253,14 @@ fn sender_waits_until_its_cluster_has_enabled_the_base_version() {
          1000 tick
          1000 up 1
          1000 opened",
-        "",
+        "connect a for any
+         close
+         connect a for any
+         open session q1 of sender
+         ! session s7
+         ! 1 is s7.1
+         begin s7.1 low 1 to gallery
+         chunk s7.1 @0 +9",
     );
 }
 
@@ -265,7 +272,10 @@ fn image_for_a_cluster_that_never_enables_the_base_version_is_given_up_unsent() 
          0 submit 1 9 gallery
          0 forming 1
          61000 tick",
-        "",
+        "connect a for any
+         close
+         ! 1 given up, begun false, last NotReady
+         connect a for any",
     );
 }
 

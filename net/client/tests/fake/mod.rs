@@ -375,7 +375,7 @@ impl Connection {
             }
             ClientRequest::Status { request } => {
                 let status = NodeStatus { node: NodeId(self.node), cluster: CLUSTER, ..NodeStatus::default() };
-                self.say(&ClientReply::Status { request, status: Box::new(status), condition: None })
+                self.say(&ClientReply::Status { request, status: Box::new(status), condition: Some(Box::default()) })
             }
             ClientRequest::CountRefusals { .. } => Ok(()),
             ClientRequest::Ping => self.say(&ClientReply::Pong),

@@ -44,7 +44,7 @@ const FILES_OF_A_TYPE_MAX: usize = 4;
 const SPREAD_TYPES: &[(&str, &str, usize)] = &[
     ("engine/logic", "State", 10),
     ("engine/logic", "Holder", 6),
-    ("net/client", "AsyncClient", 9),
+    ("net/client", "AsyncClient", 8),
     ("net/client", "AsyncWorker", 6),
 ];
 /// Lines of Rust beyond 120 columns: comments and texts, which rustfmt does not wrap. The count only falls.
