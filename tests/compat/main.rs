@@ -227,7 +227,7 @@ fn checksums(folder: &Path) -> Vec<String> {
             return checksums(&path);
         }
         let sum = ring::digest::digest(&ring::digest::SHA256, &fs::read(&path).unwrap());
-        let sum: String = sum.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let sum = hex::encode(sum);
         vec![format!("{sum}  {}", path.strip_prefix(COMPAT).unwrap().display())]
     });
     lines.collect()
