@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use client::{Client, Image, Inbox, MemorySource, Options, Outcome, Rules, Sender, Worker};
+use client::{Client, Image, Inbox, Options, Outcome, Rules, Sender, Worker};
 
 use crate::ledger::{Ledger, RECEIVE_WAIT};
 use crate::load::{Load, Sent};

@@ -1,10 +1,9 @@
 //! Heliograph's cameras, inboxes and workers. Each begins at its node, and goes where the client then takes it.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
 use anyhow::Result;
-use client::{Client, Fault, Image, Inbox, MemorySource, Options, Rules, Sender, Worker};
+use client::{Client, Fault, Image, Inbox, Options, Rules, Sender, Worker};
 
 use super::tally::Tally;
 use super::turn::{Camera, Endpoint, Turn, WAIT_MAX};
