@@ -16,11 +16,11 @@ pub fn content_of<'a>(
     content_with(!description.details().is_empty(), description, receivers, origin)
 }
 
-/// The other checksum that a first attempt of an image without a path and labels may have left: one with a time or a
-/// type if this attempt has none, and the other way round.
+/// The other checksum that a first attempt of this image may have left: one without details if it has only such as
+/// senders add by themselves, and one with details that identify nothing if it has none.
 pub fn earlier_content_of<'a>(description: &'a Description, receivers: impl Iterator<Item = &'a str>) -> Option<u64> {
     let details = description.details();
-    details.identify_nothing().then(|| content_with(details.is_empty(), description, receivers, None))
+    details.may_be_implied().then(|| content_with(details.is_empty(), description, receivers, None))
 }
 
 /// The id of a result also stands for its input.
