@@ -328,9 +328,10 @@ impl Details {
         }
     }
 
-    /// Whether `identify` appends nothing: there is neither a path nor a label.
-    pub fn identify_nothing(&self) -> bool {
-        self.path().is_none() && self.labels().next().is_none()
+    /// Whether a sender may have added all of this unasked. Then its first attempt may have been made without any
+    /// details. The state of a cluster of 0.1.0 has only such attempts.
+    pub fn may_be_implied(&self) -> bool {
+        self.labels().next().is_none()
     }
 
     /// As keys and texts, the form in which a sealed image holds them.
