@@ -1,6 +1,6 @@
 //! Clusters of mixed versions: which program a node runs at each start, and an operator who finishes the upgrade.
 //!
-//! A node of 0.6.0 is today's logic with `Version::BASE`. The logs of older releases are replayed by `tests/logs.rs`.
+//! A node of 0.6.0 is today's logic with `Version::BASE`. The logs of older releases are replayed by `tests/sim/tests/logs.rs`.
 
 use logic::group::membership::identity::Identity;
 use proto::client::ClientRequest;

@@ -1,5 +1,5 @@
 //! Logs that clusters of each protocol version have written give the states that release 0.6.0 computed from them.
-//! `logs/README.md` says how they were recorded.
+//! `tests/sim/logs/README.md` says how they were recorded.
 
 use std::fs::File;
 use std::io::Read;
