@@ -308,7 +308,7 @@ fn refusal_words(refusal: Refusal) -> (&'static str, &'static str) {
         Refusal::AlreadyFinished => ("the image is already finished", "nothing is left to do"),
         Refusal::VersionUnsupported => (
             "no common protocol version",
-            "if it is older than 0.6.0, upgrade that cluster: stop all its nodes, and start them with this program",
+            "upgrade that node. If its whole cluster is older than 0.6.0, stop all its nodes, and start them with this program",
         ),
         Refusal::NotHome => ("another node serves this receiver now", "try again in a moment"),
         Refusal::NameInvalid => ("invalid name", "use letters, digits, '.', '_' and '-'"),

@@ -574,8 +574,8 @@ impl Line {
         }
     }
 
-    /// A node refused the handshake. If no node has answered yet, a wrong version is the user's mistake and ends the
-    /// session; later such a node is only skipped.
+    /// A node refused the handshake. A wrong version ends the session only if no node has ever answered, and no other
+    /// is left to try: one member may have missed an upgrade.
     fn on_wrong_node(&mut self, now_us: u64, address: String, refusal: Refusal, text: String) -> LineEvent {
         self.troubles.note(Trouble { address: address.clone(), refusal: Some(refusal), text: text.clone() });
         self.fall(now_us);
@@ -585,7 +585,8 @@ impl Line {
                 self.on_failed(address)
             }
             Refusal::VersionUnsupported if !self.answered => {
-                LineEvent::Fatal(SessionFailure::VersionUnsupported { address, text })
+                self.refusers.note(&address, refusal, text);
+                self.on_failed(address)
             }
             _ => {
                 self.failed.remove(&address);

@@ -287,5 +287,5 @@ fn relay_waits_until_the_other_cluster_has_enabled_the_base_version() {
 #[test]
 fn link_to_an_older_cluster_names_the_remedy() {
     let said = after_dialing("refuse VersionUnsupported\n why");
-    assert!(said.ends_with("upgrade that cluster: stop all its nodes, and start them with this program\n"), "{said}");
+    assert!(said.ends_with("older than 0.6.0, stop all its nodes, and start them with this program\n"), "{said}");
 }

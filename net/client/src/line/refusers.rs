@@ -1,4 +1,4 @@
-//! The addresses that have refused a client's cluster or key, and whether that is final.
+//! The addresses that have refused a client's cluster, key or version, and whether that is final.
 //!
 //! A machine that comes back empty may form a cluster of its own. If the real nodes are down at that moment, it gives
 //! the only answer. So a cluster counts as rebuilt only if every address that the user gave answers for another one.
@@ -11,9 +11,11 @@ use proto::reasons::Reason;
 
 use crate::session::SessionFailure;
 
-/// Whether another cluster may have refused a handshake like this. A node checks the key before the cluster's id.
+/// Whether another cluster may have refused a handshake like this. A node checks the version and the key before the
+/// cluster's id.
 pub(crate) fn may_be_foreign(refusal: Refusal, text: &str) -> bool {
-    refusal == Refusal::WrongCluster || refusal == Refusal::NotPermitted && !Reason::KeyRevoked.is_in(text)
+    matches!(refusal, Refusal::WrongCluster | Refusal::VersionUnsupported)
+        || refusal == Refusal::NotPermitted && !Reason::KeyRevoked.is_in(text)
 }
 
 /// The last answer of each such address.
@@ -42,14 +44,15 @@ impl Refusers {
 
     /// It is `WrongCluster` only if all say so: a node that refuses the key may belong to the right cluster.
     pub(super) fn failure(&self) -> Option<SessionFailure> {
-        let (address, (refusal, text)) = self
-            .0
-            .iter()
-            .min_by_key(|(_, (refusal, text))| (*refusal == Refusal::WrongCluster, may_be_foreign(*refusal, text)))?;
+        let rank = |(refusal, text): &(Refusal, String)| {
+            (*refusal == Refusal::VersionUnsupported, *refusal == Refusal::WrongCluster, may_be_foreign(*refusal, text))
+        };
+        let (address, (refusal, text)) = self.0.iter().min_by_key(|(_, answer)| rank(answer))?;
         let address = address.clone();
         let text = text.clone();
         Some(match *refusal {
             Refusal::WrongCluster => SessionFailure::WrongCluster { address, text },
+            Refusal::VersionUnsupported => SessionFailure::VersionUnsupported { address, text },
             refusal => SessionFailure::Refused { address, refusal, text },
         })
     }

@@ -789,6 +789,19 @@ fn session_is_asked_for_again_until_it_opens() {
 }
 
 #[test]
+fn node_of_an_older_release_is_skipped_until_no_other_is_left() {
+    let script = || Script::new(options(&["a", "b"], Routing::Any));
+    check(script(), "0 start\n 1 refuse VersionUnsupported", "connect a for any\n connect b for any");
+    check(
+        script(),
+        "0 start\n 1 refuse VersionUnsupported\n 2 refuse VersionUnsupported",
+        "connect a for any
+         connect b for any
+         ! failed VersionUnsupported",
+    );
+}
+
+#[test]
 fn wrong_cluster_is_an_error_when_no_other_node_is_left() {
     check(
         Script::new(options(&["a", "b"], Routing::Any)),
