@@ -182,6 +182,7 @@ fn judge(hello: &PeerHello, me: Address, (ours, enabled): (ClusterId, Version), 
     let refused = |refusal, text: String| PeerWelcome::Refused { refusal, text };
     let version = hello.version_max.min(PROTOCOL_VERSION_MAX);
     if let Some(text) = mismatch(hello.version_min..=hello.version_max, &hello.source.node.to_string()) {
+        let text = format!("{text}. A cluster before 0.6.0 is upgraded with all nodes stopped: see docs/upgrading.md");
         return refused(Refusal::VersionUnsupported, text);
     }
     if hello.target != me {

@@ -424,7 +424,9 @@ impl Inner {
     fn on_failed_at(&self, node: NodeId, address: &str, error: &DialError) {
         let mut addresses = self.addresses.borrow_mut();
         let Some(known) = addresses.get_mut(&node) else { return };
-        if known.on_failed(address, Instant::now()) && self.identity.get().source.core == CoreId(0) {
+        // Such a node has answered, and its refusal is reported by itself.
+        let is_outdated = matches!(error, DialError::Refused { refusal: Refusal::VersionUnsupported, .. });
+        if known.on_failed(address, Instant::now()) && !is_outdated && self.identity.get().source.core == CoreId(0) {
             tracing::warn!(
                 %error,
                 "{node} cannot be reached at {}. If it runs, that address is the cause: correct advertise_peer or members on \

@@ -124,7 +124,7 @@ impl View {
             None if self.enabled >= Version::BASE => None,
             None if !self.ring.members().is_empty() => Some(
                 "the cluster is being formed or upgraded; try again. After a release before 0.6.0, it serves once a \
-                 majority of its nodes run this program, and none runs the old one",
+                 majority of its nodes run this program: upgrade the others",
             ),
             // A member that has lost its state.
             None if self.incarnation > Incarnation(0) => {

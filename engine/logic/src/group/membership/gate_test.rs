@@ -91,6 +91,13 @@ fn node_that_has_just_started_blames_nobody() {
 }
 
 #[test]
+fn member_that_missed_the_base_is_shown_with_the_version_that_it_ran() {
+    let enable = RecordBody::Enable { version: Version::BASE, is_new: false };
+    let state = state_after(&[report(3, 12, 12), enable, ring(3, 1, false)]);
+    assert_eq!(state.versions()[2], (NodeId(3), Version(12)));
+}
+
+#[test]
 fn snapshot_keeps_the_versions() {
     let mut state = state_after(&[RecordBody::Enable { version: Version(8), is_new: false }, report(3, 8, 9)]);
     let mut rebuild = Rebuild::new(state.applied());

@@ -32,6 +32,12 @@ impl Versions {
         self.reports.iter().map(|(&node, &reported)| (node, reported)).collect()
     }
 
+    /// The version of a member that has been down since it ran a program below the base, which was enabled without it.
+    pub fn outdated(&self, member: &Member) -> Option<Version> {
+        let runs = self.reports.get(&member.node)?.span.runs;
+        (!member.up && runs < Version::BASE && self.enabled >= Version::BASE).then_some(runs)
+    }
+
     pub(super) fn span_of(&self, member: &Member, log_ms: u64, interval_ms: u64) -> Span {
         let floor = self.floor_of(member.node);
         let is_recent = |reported: &&Reported| {

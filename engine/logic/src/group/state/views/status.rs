@@ -11,6 +11,7 @@ use proto::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex, NodeId};
 use proto::inboxes::{InboxStatus, WaitingImage};
 use proto::limits::INBOXES_MAX;
 use proto::links::OUTBOXES;
+use proto::ring::Member;
 use proto::routes::RoutePage;
 use proto::slips::Slip;
 use proto::timelines::{Witness, digest_of};
@@ -52,7 +53,11 @@ impl State {
 
     /// The version that each member runs, or ran last.
     pub fn versions(&self) -> Vec<(NodeId, Version)> {
-        self.members().all().map(|member| (member.node, self.cluster.span_of(member, self.log_time_ms).runs)).collect()
+        let version_of = |member: &Member| {
+            let outdated = self.cluster.versions().outdated(member);
+            outdated.unwrap_or_else(|| self.cluster.span_of(member, self.log_time_ms).runs)
+        };
+        self.members().all().map(|member| (member.node, version_of(member))).collect()
     }
 
     /// Routes from a name on, as a key may see them.
