@@ -5,6 +5,7 @@
 
 #![allow(unused_qualifications)] // In what `utoipa::path` makes of a struct of parameters.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Instant;
 
@@ -13,6 +14,7 @@ use axum::http::{Method, StatusCode, Uri, header};
 use client::health::is_fit;
 use client::{ClientError, NodeReport, Options};
 use proto::client::NodeStatus;
+use proto::condition::Condition;
 use proto::error::Refusal;
 use proto::ids::ClusterId;
 use serde::Deserialize;
@@ -35,6 +37,7 @@ pub struct Readiness {
     voters: Option<Mutex<Vec<String>>>, // of a gateway without a node: whom it may ask beside those of `options`
     known: watch::Sender<Known>,
     cluster: OnceLock<ClusterId>, // a running node never changes it
+    has_caught_up: AtomicBool,
 }
 
 /// The cluster to which a gateway passes requests.
@@ -54,10 +57,12 @@ struct Known {
     is_asking: bool,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Verdict {
     #[default]
     Leaderless,
+    /// It has not caught up since it started, so it may not know keys, names and sessions.
+    Starting,
     /// It accepts images, but clients do better elsewhere.
     Unfit,
     Ready,
@@ -66,7 +71,7 @@ enum Verdict {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct Demand {
-    /// Also answer 503 while the node is catching up, is marked as down or slow, or loses large packets. That would
+    /// Also answer 503 while the node is catching up again, is marked as down or slow, or loses large packets. That would
     /// hold up a rolling update.
     #[serde(default)]
     #[param(required = false)]
@@ -116,6 +121,7 @@ async fn is_ready(
 ) -> Result<&'static str, Problem> {
     let text = match readiness.get().await {
         Verdict::Leaderless => "this node knows no leader, or does not answer; see `helio status`",
+        Verdict::Starting => "this node is catching up after its start; see `helio status`",
         Verdict::Unfit if demand.strict => {
             "this node is catching up, down, slow, or losing packets; see `helio status`"
         }
@@ -130,7 +136,8 @@ impl Readiness {
         let voters = (!has_node).then(Mutex::default);
         let cluster =
             if options.cluster == ClusterId::UNKNOWN { OnceLock::new() } else { OnceLock::from(options.cluster) };
-        Arc::new(Readiness { options, report, voters, known: watch::Sender::default(), cluster })
+        let has_caught_up = AtomicBool::new(false);
+        Arc::new(Readiness { options, report, voters, known: watch::Sender::default(), cluster, has_caught_up })
     }
 
     /// The id that the options name, or that the node beside this gateway has told.
@@ -191,8 +198,7 @@ impl Readiness {
                 Ok(NodeReport { status, condition, .. }) if status.leader.0 > 0 => {
                     self.learn(&status);
                     // A gateway without a node uses any of them.
-                    let is_ready = self.voters.is_some() || is_fit(&status, &condition);
-                    return if is_ready { Verdict::Ready } else { Verdict::Unfit };
+                    return if self.voters.is_some() { Verdict::Ready } else { self.judge(&status, &condition) };
                 }
                 Err(ClientError::Refused { refusal: Refusal::NotPermitted, .. }) => is_refused = true,
                 Ok(_) | Err(_) => {}
@@ -205,6 +211,20 @@ impl Readiness {
             report["majority"] == true && !report["leader"].is_null()
         };
         if has_leader { Verdict::Ready } else { Verdict::Leaderless }
+    }
+
+    /// Judges the node beside this gateway, which knows a leader.
+    fn judge(&self, status: &NodeStatus, condition: &Condition) -> Verdict {
+        if !condition.is_catching_up {
+            self.has_caught_up.store(true, Ordering::Relaxed);
+        }
+        if !self.has_caught_up.load(Ordering::Relaxed) {
+            Verdict::Starting
+        } else if is_fit(status, condition) {
+            Verdict::Ready
+        } else {
+            Verdict::Unfit
+        }
     }
 
     fn addresses(&self) -> Vec<String> {
@@ -222,5 +242,21 @@ impl Readiness {
         let found = status.ring.members().iter().filter(|member| member.voter).take(PROBE_NODES_MAX);
         *voters.lock().unwrap_or_else(PoisonError::into_inner) =
             found.map(|member| member.client_address.clone()).collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_is_ready_only_once_it_has_first_caught_up() {
+        let readiness = Readiness::new(Options::new(["127.0.0.1:1"]), Arc::new(Default::default), true);
+        let verdicts = [true, false, true].map(|is_catching_up| {
+            let mut condition = Condition::default();
+            condition.is_catching_up = is_catching_up;
+            readiness.judge(&NodeStatus::default(), &condition)
+        });
+        assert_eq!(verdicts, [Verdict::Starting, Verdict::Ready, Verdict::Unfit]);
     }
 }
