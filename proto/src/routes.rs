@@ -15,6 +15,7 @@ use crate::links::is_remote;
 use crate::reasons::Reason;
 pub use crate::reasons::TEXT_OF_UNROUTED;
 use crate::spelling::{fits, fits_path, folded, is_same_but_for_case, is_same_value, other_spelling};
+use crate::versions::Version;
 
 /// Routes of a cluster. Every core knows their rules.
 pub const ROUTES_MAX: usize = 256;
@@ -116,9 +117,14 @@ impl Route {
 
     /// Where an image goes. One from another cluster, whose sender is `NAME@LINK`, reaches only inboxes of this one.
     pub fn choose(&self, sender: &str, description: &Description) -> Choice<'_> {
+        self.choose_in(Version::OWN, sender, description)
+    }
+
+    /// The same in a cluster that has `enabled` this version.
+    pub fn choose_in(&self, enabled: Version, sender: &str, description: &Description) -> Choice<'_> {
         let is_local = !is_remote(sender);
         let is_reached = |target: &&String| is_local || !is_remote(target);
-        let candidate = Candidate { sender, description, path: OnceCell::new() };
+        let candidate = Candidate { sender, description, enabled, path: OnceCell::new() };
         let fit_of = |(position, rule): (usize, &RouteRule)| {
             let fit = rule.fit(&candidate)?;
             rule.to.iter().any(|target| is_reached(&target)).then_some((position, fit))
@@ -163,9 +169,9 @@ impl Route {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fit {
     Exact,
-    /// It has the other spelling of a truth value. That is a match.
+    /// A label has the other spelling of a truth value, or another letter case. That is a match.
     OtherSpelling,
-    /// It differs only by letter case. That is no match.
+    /// A name differs only by letter case, or before `Version::CASELESS_ROUTES` a label. That is no match.
     OtherCase,
 }
 
@@ -173,6 +179,7 @@ enum Fit {
 struct Candidate<'a> {
     sender: &'a str,
     description: &'a Description,
+    enabled: Version,
     path: OnceCell<Cow<'a, str>>, // folded
 }
 
@@ -182,11 +189,12 @@ impl Candidate<'_> {
         let own = details.label(key);
         let is_near =
             |(own_key, own): (&str, &str)| own_key.eq_ignore_ascii_case(key) && is_same_but_for_case(own, value);
+        let other_case = if self.enabled >= Version::CASELESS_ROUTES { Fit::OtherSpelling } else { Fit::OtherCase };
         match own {
             Some(own) if is_same_value(own, value) => Some(Fit::Exact),
             Some(own) if other_spelling(own) == Some(value) => Some(Fit::OtherSpelling),
-            Some(own) => is_same_but_for_case(own, value).then_some(Fit::OtherCase),
-            None => details.labels().any(is_near).then_some(Fit::OtherCase),
+            Some(own) => is_same_but_for_case(own, value).then_some(other_case),
+            None => details.labels().any(is_near).then_some(other_case),
         }
     }
 
@@ -214,7 +222,10 @@ impl RouteRule {
     /// Whether this rule, which an image fits exactly, asks for a label that the other one spells differently. Then the
     /// route tells the two spellings apart.
     fn outspells(&self, other: &RouteRule) -> bool {
-        other.labels.labels().any(|(key, value)| self.labels.label(key).is_some_and(|own| !is_same_value(own, value)))
+        other.labels.labels().any(|(key, value)| match self.labels.label(key) {
+            Some(own) => !is_same_value(own, value),
+            None => self.labels.labels().any(|(own_key, _)| own_key.eq_ignore_ascii_case(key)),
+        })
     }
 
     fn admits_file(&self, image: &Candidate<'_>) -> bool {

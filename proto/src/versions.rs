@@ -15,6 +15,8 @@ impl Version {
     pub const FIRST: Version = Version(7);
     /// Release 0.6.0: the oldest program that this one talks to. A cluster enables it before it serves.
     pub const BASE: Version = Version(PROTOCOL_VERSION_MIN);
+    /// Routes ignore the letter case of labels.
+    pub const CASELESS_ROUTES: Version = Version(14);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -24,13 +24,26 @@ def composed(text):
     return unicodedata.normalize("NFC", text)
 
 
+def same_value(one, other):
+    return composed(one).removesuffix(".0") == composed(other).removesuffix(".0")
+
+
 def matches(rule, image):
     pattern, wanted = rule
     path, value = image
     expression = ".*".join(map(re.escape, composed(pattern).casefold().split("*")))
     names = [path] if "/" in pattern else [path, path.rpartition("/")[2]]
-    is_same = wanted is None or composed(wanted).removesuffix(".0") == composed(value).removesuffix(".0")
+    is_same = wanted is None or same_value(wanted, value)
     return is_same and any(re.fullmatch(expression, composed(name).casefold()) for name in names)
+
+
+def follows(rule, rules, image):
+    """A route ignores the case of a value, unless one of its rules matches that spelling."""
+    path, value = image
+    if rule[1] is None or same_value(rule[1], value):
+        return matches(rule, image)
+    has_own_rule = any(other[1] is not None and matches(other, image) for other in rules)
+    return not has_own_rule and matches((rule[0], rule[1].lower()), (path, value.lower()))
 
 
 def flags_of(rule):
@@ -71,12 +84,14 @@ def rules_searches_and_erasing_agree(stage):
         cluster.run("route", "add", route, *flags_of(rule), "--to", target)
     cluster.run("replay", everything, "--before-route", route, "--to", ",".join(targets))
 
-    for rule, target in zip(rules, targets):
-        expected = [number for number, image in enumerate(images) if matches(rule, image)]
-        equal((rule, places(target), places(everything, *flags_of(rule))), (rule, expected, expected))
+    for position, (rule, target) in enumerate(zip(rules, targets)):
+        present = rules[:late] if position < late else rules
+        routed = [number for number, image in enumerate(images) if follows(rule, present, image)]
+        found = [number for number, image in enumerate(images) if matches(rule, image)]
+        equal((rule, places(target), places(everything, *flags_of(rule))), (rule, routed, found))
     for path, value in images:
         told = json.loads(cluster.run("route", "test", route, path, f"--label=v={value}", "--json"))["to"]
-        equal((path, told), (path, [everything, *(target for rule, target in zip(rules, targets) if matches(rule, (path, value)))]))
+        equal((path, told), (path, [everything, *(target for rule, target in zip(rules, targets) if follows(rule, rules, (path, value)))]))
 
     # Erasing minds the case.
     cluster.run("inbox", everything, "--out", stage.folder / "received")

@@ -279,10 +279,22 @@ fn truth_values_match_in_both_spellings_but_are_erased_apart() {
 }
 
 #[test]
-fn status_names_a_rule_that_misses_by_letter_case_until_it_is_mended() {
+fn part_marked_in_capitals_follows_the_rule_for_its_verdict() {
     let site = Site::new();
-    site.helio("route add line --label verdict=FAIL --to review").ok();
-    let send = "send a.jpg --to line --label verdict=fail";
+    site.helio("route add line --label verdict=fail --to review").ok();
+    site.helio("route add line --default --to archive").ok();
+    site.helio("send a.jpg --to line --label verdict=FAIL").ok();
+    site.helio("send b.png --to line --label Verdict=Fail").ok();
+    assert_eq!(site.finds("review"), ["a.jpg", "b.png"]);
+    assert!(site.finds("archive").is_empty());
+    assert_eq!(site.json("status")["case_misses"], json!([]));
+}
+
+#[test]
+fn status_names_a_rule_that_misses_a_sender_by_letter_case_until_it_is_mended() {
+    let site = Site::new();
+    site.helio("route add line --from CAMERA --to review").ok();
+    let send = "send a.jpg --to line --from camera";
     assert!(site.helio(send).stderr.contains("rule 1 differs only by letter case"));
     site.helio("route add line --default --to archive").ok();
     site.helio(send).ok();
@@ -290,7 +302,7 @@ fn status_names_a_rule_that_misses_by_letter_case_until_it_is_mended() {
     site.hears("status", "has missed 1 image only by letter case");
     assert_eq!(site.json("status")["case_misses"], json!([{ "route": "line", "rule": 1, "images": 1 }]));
     assert_eq!(site.json("route list line")["rules"][0]["case_misses"], 1);
-    site.helio("route add line --label verdict=fail --to review").ok();
+    site.helio("route add line --from camera --to review").ok();
     site.helio("replay archive --before-route line --to review").ok();
     site.helio(send).ok();
     assert_eq!(site.finds("review"), ["a.jpg", "a.jpg"]);

@@ -211,9 +211,9 @@ def lost_nodes(plant: Plant) -> None:
 
 def neglected_inboxes(plant: Plant) -> None:
     add_review(plant)
-    plant.helio("route add line --label verdict=fail --to review")
+    plant.helio("route add line --from CAMERA --to review")
     for _ in range(10):
-        assert plant.post("line&label=verdict=FAIL") == 201
+        assert plant.post("line") == 201
     lasts(plant, "InboxStuck NobodyReceives SenderSilent", lambda scrape: scrape.sum("route_case_misses", 'rule="2"') == 10)
     plant.helio("send a.jpg a.jpg --to review")
     reject(plant, 1)

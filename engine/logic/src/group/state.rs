@@ -138,6 +138,10 @@ impl State {
                 if self.cluster.enable(*version, *is_new) {
                     self.history.set_default_ms(if *is_new { DEFAULT_RETAIN_MS } else { 0 });
                 }
+                // The rules change their meaning, so a choice that is under way must be made again.
+                if enabled < Version::CASELESS_ROUTES && *version >= Version::CASELESS_ROUTES {
+                    self.routes.revise(index);
+                }
                 Outcome::Changed
             }
             RecordBody::Timeline { id, directory } => {

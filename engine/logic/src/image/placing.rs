@@ -159,7 +159,7 @@ fn inboxes_of(cx: &Context<'_>, begin: &Begin) -> Option<Vec<String>> {
         return None;
     }
     let all = begin.receivers.iter().flat_map(|name| match routes.get(name) {
-        Some(route) => route.choose(&begin.sender, &begin.description).targets,
+        Some(route) => route.choose_in(cx.view.enabled, &begin.sender, &begin.description).targets,
         None => vec![name.as_str()],
     });
     let inboxes: Vec<String> = all.take(RECEIVERS_MAX).map(str::to_owned).collect();

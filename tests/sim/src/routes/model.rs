@@ -15,6 +15,7 @@ use proto::ids::{ImageId, InboxId, LogIndex, SessionId};
 use proto::links::is_outbox;
 use proto::record::{Ready, RecordBody};
 use proto::routes::{Route, RouteChange, RouteRule};
+use proto::versions::Version;
 
 /// See the top of this file.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +27,7 @@ pub(crate) struct RouteModel {
     pub accepted: BTreeMap<ImageId, (LogIndex, Vec<String>)>,
     /// Records that a change has overtaken.
     pub outdated: u64,
+    ignores_case: bool,
     present: BTreeMap<String, Counts>,
     senders: BTreeMap<SessionId, String>,
 }
@@ -46,6 +48,10 @@ impl RouteModel {
         match (record, outcome) {
             (RecordBody::OpenSession { sender, .. }, Outcome::SessionOpened(session, ..)) => {
                 self.senders.insert(*session, sender.clone());
+            }
+            (RecordBody::Enable { version, .. }, _) if *version >= Version::CASELESS_ROUTES && !self.ignores_case => {
+                self.ignores_case = true;
+                self.revision = state.applied();
             }
             (RecordBody::ChangeRoute(change), _) => self.note_change(change, outcome, state),
             (RecordBody::Ready(ready), _) if self.is_outdated(ready, state) => {
@@ -87,8 +93,10 @@ impl RouteModel {
         let mut routes = self.revisions.values().filter(|route| begin.receivers.contains(&route.name)).peekable();
         if answer == Err(Refusal::BadRequest) && routes.peek().is_some() {
             let refuses = |route| {
-                let (_, targets) = choose(route, &begin.sender, &begin.description);
-                targets.is_empty() || begin.input.as_ref().is_some_and(|input| targets.contains(&*input.name))
+                [false, self.ignores_case].into_iter().any(|ignores_case| {
+                    let (_, targets) = choose(route, &begin.sender, &begin.description, ignores_case);
+                    targets.is_empty() || begin.input.as_ref().is_some_and(|input| targets.contains(&*input.name))
+                })
             };
             assert!(routes.any(refuses), "no revision of a route refuses {begin:?}");
         }
@@ -139,11 +147,13 @@ impl RouteModel {
                 due.insert(name.as_str());
                 continue;
             };
-            let (numbers, targets) = choose(&self.revisions[&counts.revision], &sender, &ready.description);
+            let (numbers, targets) =
+                choose(&self.revisions[&counts.revision], &sender, &ready.description, self.ignores_case);
             assert!(!targets.is_empty(), "{name} accepts an image that matches nothing: {ready:?}");
             assert!(pool.is_none_or(|pool| !targets.contains(pool)), "a result returns to its pool: {ready:?}");
             for rule in &self.revisions[&counts.revision].rules {
-                let is_miss = is_shouted(rule, &ready.description)
+                let is_miss = !self.ignores_case
+                    && is_shouted(rule, &ready.description)
                     && admits_but_for_labels(rule, &sender, &ready.description)
                     && reached(&rule.to, &sender).any(|target| !targets.contains(target));
                 if is_miss {
@@ -205,7 +215,12 @@ fn is_valid(route: &Route, state: &State) -> bool {
 }
 
 /// The numbers of the rules that match, and the targets.
-fn choose<'a>(route: &'a Route, sender: &str, description: &Description) -> (Vec<u32>, BTreeSet<&'a str>) {
+fn choose<'a>(
+    route: &'a Route,
+    sender: &str,
+    description: &Description,
+    ignores_case: bool,
+) -> (Vec<u32>, BTreeSet<&'a str>) {
     let possible = route
         .rules
         .iter()
@@ -215,6 +230,7 @@ fn choose<'a>(route: &'a Route, sender: &str, description: &Description) -> (Vec
     let matching = possible.filter(|rule| match (rule.labels.label("verdict"), own.as_deref()) {
         (None, _) => true,
         (Some("true"), Some("True")) | (Some("True"), Some("true")) => !has_exact,
+        (Some("true" | "True"), Some("TRUE")) => ignores_case && !has_exact,
         (wanted, own) => wanted == own,
     });
     let numbers: Vec<u32> = matching.clone().map(|rule| rule.number).collect();

@@ -78,7 +78,7 @@ pub fn run(arguments: &TestArguments) -> Result<(), Failure> {
     let description = arguments.description()?;
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
     let route = list::readable(&mut client, name)?.route;
-    let choice = route.choose(&arguments.from, &description);
+    let choice = route.choose_in(client.status()?.enabled, &arguments.from, &description);
     let rules = choice.rules.iter().map(|position| &route.rules[*position]);
     let is_refused = choice.targets.is_empty();
     let is_default = choice.rules.is_empty() && !is_refused;

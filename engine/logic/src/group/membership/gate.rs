@@ -100,6 +100,14 @@ impl Gate {
         if exceeds_provisional_limits(state, request) {
             return Some((Refusal::Busy, "the cluster is still choosing its default limits; try again".to_owned()));
         }
+        // A script makes its first route a moment after a new cluster has formed. Its rules would briefly mind case.
+        if matches!(request, LeaderRequest::ChangeRoute(_))
+            && state.routes().rules().is_empty()
+            && let Some(busy @ (Refusal::Busy, _)) =
+                self.refusal(state, Version::CASELESS_ROUTES.min(self.own.runs), now)
+        {
+            return Some(busy);
+        }
         // The leader judges these. One of 0.6.0 needs reports and returns to get there.
         if request.needs() <= Version::BASE {
             return None;

@@ -3,6 +3,7 @@ use proto::ids::{ClusterId, Incarnation, LogIndex, NodeId};
 use proto::peer::LeaderRequest;
 use proto::record::{Record, RecordBody};
 use proto::ring::Member;
+use proto::routes::RouteChange;
 use proto::versions::{Report, Span, Version};
 
 use super::Gate;
@@ -61,6 +62,19 @@ fn requests_pass_before_the_base_is_enabled() {
     let gate = Gate::new(Span { floor: Version::BASE, runs: Version::OWN });
     let request = LeaderRequest::Probe { payload: Vec::new() };
     assert_eq!(gate.refusal_of(&state_after(&[]), &request, Now { mono_us: 0, wall_ms: 0 }), None);
+}
+
+#[test]
+fn first_route_waits_only_for_a_version_that_is_about_to_be_enabled() {
+    let gate = Gate { led_since_us: Some(0), ..Gate::new(Span { floor: Version::BASE, runs: Version::OWN }) };
+    let request =
+        LeaderRequest::ChangeRoute(RouteChange { route: Default::default(), revision: LogIndex(0), is_removed: false });
+    let waits = |third: u16, enabled: u16| {
+        let enable = RecordBody::Enable { version: Version(enabled), is_new: true };
+        let state = state_after(&[enable, report(1, 13, 14), report(2, 13, 14), report(3, 13, third)]);
+        gate.refusal_of(&state, &request, Now { mono_us: 60_000_000, wall_ms: 0 }).is_some()
+    };
+    assert_eq!([waits(14, 13), waits(13, 13), waits(14, 14)], [true, false, false]);
 }
 
 #[test]

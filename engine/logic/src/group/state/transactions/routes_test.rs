@@ -7,6 +7,7 @@ use proto::pools::PoolPlace;
 use proto::routes::{
     ROUTE_SENDERS_MAX, ROUTES_MAX, RULES_MAX, Route, RouteChange, RouteRule, RouteStatus, is_unrouted,
 };
+use proto::versions::Version;
 
 use super::*;
 use crate::group::state::{Rebuild, Standing, content_of};
@@ -398,22 +399,34 @@ fn rule_needs_all_its_labels_and_conditions() {
 
 /// The rules lead to `a` and `b`. Expects the targets, and the positions of the rules that miss by case.
 #[track_caller]
-fn check_spelling(rules: &[&str], own: &str, expected: &str) {
+fn check_spelling(enabled: Version, rules: &[&str], own: &str, expected: &str) {
     let mut route = route("line", &[("", "a"), ("", "b")][..rules.len()], "rest");
     route.rules.iter_mut().zip(rules).for_each(|(rule, text)| rule.labels = label(text));
-    let choice = route.choose("camera", &Description::new("a.png", label(own)).unwrap());
+    let choice = route.choose_in(enabled, "camera", &Description::new("a.png", label(own)).unwrap());
     assert_eq!(format!("{} {:?}", choice.targets.join(" "), choice.case_misses), expected);
 }
 
 #[test]
-fn rules_take_both_spellings_of_a_truth_value_and_nothing_more() {
-    check_spelling(&["defect=True"], "defect=true", "a []");
-    check_spelling(&["defect=false"], "defect=False", "a []");
-    check_spelling(&["defect=True", "defect=true"], "defect=true", "b []");
-    check_spelling(&["defect=True", "defect=True"], "defect=true", "a b []");
-    check_spelling(&["defect=True", "defect=1"], "defect=TRUE", "rest [0]");
-    check_spelling(&["Teil=GRÜN"], "teil=grün", "rest [0]");
-    check_spelling(&["verdict=FAIL", "verdict=fail"], "verdict=fail", "b []");
+fn rules_take_both_spellings_of_a_truth_value_in_every_version() {
+    check_spelling(Version::BASE, &["defect=True"], "defect=true", "a []");
+    check_spelling(Version::BASE, &["defect=false"], "defect=False", "a []");
+    check_spelling(Version::BASE, &["defect=True", "defect=true"], "defect=true", "b []");
+    check_spelling(Version::BASE, &["defect=True", "defect=True"], "defect=true", "a b []");
+    check_spelling(Version::BASE, &["defect=True", "defect=1"], "defect=TRUE", "rest [0]");
+    check_spelling(Version::BASE, &["Teil=GRÜN"], "teil=grün", "rest [0]");
+    check_spelling(Version::BASE, &["verdict=FAIL", "verdict=fail"], "verdict=fail", "b []");
+}
+
+#[test]
+fn rules_ignore_the_case_of_labels_unless_each_spelling_has_one() {
+    let new = Version::CASELESS_ROUTES;
+    check_spelling(new, &["verdict=fail"], "verdict=FAIL", "a []");
+    check_spelling(new, &["Teil=GRÜN"], "teil=grün", "a []");
+    check_spelling(new, &["verdict=fail"], "verdict=failed", "rest []");
+    check_spelling(new, &["verdict=FAIL", "verdict=fail"], "verdict=fail", "b []");
+    check_spelling(new, &["Verdict=fail", "verdict=fail"], "verdict=fail", "b []");
+    check_spelling(new, &["verdict=FAIL", "verdict=fail"], "verdict=Fail", "a b []");
+    check_spelling(new, &["defect=True", "defect=true"], "defect=true", "b []");
 }
 
 #[test]

@@ -201,7 +201,7 @@ impl State {
         for (position, name) in intent.receivers.iter().enumerate() {
             let mut targets = vec![name.as_str()];
             if let Some(route) = routes.get(name) {
-                let choice = route.choose(&sender, &intent.description);
+                let choice = route.choose_in(self.enabled(), &sender, &intent.description);
                 if choice.targets.is_empty() {
                     return refused(text_of_unmatched(route, &sender, &choice.case_misses));
                 }

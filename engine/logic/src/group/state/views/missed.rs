@@ -45,7 +45,9 @@ pub(super) fn is_missed(
         state.images.get(image.described).map_or_else(|| (record, image.clone()), |first| (image.described, first));
     let sender = state.links.shown_sender(&first.1.sender);
     let description = shown_description(state, first.0, &first.1, stored);
-    if !route.choose(&sender, &description).targets.contains(&target) || is_result_of(state, &first.1, inbox) {
+    if !route.choose_in(state.enabled(), &sender, &description).targets.contains(&target)
+        || is_result_of(state, &first.1, inbox)
+    {
         return false;
     }
     let stands_in = |(at, other): &(LogIndex, Image)| {
