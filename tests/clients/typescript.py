@@ -19,6 +19,11 @@ def test_typescript_sends_many_pictures_under_one_key(ground):
     assert b"".join(image.read() for image in ground.helio.waiting(ground.name)) == b"abcde"
 
 
+def test_typescript_serializes_no_token(ground):
+    texts = User(ground, "serialized", token=ground.site.admin_token).result()
+    assert all(ground.name in text and ground.site.admin_token not in text for text in texts), texts
+
+
 def test_typescript_ends_what_hangs(ground):
     User(ground, "work_hung", name=ground.pool(), to=ground.name).result()
 

@@ -11,6 +11,8 @@ import { appendFile, open, readFile, utimes, writeFile } from "node:fs/promises"
 import process from "node:process";
 import { Readable, Writable } from "node:stream";
 import { setTimeout } from "node:timers/promises";
+import { inspect } from "node:util";
+import { serialize } from "node:v8";
 import { Heliograph, HeliographError, MissingError, Output, PassOn, RejectedError, Result, SupersededError } from "heliograph";
 
 const job = JSON.parse(process.argv[2]);
@@ -39,6 +41,14 @@ async function work() {
   };
   await helio.registerPool(job.name, { attempts: 2, retryAfterMs: 10, leaseMs: 1000 });
   return helio.work(job.name, reverse, { resultTo: job.to, from: "camera", forever: false });
+}
+
+/** What caches, task queues and logs make of the module's objects. */
+async function serialized() {
+  const receipt = await sent(Buffer.from("picture"));
+  const error = await helio.waiting("nobody").catch((error) => error);
+  const objects = [helio, receipt, error, await helio.waiting(job.name)];
+  return [JSON.stringify(objects), serialize(objects).toString("latin1"), inspect(objects, { depth: null, showHidden: true })];
 }
 
 async function workSideBySide() {
@@ -446,6 +456,7 @@ const jobs = {
   work_carelessly: () => workWith((image) => image.bytes().catch(() => Buffer.from("placeholder"))),
   acknowledge_readable: acknowledgeReadable,
   send_parts: sendParts,
+  serialized,
   sources,
   many,
   waiting,

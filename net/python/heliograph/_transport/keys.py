@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import hashlib
 import os
 import re
 import ssl
 import time
-from dataclasses import dataclass, field
+from collections import deque
+from dataclasses import dataclass, field, replace
 
 from .._shared.runtime import Runtime
 from .._shared.text_file import decoded
@@ -17,6 +19,8 @@ from .._shared.text_file import decoded
 _FILE_BYTES_MAX = 256 << 10
 #: A key file is read again after this time, and whenever its key is refused.
 _FRESH_SECONDS = 1.0
+#: The latest tokens of this process's clients. A forked process inherits them.
+_TOKENS: deque[str] = deque(maxlen=256)
 
 
 @dataclass(frozen=True)
@@ -29,7 +33,11 @@ class Key:
 
 
 class Keys:
-    """A client's token, or its key file, which may be replaced at any time."""
+    """A client's token, or its key file, which may be replaced at any time.
+
+    A pickle may end up in a cache or a task queue, so it has only the file's path and a digest of the token. The copy looks for
+    the token before its first request. Failing earlier, while it is unpickled, would hang a `multiprocessing.Pool`.
+    """
 
     def __init__(self, token: str | None, path: str | os.PathLike[str] | None) -> None:
         self.key = None if path is None else _read_key(path)
@@ -37,17 +45,52 @@ class Keys:
         self._token = token
         self._path = None if path is None else os.path.abspath(path)
         self._read_at = time.monotonic()
+        self._missing: bytes | None = None  # the digest of the token that a copy has yet to find
+        _remember(self.token)
+
+    def __getstate__(self) -> dict[str, object]:
+        _remember(self.token)
+        key = self.key and replace(self.key, token=None)
+        missing = self._missing or (_digest_of(self.token) if self.token else None)
+        return {**vars(self), "key": key, "_token": None, "_missing": missing}
 
     @property
     def token(self) -> str | None:
         return self._token or (self.key.token if self.key else None)
 
     async def refresh(self, runtime: Runtime, is_refused: bool = False) -> None:
-        if self._path and (is_refused or time.monotonic() - self._read_at >= _FRESH_SECONDS):
+        missing = self._missing
+        if self._path and (is_refused or missing or time.monotonic() - self._read_at >= _FRESH_SECONDS):
             self._read_at = time.monotonic()
             # While the file is missing or half written, the former key stays in use.
             with contextlib.suppress(OSError, ValueError):
                 self.key = await runtime.load_keys(functools.partial(_read_key, self._path))
+        if missing:
+            self._recover(missing)
+            self._missing = None
+
+    def _recover(self, digest: bytes) -> None:
+        """Gives a copy the token of its original, unless the key file has just done so."""
+        if self.is_replaceable and self.token:
+            return
+        token = next((token for token in _TOKENS.copy() if _digest_of(token) == digest), None)
+        if token is None:
+            remedy = f"make {self._path} readable here" if self.is_replaceable else "give the client a `key_file` in place of `token`"
+            raise RuntimeError(f"a pickle has no token: {remedy}, or make a client with the same key in this process, or pass the bytes")
+        if self.is_replaceable and self.key:
+            self.key = replace(self.key, token=token)
+        else:
+            self._token = token
+
+
+def _remember(token: str | None) -> None:
+    if token and token not in _TOKENS.copy():
+        _TOKENS.append(token)
+
+
+def _digest_of(token: str) -> bytes:
+    """A token has 256 random bits, so this does not reveal it."""
+    return hashlib.sha256(f"heliograph pickle {token}".encode()).digest()
 
 
 def _read_key(path: str | os.PathLike[str]) -> Key:

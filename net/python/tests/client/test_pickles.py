@@ -1,9 +1,15 @@
-"""Errors cross to other processes. One that cannot be unpickled would hang a `multiprocessing.Pool`."""
+"""Images and errors cross to other processes, and tokens do not. One that cannot be unpickled would hang a `multiprocessing.Pool`."""
 
+import contextlib
+import multiprocessing
 import pickle
+import shutil
+from functools import partial
+from pathlib import Path
 
 import pytest
-from heliograph import HeliographError, MissingError, RejectedError, Replay, SpoolFullError, SupersededError
+from harness.cluster import token_of
+from heliograph import Heliograph, HeliographError, Image, MissingError, RejectedError, Replay, SpoolFullError, SupersededError
 
 ERRORS = [
     HeliographError(404, "no such receiver"),
@@ -18,3 +24,49 @@ ERRORS = [
 def test_error_is_the_same_after_pickling(error):
     copy = pickle.loads(pickle.dumps(error))
     assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
+
+
+def read_in_new_process(image, initializer=None):
+    with multiprocessing.get_context("spawn").Pool(1, initializer) as pool:
+        return pool.apply_async(Image.read, [image]).get(60)
+
+
+@pytest.mark.parametrize("client", ["blocking"])
+def test_no_pickle_has_a_token(ground):
+    tokens = [token_of(Path(ground.site.key_file)), ground.site.admin_token]
+    pickles = []
+    for helio in ground.helio, ground.admin:
+        receipt = helio.send(b"picture", sender="camera", to=ground.name)
+        with pytest.raises(HeliographError) as refusal:
+            helio.send(b"picture", sender="camera", to="nobody")
+        [image] = helio.waiting(ground.name)
+        used = pickle.loads(pickle.dumps(image))
+        assert used.read() == b"picture"
+        pickles.extend(map(pickle.dumps, [receipt, refusal.value, image, used, list(helio.find(ground.name)), helio.where(receipt)]))
+        with contextlib.suppress(TypeError):
+            pickles.append(pickle.dumps(helio))
+        helio.receive(ground.name, lambda image: pickles.append(pickle.dumps(image)), forever=False)
+        helio.work(ground.pool(b"picture"), lambda images: pickles.append(pickle.dumps(images)), batch=2, forever=False)
+    assert not [token for token in tokens for data in pickles if token.encode() in data or bytes.fromhex(token) in data]
+
+
+@pytest.mark.parametrize("client", ["blocking"])
+def test_pickled_image_is_read_with_the_key_file(ground):
+    data = ground.send()
+    key_file = Path(shutil.copy(ground.site.key_file, ground.folder))
+    [image] = Heliograph(ground.site.addresses, key_file=key_file).waiting(ground.name)
+    assert read_in_new_process(image) == data
+    key_file.unlink()
+    assert pickle.loads(pickle.dumps(image)).read() == data
+    with pytest.raises(RuntimeError, match=f"make {key_file} readable"):
+        read_in_new_process(image)
+
+
+@pytest.mark.parametrize("client", ["blocking"])
+def test_pickled_image_is_read_with_the_token_of_another_client(ground):
+    data = ground.send()
+    [image] = ground.admin.waiting(ground.name)
+    assert read_in_new_process(image, partial(Heliograph, token=ground.site.admin_token)) == data
+    # Its key file has another token, with other rights.
+    with pytest.raises(RuntimeError, match="make a client with the same key"):
+        read_in_new_process(image)
