@@ -37,15 +37,26 @@ export interface Outgoing {
 
 /** What carries out the requests of `fetch` in Node.js. It comes from the package undici. */
 interface Dispatcher {
-  dispatch(options: { origin: string | URL; headers: Record<string, string>; servername?: string }, handler: unknown): boolean;
+  dispatch(options: { origin: string | URL; headers: Record<string, string>; servername?: string }, handler: object): boolean;
 }
 
-/** The dispatcher of `fetch`, if that connects by itself. None if the program has set a proxy, or in another runtime. */
+/**
+ * The dispatcher of `fetch`, if that connects by itself. None if the program has set a proxy, or in another runtime.
+ *
+ * All copies of undici in a process share one global dispatcher for each version of their interface. A handler must go to the one of
+ * its own version: undici 8 refuses those of the `fetch` in Node.js 22 and 24, and leaves a wrapper for them.
+ */
 function directDispatcher(): Dispatcher | undefined {
   new Headers(); // Loads undici.
   const globals = globalThis as unknown as Record<symbol, Dispatcher | undefined>;
-  const dispatcher = globals[Symbol.for("undici.globalDispatcher.2")] ?? globals[Symbol.for("undici.globalDispatcher.1")];
-  return /^_?Agent$/.test(dispatcher?.constructor.name ?? "") ? dispatcher : undefined;
+  const first = globals[Symbol.for("undici.globalDispatcher.1")];
+  const second = globals[Symbol.for("undici.globalDispatcher.2")];
+  const newest = second ?? first;
+  const oldest = first ?? second;
+  if (!newest || !oldest) return undefined;
+  const isDirect = /^_?Agent$/.test(newest.constructor.name) && /^_?(Agent|Dispatcher1Wrapper)$/.test(oldest.constructor.name);
+  if (!isDirect) return undefined;
+  return { dispatch: (options, handler) => ("onRequestStart" in handler ? newest : oldest).dispatch(options, handler) };
 }
 
 /** The IP addresses of a name. None if it is for a proxy to resolve. */
