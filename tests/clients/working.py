@@ -41,6 +41,15 @@ def test_worker_of_any_kind_gives_its_whole_result_or_its_image_stays(ground):
     assert [image.read() for image in ground.helio.waiting(pool)] == [b"bad"] * count
 
 
+def test_batch_without_outcomes_by_image_ends_its_worker(ground):
+    # The pool allows one attempt, so a result proves that none was lost.
+    lengths = [5, 2, 7, 1, 8, 3, 6, 4]
+    pool = ground.pool(*map(bytes, lengths))
+    assert User(ground, "work_by_position", name=pool, to=ground.name).result() == len(lengths)
+    found = sorted((image.bytes, int(image.labels["measured"])) for image in ground.helio.waiting(ground.name))
+    assert found == [(length, length) for length in sorted(lengths)], found
+
+
 def test_worker_warns_of_no_result_and_fails_an_empty_one(ground):
     pool = ground.pool(b"nothing", b"nothing", b"empty")
     warnings = User(ground, "work_warnings", name=pool, to=ground.name).result()

@@ -183,8 +183,7 @@ def result_belongs_to_its_image_whatever_happens_to_the_list(stage):
         worker = stage.start(batch=4, batch_wait_ms=500, taking=way)
         stage.done(*tags)
         worker.stop()
-        if way == "keyed" or way.endswith("shift") and stage.kind != "typescript":
-            equal([stage.attempts(tag) for tag in tags], [[1]] * 4)
+        equal([stage.attempts(tag) for tag in tags], [[1]] * 4)
     for image in stage.cluster.images(stage.receiver):
         equal(stage.cluster.request("GET", f"inboxes/{stage.receiver}/{image['place']}").decode(), f"seen {image['name']}")
 

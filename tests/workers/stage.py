@@ -18,8 +18,8 @@ The environment has ROLE (work or receive), INBOX, RESULTS, JOBS, WORKER (its na
 timeout of ordinary calls), PREFETCH, SEAL_KEY and REVEAL. SIGTERM makes the program stop its workers.
 
 With BATCH, and perhaps BATCH_WAIT_MS, the handler takes batches. It appends a line of their tags to $BATCHES, and all their lines to
-$CALLS, before it takes any steps. The errors of fail, ramble and reject are elements of its list. The step "short" leaves one out.
-With TAKING, it takes its list apart: shift (from the front), pop, sort, or keyed (from the back, and returns outcomes by image).
+$CALLS, before it takes any steps. The errors of fail, ramble and reject are among its outcomes. The step "short" leaves one out.
+With TAKING, it takes its list apart: shift (from the front), pop, sort, or keyed (from the back, and Rust returns outcomes by job).
 """
 
 import secrets

@@ -216,8 +216,8 @@ class Heliograph:
         `handle` may also return a `Result`, which adds a name, labels or outputs, or a `PassOn`, which sends the image itself.
 
         For a quick function, up to `prefetch` images are leased at once, and results are committed behind it; 0 turns that off.
-        With `batch`, `handle` gets a list of up to so many images, and returns an outcome or exception for each, or None: in a
-        list in their order, or as {image: outcome}. A short batch waits `batch_wait` seconds for more. One that fails is tried image by image.
+        With `batch`, `handle` gets a list of up to so many images, and returns {image: outcome or exception}, or None. A list
+        ends the worker with `TypeError`. A short batch waits `batch_wait` seconds for more. One that fails is tried image by image.
         """
         options = _work.Options(result_to, sender, forever, worker, stop, prefetch, batch, batch_wait)
         image_of = partial(Image, self)

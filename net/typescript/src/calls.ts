@@ -1,7 +1,7 @@
 // Calls a worker's function, and decides whose fault a failure is.
 
 import type { Observer } from "./door.js";
-import type { HeliographError } from "./errors.js";
+import { type HeliographError, MisuseError } from "./errors.js";
 import { Image, checkRead, prefetched, readsOf, requested } from "./image.js";
 import type { Input, Setup } from "./leasing.js";
 import { logError, warn } from "./log.js";
@@ -12,7 +12,7 @@ import { type Part, collect, collectEach, partsOf } from "./outcome.js";
 export const ABANDONED_MAX = 32;
 
 export type ImageHandler = (image: Image) => unknown;
-export type BatchHandler = (images: readonly Image[]) => unknown;
+export type BatchHandler = (images: Image[]) => unknown;
 
 /** What is to become of an image. */
 export type Verdict = { kind: "finished"; parts: Part[] } | { kind: "failed"; error: unknown } | { kind: "untouched" };
@@ -64,6 +64,7 @@ export class Calls {
       this.#running++;
       outcomes = await lease.renewer.limit(subject, abort, () => this.#call(images, abort.signal).finally(() => this.#running--));
     } catch (error) {
+      if (error instanceof MisuseError) throw error;
       return this.#judgeFailure(jobs, error, abort.signal.aborted);
     } finally {
       this.#setup.session.onReturned(inputs.length, performance.now() - began);
@@ -90,9 +91,7 @@ export class Calls {
       return this.#hasReceivers || value === undefined ? partsOf(value) : undefined;
     };
     if (!this.#setup.session.batch) return Promise.allSettled([partsFrom(() => (handle as ImageHandler)(images[0]!))]);
-    // A list that was sorted in place would give each image the result of another. One image has no other.
-    const given = images.length > 1 ? Object.freeze(images) : [...images];
-    return collectEach((handle as BatchHandler)(given), images, signal, (member) => partsFrom(() => member));
+    return collectEach((handle as BatchHandler)([...images]), images, signal, (member) => partsFrom(() => member));
   }
 
   async #judge({ input, image, reading }: Job, outcome: Outcome): Promise<Verdict> {

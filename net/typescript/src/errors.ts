@@ -20,6 +20,9 @@ export class RejectedError extends Error {
   override name = "RejectedError";
 }
 
+/** A worker's function is written wrongly, so it would fail with every image. That ends the worker, and costs no attempt. */
+export class MisuseError extends TypeError {}
+
 /** The answer is not from a gateway: a proxy wrote it, or another server. */
 export class ForeignError extends HeliographError {}
 

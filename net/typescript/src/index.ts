@@ -85,10 +85,11 @@ export class Heliograph {
   /**
    * Calls `handle` with 1 to `batch` images of a pool at a time. Returns how many images it has finished.
    *
-   * `handle` returns an array with one outcome for each image, or nothing if all are done. An `Error` or a rejected promise in the array
-   * fails only its image. If a call with several images throws, none loses an attempt, and each is tried alone.
+   * `handle` returns a `Map` from each image to its outcome, or nothing if all are done. An array ends the worker with a `TypeError`.
+   * An `Error` or a rejected promise as an outcome fails only its image. If a call with several images throws, none loses an attempt,
+   * and each is tried alone.
    */
-  work(name: string, handle: (images: readonly Image[]) => unknown, working: BatchWorking): Promise<number>;
+  work(name: string, handle: (images: Image[]) => unknown, working: BatchWorking): Promise<number>;
   /**
    * Calls `handle` for images of a pool, as one of its workers. Returns how many it has finished.
    *

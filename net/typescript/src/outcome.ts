@@ -1,5 +1,6 @@
 // What a worker's function gives, and which requests that takes. The gateway adds what is inherited from the input.
 
+import { MisuseError } from "./errors.js";
 import { finish, finishOne } from "./handler.js";
 import { type GivenLabels, isPlain, labelQuery } from "./labels.js";
 
@@ -99,30 +100,34 @@ export async function collect(run: () => unknown, signal: AbortSignal, hasReceiv
   return new Uint8Array(await new Blob(pieces as BlobPart[]).arrayBuffer());
 }
 
-/** The outcomes in the array or `Map` that a function has returned for these images. Each ends or fails by itself. */
+/**
+ * The outcomes in the `Map` that a function has returned for these images. Each ends or fails by itself.
+ *
+ * Positions prove nothing, since the function may have sorted a copy of its array.
+ */
 export async function collectEach<T>(
   returned: unknown,
   images: readonly unknown[],
   signal: AbortSignal,
   outcomeOf: (member: unknown) => Promise<T>,
 ): Promise<PromiseSettledResult<T>[]> {
-  const count = images.length;
   const refuse = (): never => {
-    throw new TypeError(`the function must return an array of length ${count} or a Map, with one outcome for each image, or nothing`);
+    const remedy = "return a Map, such as new Map(images.map((image) => [image, outcomeOf(image)]))";
+    throw new MisuseError(`the function did not say which outcome belongs to which image, so the images stay: ${remedy}`);
   };
-  let list = (await finishOne(returned, { onYield: refuse, signal })) ?? new Array<undefined>(count);
-  if (list instanceof Map) {
-    const byImage: Map<unknown, unknown> = list;
-    if (byImage.size !== count || !images.every((image) => byImage.has(image))) {
-      await Promise.allSettled(byImage.values());
-      return refuse();
-    }
-    list = images.map((image) => byImage.get(image));
+  const byImage = (await finishOne(returned, { onYield: refuse, signal })) ?? new Map(images.map((image) => [image, undefined]));
+  if (!(byImage instanceof Map)) {
+    // A rejection that nobody handles would end the process.
+    if (Array.isArray(byImage)) await Promise.allSettled(byImage);
+    return refuse();
   }
-  if (!Array.isArray(list)) return refuse();
-  const outcomes = await Promise.allSettled(Array.from(list, outcomeOf));
-  if (outcomes.length !== count) return refuse();
-  const members = await Promise.allSettled(list as unknown[]);
+  if (byImage.size !== images.length || !images.every((image) => byImage.has(image))) {
+    await Promise.allSettled(byImage.values());
+    throw new TypeError(`the keys of the function's Map must be its ${images.length} images: set an outcome for each`);
+  }
+  const list = images.map((image): unknown => byImage.get(image));
+  const outcomes = await Promise.allSettled(list.map((member) => outcomeOf(member)));
+  const members = await Promise.allSettled(list);
   const views = members.flatMap((member) => (member.status === "fulfilled" && member.value instanceof Uint8Array ? [member.value] : []));
   if (views.some((view, index) => views.slice(0, index).some((earlier) => overlap(view, earlier)))) {
     throw new TypeError("the function returned one buffer for several images: return new Result(buffer), which copies it");

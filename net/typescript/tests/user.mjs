@@ -308,20 +308,22 @@ async function workKinds() {
   return workWith((image) => kinds[(image.place - 1) >> 1](image));
 }
 
-/** Each member of a list ends or fails by itself. */
+const byImage = (handle) => (images) => new Map(images.map((image) => [image, handle(image)]));
+
+/** Each outcome of a batch ends or fails by itself. */
 async function workKindsInBatches(kinds) {
   const pool = `${job.name}-batches`;
   const working = { batch: 4, resultTo: await registered("results"), from: "camera", forever: false };
   const fill = (texts) => helio.sending((stream) => Promise.all(texts.map((text) => stream.send(text, { from: "camera", to: pool }))));
   await helio.registerPool(pool, { attempts: 1 });
   await fill(kinds.flatMap(() => ["bad", "good"]));
-  assert.equal(await helio.work(pool, (images) => images.map((image) => kinds[(image.place - 1) >> 1](image)), working), kinds.length);
+  assert.equal(await helio.work(pool, byImage((image) => kinds[(image.place - 1) >> 1](image)), working), kinds.length);
   assert.deepEqual(await textsOf(working.resultTo), kinds.map(() => "good"));
 
   const scratch = Buffer.alloc(8);
   const reuse = async (image) => scratch.subarray(0, Buffer.from(await image.bytes()).copy(scratch));
   await fill([..."wxyz"]);
-  await helio.work(pool, (images) => Promise.all(images.map(reuse)), working);
+  await helio.work(pool, byImage(reuse), working);
   assert.deepEqual((await textsOf(working.resultTo)).slice(kinds.length).sort(), [..."wxyz"]);
 
   const outputs = [];
@@ -332,7 +334,7 @@ async function workKindsInBatches(kinds) {
     return new PassOn({ outputs });
   };
   await fill([..."stuv"]);
-  await helio.work(pool, (images) => Promise.all(images.map(crop)), { ...working, resultTo: await registered("passed") });
+  await helio.work(pool, byImage(crop), { ...working, resultTo: await registered("passed") });
   assert.deepEqual((await textsOf(crops)).sort(), [..."stuv"]);
 
   // The bytes of the second batch have come ahead.
@@ -340,6 +342,24 @@ async function workKindsInBatches(kinds) {
   const handlers = [(images) => images[0].bytes().then(() => {}), (images) => setTimeout(200).then(() => void images[0].bytes())];
   await assert.rejects(helio.work(pool, (images) => handlers.shift()(images), working), /still being read/);
   assert.deepEqual(await textsOf(pool), [...kinds.map(() => "bad"), ..."efgh"]);
+}
+
+async function workByPosition() {
+  const sorted = (images) => images.sort((one, other) => one.length - other.length);
+  const measure = (image) => new PassOn({ labels: { measured: image.length } });
+  const work = (handle, batch) => helio.work(job.name, handle, { resultTo: job.to, from: "camera", forever: false, batch });
+  const mistakes = [
+    (images) => sorted([...images]).map(measure),
+    (images) => images.map(() => Promise.reject(new Error("no model"))),
+    (images) => measure(images[0]),
+    function* (images) {
+      yield* images.map(measure);
+    },
+  ];
+  for (const handle of mistakes) {
+    for (const batch of [1, 8]) await assert.rejects(work(handle, batch), { name: "TypeError", message: /return a Map/ });
+  }
+  return work((images) => byImage(measure)(sorted(images)), 8);
 }
 
 async function workWarnings() {
@@ -450,6 +470,7 @@ const jobs = {
   receive_kinds: receiveKinds,
   receive_undone: receiveUndone,
   work_outcomes: workOutcomes,
+  work_by_position: workByPosition,
   work_kinds: workKinds,
   work_hung: workHung,
   work_warnings: workWarnings,

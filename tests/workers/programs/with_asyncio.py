@@ -24,14 +24,14 @@ async def handle_batch(images):
     note_batch(images)
     if "TAKING" in environ:
         images = emptied(images, environ["TAKING"])
-    outcomes = []
+    outcomes = {}
     for image, prepared in [(image, await prepare(image)) for image in images]:
         try:
             if ".short" not in image.name:
-                outcomes.append(await handle(image, prepared))
+                outcomes[image] = await handle(image, prepared)
         except Exception as error:
-            outcomes.append(error)
-    return dict(zip(images, outcomes)) if environ.get("TAKING") == "keyed" else outcomes
+            outcomes[image] = error
+    return outcomes
 
 
 HANDLE = handle_batch if "batch" in WORK else handle

@@ -61,12 +61,12 @@ async function handleBatch(images) {
   if (env.TAKING) images = emptied(images, env.TAKING);
   const jobs = [];
   for (const image of images) jobs.push(await begin(image));
-  const outcomes = [];
+  const outcomes = new Map();
   for (const job of jobs) {
     const outcome = await handleSteps(job).catch((error) => error ?? Promise.reject(error));
-    if (!job.steps.includes("short")) outcomes.push(outcome);
+    if (!job.steps.includes("short")) outcomes.set(job.image, outcome);
   }
-  return env.TAKING === "keyed" ? new Map(images.map((image, index) => [image, outcomes[index]])) : outcomes;
+  return outcomes;
 }
 
 async function store(image) {

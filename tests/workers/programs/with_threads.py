@@ -25,14 +25,14 @@ def handle_batch(images):
     note_batch(images)
     if "TAKING" in environ:
         images = emptied(images, environ["TAKING"])
-    outcomes = []
+    outcomes = {}
     for image, prepared in [(image, prepare(image)) for image in images]:
         try:
             if ".short" not in image.name:
-                outcomes.append(handle(image, prepared))
+                outcomes[image] = handle(image, prepared)
         except Exception as error:
-            outcomes.append(error)
-    return dict(zip(images, outcomes)) if environ.get("TAKING") == "keyed" else outcomes
+            outcomes[image] = error
+    return outcomes
 
 
 HANDLE = handle_batch if "batch" in WORK else handle

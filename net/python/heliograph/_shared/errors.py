@@ -53,5 +53,9 @@ class StoppedError(HeliographError):
     """A worker or receiver was stopped while it waited."""
 
 
+class MisuseError(TypeError):
+    """A worker's function is written wrongly, so it would fail with every image. That ends the worker, and costs no attempt."""
+
+
 class RejectedError(Exception):
     """A worker's function raises this for an image with which no attempt can succeed."""

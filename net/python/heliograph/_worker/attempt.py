@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from .._files.folders import ReplacedError
 from .._sending.outcome import Part, collect, parts_of
-from .._shared.errors import HeliographError, UnreadError
+from .._shared.errors import HeliographError, MisuseError, UnreadError
 from .._shared.handler import INTERRUPTS, Handler
 from .._shared.log import LOG, summary_of, traced, warn
 from .._transport.outage import Outages
@@ -43,7 +43,7 @@ class Attempts:
                 values = await self._call(jobs)
                 # This may run the user's code, too: `outputs` can be a generator.
                 outcomes = [self._outcome_of(value) for value in values]
-        except (ReplacedError, *INTERRUPTS):
+        except (MisuseError, ReplacedError, *INTERRUPTS):
             raise
         except BaseException as error:
             is_settled = self._on_error(jobs, error)

@@ -44,7 +44,7 @@ def test_python_batch_may_use_its_buffer_and_labels_again(ground):
         return memoryview(buffer) if buffer.isdigit() else Result(buffer, labels=labels)
 
     pool = ground.pool(b"a", b"b", b"1", b"2")
-    ground.helio.work(pool, lambda images: [handle(image) for image in images], result_to=ground.name, batch=2, forever=False)
+    ground.helio.work(pool, lambda images: {image: handle(image) for image in images}, result_to=ground.name, batch=2, forever=False)
     found = {image.read(): image.labels.get("seen") for image in ground.helio.waiting(ground.name)}
     assert found == {b"a": "a", b"b": "b", b"1": None, b"2": None}, found
 
@@ -60,7 +60,7 @@ def test_python_batch_may_use_its_lists_again(ground):
         return Result(data, outputs=outputs)
 
     pool, results = ground.pool(*inboxes), ground.pool()
-    ground.helio.work(pool, lambda images: [handle(image) for image in images], result_to=results, batch=2, forever=False)
+    ground.helio.work(pool, lambda images: {image: handle(image) for image in images}, result_to=results, batch=2, forever=False)
     for data, inbox in inboxes.items():
         assert [image.read() for image in ground.helio.waiting(inbox)] == [data * 2]
 

@@ -78,11 +78,12 @@ def test_workers_return_encoded_arrays(studio):
 
     for handle in (lambda _: pair, lambda _: pair[1], lambda _: Result(pair, outputs=[Output(pair[1])])):
         equal(work(handle), 1)
-    equal(work(lambda _: [pair], batch=2), 1)
+    equal(work(lambda images: dict.fromkeys(images, pair), batch=2), 1)
     equal(work(lambda _: PIXELS), 0)
     assert "encode it first" in json.dumps(studio.cluster.images("arrays"))
     helio.send(pair, sender="camera", to="arrays")
-    equal(work(lambda _: pair, batch=2), 0)
+    with raises(TypeError, "return a dict"):
+        work(lambda _: pair, batch=2)
     equal(studio.arrived(), [pair[1].tobytes()] * 5)
 
 

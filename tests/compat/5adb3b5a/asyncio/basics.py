@@ -44,7 +44,7 @@ async def work(helio):
         return Result((await image.read()).upper(), labels={"loud": "yes"})
 
     async def shout_all(images):
-        return [await shout(image) for image in images]
+        return {image: await shout(image) for image in images}
 
     await helio.register_pool("aio-pool", attempts=2)
     working = {"result_to": "aio-results", "sender": "worker", "forever": False, "worker": "gpu-1", "stop": asyncio.Event()}

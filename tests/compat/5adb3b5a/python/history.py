@@ -117,7 +117,7 @@ outcomes = {
     "bad": RejectedError("blurred"),
 }
 working = {"result_to": "history-results", "forever": False, "worker": "gpu-1", "stop": threading.Event(), "prefetch": 8}
-assert helio.work("history-pool", lambda images: [outcomes[image.name] for image in images], **working, batch=3, batch_wait=0.1) == 2
+assert helio.work("history-pool", lambda images: {image: outcomes[image.name] for image in images}, **working, batch=3, batch_wait=0.1) == 2
 results = sorted((image.name, image.read(), image.labels["score"], image.origin) for image in helio.waiting("history-results"))
 assert results == [("new.txt", b"NEW", "0.5", "python"), ("same.png", b"same", "1", "python")]
 assert [(image.name, image.labels["output"]) for image in helio.waiting("history-crops")] == [("crop.png", "1")]

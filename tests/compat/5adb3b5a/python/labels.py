@@ -27,10 +27,9 @@ calls = []
 
 
 def model(images):
-    names = [image.name for image in images]
-    calls.append(len(names))
+    calls.append(len(images))
     images += [images[-1]] * (8 - len(images))
-    return [PassOn(labels={"seen": name, "ok": True}) for name in names]
+    return {image: PassOn(labels={"seen": image.name, "ok": True}) for image in images}
 
 
 for name in "abc":

@@ -90,7 +90,7 @@ const crop: OutputOptions = { name: "crop.png", labels: new Map([["part", 1]]), 
 const result: ResultOptions = { name: "new.txt", labels: { score: 0.5 }, contentType: "text/plain", outputs: [new Output(bytesOf("crop"), crop)] };
 const passed: PassOnOptions = { name: "same.png", labels: { score: "1" }, outputs: [] };
 const outcomes: Record<string, unknown> = { new: new Result(bytesOf("NEW"), result), same: new PassOn(passed), bad: new RejectedError("blurred") };
-const inspect = (images: readonly Image[]) => images.map((image) => (image.signal.throwIfAborted(), outcomes[image.name]));
+const inspect = (images: readonly Image[]) => new Map(images.map((image) => (image.signal.throwIfAborted(), [image, outcomes[image.name]])));
 const working: BatchWorking = { resultTo: "ts-history-results", forever: false, worker: "gpu-1", prefetch: 8, batch: 3, batchWaitMs: 100 };
 assert.equal(await helio.work("ts-history-pool", inspect, working), 2);
 const results = (await helio.waiting("ts-history-results")).map(async (image) => [image.name, await textOf(image), image.labels.score]);

@@ -330,8 +330,8 @@ def receive_in_loop():
     return count
 
 
-def work_with(handle):
-    return helio.work(job["name"], handle, result_to=job.get("to"), sender="camera", forever=False)
+def work_with(handle, **options):
+    return helio.work(job["name"], handle, result_to=job.get("to"), sender="camera", forever=False, **options)
 
 
 def work_outcomes():
@@ -364,6 +364,27 @@ def work_kinds():
     for data in [b"bad", b"good"] * len(kinds):
         sent(data)
     return work_with(lambda image: kinds[(image.place - 1) // 2](image))
+
+
+def measure_by_image(images):
+    images.sort(key=lambda image: image.bytes)
+    return {image: PassOn(labels={"measured": image.bytes}) for image in images}
+
+
+#: Functions for batches that do not say whose outcomes they give.
+BY_POSITION = [
+    lambda images: list(measure_by_image(images.copy()).values()),
+    lambda images: tuple(measure_by_image(images).values()),
+    lambda images: (outcome for outcome in measure_by_image(images).values()),
+    lambda _images: PassOn(),
+]
+
+
+def work_by_position():
+    for handle in BY_POSITION:
+        for batch in 1, 8:
+            raises(TypeError, "return a dict", work_with, handle, batch=batch)
+    return work_with(measure_by_image, batch=8)
 
 
 def work_warnings():

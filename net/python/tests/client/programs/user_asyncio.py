@@ -153,6 +153,15 @@ async def work_kinds():
 
 
 @on_loop
+async def work_by_position():
+    for handle in user.BY_POSITION:
+        for batch in 1, 8:
+            with raises(TypeError, "return a dict"):
+                await work_with(handle, batch=batch)
+    return await work_with(user.measure_by_image, batch=8)
+
+
+@on_loop
 async def work_warnings():
     async def handle(image):
         return b"" if await image.read() == b"empty" else None
