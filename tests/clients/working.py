@@ -50,12 +50,20 @@ def test_batch_without_outcomes_by_image_ends_its_worker(ground):
     assert found == [(length, length) for length in sorted(lengths)], found
 
 
-def test_worker_warns_of_no_result_and_fails_an_empty_one(ground):
+def test_worker_that_returns_nothing_ends_and_an_empty_result_fails(ground):
     pool = ground.pool(b"nothing", b"nothing", b"empty")
-    warnings = User(ground, "work_warnings", name=pool, to=ground.name).result()
-    assert len(warnings) == 1 and "returned nothing" in warnings[0], warnings
-    assert [image.read() for image in ground.helio.waiting(pool)] == [b"empty"]
-    assert User(ground, "work_warnings", name=ground.pool(b"nothing"), to=[]).result() == []
+    User(ground, "work_without_return", name=pool, to=ground.name).result()
+    assert [image.attempt for image in ground.helio.waiting(pool)] == [0, 0, 0]
+    assert User(ground, "work_without_results", name=pool, to=ground.name).result() == 2
+    assert [(image.read(), image.attempt) for image in ground.helio.waiting(pool)] == [(b"empty", 1)]
+    assert ground.waiting() == []
+
+
+def test_worker_says_no_result_in_any_way(ground):
+    for to in ground.name, []:
+        pool = ground.pool()
+        User(ground, "work_declining", name=pool, to=to).result()
+        assert ground.helio.waiting(pool) == [] and ground.waiting() == []
 
 
 def test_proxy_cuts_a_result_short(ground):

@@ -23,7 +23,7 @@ from ._receiving.image import BaseImage
 from ._receiving.receive import Receiver
 from ._sending import parcel as _parcel
 from ._sending.dispatch import Entry
-from ._sending.outcome import Output, PassOn, Result
+from ._sending.outcome import NO_RESULT, Output, PassOn, Result
 from ._sending.parcel import Receipt, Source
 from ._sending.upload import Uploader
 from ._sending.window import Window
@@ -50,6 +50,7 @@ __all__ = [
     "Image",
     "KeptPlace",
     "MissingError",
+    "NO_RESULT",
     "Output",
     "PassOn",
     "Pending",
@@ -214,9 +215,10 @@ class Heliograph:
         left. Once the event `stop` is set, it finishes its image and returns.
 
         `handle` may also return a `Result`, which adds a name, labels or outputs, or a `PassOn`, which sends the image itself.
+        `NO_RESULT` finishes the image without a result. With `result_to`, None ends the worker with `TypeError`, and the image stays.
 
         For a quick function, up to `prefetch` images are leased at once, and results are committed behind it; 0 turns that off.
-        With `batch`, `handle` gets a list of up to so many images, and returns {image: outcome or exception}, or None. A list
+        With `batch`, `handle` gets a list of up to so many images, and returns {image: outcome or exception}. A list
         ends the worker with `TypeError`. A short batch waits `batch_wait` seconds for more. One that fails is tried image by image.
         """
         options = _work.Options(result_to, sender, forever, worker, stop, prefetch, batch, batch_wait)

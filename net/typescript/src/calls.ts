@@ -6,7 +6,7 @@ import { Image, checkRead, prefetched, readsOf, requested } from "./image.js";
 import type { Input, Setup } from "./leasing.js";
 import { logError, warn } from "./log.js";
 import type { Outages } from "./outages.js";
-import { type Part, collect, collectEach, partsOf } from "./outcome.js";
+import { NO_RESULT, type Part, collect, collectEach, partsOf } from "./outcome.js";
 
 /** Hung functions that ignore their signal keep their memory. With this many, a worker takes no more images. */
 export const ABANDONED_MAX = 32;
@@ -17,8 +17,9 @@ export type BatchHandler = (images: Image[]) => unknown;
 /** What is to become of an image. */
 export type Verdict = { kind: "finished"; parts: Part[] } | { kind: "failed"; error: unknown } | { kind: "untouched" };
 
-/** What the function wants sent for one image. The value is missing if it has a result, and the worker has no receivers. */
-type Outcome = PromiseSettledResult<Part[] | undefined>;
+/** What the function wants sent for one image. A result and its receivers need each other. */
+type Outcome = PromiseSettledResult<Sent>;
+type Sent = Part[] | "lacks a result" | "lacks receivers";
 
 interface Job {
   input: Input;
@@ -85,10 +86,11 @@ export class Calls {
 
   async #call(images: Image[], signal: AbortSignal): Promise<Outcome[]> {
     const handle = this.#handle;
-    const partsFrom = async (run: () => unknown): Promise<Part[] | undefined> => {
+    const partsFrom = async (run: () => unknown): Promise<Sent> => {
       const value = await collect(run, signal, this.#hasReceivers);
       if (this.#setup.session.batch && value instanceof Error) throw value;
-      return this.#hasReceivers || value === undefined ? partsOf(value) : undefined;
+      if (value === undefined) return this.#hasReceivers ? "lacks a result" : [];
+      return this.#hasReceivers || value === NO_RESULT ? partsOf(value) : "lacks receivers";
     };
     if (!this.#setup.session.batch) return Promise.allSettled([partsFrom(() => (handle as ImageHandler)(images[0]!))]);
     return collectEach((handle as BatchHandler)([...images]), images, signal, (member) => partsFrom(() => member));
@@ -98,7 +100,13 @@ export class Calls {
     if (reading.outage) return this.#leaveUnread(input, reading.outage);
     if (outcome.status === "rejected") return { kind: "failed", error: outcome.reason };
     await checkRead(image);
-    if (!outcome.value) throw new TypeError("a worker's function returns nothing, or a result if `resultTo` names its receivers");
+    if (outcome.value === "lacks receivers") {
+      throw new MisuseError("a worker's function returns nothing, or a result if `resultTo` names its receivers");
+    }
+    if (outcome.value === "lacks a result") {
+      const remedy = "return a result for `resultTo`, or the module's `NO_RESULT` to finish the image without one";
+      throw new MisuseError(`the function returned nothing for ${JSON.stringify(image.name)}, so the image stays: ${remedy}`);
+    }
     return { kind: "finished", parts: outcome.value };
   }
 

@@ -31,7 +31,7 @@ export type { Erasing, Erasure, KeptPlace } from "./erasure.js";
 export { HeliographError, RejectedError, SupersededError } from "./errors.js";
 export type { Delivery, Filter, Finding, Retaining, Retention, Sought, State, Trace } from "./history.js";
 export { Image } from "./image.js";
-export { Output, type OutputOptions, PassOn, type PassOnOptions, Result, type ResultOptions } from "./outcome.js";
+export { NO_RESULT, Output, type OutputOptions, PassOn, type PassOnOptions, Result, type ResultOptions } from "./outcome.js";
 export type { Pending } from "./pending.js";
 export { MissingError } from "./replay.js";
 export type { BatchWorking, Details, LabelValue, LabelValues, Labels, Receipt, Replay, Replaying, Rules, SendStream, Sending, Source, Working };
@@ -85,7 +85,7 @@ export class Heliograph {
   /**
    * Calls `handle` with 1 to `batch` images of a pool at a time. Returns how many images it has finished.
    *
-   * `handle` returns a `Map` from each image to its outcome, or nothing if all are done. An array ends the worker with a `TypeError`.
+   * `handle` returns a `Map` from each image to its outcome. An array ends the worker with a `TypeError`.
    * An `Error` or a rejected promise as an outcome fails only its image. If a call with several images throws, none loses an attempt,
    * and each is tried alone.
    */
@@ -98,6 +98,8 @@ export class Heliograph {
    * for an attempt, `image.signal` aborts and the worker goes on without it.
    *
    * `handle` may also return a `Result`, which adds a name, labels or outputs, or a `PassOn`, which sends the image itself.
+   * `NO_RESULT` finishes the image without a result. With `resultTo`, returning nothing ends the worker with a `TypeError`, and the
+   * image stays.
    */
   work(name: string, handle: (image: Image) => unknown, working?: Working): Promise<number>;
   work(name: string, handle: ImageHandler | BatchHandler, working: Working = {}): Promise<number> {

@@ -10,6 +10,9 @@ const OUTPUTS_MAX = 10_000;
 /** No valid name, type and labels need more. A server may not even answer a much longer request. */
 const QUERY_BYTES_MAX = 8 << 10;
 
+/** The image is done, and `resultTo` gets nothing for it. */
+export const NO_RESULT: unique symbol = Symbol.for("heliograph.NO_RESULT");
+
 /** What differs from the input. */
 interface Changes {
   name?: string;
@@ -85,18 +88,21 @@ export function isOutcome(value: unknown): boolean {
 export async function collect(run: () => unknown, signal: AbortSignal, hasReceivers: boolean): Promise<unknown> {
   const pieces: Uint8Array[] = [];
   let length = 0;
+  let declined: typeof NO_RESULT | undefined;
   const onYield = (piece: unknown): void => {
     if (piece instanceof Uint8Array) {
       pieces.push(new Uint8Array(piece));
       length += piece.length;
+    } else if (piece === NO_RESULT) {
+      declined = NO_RESULT;
     } else if (hasReceivers || isOutcome(piece)) {
       throw new TypeError("a worker's function yields its result as pieces of type Uint8Array");
     }
     if (length > RESULT_BYTES_MAX) throw new RangeError("the result is larger than any cluster takes");
   };
-  const value = await finish(run(), { onYield, signal });
-  if (!pieces.length) return value ?? undefined;
-  if (value !== undefined && value !== null) throw new TypeError("a worker's function yields its result or returns it, but not both");
+  const value = (await finish(run(), { onYield, signal })) ?? declined;
+  if (!pieces.length) return value;
+  if (value !== undefined) throw new TypeError("a worker's function yields its result or returns it, but not both");
   return new Uint8Array(await new Blob(pieces as BlobPart[]).arrayBuffer());
 }
 
@@ -115,7 +121,8 @@ export async function collectEach<T>(
     const remedy = "return a Map, such as new Map(images.map((image) => [image, outcomeOf(image)]))";
     throw new MisuseError(`the function did not say which outcome belongs to which image, so the images stay: ${remedy}`);
   };
-  const byImage = (await finishOne(returned, { onYield: refuse, signal })) ?? new Map(images.map((image) => [image, undefined]));
+  const value = (await finishOne(returned, { onYield: refuse, signal })) ?? undefined;
+  const byImage = value === undefined || value === NO_RESULT ? new Map(images.map((image) => [image, value])) : value;
   if (!(byImage instanceof Map)) {
     // A rejection that nobody handles would end the process.
     if (Array.isArray(byImage)) await Promise.allSettled(byImage);
@@ -141,10 +148,10 @@ function overlap(one: Uint8Array, other: Uint8Array): boolean {
 
 /** The outputs, and then the result. Empty if there is no result. */
 export function partsOf(value: unknown): Part[] {
-  if (value === undefined) return [];
+  if (value === NO_RESULT) return [];
   const outcome = value instanceof Uint8Array ? new Result(value) : value;
   if (!(outcome instanceof Result || outcome instanceof PassOn)) {
-    throw new TypeError(`the result has the type ${typeof value}: return a Uint8Array, a Result or a PassOn`);
+    throw new TypeError(`the result has the type ${typeof value}: return a Uint8Array, a Result, a PassOn or NO_RESULT`);
   }
   const data = outcome instanceof Result ? outcome.data : undefined;
   const query = queryOf(outcome.options);
@@ -165,7 +172,7 @@ function partOf(output: unknown, number: number): Part {
 /** A copy, since the function may use its buffer again. */
 function bytesOf(data: unknown, what: string): Uint8Array {
   if (!(data instanceof Uint8Array)) throw new TypeError(`the data of ${what} must be a Uint8Array`);
-  if (!data.length) throw new RangeError(`${what} is empty: an image has at least one byte, and returning nothing means no result`);
+  if (!data.length) throw new RangeError(`${what} is empty: an image has at least one byte, and NO_RESULT means no result`);
   return new Uint8Array(data);
 }
 

@@ -4,7 +4,7 @@ import { Bundles, type Item } from "./bundles.js";
 import { type Door, isFinal } from "./door.js";
 import { ForeignError, HeliographError, ours } from "./errors.js";
 import type { Input } from "./leasing.js";
-import { Reminder, warn } from "./log.js";
+import { Reminder } from "./log.js";
 import type { Part } from "./outcome.js";
 import { poolPath } from "./pools.js";
 import { proofQuery } from "./proof.js";
@@ -36,7 +36,6 @@ export class Results {
   readonly #from: string | undefined;
   readonly #bundles = new Bundles();
   #defaultFrom: string | undefined;
-  #hasWarned = false;
 
   constructor(pool: string, to: string, from?: string) {
     this.#pool = pool;
@@ -51,7 +50,6 @@ export class Results {
   /** Finishes the image. False if it is gone, or at a stop while a receiver is full. Statuses 413 and 422 are the result's fault. */
   async deliver(input: Input, parts: readonly Part[], stop?: AbortSignal): Promise<boolean> {
     if (!parts.length) {
-      this.#warnOfNoResult();
       const path = poolPath(this.#pool, `/images/${input.facts.place}/done`, { inbox: input.inbox });
       await input.door.json("POST", path + proofQuery(input.facts.proof), { expects: "images" });
     }
@@ -81,7 +79,6 @@ export class Results {
   /** Returns those that are finished. */
   async #finishAll(inputs: Input[]): Promise<Input[]> {
     if (!inputs[0]) return [];
-    this.#warnOfNoResult();
     const { door, inbox } = inputs[0];
     const path = poolPath(this.#pool, "/batch/done", { inbox, places: inputs.map(({ facts }) => facts.place).join() });
     const proof = proofQuery(...inputs.map(({ facts }) => facts.proof));
@@ -130,13 +127,6 @@ export class Results {
     }
     full.end(`${subject}: the result is delivered`);
     return true;
-  }
-
-  /** Only once, since a filter returns nothing on purpose. */
-  #warnOfNoResult(): void {
-    if (!this.#to || this.#hasWarned) return;
-    this.#hasWarned = true;
-    warn(`the function returned nothing: such images of ${this.#pool} are deleted, and ${this.#to} gets no result`);
   }
 }
 

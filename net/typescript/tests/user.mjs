@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { Blob, Buffer } from "node:buffer";
 import { spawn } from "node:child_process";
-import console from "node:console";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createReadStream, existsSync, openAsBlob } from "node:fs";
@@ -13,7 +12,7 @@ import { Readable, Writable } from "node:stream";
 import { setTimeout } from "node:timers/promises";
 import { inspect } from "node:util";
 import { serialize } from "node:v8";
-import { Heliograph, HeliographError, MissingError, Output, PassOn, RejectedError, Result, SupersededError } from "heliograph";
+import { Heliograph, HeliographError, MissingError, NO_RESULT, Output, PassOn, RejectedError, Result, SupersededError } from "heliograph";
 
 const job = JSON.parse(process.argv[2]);
 const helio = new Heliograph(job.addresses, { keyFile: job.key_file ?? undefined, token: job.token ?? undefined, patience: job.patience * 1000 });
@@ -37,7 +36,7 @@ async function work() {
     if (text === "reject") throw new RejectedError("no picture");
     if (text === "crash") throw new Error("broken");
     await setTimeout(text === "slow" ? 2500 : 0);
-    return text === "nothing" ? undefined : data.reverse();
+    return text === "nothing" ? NO_RESULT : data.reverse();
   };
   await helio.registerPool(job.name, { attempts: 2, retryAfterMs: 10, leaseMs: 1000 });
   return helio.work(job.name, reverse, { resultTo: job.to, from: "camera", forever: false });
@@ -241,7 +240,7 @@ function kindsOf(lastStep) {
 }
 
 const receiveWith = (handle) => helio.receive(job.name, handle, { forever: false });
-const workWith = (handle) => helio.work(job.name, handle, { resultTo: job.to, from: "camera", forever: false });
+const workWith = (handle, options) => helio.work(job.name, handle, { resultTo: job.to, from: "camera", forever: false, ...options });
 
 async function workOutcomes() {
   const crops = (image) => {
@@ -339,7 +338,7 @@ async function workKindsInBatches(kinds) {
 
   // The bytes of the second batch have come ahead.
   await fill([..."abcdefgh"]);
-  const handlers = [(images) => images[0].bytes().then(() => {}), (images) => setTimeout(200).then(() => void images[0].bytes())];
+  const handlers = [(images) => images[0].bytes().then(() => NO_RESULT), (images) => setTimeout(200).then(() => void images[0].bytes())];
   await assert.rejects(helio.work(pool, (images) => handlers.shift()(images), working), /still being read/);
   assert.deepEqual(await textsOf(pool), [...kinds.map(() => "bad"), ..."efgh"]);
 }
@@ -347,7 +346,6 @@ async function workKindsInBatches(kinds) {
 async function workByPosition() {
   const sorted = (images) => images.sort((one, other) => one.length - other.length);
   const measure = (image) => new PassOn({ labels: { measured: image.length } });
-  const work = (handle, batch) => helio.work(job.name, handle, { resultTo: job.to, from: "camera", forever: false, batch });
   const mistakes = [
     (images) => sorted([...images]).map(measure),
     (images) => images.map(() => Promise.reject(new Error("no model"))),
@@ -357,16 +355,33 @@ async function workByPosition() {
     },
   ];
   for (const handle of mistakes) {
-    for (const batch of [1, 8]) await assert.rejects(work(handle, batch), { name: "TypeError", message: /return a Map/ });
+    for (const batch of [1, 8]) await assert.rejects(workWith(handle, { batch }), { name: "TypeError", message: /return a Map/ });
   }
-  return work((images) => byImage(measure)(sorted(images)), 8);
+  return workWith((images) => byImage(measure)(sorted(images)), { batch: 8 });
 }
 
-async function workWarnings() {
-  const warnings = [];
-  console.warn = (text) => warnings.push(text);
-  await workWith((image) => (image.length === "empty".length ? new Uint8Array() : undefined));
-  return warnings;
+async function workWithoutReturn() {
+  const forgetful = [
+    [() => {}],
+    [async () => null, { prefetch: 0 }],
+    [() => {}, { batch: 3 }],
+    [(images) => byImage(() => new PassOn())(images).set(images.at(-1), undefined), { batch: 3 }],
+  ];
+  for (const [handle, options] of forgetful) {
+    await assert.rejects(workWith(handle, options), { name: "TypeError", message: /returned nothing.*NO_RESULT/ });
+  }
+}
+
+async function workDeclining() {
+  async function* yielding() {
+    yield NO_RESULT;
+  }
+  const declining = [[() => NO_RESULT], [yielding], [() => NO_RESULT, { batch: 2 }], [byImage(async () => NO_RESULT), { batch: 2 }]];
+  if (!job.to.length) declining.push([() => {}], [() => {}, { batch: 2 }]);
+  for (const [handle, options] of declining) {
+    await sent(Buffer.from("picture"));
+    assert.equal(await workWith(handle, options), 1);
+  }
 }
 
 /** Each kind hangs until the worker ends it. What it gives after that is no result. */
@@ -473,7 +488,9 @@ const jobs = {
   work_by_position: workByPosition,
   work_kinds: workKinds,
   work_hung: workHung,
-  work_warnings: workWarnings,
+  work_without_return: workWithoutReturn,
+  work_without_results: () => workWith((image) => (image.length === "empty".length ? new Uint8Array() : NO_RESULT)),
+  work_declining: workDeclining,
   work_carelessly: () => workWith((image) => image.bytes().catch(() => Buffer.from("placeholder"))),
   acknowledge_readable: acknowledgeReadable,
   send_parts: sendParts,

@@ -6,12 +6,13 @@ Outcomes copy all that they are given: the function may use it again for the nex
 from __future__ import annotations
 
 import contextlib
+import enum
 import io
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 from urllib.parse import urlencode
 
 from .._shared.frames import unwrapped
@@ -88,6 +89,16 @@ class PassOn:
 OUTCOMES = (Result, PassOn, Output)
 
 
+class _NoResult(enum.Enum):
+    """An enum keeps its identity when it comes back from a process pool."""
+
+    NO_RESULT = "no result"
+
+
+#: The image is done, and `result_to` gets nothing for it.
+NO_RESULT: Final = _NoResult.NO_RESULT
+
+
 class Part(NamedTuple):
     """One image to send. It shares nothing with the function's objects."""
 
@@ -104,9 +115,14 @@ async def collect(handler: Handler, image: object, has_receivers: bool) -> objec
     """What the function returns, or all that it yields."""
     pieces = io.BytesIO()
     has_yielded = False
+    has_declined = False
 
     def add(piece: object) -> None:
-        nonlocal has_yielded
+        nonlocal has_yielded, has_declined
+        # An async generator cannot return it.
+        if piece is NO_RESULT:
+            has_declined = True
+            return
         if has_receivers:
             piece = unwrapped(piece)
         if isinstance(piece, BYTES):
@@ -118,6 +134,8 @@ async def collect(handler: Handler, image: object, has_receivers: bool) -> objec
             raise ValueError("the result is larger than any cluster takes")
 
     value = await handler.run(image, add)
+    if has_declined and value is None:
+        value = NO_RESULT
     if has_yielded and value is not None:
         raise TypeError("a worker's function yields its result or returns it, but not both")
     return pieces.getvalue() if has_yielded else value
@@ -125,7 +143,7 @@ async def collect(handler: Handler, image: object, has_receivers: bool) -> objec
 
 def parts_of(value: object) -> list[Part]:
     """The outputs, and then the result. Empty if there is no result."""
-    if value is None:
+    if value is None or value is NO_RESULT:
         return []
     value = unwrapped(value)
     if isinstance(value, BYTES):
@@ -135,7 +153,7 @@ def parts_of(value: object) -> list[Part]:
     elif isinstance(value, PassOn):
         last = Part("forward", None, _query_of(value, None))
     else:
-        raise TypeError(f"a worker's function returns a Result, a PassOn, bytes or None, not {type(value).__name__}")
+        raise TypeError(f"a worker's function returns a Result, a PassOn, bytes or NO_RESULT, not {type(value).__name__}")
     if last.query:
         # A gateway that would ignore the query does not have this endpoint.
         last = last._replace(endpoint=f"{last.endpoint}/described")
@@ -176,7 +194,7 @@ def _bytes_of(data: object, what: str) -> bytes:
     if not isinstance(data, BYTES):
         raise TypeError(f"the data of {what} must be bytes, not {type(data).__name__}")
     if not (copy := bytes(data)):
-        raise ValueError(f"{what} is empty: an image has at least one byte, and None means no result")
+        raise ValueError(f"{what} is empty: an image has at least one byte, and NO_RESULT means no result")
     return copy
 
 

@@ -9,10 +9,10 @@ import traceback
 from collections.abc import Iterator, Sequence
 
 from .._files.folders import ReplacedError
-from .._sending.outcome import Part, collect, parts_of
+from .._sending.outcome import NO_RESULT, Part, collect, parts_of
 from .._shared.errors import HeliographError, MisuseError, UnreadError
 from .._shared.handler import INTERRUPTS, Handler
-from .._shared.log import LOG, summary_of, traced, warn
+from .._shared.log import LOG, summary_of, traced
 from .._transport.outage import Outages
 from .batch import collect_batch
 from .floor import Shift
@@ -34,7 +34,6 @@ class Attempts:
         self._began = 0.0
         self._shift = Shift(outages)
         self._door = outages.door_for_finishing(lambda: self._shift.leave())
-        self._has_warned = False
 
     async def make(self, jobs: Sequence[Job], shift: Shift) -> bool:
         """False if each image needs a call of its own. Raises what would fail every other image, too."""
@@ -129,12 +128,13 @@ class Attempts:
             job.lease.session.on_failed(job.image.attempt, time.monotonic())
 
     def _on_no_result(self, job: Job, value: object) -> None:
+        if value is NO_RESULT:
+            return
         if value is not None:
-            raise TypeError("a worker's function returns None, or a result if `result_to` names its receivers")
-        # Only once, since a filter returns nothing on purpose.
-        if self._receivers and not self._has_warned:
-            self._has_warned = True
-            warn(f"the function returned nothing: such images of {job.lease.pool.name} are deleted, and {self._receivers} gets no result")
+            raise MisuseError("a worker's function returns None, or a result if `result_to` names its receivers")
+        if self._receivers:
+            remedy = f"return a result for {self._receivers}, or `heliograph.NO_RESULT` to finish the image without one"
+            raise MisuseError(f"the function returned nothing for {job.image.name!r}, so the image stays: {remedy}")
 
     async def _has_read(self, job: Job) -> bool:
         """Fails the attempt if the function wanted to read or save its image, and did not after all."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from .._sending.outcome import NO_RESULT
 from .._shared.errors import MisuseError
 from .._shared.frames import is_array, is_pair
 from .._shared.handler import Handler
@@ -20,8 +21,8 @@ async def collect_batch(handler: Handler, images: Sequence[object]) -> Sequence[
         raise MisuseError(f"a function for batches yields nothing, so the images stay: {_REMEDY}")
 
     returned = await handler.run(list(images), refuse)
-    if returned is None:
-        return [None] * len(images)
+    if returned is None or returned is NO_RESULT:
+        return [returned] * len(images)
     if not isinstance(returned, Mapping):
         raise MisuseError(f"a {type(returned).__name__} does not say which outcome belongs to which image, so the images stay: {_REMEDY}")
     values = _by_image(returned, images)

@@ -22,7 +22,7 @@ from datetime import datetime, timedelta, timezone
 from multiprocessing.pool import ThreadPool
 from pathlib import Path
 
-from heliograph import Heliograph, HeliographError, MissingError, Output, PassOn, RejectedError, Result, SupersededError
+from heliograph import NO_RESULT, Heliograph, HeliographError, MissingError, Output, PassOn, RejectedError, Result, SupersededError
 from heliograph._shared import checksum as _checksum
 
 job = json.loads(sys.argv[1])
@@ -192,7 +192,7 @@ def work():
         if data == b"crash":
             raise ValueError("broken")
         time.sleep(2.5 if data == b"slow" else 0)
-        return None if data == b"nothing" else data[::-1]
+        return NO_RESULT if data == b"nothing" else data[::-1]
 
     helio.register_pool(job["name"], attempts=2, retry_after_ms=10, lease_ms=1000)
     return helio.work(job["name"], reverse, result_to=job["to"], sender="camera", forever=False)
@@ -387,12 +387,42 @@ def work_by_position():
     return work_with(measure_by_image, batch=8)
 
 
-def work_warnings():
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always", RuntimeWarning)
-        work_with(lambda image: b"" if image.read() == b"empty" else None)
-    assert all(warning.filename == __file__ for warning in caught), caught[0]
-    return [str(warning.message) for warning in caught]
+#: Functions that lack a `return`, with their options.
+FORGETFUL = [
+    (lambda _image: None, {}),
+    (lambda _image: (yield), {"prefetch": 0}),
+    (lambda _images: None, {"batch": 3}),
+    (lambda images: {**dict.fromkeys(images, PassOn()), images[-1]: None}, {"batch": 3}),
+]
+
+
+async def yield_no_result(_image):
+    yield NO_RESULT
+
+
+#: Functions that say that there is no result. Without receivers, returning nothing says so, too.
+DECLINING = [
+    (lambda _image: pickle.loads(pickle.dumps(NO_RESULT)), {}),
+    (yield_no_result, {}),
+    (lambda _images: NO_RESULT, {"batch": 2}),
+    (lambda images: dict.fromkeys(images, NO_RESULT), {"batch": 2}),
+    *([] if job.get("to") else [(lambda _image: None, {}), (lambda _images: None, {"batch": 2})]),
+]
+
+
+def work_without_return():
+    for handle, options in FORGETFUL:
+        raises(TypeError, "returned nothing.*NO_RESULT", work_with, handle, **options)
+
+
+def work_without_results():
+    return work_with(lambda image: b"" if image.read() == b"empty" else NO_RESULT)
+
+
+def work_declining():
+    for handle, options in DECLINING:
+        sent(b"picture")
+        assert work_with(handle, **options) == 1
 
 
 def work_carelessly():

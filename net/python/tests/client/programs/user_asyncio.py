@@ -162,15 +162,17 @@ async def work_by_position():
 
 
 @on_loop
-async def work_warnings():
-    async def handle(image):
-        return b"" if await image.read() == b"empty" else None
+async def work_without_return():
+    for handle, options in user.FORGETFUL:
+        with raises(TypeError, "returned nothing.*NO_RESULT"):
+            await work_with(handle, **options)
 
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always", RuntimeWarning)
-        await work_with(handle)
-    assert all(warning.filename == __file__ for warning in caught), caught[0]
-    return [str(warning.message) for warning in caught]
+
+@on_loop
+async def work_declining():
+    for handle, options in user.DECLINING:
+        await send(b"picture")
+        assert await work_with(handle, **options) == 1
 
 
 @on_loop
