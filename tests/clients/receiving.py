@@ -4,6 +4,7 @@ import json
 import os
 import signal
 import stat
+from datetime import timedelta
 
 from clients.ground import PATIENCE, User, until
 from clients.lies import answering
@@ -193,6 +194,31 @@ def test_handler_that_leaves_its_work_undone_is_refused(ground):
     ground.send()
     User(ground, "receive_undone", patience=0.5).result()
     assert ground.waiting() == [1]
+
+
+def test_late_read_gets_the_bytes_from_the_history(ground):
+    pictures = [os.urandom(100) for _ in range(4)]
+    for call, name in ("receive", ground.name), ("work", ground.pool()):
+        for data in pictures:
+            ground.helio.send(data, sender="camera", to=name)
+        # The program reads each image when the next one has come, and all of them again at the end.
+        found = User(ground, "read_late", call=call, name=name).result()
+        assert found == [data.hex() for data in pictures[:-1] + pictures * 2] and not ground.helio.waiting(name), found
+
+
+def test_late_read_without_a_history_ends_the_call(ground):
+    for call, name in ("receive", ground.name), ("work", ground.pool()):
+        ground.helio.retain(name, time=timedelta(0))
+        ground.helio.send(b"picture", sender="camera", to=name)
+        user = User(ground, "read_too_late", call=call, name=name)
+        until(lambda name=name: not ground.helio.waiting(name))
+        user.go_on()
+        user.fails(404, "retain its images")
+
+        # The read comes after the call's end, so the next call reports it, and takes no image.
+        ground.helio.send(b"picture", sender="camera", to=name)
+        User(ground, "read_between_calls", call=call, name=name).fails(404, "retain its images")
+        assert [(image.read(), image.attempt) for image in ground.helio.waiting(name)] == [(b"next", 0)]
 
 
 def test_proxy_says_200_in_place_of_the_gateway(ground):

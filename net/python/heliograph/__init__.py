@@ -20,6 +20,7 @@ from ._administration.history import Delivery, Filter, Retention, Trace
 from ._administration.replay import MissingError, Order, Replay, Replayer
 from ._receiving import inbox as _inbox
 from ._receiving.image import BaseImage
+from ._receiving.late_reads import LateReads
 from ._receiving.receive import Receiver
 from ._sending import parcel as _parcel
 from ._sending.dispatch import Entry
@@ -29,6 +30,7 @@ from ._sending.upload import Uploader
 from ._sending.window import Window
 from ._shared.blocking_handler import BlockingHandler
 from ._shared.errors import HeliographError, RejectedError, SpoolFullError, SupersededError
+from ._shared.errors import UnreadError as _UnreadError
 from ._shared.frames import Encoded
 from ._shared.labels import Labels
 from ._shared.source import MEMORY_BYTES_MAX, PIECE_BYTES
@@ -152,6 +154,7 @@ class Heliograph:
         """
         self._door = Door(Blocking(), addresses, token, key_file, patience)
         self._uploader = Uploader(self._door)
+        self._unreported: dict[str, _UnreadError] = {}  # see `LateReads`
 
     def register(self, name: str) -> None:
         """Gives the name an inbox, unless it has one."""
@@ -224,7 +227,7 @@ class Heliograph:
         options = _work.Options(result_to, sender, forever, worker, stop, prefetch, batch, batch_wait)
         image_of = partial(Image, self)
         with BlockingHandler(handle, self._door.patience) as handler:
-            return run(_work.work(self._door, image_of, name, handler, options))
+            return run(_work.work(self._door, image_of, name, handler, options, LateReads(name, self._unreported)))
 
     def send(
         self,
@@ -283,13 +286,14 @@ class Heliograph:
     def receive(self, name: str, handle: Callable[[Image], object], *, forever: bool = True, stop: Optional[Stop] = None) -> int:
         """Calls `handle` for each image, in order, and acknowledges it afterwards. Returns how many there were.
 
-        A coroutine, future or generator that `handle` returns is run to its end first.
+        A coroutine, future or generator that `handle` returns is run to its end first. A later read gets the bytes from the
+        inbox's history. If it fails, this call ends with that error, or else the next one for the name does.
         An image for which `handle` fails stays in the inbox. Without `forever` this returns when no image waits.
         With `forever` it outlasts any outage. Once the event `stop` is set, it finishes its image and returns.
         A name has one receiver at a time: when a newer one begins, this one ends with `SupersededError`.
         """
         with BlockingHandler(handle, self._door.patience) as handler:
-            return run(Receiver(self._door, partial(Image, self), name, forever, stop).run(handler))
+            return run(Receiver(self._door, partial(Image, self), name, forever, stop, LateReads(name, self._unreported)).run(handler))
 
     def find(self, name: str, *, newest_first: bool = False, **wanted: Unpack[Filter]) -> Iterator[Image]:
         """The images that wait for a receiver or that it retains, if they match the filter. They stay."""

@@ -19,6 +19,7 @@ from ._administration.history import Filter, Retention, Trace
 from ._administration.replay import Order, Replay, Replayer
 from ._receiving import inbox as _inbox
 from ._receiving.image import BaseImage
+from ._receiving.late_reads import LateReads
 from ._receiving.receive import Receiver
 from ._sending import parcel as _parcel
 from ._sending.dispatch import Entry
@@ -26,10 +27,10 @@ from ._sending.parcel import Receipt, Source
 from ._sending.upload import Uploader
 from ._sending.window import Window
 from ._shared.aio_handler import TaskHandler
-from ._shared.errors import HeliographError
+from ._shared.errors import HeliographError, UnreadError
 from ._shared.frames import Encoded
 from ._shared.labels import Labels
-from ._shared.runtime import Runtime, entered
+from ._shared.runtime import Runtime, T, entered
 from ._shared.source import IMAGE_BYTES_MAX, MEMORY_BYTES_MAX, PIECE_BYTES, Picture, checked_piece
 from ._spool.stream import SPOOL_BYTES, Spooler, opened_spool
 from ._transport.aio_runtime import OnLoop
@@ -67,14 +68,18 @@ class AsyncImage(BaseImage):
 
     def read(self) -> Coroutine[Any, Any, bytes]:
         """All bytes."""
-        return self._reads.promised(self.place, "image.read", self._read)
+        return self._promised("image.read", self._read)
 
     def save(self, path: str | os.PathLike[str], *, keep_time: bool = False, overwrite: bool = False) -> Coroutine[Any, Any, None]:
         """Writes the image to a file, which appears only when it is whole and on the disk. `keep_time` gives it the sender's time.
 
         A file with other bytes at that path is kept under another name, unless `overwrite` is set.
         """
-        return self._reads.promised(self.place, "image.save", partial(self._save, path, keep_time, overwrite))
+        return self._promised("image.save", partial(self._save, path, keep_time, overwrite))
+
+    def _promised(self, name: str, call: Callable[[], Coroutine[Any, Any, T]]) -> Coroutine[Any, Any, T]:
+        # After the function's end, the receiver would take a task that is about to start for a forgotten `await`.
+        return call() if self._is_late else self._reads.promised(self.place, name, call)
 
 
 class AsyncPending:
@@ -137,6 +142,7 @@ class AsyncHeliograph:
         self._runtime = OnLoop()
         self._door = Door(self._runtime, addresses, token, key_file, patience)
         self._uploader = Uploader(self._door)
+        self._unreported: dict[str, UnreadError] = {}  # see `LateReads`
 
     async def __aenter__(self) -> AsyncHeliograph:
         self._runtime.is_closed = False
@@ -211,7 +217,7 @@ class AsyncHeliograph:
         options = _work.Options(result_to, sender, forever, worker, stop, prefetch, batch, batch_wait)
         image_of = partial(AsyncImage, self)
         with self._runtime.lasting(f"the worker of {name}"):
-            return await _work.work(self._door, image_of, name, handler, options)
+            return await _work.work(self._door, image_of, name, handler, options, LateReads(name, self._unreported))
 
     async def send(
         self,
@@ -273,7 +279,7 @@ class AsyncHeliograph:
         """As `Heliograph.receive`. `handle` runs on this event loop. Cancelling this call leaves its image in the inbox."""
         handler = TaskHandler(handle, self._door.patience)
         with self._runtime.lasting(f"the receiver of {name}"):
-            return await Receiver(self._door, partial(AsyncImage, self), name, forever, stop).run(handler)
+            return await Receiver(self._door, partial(AsyncImage, self), name, forever, stop, LateReads(name, self._unreported)).run(handler)
 
     async def find(self, name: str, *, newest_first: bool = False, **wanted: Unpack[Filter]) -> AsyncIterator[AsyncImage]:
         """The images that wait for a receiver or that it retains, if they match the filter. They stay."""

@@ -2,7 +2,8 @@
 
 import type { Observer } from "./door.js";
 import { type HeliographError, MisuseError } from "./errors.js";
-import { Image, checkRead, prefetched, readsOf, requested } from "./image.js";
+import { Image, checkRead, lateReadsOf, prefetched, readsOf, requested } from "./image.js";
+import type { LateReads } from "./late_reads.js";
 import type { Input, Setup } from "./leasing.js";
 import { logError, warn } from "./log.js";
 import type { Outages } from "./outages.js";
@@ -32,14 +33,16 @@ export class Calls {
   readonly #setup: Setup;
   readonly #handle: ImageHandler | BatchHandler;
   readonly #hasReceivers: boolean;
+  readonly #lateReads: LateReads;
   /** Calls that have not ended. Between jobs, these are the abandoned ones. */
   #running = 0;
   #wantsBytes = false;
 
-  constructor(setup: Setup, handle: ImageHandler | BatchHandler, hasReceivers: boolean) {
+  constructor(setup: Setup, handle: ImageHandler | BatchHandler, hasReceivers: boolean, lateReads: LateReads) {
     this.#setup = setup;
     this.#handle = handle;
     this.#hasReceivers = hasReceivers;
+    this.#lateReads = lateReads;
   }
 
   get hasTooManyHung(): boolean {
@@ -55,6 +58,7 @@ export class Calls {
   run(inputs: readonly [Input]): Promise<[Verdict]>;
   run(inputs: readonly Input[]): Promise<Verdict[] | "threw" | "hung">;
   async run(inputs: readonly Input[]): Promise<Verdict[] | "threw" | "hung"> {
+    this.#lateReads.check();
     const abort = new AbortController();
     const jobs = inputs.map((input) => this.#jobOf(input, abort.signal));
     const images = jobs.map(({ image }) => image);
@@ -99,6 +103,7 @@ export class Calls {
   async #judge({ input, image, reading }: Job, outcome: Outcome): Promise<Verdict> {
     if (reading.outage) return this.#leaveUnread(input, reading.outage);
     if (outcome.status === "rejected") return { kind: "failed", error: outcome.reason };
+    lateReadsOf.set(image, this.#lateReads);
     await checkRead(image);
     if (outcome.value === "lacks receivers") {
       throw new MisuseError("a worker's function returns nothing, or a result if `resultTo` names its receivers");

@@ -87,10 +87,10 @@ export class Claim {
     return false;
   }
 
-  /** Returns when an image has come since the last call, at the signal, or after a while. */
-  async wait(signal?: AbortSignal): Promise<void> {
+  /** Returns when an image has come since the last call, at the signal, when the caller has had enough, or after a while. */
+  async wait(signal: AbortSignal | undefined, isOver: () => boolean): Promise<void> {
     const began = performance.now();
-    while (!this.#hasNews && !this.#end && !signal?.aborted) {
+    while (!this.#hasNews && !this.#end && !signal?.aborted && !isOver()) {
       const isTold = performance.now() < this.#until && this.#until < Infinity;
       if (performance.now() - began >= (isTold ? LOOK_MS : LOOK_UNTOLD_MS)) break;
       await this.#sleep(1000, signal);

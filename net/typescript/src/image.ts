@@ -4,6 +4,7 @@ import type { Door } from "./door.js";
 import { type Wanted, download, downloadBlocks } from "./download.js";
 import { HeliographError, UPGRADE } from "./errors.js";
 import type { State } from "./history.js";
+import type { LateReads } from "./late_reads.js";
 import { safeName, safePath } from "./names.js";
 import { proofs } from "./proof.js";
 import { Reads } from "./reads.js";
@@ -11,6 +12,9 @@ import { nextTurn } from "./time.js";
 
 /** What knows whether an image could be read. */
 export const readsOf = new WeakMap<Image, Reads>();
+
+/** Takes the place of that once the image's function has succeeded. */
+export const lateReadsOf = new WeakMap<Image, LateReads>();
 
 /** Images whose bytes the program has asked for. */
 export const requested = new WeakSet<Image>();
@@ -100,7 +104,6 @@ export class Image {
   /** How many attempts workers have begun with it, if it is in a pool. */
   readonly attempt: number;
   readonly #door: Door;
-  readonly #wanted: Wanted;
   #signal: AbortSignal | undefined;
 
   /** @internal */
@@ -113,8 +116,6 @@ export class Image {
     this.to = page.name;
     this.inbox = page.inbox;
     this.#door = door;
-    const route = inbox(page.name) + (facts.state ? "/history" : "");
-    this.#wanted = { path: `${route}/${facts.place}?inbox=${page.inbox}`, length: facts.bytes, checksum: facts.checksum };
     this.place = facts.place;
     this.from = facts.from;
     this.origin = facts.origin ?? undefined;
@@ -159,13 +160,20 @@ export class Image {
   /** The bytes, a piece at a time, once all have arrived and are right. An image above 64 MiB is fetched twice for that. */
   stream(): AsyncGenerator<Uint8Array> {
     requested.add(this);
-    return readsOf.get(this)!.stream(this.place, this.length, this.#blocks());
+    const blocks = this.#blocks();
+    return lateReadsOf.get(this)?.stream(this.place, blocks) ?? readsOf.get(this)!.stream(this.place, this.length, blocks);
   }
 
   /** All bytes. */
   async bytes(): Promise<Uint8Array> {
     requested.add(this);
-    return readsOf.get(this)!.whole(this.place, this.#whole());
+    const download = this.#whole();
+    return lateReadsOf.get(this)?.whole(this.place, download) ?? readsOf.get(this)!.whole(this.place, download);
+  }
+
+  get #wanted(): Wanted {
+    const route = inbox(this.to) + (this.state || lateReadsOf.has(this) ? "/history" : "");
+    return { path: `${route}/${this.place}?inbox=${this.inbox}`, length: this.length, checksum: this.checksum };
   }
 
   async *#blocks(): AsyncGenerator<Uint8Array> {

@@ -14,7 +14,8 @@ import { HeliographError } from "./errors.js";
 import { finish, isUncalled } from "./handler.js";
 import * as history from "./history.js";
 import { withName } from "./identity.js";
-import { type Facts, Image, type Page, checkRead, filtered, inbox, newReads, readsOf, requested } from "./image.js";
+import { type Facts, Image, type Page, checkRead, filtered, inbox, lateReadsOf, newReads, readsOf, requested } from "./image.js";
+import { LateReads } from "./late_reads.js";
 import { warn } from "./log.js";
 import { Lookahead } from "./lookahead.js";
 import { Outages } from "./outages.js";
@@ -64,6 +65,8 @@ export interface Receiving {
 export class Heliograph {
   readonly #uploader = new Uploader();
   readonly #bundles = new Bundles();
+  /** See `LateReads`. */
+  readonly #unreported = new Map<string, HeliographError>();
   readonly #door: Door;
 
   constructor(addresses: string | string[] = "http://127.0.0.1:7480", options: Options = {}) {
@@ -103,7 +106,8 @@ export class Heliograph {
    */
   work(name: string, handle: (image: Image) => unknown, working?: Working): Promise<number>;
   work(name: string, handle: ImageHandler | BatchHandler, working: Working = {}): Promise<number> {
-    return withName(working.worker, (worker) => new Worker(this.#door, name, { ...working, worker }, handle).run());
+    const lateReads = new LateReads(name, this.#unreported);
+    return withName(working.worker, (worker) => new Worker(this.#door, name, { ...working, worker }, handle, lateReads).run());
   }
 
   /** Sends an image, and returns once it is accepted. */
@@ -151,7 +155,8 @@ export class Heliograph {
   /**
    * Calls `handle` for each image, in order, and acknowledges it afterwards. Returns how many there were.
    *
-   * A promise or generator that `handle` returns is run to its end first.
+   * A promise or generator that `handle` returns is run to its end first. A later read gets the bytes from the inbox's history.
+   * If it fails, this call ends with that error, or else the next one for the name does.
    * An image for which `handle` fails stays in the inbox. A name has one receiver at a time: when a newer one begins, this one
    * ends with `SupersededError`.
    */
@@ -165,7 +170,9 @@ export class Heliograph {
     const outages = new Outages(this.#door, `receiver ${name}`, forever, signal);
     const door = this.#door.observed(outages);
     const lookahead = new Lookahead(door, signal);
+    const lateReads = new LateReads(name, this.#unreported);
     const acknowledge = async () => {
+      await lateReads.settle();
       if (done && done !== told) {
         await checkRead(done);
         await door.json(...acknowledgement(done));
@@ -177,7 +184,7 @@ export class Heliograph {
     const claim = new Claim(this.#door, outages, inbox(name), (hasEnded) => {
       const image = done;
       if (!image || image === told || (!hasEnded && Date.now() - toldAt <= ACKNOWLEDGE_MS)) return;
-      if (!readsOf.get(image)!.isClear(image.place)) return;
+      if (!readsOf.get(image)!.isClear(image.place) || !lateReads.isClear) return;
       const asked = this.#door.once(...acknowledgement(image)).then((answer) => answer.document("received_upto"));
       asked.then(() => (told = image), () => {});
     });
@@ -188,8 +195,9 @@ export class Heliograph {
           if (!(await claim.check(signal)) && (signal?.aborted || index > 0)) break;
           // A stop or a takeover may have come during the wait for the bytes.
           if ((await lookahead.fetch(images, index)) && !(await claim.check(signal))) break;
+          lateReads.check();
           if (image.isErased) warn(`receiver ${name} skips place ${image.place}, whose image was erased`);
-          else if (await this.#offer(image, handle).finally(() => lookahead.onHandled(image))) count++;
+          else if (await this.#offer(image, handle, lateReads).finally(() => lookahead.onHandled(image))) count++;
           else break;
           done = image;
           if (Date.now() - toldAt > ACKNOWLEDGE_MS) await acknowledge();
@@ -199,7 +207,7 @@ export class Heliograph {
         if (!images.length) {
           await acknowledge();
           if (!forever) break;
-          await claim.wait(signal);
+          await claim.wait(signal, () => lateReads.hasFailed);
         }
       }
     } catch (error) {
@@ -298,7 +306,7 @@ export class Heliograph {
   }
 
   /** False if the image left its inbox before it was read: the former receiver had it, or it was dropped or erased. */
-  async #offer(image: Image, handle: (image: Image) => unknown): Promise<boolean> {
+  async #offer(image: Image, handle: (image: Image) => unknown, lateReads: LateReads): Promise<boolean> {
     let value: unknown;
     try {
       value = await finish(handle(image));
@@ -312,6 +320,7 @@ export class Heliograph {
     if (!requested.has(image) && isUncalled(value)) {
       throw new TypeError("the function returned a function, observable or stream without running it, so the image stays: await its work");
     }
+    lateReadsOf.set(image, lateReads);
     await checkRead(image);
     return true;
   }

@@ -51,8 +51,7 @@ export class Reads {
     for (const [place, failure] of this.failures) {
       if (place > upto) continue;
       const status = failure instanceof HeliographError ? failure.status : 0;
-      const isDamaged = status === 410 && !(failure instanceof ForeignError);
-      if (!isDamaged && !(status === 404 && (await this.isGone(place)))) {
+      if (!isDamaged(failure) && !(status === 404 && (await this.isGone(place)))) {
         const reason = failure instanceof Error ? failure.message : String(failure);
         throw new HeliographError(status, `the image at place ${place} is not acknowledged, since it could not be read: ${reason}`);
       }
@@ -87,4 +86,9 @@ export class Reads {
       if (this.failures.get(place) === UNFINISHED) this.failures.delete(place);
     }
   }
+}
+
+/** Whether the cluster itself says that it has no bytes of the image. */
+export function isDamaged(failure: unknown): boolean {
+  return failure instanceof HeliographError && failure.status === 410 && !(failure instanceof ForeignError);
 }

@@ -4,6 +4,7 @@ import { ABANDONED_MAX, type BatchHandler, Calls, type ImageHandler, type Verdic
 import { Commits } from "./commits.js";
 import type { Door } from "./door.js";
 import { HeliographError } from "./errors.js";
+import type { LateReads } from "./late_reads.js";
 import { type Input, Leasing, type Setup } from "./leasing.js";
 import { Reminder, warn } from "./log.js";
 import { Outages } from "./outages.js";
@@ -44,8 +45,15 @@ export interface BatchWorking extends Working {
 export class Worker {
   readonly #setup: Setup;
   readonly #stages: Stages;
+  readonly #lateReads: LateReads;
 
-  constructor(door: Door, pool: string, working: Partial<BatchWorking> & { worker: string }, handle: ImageHandler | BatchHandler) {
+  constructor(
+    door: Door,
+    pool: string,
+    working: Partial<BatchWorking> & { worker: string },
+    handle: ImageHandler | BatchHandler,
+    lateReads: LateReads,
+  ) {
     const { worker: name, signal: stop } = working;
     const who = `worker ${name} of ${pool}`;
     const isForever = working.forever ?? true;
@@ -53,7 +61,8 @@ export class Worker {
     const setup = { door, pool, name, who, isForever, stop, outages: new Outages(door, who, isForever, stop), session };
     const leasing = new Leasing(setup);
     const results = new Results(pool, [working.resultTo ?? []].flat().join(), working.from);
-    const calls = new Calls(setup, handle, results.hasReceivers);
+    const calls = new Calls(setup, handle, results.hasReceivers, lateReads);
+    this.#lateReads = lateReads;
     this.#setup = setup;
     this.#stages = { leasing, calls, commits: new Commits(setup, leasing, results) };
   }
@@ -64,6 +73,7 @@ export class Worker {
     const { leasing, commits } = this.#stages;
     try {
       while (!stop?.aborted) {
+        this.#lateReads.check();
         const before = { ...commits.counts };
         await this.#takeNext();
         const mayEnd = !isForever && !stop?.aborted && commits.counts.finished === before.finished;
@@ -74,6 +84,7 @@ export class Worker {
     } catch (error) {
       outages.throwUnlessStopped(error);
     }
+    this.#lateReads.check();
     return commits.counts.finished;
   }
 

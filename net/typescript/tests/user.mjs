@@ -297,6 +297,34 @@ async function receiveUndone() {
   await assert.rejects(receiveWith(() => spawn("sh", ["-c", "sleep 0.1; exit 3"])), /ended with 3/);
 }
 
+const take = (handle, forever = false) => helio[job.call](job.name, handle, { forever });
+
+async function readLate() {
+  const images = [];
+  const found = [];
+  await take((image) => {
+    // This download is still running when the function returns.
+    if (images.length) found.push(images.at(-1).bytes());
+    images.push(image);
+  });
+  found.push(...images.map((image) => image.bytes()));
+  found.push(...images.map((image) => Readable.from(image.stream()).toArray().then(Buffer.concat)));
+  return (await Promise.all(found)).map((bytes) => Buffer.from(bytes).toString("hex"));
+}
+
+async function readTooLate() {
+  const read = (image) => once(process.stdin, "data").then(() => image.bytes());
+  await take((image) => void read(image).catch(() => process.stdin.destroy()), true);
+}
+
+async function readBetweenCalls() {
+  const images = [];
+  await take((image) => void images.push(image));
+  await assert.rejects(images[0].stream().next(), /retained/);
+  await sent(Buffer.from("next"));
+  await take(() => {});
+}
+
 async function workKinds() {
   const kinds = kindsOf(async (image) => {
     assert.equal(Buffer.from(await image.bytes()).toString(), "good");
@@ -482,6 +510,9 @@ const jobs = {
   replay_with_gap: replayWithGap,
   delete_first: async () => helio.delete((await found())[0]),
   register: () => helio.register(job.name),
+  read_late: readLate,
+  read_too_late: readTooLate,
+  read_between_calls: readBetweenCalls,
   receive_kinds: receiveKinds,
   receive_undone: receiveUndone,
   work_outcomes: workOutcomes,

@@ -78,10 +78,10 @@ class Claim:
             is_at_once = False
         raise StoppedError(0, "the receiver was stopped")
 
-    async def wait(self) -> None:
-        """Returns when an image has come since the last call, or after a while."""
+    async def wait(self, is_over: Callable[[], bool]) -> None:
+        """Returns when an image has come since the last call, when the caller has had enough, or after a while."""
         began = time.monotonic()
-        while not self._has_news and not self._end and not self._outages.is_stopped():
+        while not self._has_news and not self._end and not self._outages.is_stopped() and not is_over():
             is_told = time.monotonic() < self._until < math.inf
             if time.monotonic() - began >= (_LOOK_SECONDS if is_told else _LOOK_UNTOLD_SECONDS):
                 break

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import builtins
+import contextlib
 import io
 import math
 import os
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import IO, Any, Protocol, TypeVar
 
 from .._files.names import safe_name, safe_path
@@ -17,6 +18,7 @@ from .._shared.errors import UPGRADE, HeliographError
 from .._shared.runtime import LIGHT_BYTES_MAX, entered
 from .._transport.door import Door
 from .download import Download, Progress
+from .late_reads import LateReads
 from .reads import Reads, inbox_path
 
 AnyImage = TypeVar("AnyImage", bound="BaseImage")
@@ -35,6 +37,10 @@ class BaseImage:
     _prefetched: builtins.bytes | None = None
     #: A receiver's are used only up to this time.
     _prefetched_until = math.inf
+    #: Those of the receiver or worker whose function has got it.
+    _late_reads: LateReads | None = None
+    #: That function has succeeded.
+    _is_late = False
 
     def __init__(self, helio: Client, page: Mapping[str, Any], facts: Mapping[str, Any], reads: Reads | None = None) -> None:
         # Such a gateway may hide labels, ignore a filter, and delete without proof.
@@ -89,8 +95,9 @@ class BaseImage:
         self.attempt: int = facts.get("work", {}).get("attempts", 0)
 
     def __getstate__(self) -> dict[str, object]:
-        """A copy may be read under another clock, so it gets no bytes that expire."""
-        return vars(self) if self._prefetched_until == math.inf else {**vars(self), "_prefetched": None}
+        """A copy may be read under another clock, so it gets no bytes that expire. It cannot know when its function ends."""
+        prefetched = self._prefetched if self._prefetched_until == math.inf else None
+        return {**vars(self), "_prefetched": prefetched, "_is_late": self._late_reads is not None}
 
     @property
     def id(self) -> str:
@@ -118,7 +125,16 @@ class BaseImage:
         return None if self.modified_ns is None else self.modified_ns / 10**9
 
     def _expect_iteration(self) -> None:
-        self._reads.failures[self.place] = RuntimeError("nothing has iterated over its `pieces()`")
+        if not self._is_late:
+            self._reads.failures[self.place] = RuntimeError("nothing has iterated over its `pieces()`")
+
+    @contextlib.contextmanager
+    def _attempt(self, is_needed: bool = True) -> Iterator[None]:
+        """Surrounds reading or saving it. An acknowledgement waits for that, so it is registered before it counts as early or late."""
+        with self._reads.attempt(self.place, is_needed=False):
+            reads = self._late_reads if self._is_late and self._late_reads else self._reads
+            with reads.attempt(self.place) if is_needed else contextlib.nullcontext():
+                yield
 
     def _fresh_bytes(self) -> builtins.bytes | None:
         return self._prefetched if time.monotonic() < self._prefetched_until else None
@@ -126,7 +142,7 @@ class BaseImage:
     async def _spool(self, file: IO[builtins.bytes]) -> None:
         """Fills and rewinds a file that keeps a small image in memory."""
         runtime = self._door.runtime
-        with self._reads.attempt(self.place):
+        with self._attempt():
             async with runtime.transfer():
                 await self._download(file, self._is_light)
             await runtime.offload(lambda: file.seek(0), self._is_light)
@@ -143,7 +159,7 @@ class BaseImage:
     async def _save(self, path: str | os.PathLike[str], keep_time: bool, overwrite: bool) -> None:
         runtime = self._door.runtime
         # Whether a second copy matters is for the program to say.
-        with self._reads.attempt(self.place, is_needed=not self._is_saved):
+        with self._attempt(is_needed=not self._is_saved):
             target = saving(os.fsdecode(path), self.modified_ns if keep_time else None, overwrite)
             async with runtime.transfer(), entered(runtime, target) as (file, publish):
                 await self._download(file, is_light=False)
@@ -151,7 +167,7 @@ class BaseImage:
         self._is_saved = True
 
     async def _download(self, file: IO[builtins.bytes], is_light: bool) -> None:
-        route = "/history" if self.state else ""
+        route = "/history" if self.state or self._is_late else ""
         path = f"{inbox_path(self.receiver)}{route}/{self.place}?inbox={self.inbox}"
         self._progress = Progress()
         if (data := self._fresh_bytes()) is not None:

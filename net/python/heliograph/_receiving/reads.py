@@ -70,8 +70,7 @@ class Reads:
             if place > upto:
                 break
             status = failure.status if isinstance(failure, HeliographError) else 0
-            is_damaged = status == 410 and not isinstance(failure, ForeignError)
-            if not is_damaged and not (status == 404 and await self.is_gone(door, place)):
+            if not is_damaged(failure) and not (status == 404 and await self.is_gone(door, place)):
                 why = str(failure) or type(failure).__name__
                 text = f"the image at place {place} is not acknowledged, since it could not be read or saved: {why}"
                 raise UnreadError(status, text) from failure
@@ -85,6 +84,11 @@ class Reads:
         """Asks the inbox itself. A 404 may also come from another cluster at the same address."""
         page = await door.json("GET", f"{self._listing}&after={place - 1}&limit=1", expects="received_upto")
         return all(image["place"] != place or image.get("is_erased") for image in page["images"])
+
+
+def is_damaged(failure: BaseException) -> bool:
+    """Whether the cluster itself says that it has no bytes of the image."""
+    return isinstance(failure, HeliographError) and failure.status == 410 and not isinstance(failure, ForeignError)
 
 
 def inbox_path(name: str) -> str:

@@ -15,6 +15,7 @@ from .._transport.outage import Outages, Stop
 from .claim import Claim
 from .image import BaseImage, ImageOf
 from .inbox import acknowledge, waiting
+from .late_reads import LateReads
 from .lookahead import Lookahead
 from .reads import inbox_path
 
@@ -25,10 +26,13 @@ _ACKNOWLEDGE_SECONDS = 0.5
 class Receiver:
     """One call of `receive`. Reading an image waits out an outage, so the function need not run twice."""
 
-    def __init__(self, door: Door, image_of: ImageOf[BaseImage], name: str, forever: bool, stop: Stop | None) -> None:
+    def __init__(
+        self, door: Door, image_of: ImageOf[BaseImage], name: str, forever: bool, stop: Stop | None, late_reads: LateReads
+    ) -> None:
         self._door = door
         self._image_of = image_of
         self._name = name
+        self._late_reads = late_reads
         self._outages = Outages(door, f"the receiver of {name}", forever, stop)
         self._asking = self._outages.door_for_asking()
         self._finishing = self._outages.door_for_finishing()
@@ -65,7 +69,7 @@ class Receiver:
                 await self._acknowledge(self._asking)
                 if not self._outages.forever:
                     return
-                await claim.wait()
+                await claim.wait(self._late_reads.has_failed)
 
     async def _receive_list(self, handler: Handler, claim: Claim, images: Sequence[BaseImage]) -> None:
         """Returns early if the list may be out of date."""
@@ -75,6 +79,7 @@ class Receiver:
             # A stop or a takeover may have come during the wait for the bytes.
             if await self._lookahead.fetch(images, index) and not await claim.check():
                 return
+            self._late_reads.check()
             if image.is_erased:
                 LOG.warning("%s skips place %d, whose image was erased", self._outages.who, image.place)
             elif await self._offer(image, handler):
@@ -89,6 +94,7 @@ class Receiver:
         """False if the image left its inbox before it was read: the former receiver had it, or it was dropped or erased."""
         reads = image._reads
         image._door = self._finishing
+        image._late_reads = self._late_reads
         try:
             value = await handler.run(image)
         except HeliographError as failure:
@@ -103,6 +109,7 @@ class Receiver:
             raise TypeError("`receive` sends no results, so the image stays: use `work` on a pool")
         if not image._is_read and is_uncalled(value):
             raise TypeError(f"the function returned {value!r} without running it, so the image stays: call it")
+        image._is_late = True
         await reads.check(self._asking, image.place)
         return True
 
@@ -116,14 +123,18 @@ class Receiver:
 
     async def _acknowledge(self, door: Door) -> None:
         image = self._done
+        self._late_reads.check()
         if image and image is not self._told:
+            # A late read that is under way may still fail.
+            await image._reads.check(door, image.place)
+            self._late_reads.check()
             await acknowledge(door, image)
         self._told = image
         self._told_at = time.monotonic()
 
     async def _try_to_acknowledge(self) -> None:
         image = self._done
-        if image and image is not self._told and image._reads.is_clear(image.place):
+        if image and image is not self._told and image._reads.is_clear(image.place) and not self._late_reads.has_failed():
             with contextlib.suppress(HeliographError):
                 await acknowledge(self._door.hurried(), image)
                 self._told = image

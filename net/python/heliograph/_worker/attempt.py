@@ -9,6 +9,7 @@ import traceback
 from collections.abc import Iterator, Sequence
 
 from .._files.folders import ReplacedError
+from .._receiving.late_reads import LateReads
 from .._sending.outcome import NO_RESULT, Part, collect, parts_of
 from .._shared.errors import HeliographError, MisuseError, UnreadError
 from .._shared.handler import INTERRUPTS, Handler
@@ -23,13 +24,14 @@ from .lease import SINGLED_OUT, Ending
 class Attempts:
     """Of one worker, one call at a time. `receivers` is empty if it sends no results."""
 
-    def __init__(self, outages: Outages, handler: Handler, takes_batches: bool, receivers: str) -> None:
+    def __init__(self, outages: Outages, handler: Handler, takes_batches: bool, receivers: str, late_reads: LateReads) -> None:
         #: The jobs that the function has now.
         self.running: Sequence[Job] = ()
         self._outages = outages
         self._handler = handler
         self._takes_batches = takes_batches
         self._receivers = receivers
+        self._late_reads = late_reads
         self._lock = threading.Lock()  # a function either ends in time or is hung
         self._began = 0.0
         self._shift = Shift(outages)
@@ -51,6 +53,7 @@ class Attempts:
                 return is_settled
             raise
         for job, value, outcome in zip(jobs, values, outcomes):
+            job.image._is_late = not isinstance(outcome, BaseException)
             if isinstance(outcome, BaseException):
                 job.on_error(outcome)
             elif await self._has_read(job):
@@ -85,6 +88,8 @@ class Attempts:
                 self.running = ()
 
     async def _call(self, jobs: Sequence[Job]) -> Sequence[object]:
+        for job in jobs:
+            job.image._late_reads = self._late_reads
         if self._takes_batches:
             return await collect_batch(self._handler, [job.image for job in jobs])
         return [await collect(self._handler, jobs[0].image, bool(self._receivers))]

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from .._receiving.image import BaseImage, ImageOf
+from .._receiving.late_reads import LateReads
 from .._receiving.reads import inbox_path
 from .._sending.parcel import names_of
 from .._shared.errors import HeliographError, StoppedError
@@ -58,7 +59,7 @@ class Options(NamedTuple):
     batch_wait: float
 
 
-async def work(door: Door, image_of: ImageOf[BaseImage], name: str, handler: Handler, options: Options) -> int:
+async def work(door: Door, image_of: ImageOf[BaseImage], name: str, handler: Handler, options: Options, late_reads: LateReads) -> int:
     """Returns how many images it has finished."""
     with named(options.worker) as own_name:
         outages = Outages(door, f"worker {own_name} of {name}", options.forever, options.stop)
@@ -70,20 +71,23 @@ async def work(door: Door, image_of: ImageOf[BaseImage], name: str, handler: Han
             return 0
         await results.prepare(door.hurried())
         lease = Lease(Pool(name, page["inbox"]), own_name, session)
-        return await _Worker(outages, image_of, handler, results, lease).run()
+        return await _Worker(outages, image_of, handler, results, lease, late_reads).run()
 
 
 class _Worker:
-    def __init__(self, outages: Outages, image_of: ImageOf[BaseImage], handler: Handler, results: Results, lease: Lease) -> None:
+    def __init__(
+        self, outages: Outages, image_of: ImageOf[BaseImage], handler: Handler, results: Results, lease: Lease, late_reads: LateReads
+    ) -> None:
         self._door = outages.door_for_asking()
         self._outages = outages
         self._handler = handler
+        self._late_reads = late_reads
         self._session = lease.session
         self._pool = lease.pool
         self._background = Background(self._door.runtime)
         self._holdings = Holdings()
         self._supply = Supply(outages, self._background, self._holdings, image_of, lease)
-        self._attempts = Attempts(outages, handler, self._session.batch > 0, results.receivers)
+        self._attempts = Attempts(outages, handler, self._session.batch > 0, results.receivers, late_reads)
         self._commits = Commits(outages, self._background, results, self._session)
 
     async def run(self) -> int:
@@ -96,10 +100,12 @@ class _Worker:
                 await self._commits.drain()
         finally:
             await self._door.runtime.shielded(self._leave())
+        self._late_reads.check()
         return self._commits.count
 
     async def _work(self) -> None:
         while not self._outages.is_stopped():
+            self._late_reads.check()
             has_more = await self._supply.has_more()
             await (self._commits.wait_for_space() if has_more else self._commits.drain())
             if pause := self._session.pause(time.monotonic()):

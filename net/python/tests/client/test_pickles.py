@@ -70,3 +70,14 @@ def test_pickled_image_is_read_with_the_token_of_another_client(ground):
     # Its key file has another token, with other rights.
     with pytest.raises(RuntimeError, match="make a client with the same key"):
         read_in_new_process(image)
+
+
+@pytest.mark.parametrize("client", ["blocking"])
+def test_pickled_image_is_read_during_and_after_its_function(ground):
+    def handle(image):
+        pickles.append(pickle.dumps(image))
+        assert pickle.loads(pickles[-1]).read() == data
+
+    data, pickles = ground.send(), []
+    assert ground.helio.receive(ground.name, handle, forever=False) == ground.helio.work(ground.pool(data), handle, forever=False) == 1
+    assert [pickle.loads(copy).read() for copy in pickles] == [data] * 2

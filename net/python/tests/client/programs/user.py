@@ -314,6 +314,44 @@ def receive_undone():
         raises(Exception, part, helio.receive, job["name"], handle, forever=False)
 
 
+def take(handle, forever=False):
+    return getattr(helio, job["call"])(job["name"], handle, forever=forever)
+
+
+def read_late():
+    images, found = [], []
+
+    def handle(image):
+        if images:
+            found.append(images[-1].read())
+        images.append(image)
+
+    take(handle)
+    found += [image.read() for image in images]
+    found += [b"".join(image.pieces()) for image in images]
+    return [data.hex() for data in found]
+
+
+def read_too_late():
+    def read(image):
+        sys.stdin.readline()
+        image.read()
+
+    def handle(image):
+        threads.submit(read, image)
+
+    with ThreadPoolExecutor(1) as threads:
+        take(handle, forever=True)
+
+
+def read_between_calls():
+    images = []
+    take(lambda image: images.append(image))
+    raises(HeliographError, "retained", images[0].save, Path(job["folder"], "late"))
+    sent(b"next")
+    take(lambda _image: None)
+
+
 def receive_in_loop():
     loops = []
 
