@@ -53,6 +53,22 @@ def test_names_and_permissions_are_those_of_helio_inbox(ground):
     assert len(native) == len(names) and ours == native, ours ^ native
 
 
+def test_no_part_of_a_safe_path_is_hidden(ground):
+    safe_paths = {
+        ".profile": "profile",
+        ".config/viewer/.settings": "config/viewer/settings",
+        " .ssh/..keys/\u3000.id": "ssh/keys/id",
+        ".../\u200b.a": "image/_.a",
+        "a\\.git/.b\\.c": "a_.git/b_.c",
+    }
+    for path in safe_paths:
+        ground.helio.send(b"picture", sender="camera", to=ground.name, path=path)
+    user = User(ground, "receive")
+    assert user.result() == len(safe_paths)
+    assert [image["details"]["safe_path"] for image in user.images] == list(safe_paths.values()), user.images
+    assert [image["safe_name"] for image in user.images] == ["profile", "settings", "id", "_.a", "c"], user.images
+
+
 def test_claim_leaves_one_of_four_receivers(ground):
     ground.send(count=20)
     shifted = [ground.site.addresses[n:] + ground.site.addresses[:n] for n in range(4)]
