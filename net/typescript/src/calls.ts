@@ -1,24 +1,26 @@
 // Calls a worker's function, and decides whose fault a failure is.
 
 import type { Observer } from "./door.js";
-import type { HeliographError } from "./errors.js";
-import { Image, checkRead, prefetched, readsOf, requested } from "./image.js";
+import { type HeliographError, MisuseError } from "./errors.js";
+import { Image, checkRead, lateReadsOf, prefetched, readsOf, requested } from "./image.js";
+import type { LateReads } from "./late_reads.js";
 import type { Input, Setup } from "./leasing.js";
 import { logError, warn } from "./log.js";
 import type { Outages } from "./outages.js";
-import { type Part, collect, collectEach, partsOf } from "./outcome.js";
+import { NO_RESULT, type Part, collect, collectEach, partsOf } from "./outcome.js";
 
 /** Hung functions that ignore their signal keep their memory. With this many, a worker takes no more images. */
 export const ABANDONED_MAX = 32;
 
 export type ImageHandler = (image: Image) => unknown;
-export type BatchHandler = (images: readonly Image[]) => unknown;
+export type BatchHandler = (images: Image[]) => unknown;
 
 /** What is to become of an image. */
 export type Verdict = { kind: "finished"; parts: Part[] } | { kind: "failed"; error: unknown } | { kind: "untouched" };
 
-/** What the function wants sent for one image. The value is missing if it has a result, and the worker has no receivers. */
-type Outcome = PromiseSettledResult<Part[] | undefined>;
+/** What the function wants sent for one image. A result and its receivers need each other. */
+type Outcome = PromiseSettledResult<Sent>;
+type Sent = Part[] | "lacks a result" | "lacks receivers";
 
 interface Job {
   input: Input;
@@ -31,14 +33,16 @@ export class Calls {
   readonly #setup: Setup;
   readonly #handle: ImageHandler | BatchHandler;
   readonly #hasReceivers: boolean;
+  readonly #lateReads: LateReads;
   /** Calls that have not ended. Between jobs, these are the abandoned ones. */
   #running = 0;
   #wantsBytes = false;
 
-  constructor(setup: Setup, handle: ImageHandler | BatchHandler, hasReceivers: boolean) {
+  constructor(setup: Setup, handle: ImageHandler | BatchHandler, hasReceivers: boolean, lateReads: LateReads) {
     this.#setup = setup;
     this.#handle = handle;
     this.#hasReceivers = hasReceivers;
+    this.#lateReads = lateReads;
   }
 
   get hasTooManyHung(): boolean {
@@ -54,6 +58,7 @@ export class Calls {
   run(inputs: readonly [Input]): Promise<[Verdict]>;
   run(inputs: readonly Input[]): Promise<Verdict[] | "threw" | "hung">;
   async run(inputs: readonly Input[]): Promise<Verdict[] | "threw" | "hung"> {
+    this.#lateReads.check();
     const abort = new AbortController();
     const jobs = inputs.map((input) => this.#jobOf(input, abort.signal));
     const images = jobs.map(({ image }) => image);
@@ -64,6 +69,7 @@ export class Calls {
       this.#running++;
       outcomes = await lease.renewer.limit(subject, abort, () => this.#call(images, abort.signal).finally(() => this.#running--));
     } catch (error) {
+      if (error instanceof MisuseError) throw error;
       return this.#judgeFailure(jobs, error, abort.signal.aborted);
     } finally {
       this.#setup.session.onReturned(inputs.length, performance.now() - began);
@@ -84,22 +90,28 @@ export class Calls {
 
   async #call(images: Image[], signal: AbortSignal): Promise<Outcome[]> {
     const handle = this.#handle;
-    const partsFrom = async (run: () => unknown): Promise<Part[] | undefined> => {
+    const partsFrom = async (run: () => unknown): Promise<Sent> => {
       const value = await collect(run, signal, this.#hasReceivers);
       if (this.#setup.session.batch && value instanceof Error) throw value;
-      return this.#hasReceivers || value === undefined ? partsOf(value) : undefined;
+      if (value === undefined) return this.#hasReceivers ? "lacks a result" : [];
+      return this.#hasReceivers || value === NO_RESULT ? partsOf(value) : "lacks receivers";
     };
     if (!this.#setup.session.batch) return Promise.allSettled([partsFrom(() => (handle as ImageHandler)(images[0]!))]);
-    // A list that was sorted in place would give each image the result of another. One image has no other.
-    const given = images.length > 1 ? Object.freeze(images) : [...images];
-    return collectEach((handle as BatchHandler)(given), images, signal, (member) => partsFrom(() => member));
+    return collectEach((handle as BatchHandler)([...images]), images, signal, (member) => partsFrom(() => member));
   }
 
   async #judge({ input, image, reading }: Job, outcome: Outcome): Promise<Verdict> {
     if (reading.outage) return this.#leaveUnread(input, reading.outage);
     if (outcome.status === "rejected") return { kind: "failed", error: outcome.reason };
+    lateReadsOf.set(image, this.#lateReads);
     await checkRead(image);
-    if (!outcome.value) throw new TypeError("a worker's function returns nothing, or a result if `resultTo` names its receivers");
+    if (outcome.value === "lacks receivers") {
+      throw new MisuseError("a worker's function returns nothing, or a result if `resultTo` names its receivers");
+    }
+    if (outcome.value === "lacks a result") {
+      const remedy = "return a result for `resultTo`, or the module's `NO_RESULT` to finish the image without one";
+      throw new MisuseError(`the function returned nothing for ${JSON.stringify(image.name)}, so the image stays: ${remedy}`);
+    }
     return { kind: "finished", parts: outcome.value };
   }
 
