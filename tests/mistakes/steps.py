@@ -7,7 +7,7 @@ from world import PORTS
 
 # What is typed, and what was meant.
 LIMITS = [
-    ("--keep-for 1", "--keep-for 1d"),
+    ("--ttl 1s", "--ttl 1d"),
     ("--max-images 1 --when-full drop-oldest", "--max-images 10000 --when-full drop-oldest"),
     ("--max-bytes 5K --when-full drop-oldest", "--max-bytes 5G --when-full drop-oldest"),
 ]
@@ -125,7 +125,7 @@ def mistype_a_limit(world, random):
     for number in range(8):
         picture = world.pictures.new(3000, f"sent to {inbox}")
         cluster.fetch("POST", f"/v1/images?from=scanner&to={inbox}&name=scan{number}.jpg", picture)
-    if "--keep-for" in typed:
+    if "--ttl" in typed:
         pause(2)
         wait_for("the backlog to age", lambda: cluster.page(inbox)["oldest_ms"] >= 2000)
     register(typed)

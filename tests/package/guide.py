@@ -122,7 +122,7 @@ def pools(alone: Machine) -> None:
     assert "no cat" in follow_block(alone, "--failed")
     follow(alone, "helio drop detect 17 --yes", put={"17": "2"})
     follow(alone, "helio erase review --state failed", "--dry-run")
-    assert "drops the oldest" in follow_block(alone, "--keep-for")
+    assert "drops the oldest" in follow_block(alone, "--ttl")
     alone.run("helio unregister detect review cellar --yes")
 
 

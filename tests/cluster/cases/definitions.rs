@@ -136,7 +136,7 @@ fn set_up_everything(west: &Site, east: &Site) {
     let secret = west.cluster.key_file("s3.secret").unwrap();
     west.all(&[
         "register gallery scans line.2 archive@east",
-        "register review --max-images 5000 --max-bytes 1.5G --when-full drop-oldest --keep-for 36h --retain-for off",
+        "register review --max-images 5000 --max-bytes 1.5G --when-full drop-oldest --ttl 36h --retain-for off",
         "register detect --pool --attempts 3 --retry-after 250ms --lease 20s --attempt-time 5m --retain-bytes 2G",
         "register vault --seal --retain-for 30d",
         "cluster set --image-bytes-max 10M --gone-seconds 1h --inbox-images-max 4000 --retain-for 2h",
@@ -378,7 +378,7 @@ fn definitions_that_tighten_limits_need_consent() {
     site.apply("[settings]\nretain_for = \"off\"\n[inbox.seen]\nretain_for = \"7d\"", "").ok();
     assert_eq!(site.helio("find seen --json").ok().stdout.lines().count(), 3);
     // A postponed limit is exported, and a file corrects it.
-    site.helio("register waits --keep-for 1m").ok();
+    site.helio("register waits --ttl 1m").ok();
     assert!(site.export().contains("keep_for = \"1m\""));
     site.apply("[inbox.waits]\nkeep_for = 0", "").ok();
     assert!(!site.export().contains("keep_for"));

@@ -188,7 +188,7 @@ fn inbox_refuses_drops_or_expires_by_its_rules_and_the_sender_hears_of_it() {
     ground.helio(&send).ok();
     ground.wait_until("archive", |status| (status.images, status.dropped) == (2, 1));
     assert_eq!(ground.received("archive").iter().map(|(text, _)| text).collect::<Vec<_>>(), ["b", "c"]);
-    ground.helio("register archive --keep-for 1s --max-images 0").ok();
+    ground.helio("register archive --ttl 1s --max-images 0").ok();
     ground.helio(&format!("{send} --wait received")).fails(17, "deleted");
     let found = &ground.lines("list archive --json")[0];
     assert_eq!(json!([found["expired"], found["dropped"], found["rules"]["max_images"]]), json!([1, 1, null]));

@@ -67,8 +67,8 @@ impl Ground {
 #[test]
 fn mistyped_limit_in_a_script_deletes_nothing_until_it_is_corrected_or_due() {
     let mut ground = Ground::new();
-    ground.says("register other --keep-for 6M", &["waited for 6 minutes", "no waiting image"]);
-    ground.says("register gallery --keep-for 1", &["waited for 1 second", "3 of 3 waiting images", "10 more minutes"]);
+    ground.says("register other --ttl 6m", &["waited for 6 minutes", "no waiting image"]);
+    ground.says("register gallery --ttl 1s", &["waited for 1 second", "3 of 3 waiting images", "10 more minutes"]);
     ground.says("list", &["in 10 minutes: keeps for 1s"]);
     ground.cluster.stop_all().unwrap();
     ground.cluster.bring_up_all();
@@ -78,7 +78,7 @@ fn mistyped_limit_in_a_script_deletes_nothing_until_it_is_corrected_or_due() {
         json!([3, null, 1000])
     );
 
-    ground.says("register gallery --keep-for 1d", &["waited for 1 day", "no waiting image"]);
+    ground.says("register gallery --ttl 1d", &["waited for 1 day", "no waiting image"]);
     let found = ground.listed();
     assert_eq!(
         json!([found["images"], found["rules"]["keep_for_ms"], found["postponed"]]),
@@ -89,6 +89,18 @@ fn mistyped_limit_in_a_script_deletes_nothing_until_it_is_corrected_or_due() {
     let change = Rules { keep_ms: Some(1000), ..Rules::default() };
     ground.client.postpone_limits(Some(&inbox), change, Duration::from_secs(1)).unwrap();
     ground.wait_until_left(0);
+}
+
+#[test]
+fn ttl_needs_its_own_flag_and_a_clear_unit() {
+    let ground = Ground::new();
+    for (flag, remedy) in
+        [("--ttl 7", "unit is unclear"), ("--ttl 6M", "unit is unclear"), ("--keep-for 7d", "--ttl 7d")]
+    {
+        let ran = ground.helio(&format!("register gallery --yes {flag}"));
+        assert!(ran.code == 2 && ran.stderr.contains(remedy), "{ran:?}");
+    }
+    assert_eq!(ground.listed()["rules"]["keep_for_ms"], json!(null));
 }
 
 #[test]

@@ -137,7 +137,7 @@ fn open_workers(
         && (status.rules.drops_oldest == Some(true) || status.rules.keep_ms > Some(0))
     {
         note!(
-            "helio: warning: {pool} has --keep-for or drop-oldest, so an outage may delete images before they are archived"
+            "helio: warning: {pool} has --ttl or drop-oldest, so an outage may delete images before they are archived"
         );
     }
     Ok(workers)

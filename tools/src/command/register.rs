@@ -40,7 +40,7 @@ Examples:
   helio register gallery archive
   helio register gallery --seal
   helio register detect --pool --retain-for 7d --retain-bytes 2T
-  helio register archive --keep-for 2d --max-bytes 500G --when-full drop-oldest
+  helio register archive --ttl 2d --max-bytes 500G --when-full drop-oldest
   helio register gallery@east")]
 pub struct RegisterArguments {
     /// Names: letters, digits, '.', '_' and '-', at most 128 of them. `gallery@east` is a client of a linked cluster.
@@ -67,6 +67,13 @@ pub struct RegisterArguments {
     pub rules: RuleArguments,
     #[command(flatten)]
     pub retention: RetentionArguments,
+    #[arg(long, hide = true, value_name = "DURATION", value_parser = refuse_keep_for)]
+    keep_for: Option<String>,
+}
+
+fn refuse_keep_for(_: &str) -> Result<String, &'static str> {
+    Err("this flag is now --ttl, and needs a unit. `--ttl 7d` deletes images after seven days, received or not. \
+         To keep received images, use --retain-for")
 }
 
 impl RegisterArguments {
@@ -201,7 +208,7 @@ fn explain_retention(
         |keep_ms: &u64| after.is_some_and(|after| !after.is_off() && *keep_ms < after.for_ms.unwrap_or(u64::MAX));
     if let Some(keep_ms) = keep_ms.filter(is_shorter) {
         note!(
-            "{name}: --keep-for deletes retained images sooner, {} after they were accepted.",
+            "{name}: --ttl deletes retained images sooner, {} after they were accepted.",
             rules::time_in_words(keep_ms)
         );
     }

@@ -19,7 +19,7 @@ fn retained_images_go_only_with_consent_and_one_limit_leaves_the_other() {
     }
     user.helio("register gallery --retain-for 7d --retain-bytes 0").fails(2, "contradict");
     user.helio("unregister gallery").fails(3, "retains 3 images");
-    user.hears("register gallery --keep-for 1", &["3 of 3 retained", "10 more minutes"]);
+    user.hears("register gallery --ttl 1s", &["3 of 3 retained", "10 more minutes"]);
     let listed = user.json("list gallery");
     assert_eq!(listed["retention"], json!({ "for_ms": 604_800_000, "bytes": 2048 }));
     assert_eq!(
@@ -57,7 +57,7 @@ fn dropping_retains_nothing_and_default_history_holds_up_no_script() {
     assert_eq!(user.finds("pool"), "a c");
     user.helio("drop pool 3 --yes").ok();
     assert_eq!(user.finds("pool"), "a");
-    let changed = user.json("register pool --keep-for 5m");
+    let changed = user.json("register pool --ttl 5m");
     assert_eq!(json!([changed["deletes"], changed["deletes_retained"], changed["postponed"]]), json!([0, 1, null]));
     assert_eq!(user.json("unregister pool")["retained"], 1);
 }

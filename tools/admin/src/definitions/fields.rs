@@ -56,7 +56,7 @@ impl Fields {
         let flags: Vec<String> = command.get_arguments().filter_map(|flag| Some(flag.get_long()?.to_owned())).collect();
         let mut all = Vec::new();
         for flag in flags {
-            let words = self.read(&flag.replace('-', "_"), |value| {
+            let words = self.read(&field_of(&flag), |value| {
                 let words: Vec<String> = words_of(value)?.iter().map(|word| format!("--{flag}={word}")).collect();
                 command.try_get_matches_from_mut(&words).map_err(|error| reason_of(&error))?;
                 Ok(words)
@@ -85,6 +85,11 @@ impl Fields {
         let Some((offset, value)) = self.fields.get(name) else { return Ok(None) };
         parse(value).map(Some).map_err(|error| Mistake { offset: *offset, text: format!("{name}: {error}") })
     }
+}
+
+/// The field that stands for a flag. Saved definitions have `keep_for`.
+fn field_of(flag: &str) -> String {
+    if flag == "ttl" { "keep_for".to_owned() } else { flag.replace('-', "_") }
 }
 
 /// As it would be typed after a flag.

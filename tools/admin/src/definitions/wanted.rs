@@ -18,8 +18,8 @@ use toml::Spanned;
 
 use super::fields::{Fields, Mistake, Table};
 use super::present::{Inbox, Key, normal};
-use crate::inboxes::retention::{RetentionArguments, parse_time};
-use crate::inboxes::rules::RuleArguments;
+use crate::inboxes::retention::RetentionArguments;
+use crate::inboxes::rules::{RuleArguments, parse_time};
 use crate::routing::conditions::Conditions;
 use crate::settings::SettingFlags;
 
@@ -168,8 +168,6 @@ impl WantedInbox {
     fn read(name: &Spanned<String>, table: Table) -> Result<WantedInbox, Mistake> {
         let mut fields = Fields::new(name.span().start, table);
         check_receiver(name.get_ref()).map_err(|error| fields.mistake(error))?;
-        // The command spells out what `30` or `6M` means before images go. A file is applied unread.
-        fields.one("keep_for", parse_time)?;
         let inbox = WantedInbox {
             offset: name.span().start,
             is_pool: fields.flag("pool")?,

@@ -2,13 +2,12 @@
 
 use clap::Args;
 use client::Retention;
-use proto::rules::KEEP_MS_MAX;
 use serde_json::{Value, json};
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 use units::size;
 
-use super::rules::{milliseconds, time_in_words};
+use super::rules::{parse_time, time_in_words};
 
 /// A retention that deletes nothing.
 const UNLIMITED: Retention = Retention::new(None, None);
@@ -72,15 +71,6 @@ impl RetentionArguments {
         };
         Some(Retention::new(changed(self.retain_for, before.for_ms)?, changed(self.retain_bytes, before.bytes)?))
     }
-}
-
-/// Milliseconds; 0 for `off`.
-pub fn parse_time(text: &str) -> Result<u64, String> {
-    // Read as seconds or minutes, these would delete what was meant to stay for days or months.
-    if text.trim_end().ends_with('M') || text.trim().parse::<f64>().is_ok_and(|number| number > 0.0) {
-        return Err("its unit is unclear: write 30min, 12h, 7d or 365d".to_owned());
-    }
-    if text.eq_ignore_ascii_case("off") { Ok(0) } else { milliseconds(1000, KEEP_MS_MAX)(text) }
 }
 
 pub fn text_of(retention: Option<Retention>) -> String {

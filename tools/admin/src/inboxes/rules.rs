@@ -19,10 +19,9 @@ pub struct RuleArguments {
     /// What happens to a new image then [default: refuse]
     #[arg(long, value_name = "WHAT")]
     when_full: Option<WhenFull>,
-    /// Delete images this long after they were accepted, waiting or retained. 30d is days; a plain number counts seconds,
-    /// and both m and M are minutes. 0 removes the limit.
-    #[arg(long, value_name = "DURATION", value_parser = milliseconds(1000, KEEP_MS_MAX))]
-    keep_for: Option<u64>,
+    /// Delete images this long after they were accepted, received or not: 30min, 12h, 7d.
+    #[arg(long, value_name = "DURATION", value_parser = parse_time)]
+    ttl: Option<u64>,
     /// Pools: an image fails after so many attempts [default: 5]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(..=i64::from(ATTEMPTS_MAX)))]
     attempts: Option<u32>,
@@ -51,7 +50,7 @@ impl RuleArguments {
         Rules {
             max_images: self.max_images,
             max_bytes: self.max_bytes,
-            keep_ms: self.keep_for,
+            keep_ms: self.ttl,
             drops_oldest: self.when_full.map(|what| what == WhenFull::DropOldest),
             lease_ms: self.lease,
             attempt_ms: self.attempt_time,
@@ -70,6 +69,15 @@ pub fn milliseconds(least: u64, most: u64) -> impl Fn(&str) -> Result<u64, Strin
     }
 }
 
+/// How long images stay, in milliseconds. `off` is 0.
+pub fn parse_time(text: &str) -> Result<u64, String> {
+    // Read as seconds or minutes, these would delete what was meant to stay for days or months.
+    if text.trim_end().ends_with('M') || text.trim().parse::<f64>().is_ok_and(|number| number > 0.0) {
+        return Err("its unit is unclear: write 30min, 12h, 7d or 365d".to_owned());
+    }
+    if text.eq_ignore_ascii_case("off") { Ok(0) } else { milliseconds(1000, KEEP_MS_MAX)(text) }
+}
+
 /// In the largest unit that is exact.
 pub fn time_of(ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
@@ -77,7 +85,7 @@ pub fn time_of(ms: u64) -> String {
     format!("{}{name}", ms / of)
 }
 
-/// The same with the unit spelled out: `6M` may have been meant as months.
+/// The same with the unit spelled out: `6m` may have been meant as months.
 pub fn time_in_words(ms: u64) -> String {
     let units = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1000, "second")];
     let (of, name) = units.into_iter().find(|(of, _)| ms.is_multiple_of(*of)).unwrap_or((1, "millisecond"));

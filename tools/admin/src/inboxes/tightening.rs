@@ -21,7 +21,7 @@ pub const GRACE: Duration = Duration::from_millis(GRACE_MS);
 pub struct Loss {
     /// Those that wait.
     pub images: u64,
-    expiring: u64,           // retained, and too old for `--keep-for`
+    expiring: u64,           // retained, and too old for `--ttl`
     has_own_retention: bool, // their inbox
     trimmed: u64,            // retained, and over the new retention
 }
@@ -45,14 +45,14 @@ impl Loss {
         Ok(())
     }
 
-    /// Adds the retained images that a lower `--keep-for` deletes.
+    /// Adds the retained images that a lower `--ttl` deletes.
     pub fn add_expiring(&mut self, client: &mut Client, inbox: &InboxStatus, change: Rules) -> Result<(), Failure> {
         if let Some(keep_ms) = inbox.rules.tightened_by(Rules::default(), change).keep_ms
             && let Some(history) = history::of_inbox(client, &inbox.name)?
         {
             self.expiring = client.preview_expiry(&history.name, keep_ms)?.images;
             self.has_own_retention = history.retention.is_some();
-            note_retained(&history, "--keep-for", self.expiring);
+            note_retained(&history, "--ttl", self.expiring);
         }
         Ok(())
     }
