@@ -70,17 +70,21 @@ fn a_directory_is_sent_in_order_of_names_without_hidden_files() {
     let send = |more: &[&str]| {
         let ran = helio(&nodes, &[&["send", folder.to_str().unwrap(), "--to", "gallery", "--json"], more].concat());
         let sent = ran.stdout.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+        let sent = sent.filter(|image| image["accepted"] == true);
         (sent.map(|image| image["file"].as_str().unwrap().to_owned()).collect::<Vec<_>>(), ran)
     };
     let (sent, ran) = send(&[]);
-    assert_eq!((sent, ran.code), (vec!["a.png".to_owned(), "b.png".to_owned()], 0));
-    assert!(ran.stderr.contains("not sent: 2 hidden files, 1 folder (add --recursive"), "{ran:?}");
+    assert_eq!((sent, ran.code), (vec!["a.png".to_owned(), "b.png".to_owned()], 10));
+    assert!(ran.stderr.contains("2025: is a folder: add --recursive"), "{ran:?}");
+    fs::create_dir(folder.join("empty")).unwrap();
+    let (sent, ran) = send(&["--exclude", "2025"]);
+    assert_eq!((sent.join(" "), ran.code), ("a.png b.png".to_owned(), 0));
+    assert!(ran.stderr.contains("not sent: 2 hidden files, 1 empty folder"), "{ran:?}");
     let (sent, ran) = send(&["--recursive"]);
     assert_eq!((sent.join(" "), ran.code), ("a.png b.png c.png d.png".to_owned(), 0));
-    assert!(ran.stderr.contains("not sent: 2 hidden files, 1 special file"), "{ran:?}");
-    let (_, named) = send(&["--name", "x.png"]);
+    assert!(ran.stderr.contains("not sent: 2 hidden files, 1 empty folder, 1 special file"), "{ran:?}");
+    let (_, named) = send(&["--exclude", "2025", "--name", "x.png"]);
     assert!(named.code == 2 && named.stderr.contains("--name x.png: is for one image, not 2"), "{named:?}");
-    fs::create_dir(folder.join("empty")).unwrap();
     helio(&nodes, &["send", folder.join("empty").to_str().unwrap(), "--to", "gallery"])
         .fails(10, "has no files to send");
 }

@@ -114,7 +114,6 @@ fn path_of(choice: &Choice) -> Option<&Path> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum LeftOut {
     Hidden,
-    Folder,
     Empty,
     Special,
     Unwanted,
@@ -167,8 +166,11 @@ impl Walk<'_> {
                 self.leave_out(&path, LeftOut::Hidden, "it is hidden; add --hidden to send it");
             } else if is_folder && self.request.recursive {
                 folders.push(path);
+            } else if is_folder && fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_none()) {
+                self.leave_out(&path, LeftOut::Empty, "the folder is empty");
             } else if is_folder {
-                self.leave_out(&path, LeftOut::Folder, "it is a folder");
+                // After success, a script may delete the whole directory.
+                self.chosen.push(refuse(&path, "is a folder: add --recursive to send what is in it, or --exclude it"));
             } else if path.is_dir() {
                 // It may lead in a circle. A link to a file is sent as that file.
                 self.leave_out(
@@ -220,7 +222,6 @@ fn sent_as(name: &str) -> String {
 fn tell_left_out(directory: &Path, left_out: &BTreeMap<LeftOut, u64>) {
     let told = left_out.iter().map(|(what, &count)| match what {
         LeftOut::Hidden => counted(count, "hidden file"),
-        LeftOut::Folder => format!("{} (add --recursive to send what is in them)", counted(count, "folder")),
         LeftOut::Empty => counted(count, "empty folder"),
         LeftOut::Special => counted(count, "special file"),
         LeftOut::Unwanted => format!("{count} by --include or --exclude"),

@@ -69,7 +69,7 @@ pub struct SendArguments {
     /// Split standard input into JPEG or PNG frames, named frame-000000001.jpg and so on. --name replaces `frame`.
     #[arg(long, conflicts_with_all = ["watch", "wait", "sidecar", "labels_from_path", "recursive", "hidden", "include", "exclude"])]
     pub frames: bool,
-    /// Also send the files in subdirectories.
+    /// Also send the files in subdirectories. Without it, a subdirectory that is not empty is an error.
     #[arg(long, short)]
     pub recursive: bool,
     /// Also send files and subdirectories whose names begin with a dot.
