@@ -19,10 +19,12 @@
 //! Invariants:
 //! - The marker is written last, durably: a directory with a marker has all its parts; one without is empty or not ours.
 //! - Files of others are never changed.
+//! - Once the directory is locked, only its owner and its group can reach the files.
 //! - Files named `*.new` are unfinished and hold nothing of value; they may be removed.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use logic::image::store::layout::drive_of;
@@ -647,7 +649,7 @@ fn has_first_format(dir: &Path) -> bool {
 pub(crate) fn make_directory(path: &Path) -> Result<(), DirError> {
     let path = std::path::absolute(path).map_err(system(path, "resolve it"))?;
     let Some(parent) = path.parent() else { return Ok(()) };
-    match fs::create_dir(&path) {
+    match DirBuilder::new().mode(0o700).create(&path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             Err(DirError::ParentMissing { parent: parent.to_owned() })
@@ -666,7 +668,7 @@ fn make_parts(path: &Path, marker: &Marker) -> Result<(), DirError> {
 }
 
 pub(crate) fn make_part(part: &Path) -> Result<(), DirError> {
-    match fs::create_dir(part) {
+    match DirBuilder::new().mode(0o770).create(part) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(system(part, "create it")(error)),
         _ => Ok(()),
     }
@@ -688,6 +690,10 @@ pub(crate) fn take_lock(path: &Path) -> Result<File, DirError> {
         }
         Err(TryLockError::Error(error)) => return Err(system(&lock_path, "lock it")(error)),
     }
+    if let Err(error) = close_to_others(path) {
+        let path = path.display();
+        tracing::warn!("{path}: cannot be closed to other users: {error}. Run `chmod o-rwx {path}`");
+    }
     let text = format!("{}\n", std::process::id());
     // Overwrite in place: a full filesystem may not give back space that truncating would free.
     let written = file.write_all(text.as_bytes()).and_then(|()| file.set_len(text.len() as u64));
@@ -696,6 +702,27 @@ pub(crate) fn take_lock(path: &Path) -> Result<File, DirError> {
         Err(error) if !is_no_space(&error) => Err(system(&lock_path, "write it")(error)),
         _ => Ok(file),
     }
+}
+
+/// Takes all rights from users who are neither the owner nor in the group. Kubernetes' `fsGroup` needs the group's.
+///
+/// Only folders change: `stamp` takes a changed file for a sign of a copy.
+fn close_to_others(path: &Path) -> io::Result<()> {
+    let close = |folder: &Path| match fs::metadata(folder)?.mode() {
+        mode if mode & 0o007 == 0 => Ok(()),
+        mode => fs::set_permissions(folder, Permissions::from_mode(mode & 0o7770)),
+    };
+    if close(path).is_ok() {
+        return Ok(());
+    }
+    // The top of a volume may belong to root. All images and records lie in the folders below it.
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() && entry.file_name() != LOST_AND_FOUND {
+            close(&entry.path())?;
+        }
+    }
+    Ok(())
 }
 
 /// The pid of the process that holds the lock, for messages. That process may be writing it just now.

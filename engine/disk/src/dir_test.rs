@@ -24,6 +24,21 @@ fn a_new_directory_has_all_parts_and_is_recognised_again() {
 }
 
 #[test]
+fn directory_and_drive_are_closed_to_other_users_but_keep_their_group() {
+    let temp = test_dir();
+    let paths = ["data", "drive"].map(|name| temp.path().join(name));
+    let modes_after_start = || {
+        let wanted = crate::drives::Wanted { paths: &paths[1..], forget: &[], accept: &[], rejoins: false };
+        open(&paths[0]).unwrap().attach(wanted).unwrap();
+        paths.each_ref().map(|path| fs::metadata(path).unwrap().mode() & 0o7777)
+    };
+    assert_eq!(modes_after_start(), [0o700; 2]);
+    fs::set_permissions(&paths[0], Permissions::from_mode(0o755)).unwrap();
+    fs::set_permissions(&paths[1], Permissions::from_mode(0o2775)).unwrap();
+    assert_eq!(modes_after_start(), [0o750, 0o2770]);
+}
+
+#[test]
 fn a_second_process_is_refused_while_the_first_lives() {
     let temp = test_dir();
     let first = open(temp.path()).unwrap();

@@ -5,6 +5,7 @@
 pub mod disks;
 pub mod gateways;
 mod metrics;
+mod owners;
 pub mod port;
 mod refusals;
 mod service;

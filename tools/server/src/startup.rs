@@ -1,30 +1,30 @@
 //! Starts a node with its gateway, and says why it ended.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use disk::DataDir;
 use node::config::Flags;
 use node::{ErrorKind, NodeConfig, NodeError, StopHandle};
 use terminal::exit::{Cause, Failure, with_salvage_remedy};
 
-use crate::{gateways, service};
+use crate::{gateways, owners, service};
 
 /// The checked configuration of a node. Flags override the file.
 pub fn configuration(file: Option<&Path>, flags: &Flags) -> Result<NodeConfig, Failure> {
     let config = read(file, flags).map_err(|error| failure(&error))?;
     // A directory of format 1 is refused first: no other remedy would help, and the checks of the machine write to it.
-    inspect::data_dir_at(&config.data)?;
+    inspect::data_dir_at(&config.data).map_err(|error| {
+        let failure = Failure::from(error);
+        with_owner(&failure, std::slice::from_ref(&config.data)).unwrap_or(failure)
+    })?;
     Ok(config)
 }
 
 /// Runs until stopped.
 pub fn run(config: NodeConfig, stop: StopHandle) -> Result<(), Failure> {
     let data = config.data.clone();
-    let was_used = config
-        .drives
-        .iter()
-        .chain([&data])
-        .any(|path| ["core-0", "identity"].iter().any(|part| path.join(part).exists()));
+    let directories = [std::slice::from_ref(&data), &config.drives].concat();
+    let was_used = directories.iter().any(|path| ["core-0", "identity"].iter().any(|part| path.join(part).exists()));
     let http = gateways::beside(&config)?;
     let guests = http.as_ref().map(|http| node::Guests {
         mark: gateway::RELAY_MARK,
@@ -32,14 +32,25 @@ pub fn run(config: NodeConfig, stop: StopHandle) -> Result<(), Failure> {
         traffic: gateway::take_traffic,
     });
     service::tell_when_ready(&config);
-    node::run_beside(config, stop, guests).map_err(|error| match (&error, DataDir::in_use(&data)) {
+    let Err(error) = node::run_beside(config, stop, guests) else { return Ok(()) };
+    let is_of_files = matches!(error, NodeError::Data { .. } | NodeError::Recovery { .. } | NodeError::Fatal { .. });
+    if (is_of_files || matches!(error, NodeError::Machine { .. }))
+        && let Some(failure) = with_owner(&failure(&error), &directories)
+    {
+        return Err(failure);
+    }
+    Err(match (&error, DataDir::in_use(&data)) {
         // Most likely the same node was started twice, so the directory is the better explanation.
         (NodeError::Listen { .. }, Some(in_use)) => Failure::new(Cause::Data, format!("{in_use} (and {error})")),
-        (NodeError::Data { .. } | NodeError::Recovery { .. } | NodeError::Fatal { .. }, _) if was_used => {
-            with_salvage_remedy(failure(&error), &data)
-        }
+        _ if is_of_files && was_used => with_salvage_remedy(failure(&error), &data),
         _ => failure(&error),
     })
+}
+
+/// The failure with its likely cause, if one of the directories has files of another user.
+fn with_owner(failure: &Failure, directories: &[PathBuf]) -> Option<Failure> {
+    let remedy = directories.iter().find_map(|directory| owners::remedy(directory))?;
+    Some(Failure::new(failure.cause, format!("{}. {remedy}", failure.text.trim_end_matches('.'))))
 }
 
 fn read(file: Option<&Path>, flags: &Flags) -> Result<NodeConfig, NodeError> {

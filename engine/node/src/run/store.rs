@@ -2,6 +2,7 @@
 //! A drive that fails does not stop that, unless the data directory fails a write.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
 use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::thread;
@@ -100,7 +101,9 @@ impl StoreFound {
         for (drive, scan) in self.scans {
             drives::note_read_error(core, drive, &scan);
             if let Some(error) = scan.read_error.as_ref().filter(|error| error.is_forbidden()) {
+                let owner = error.path().metadata().ok().map(|found| found.uid());
                 tracing::error!(
+                    owner,
                     "{error}; using other copies, and trying again. Give it to the node's user with `chown`"
                 );
             } else if let Some(error) = &scan.read_error {
