@@ -63,6 +63,16 @@ pub fn safe_name(name: &str) -> String {
     portable_name(name.rsplit(['/', '\\']).next().unwrap_or_default())
 }
 
+/// A path of a sender without hidden files or folders: the leading dot of each part becomes `_`.
+pub fn visible_path(path: &str) -> String {
+    Vec::from_iter(path.split('/').map(visible_name)).join("/")
+}
+
+/// As `visible_path`, for one part.
+pub(crate) fn visible_name(name: &str) -> String {
+    name.strip_prefix('.').map_or_else(|| name.to_owned(), |rest| format!("_{rest}"))
+}
+
 /// As `safe_name`, but a separator is replaced like any other unsafe character.
 pub(crate) fn portable_name(name: &str) -> String {
     let replaced: String = name.chars().map(|c| if is_safe(c) { c } else { '_' }).collect();

@@ -96,6 +96,14 @@ fn no_value_leads_out_of_the_folder_or_replaces_a_file() {
 }
 
 #[test]
+fn only_the_layout_itself_makes_hidden_folders() {
+    let ground = Ground::new(&[]);
+    send(&ground, "archive", [labelled(".config/.a", ".b")]);
+    let images = receive(&ground, "archive --out out --layout .own/{label.k}/{path}");
+    assert_eq!(json!([images[0]["path"], images[0]["renamed"]]), json!(["out/.own/_b/_config/_a", true]));
+}
+
+#[test]
 fn killed_receiver_stores_each_picture_once_with_its_sidecar() {
     let mut ground = Ground::new(&[]);
     let count = 60;

@@ -88,7 +88,7 @@ fn salvage_overwrites_nothing_stays_in_its_folder_and_resumes_without_duplicates
     let mut site = Site::new(1);
     site.helio(&["register", ".."]).ok();
     let long = "x".repeat(255);
-    let paths = ["a.png", "a.png", "a.png/b.png", "link/c.png", "mine.png", ".heliograph-inbox", &long, &long];
+    let paths = ["a.png", "a.png", "a.png/b.png", "link/c.png", "mine.png", ".heliograph-inbox", &long, &long, ".a/.b"];
     paths.iter().for_each(|path| send_as(&site.cluster.camera(Routing::Any), path, &["gallery", ".."], b"picture"));
     site.stop();
     shell(&site.path(""), "mkdir -p top/out/gallery top/beside; echo mine >top/out/gallery/mine.png");
@@ -100,6 +100,7 @@ fn salvage_overwrites_nothing_stays_in_its_folder_and_resumes_without_duplicates
     let all = files(&site.path("top"));
     assert!(all.len() == 2 * paths.len() + 2 && all.iter().all(|file| file.starts_with(&out)), "{all:?}");
     assert_eq!(fs::read(out.join("gallery/mine.png")).unwrap(), b"mine\n");
+    assert_eq!(fs::read(out.join("gallery/_a/_b")).unwrap(), b"picture");
     assert_eq!(out.join("gallery/a.png").metadata().unwrap().mtime(), MODIFIED_NS / 1_000_000_000);
     for mishap in
         ["true", "truncate -s 1000 @salvaged.jsonl; echo half >@salvaging", "rm gallery/a.png", "rm @salvaged.jsonl"]

@@ -141,12 +141,14 @@ fn check_tree(sender: &Desk, to: &str, receiver: &Desk) {
     assert_eq!(received.len(), count);
     for image in received {
         let found = [&image["labels"], &image["content_type"], &image["renamed"], &image["path"]];
-        let path = format!("out/{}", image["relative_path"].as_str().unwrap());
-        assert_eq!(found, [&json!({ "line": "3" }), &json!("image/jpeg"), &json!(false), &json!(path)]);
+        let sent = format!("out/{}", image["relative_path"].as_str().unwrap());
+        let path = sent.replace("/.", "/_");
+        assert_eq!(found, [&json!({ "line": "3" }), &json!("image/jpeg"), &json!(path != sent), &json!(path)]);
     }
     let (card, out) = (sender.tree("card"), receiver.tree("out"));
     assert_eq!((card.len(), out.len()), (count, count));
-    assert_eq!(card.iter().find(|(path, file)| out.get(*path) != Some(file)).map(|(path, _)| path), None);
+    let saved = |path: &Path| out.get(Path::new(&format!("/{}", path.display()).replace("/.", "/_")[1..]));
+    assert_eq!(card.iter().find(|(path, file)| saved(path) != Some(file)).map(|(path, _)| path), None);
 }
 
 #[test]

@@ -39,8 +39,8 @@ is only in the inbox's history. Without --follow the command ends when the inbox
 after --timeout without progress, unless the cluster confirms that the inbox is empty.
 
 With --keep-paths each image gets the path and the modification time that it was sent with. Nothing is written outside DIR or \
-through a symbolic link. If a path is taken, the place is added to the name (cat~7.png). Senders can then create any new file \
-in DIR, hidden ones too, so use a directory that has nothing but images. Every change of a name is reported.
+through a symbolic link. If a path is taken, the place is added to the name (cat~7.png). The leading dot of a file or \
+folder becomes _, so that nothing is hidden. Every change of a name is reported.
 
 A name has one receiver at a time: a new one ends the one before. If NAME is a pool, the command shares the images \
 with its other workers.

@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime};
 
 use admin::secret_file::{file_failure, is_taken, make_folder};
 use client::drafts::Drafts;
-use client::file_name::safe_name;
+use client::file_name::{safe_name, visible_path};
 use client::{FileSource, ImageSource};
 use inspect::salvage::files::PIECE_BYTES;
 use inspect::salvage::history::Image;
@@ -192,7 +192,7 @@ fn names(receiver: &str, image: &Image) -> impl Iterator<Item = String> {
     // A receiver that is given this folder later would take such files for its own.
     let is_plain =
         |part: &str| !matches!(part, "" | "." | "..") && !part.to_ascii_lowercase().starts_with(".heliograph-");
-    let own = path.split('/').all(is_plain).then(|| [path.to_owned(), marked]);
+    let own = path.split('/').all(is_plain).then(|| [visible_path(path), visible_path(&marked)]);
     let numbered = (1..=NAMES_TRIED_MAX).map(move |number| format!("{id}-{number}-{}", safe_name(name)));
     own.into_iter().flatten().chain(numbered).map(move |path| format!("{inbox}/{path}"))
 }

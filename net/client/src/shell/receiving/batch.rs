@@ -285,7 +285,9 @@ impl Batch {
     }
 
     fn wanted_path(&self, Whole { head, accepted, .. }: &Whole) -> String {
-        self.layout.as_ref().map_or_else(|| naming::own_path(head), |layout| layout.path_of(head, *accepted))
+        self.layout
+            .as_ref()
+            .map_or_else(|| naming::unhidden(&naming::own_path(head)), |layout| layout.path_of(head, *accepted))
     }
 
     fn enter(&self, Whole { head, content, draft, .. }: &Whole, name: &str) -> Result<(), ClientError> {

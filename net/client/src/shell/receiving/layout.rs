@@ -8,8 +8,8 @@ use proto::client::ImageHead;
 use proto::limits::{FILE_NAME_BYTES_MAX, PATH_BYTES_MAX};
 use proto::name::{check_file_name, check_name};
 
-use crate::file_name::with_mark;
-use crate::shell::receiving::naming::own_path;
+use crate::file_name::{visible_name, with_mark};
+use crate::shell::receiving::naming::{own_path, unhidden};
 use crate::sidecar::modified_of;
 
 /// Stands for a value that is missing or empty.
@@ -97,24 +97,24 @@ impl Layout {
 
     /// The path for an image. Each part is a valid file name.
     pub(super) fn path_of(&self, head: &ImageHead, accepted: Option<DateTime>) -> String {
-        let path = self.fill(head, accepted, |value| {
+        let path = self.fill(head, accepted, &unhidden(&own_path(head)), |value| {
             let value = value.replace(|letter: char| matches!(letter, '/' | '\\') || letter.is_control(), "_");
-            value.strip_prefix('.').map(|rest| format!("_{rest}")).unwrap_or(value)
+            visible_name(&value)
         });
         path.split('/').map(|part| with_mark(part, "", FILE_NAME_BYTES_MAX)).collect::<Vec<_>>().join("/")
     }
 
     /// Whether a file's path has every value unchanged.
     pub(super) fn is_kept(&self, head: &ImageHead, accepted: Option<DateTime>, path: &str, ending: &str) -> bool {
-        path == self.fill(head, accepted, |value| value) + ending
+        path == self.fill(head, accepted, &own_path(head), |value| value) + ending
     }
 
-    fn fill(&self, head: &ImageHead, accepted: Option<DateTime>, clean: fn(String) -> String) -> String {
+    fn fill(&self, head: &ImageHead, accepted: Option<DateTime>, path: &str, clean: fn(String) -> String) -> String {
         let or_unknown =
             |value: Option<String>| value.filter(|value| !value.is_empty()).map_or(UNKNOWN.to_owned(), clean);
         let texts = self.0.iter().map(|piece| match piece {
             Piece::Text(text) => text.clone(),
-            Piece::Path => own_path(head),
+            Piece::Path => path.to_owned(),
             Piece::Label(key, warning) => {
                 let value = head.details.label(key);
                 if value.is_none() {

@@ -15,7 +15,7 @@ use proto::client::ImageHead;
 use proto::limits::FILE_NAME_BYTES_MAX;
 use proto::name::check_file_name;
 
-use crate::file_name::{portable_name, safe_name, with_mark};
+use crate::file_name::{portable_name, safe_name, visible_name, with_mark};
 use crate::limits::FILE_NAMES_TRIED_MAX;
 
 /// The names of the receiver's own files begin with this.
@@ -29,8 +29,8 @@ pub enum Naming {
     /// All in one folder, by the image's place in the inbox and a safe form of its name: `000000000042-photo.jpg`.
     #[default]
     Places,
-    /// By the image's path, or its name if it has no path, and with its modification time. The sender chooses the path,
-    /// so it may create any file in the directory that does not exist yet, hidden ones too.
+    /// By the image's path, or its name if it has no path, and with its modification time. The leading dot of a file or
+    /// folder becomes `_`, so that no sender creates hidden files.
     Paths,
 }
 
@@ -42,6 +42,12 @@ pub(super) fn own_path(head: &ImageHead) -> String {
         None if head.name.is_empty() || check_file_name(&head.name).is_err() => safe_name(&head.name),
         None => head.name.clone(),
     }
+}
+
+/// A path of a sender without hidden parts. `forms_of` takes the dot from our own names.
+pub(super) fn unhidden(path: &str) -> String {
+    let parts = path.split('/').map(|part| if is_ours(part) { part.to_owned() } else { visible_name(part) });
+    Vec::from_iter(parts).join("/")
 }
 
 /// The names for a folder. They are the same for every image, so that the files of one folder stay together.
@@ -91,10 +97,13 @@ pub(super) fn is_renamed(head: &ImageHead, path: &str, ending: &str, naming: Nam
 /// The name itself, and one that every filesystem takes. Our own names are avoided in every folder, since another receiver may
 /// use that one, and in any case of letters.
 fn forms_of(name: &str) -> Vec<String> {
-    let is_ours = name.get(..OWN_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(OWN_PREFIX));
     let mut forms = vec![portable_name(name)];
-    if !is_ours && forms[0] != name {
+    if !is_ours(name) && forms[0] != name {
         forms.insert(0, name.to_owned());
     }
     forms
+}
+
+fn is_ours(name: &str) -> bool {
+    name.get(..OWN_PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(OWN_PREFIX))
 }

@@ -92,9 +92,14 @@ fn contents(folder: &Path, found: &mut BTreeMap<PathBuf, Option<Vec<u8>>>) {
 fn legal_paths_come_back_unchanged() {
     let longest = format!("{0}/{0}/{0}/{1}/x", "写".repeat(85), "y".repeat(254));
     let deepest = format!("{}aa", "a/".repeat(511));
-    let paths =
-        [".hidden/.x", "12:30:00.jpg", "AC\\DC/a\\b", "ends /with ", "new\nline\n", "...", "-rf", &longest, &deepest];
+    let paths = ["a.b/c.", "12:30:00.jpg", "AC\\DC/a\\b", "ends /with ", "new\nline\n", "-rf", &longest, &deepest];
     check(tempfile::tempdir().unwrap().path(), &paths.map(|path| (path, path)));
+}
+
+#[test]
+fn sender_creates_no_hidden_file_or_folder() {
+    let paths = [(".bashrc", "_bashrc"), (".config/a/.x", "_config/a/_x"), ("...", "_.."), ("_bashrc", "_bashrc~4")];
+    check(tempfile::tempdir().unwrap().path(), &paths);
 }
 
 #[test]
