@@ -48,6 +48,21 @@ fn received(ground: &Ground, inbox: &str) -> Vec<Vec<u8>> {
 }
 
 #[test]
+fn endless_input_is_refused_near_the_limit_of_the_cluster() {
+    let mut ground = Ground::new(&[]);
+    ground.helio("cluster set --image-bytes-max 6M").ok();
+    for (flag, code) in [("", 3), ("--frames", 10)] {
+        let (sender, mut camera) = live(&ground, &format!("--to archive {flag}"));
+        camera.write_all(frame("").strip_suffix(b"\xff\xd9").unwrap()).unwrap();
+        let mebibytes = (0..12).take_while(|_| camera.write_all(&vec![b'y'; 1 << 20]).is_ok()).count();
+        assert!((6..12).contains(&mebibytes), "{flag}: it read {mebibytes} MiB");
+        assert_eq!(exit_code(sender), code);
+        ground.until_said("has over 6291456 bytes");
+    }
+    assert!(received(&ground, "archive").is_empty());
+}
+
+#[test]
 fn live_frames_go_at_once_and_outlast_a_full_inbox() {
     let mut ground = Ground::new(&[]);
     ground.helio("register other").ok();

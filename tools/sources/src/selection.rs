@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::fs::{self, DirEntry};
-use std::io::{self, BufRead, IsTerminal, Read};
+use std::io::{self, BufRead, BufReader, IsTerminal};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -26,13 +26,19 @@ use crate::writing::Stamp;
 const STDIN: &str = "-";
 const EMPTY: &str = "is empty; an image has at least one byte";
 /// So much of standard input is searched for a second frame.
-const HINT_BYTES_MAX: usize = 64 << 20;
+const HINT_BYTES_MAX: u64 = 64 << 20;
+/// So much of standard input is read before the cluster is asked for its limit.
+const UNASKED_BYTES_MAX: u64 = 1 << 20;
+const READ_BYTES: usize = 64 << 10;
+
+/// Asks the cluster for the size of the largest image that it takes.
+pub type AskLimit<'a> = &'a dyn Fn() -> Result<u64, Failure>;
 
 /// An image, or what cannot be sent and why.
 pub type Choice = Result<Image, (Subject, Failure)>;
 
 /// Selects all images that the arguments name, in their order. Reports what is left out of directories, and names that change.
-pub fn choose(request: &Request<'_>) -> Result<Vec<Choice>, Failure> {
+pub fn choose(request: &Request<'_>, ask_limit: AskLimit<'_>) -> Result<Vec<Choice>, Failure> {
     let patterns_for =
         |directory| Patterns::of(request.include, request.exclude, directory).map_err(|error| watch_failure(&error));
     let mut unmatched = patterns_for(Path::new(""))?.unmatched();
@@ -43,7 +49,7 @@ pub fn choose(request: &Request<'_>) -> Result<Vec<Choice>, Failure> {
                 return Err(Failure::new(Cause::Usage, "standard input has no sidecar; give its labels with --label"));
             }
             let subject = Subject { name: "standard input".to_owned(), path: None, is_name_clear: true };
-            chosen.push(read_stdin().map_err(|failure| (subject, failure)));
+            chosen.push(read_stdin(ask_limit).map_err(|failure| (subject, failure)));
         } else if path.is_dir() {
             let patterns = patterns_for(path)?;
             chosen.extend(choose_directory(path, request, &patterns));
@@ -256,7 +262,7 @@ fn choose_file(path: &Path, prefix: &str, inner: &str) -> Choice {
     })
 }
 
-fn read_stdin() -> Result<Image, Failure> {
+fn read_stdin(ask_limit: AskLimit<'_>) -> Result<Image, Failure> {
     let stdin = io::stdin();
     if stdin.is_terminal() {
         note!("helio: reading the image from standard input; `program | helio send -` sends what a program writes");
@@ -269,9 +275,7 @@ fn read_stdin() -> Result<Image, Failure> {
             format!("has {bytes} bytes, and no cluster takes over {IMAGE_BYTES_MAX}; a recording needs --frames");
         return Err(Failure::new(Cause::Refused, text));
     }
-    let mut bytes = Vec::new();
-    let read = read_with_hint(stdin.lock().take(IMAGE_BYTES_MAX + 1), &mut bytes);
-    read.map_err(|error| file_failure(format!("cannot be read: {error}")))?;
+    let bytes = read_bounded(BufReader::with_capacity(READ_BYTES, stdin.lock()), ask_limit)?;
     if bytes.is_empty() {
         return Err(file_failure(EMPTY));
     }
@@ -284,32 +288,63 @@ fn read_stdin() -> Result<Image, Failure> {
     })
 }
 
-/// Reads to the end. A stream of frames may have none, so it gets its hint as soon as two have come.
-fn read_with_hint(mut input: impl BufRead, bytes: &mut Vec<u8>) -> io::Result<()> {
-    let mut splitter = Splitter::default();
-    let mut frames = 0;
-    'search: while bytes.len() < HINT_BYTES_MAX {
-        let next = input.fill_buf()?;
+/// Reads to the end, or up to the cluster's limit.
+fn read_bounded(mut input: impl BufRead, ask_limit: AskLimit<'_>) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    let mut limit = None;
+    let mut hint = Some(Hint::default());
+    loop {
+        let next = match input.fill_buf() {
+            Ok([]) => return Ok(bytes),
+            Ok(next) => next,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(error) => return Err(file_failure(format!("cannot be read: {error}"))),
+        };
         let count = next.len();
-        if count == 0 {
-            return Ok(());
+        let length = (bytes.len() + count) as u64;
+        if limit.is_none() && length > UNASKED_BYTES_MAX {
+            limit = Some(ask_limit()?);
         }
-        splitter.push(next);
+        if let Some(limit) = limit {
+            if length > limit {
+                let text = format!("image too large: it has over {limit} bytes, which is all that this cluster takes");
+                return Err(Failure::new(Cause::Refused, text));
+            }
+            // The search keeps a second copy of the bytes.
+            if length > HINT_BYTES_MAX.min(limit / 2) {
+                hint = None;
+            }
+        }
+        hint = hint.and_then(|hint| hint.search(next));
         bytes.extend_from_slice(next);
         input.consume(count);
-        while let Some(piece) = splitter.take_piece() {
+    }
+}
+
+/// Looks for a second frame. A stream of frames may have no end, so it gets its hint as soon as two have come.
+#[derive(Default)]
+struct Hint {
+    splitter: Splitter,
+    frames: usize,
+}
+
+impl Hint {
+    /// `None` once the search is over.
+    fn search(mut self, next: &[u8]) -> Option<Hint> {
+        self.splitter.push(next);
+        while let Some(piece) = self.splitter.take_piece() {
             match piece {
-                Piece::Frame(..) => frames += 1,
+                Piece::Frame(..) => self.frames += 1,
                 Piece::Skipped(Run { kind: Skip::Harmless, .. }) => {}
-                _ => break 'search,
+                _ => return None,
             }
-            if frames == 2 {
+            if self.frames == 2 {
                 note!("helio: standard input has several frames, which become one image; add --frames to send each");
-                break 'search;
+                return None;
             }
         }
+        Some(self)
     }
-    input.read_to_end(bytes).map(drop)
 }
 
 fn refuse(path: &Path, why: impl Display) -> Choice {

@@ -48,7 +48,11 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
     let mut tally = Tally::new(arguments);
     // Files that cannot be read are reported before anything is sent. The others are sent all the same.
     let mut images = Vec::new();
-    for choice in selection::choose(&arguments.request())? {
+    let ask_limit = || {
+        let _watch = Watch::start(&arguments.nodes, |text| note!("{text}"))?;
+        Ok(arguments.connect_for_receivers(options.clone())?.image_bytes_max())
+    };
+    for choice in selection::choose(&arguments.request(), &ask_limit)? {
         match choice {
             Ok(image) => images.push(image),
             Err((subject, failure)) => tally.failed(&subject, &failure),

@@ -25,6 +25,8 @@ use crate::process::signals::{self, Second};
 
 /// The frames under way have at most so many bytes, unless it is only one.
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
+/// However low the cluster's limit is, a frame of up to this size is skipped, and the stream goes on.
+const SKIPPED_FRAME_BYTES_MAX: usize = 8 << 20;
 /// So many faults wait for the results of earlier frames.
 const REPORTS_MAX: usize = 4096;
 const READ_BYTES: usize = 64 << 10;
@@ -131,10 +133,7 @@ impl Stream<'_> {
             while let Some(piece) = splitter.take_piece() {
                 self.on_piece(piece)?;
             }
-            if splitter.held_bytes() > FRAME_BYTES_MAX {
-                let why = format!("a frame has over {} MiB, so it must be sent as a file", FRAME_BYTES_MAX >> 20);
-                return Err(self.ended_early(Cause::File, &why));
-            }
+            self.check_held(splitter.held_bytes())?;
         }
         splitter.end();
         std::iter::from_fn(|| splitter.take_piece()).try_for_each(|piece| self.on_piece(piece))?;
@@ -145,6 +144,21 @@ impl Stream<'_> {
         if self.unknown_bytes > 0 {
             let bytes = counted(self.unknown_bytes, "byte");
             return Err(Failure::new(Cause::File, format!("skipped {bytes} outside of the frames")));
+        }
+        Ok(())
+    }
+
+    /// Ends the stream if its present frame cannot become an image, and may have no end.
+    fn check_held(&self, bytes: usize) -> Result<(), Failure> {
+        if bytes > FRAME_BYTES_MAX {
+            let why = format!("a frame has over {} MiB, so it must be sent as a file", FRAME_BYTES_MAX >> 20);
+            return Err(self.ended_early(Cause::File, &why));
+        }
+        let limit = self.sender.image_bytes_max();
+        // A frame in base64 is a third longer than its image.
+        if bytes > SKIPPED_FRAME_BYTES_MAX && bytes as u64 > limit.saturating_add(limit / 2) {
+            let why = format!("a frame has over {limit} bytes, which is all that this cluster takes");
+            return Err(self.ended_early(Cause::File, &why));
         }
         Ok(())
     }
