@@ -111,6 +111,7 @@ class Bench:
 
     def archive(self, address: str) -> Run:
         self.run(self.helio, "send", "card", "--to=records", "--labels-from-path={serial}.jpg")
+        self.run(self.helio, "archive", "--create", address)
         os.sync()
         run = self.run(self.helio, "archive", "records", "--to", address, "--json")
         if json.loads(run.output)["images"] != self.images:

@@ -32,6 +32,7 @@ def commands(plant):
 def refused(plant, archive, code, remedy, **environment):
     """Every command fails with the remedy, and logs no credentials at any level."""
     for command in (
+        "archive --create",
         "archive records --to",
         "archive --verify",
         "find --archive",
@@ -54,6 +55,7 @@ def credentials(plant):
     refused(plant, "s3://plant/reports", USAGE, "holds other files")
     equal(plant.s3("GET", "plant").count("<Key>"), 1)
     equal(plant.waiting(), len(sent))
+    plant.run("archive", "--create", ARCHIVE)
     plant.run("archive", "records", "--to", ARCHIVE, "--log=trace")
     plant.check_archive(sent)
 
@@ -74,6 +76,7 @@ def https(plant):
     sent = plant.fill(20, "--attempts=1")
     refused(plant, ARCHIVE, UNREACHABLE, "SSL_CERT_FILE", SSL_CERT_FILE="other.pem")
     refused(plant, ARCHIVE, REFUSED, "AWS_ENDPOINT_URL", AWS_ENDPOINT_URL=f"http://{ADDRESS}")
+    plant.run("archive", "--create", ARCHIVE)
     plant.run("archive", "records", "--to", ARCHIVE)
     plant.check_archive(sent)
 
@@ -83,6 +86,7 @@ def versions(plant):
     plant.make_bucket("versioned", is_versioned=True)
     plant.start_cluster()
     plant.fill(20)
+    plant.run("archive", "--create", archive)
     plant.run("archive", "records", "--to", archive)
     [image] = plant.find("--archive", archive, "--label=serial=7")
     said = plant.run("erase", "--everywhere", "--archive", archive, "--label=serial=7", "--yes", code=REFUSED).stderr

@@ -46,6 +46,7 @@ def drain(plant, left=0):
 def frozen(plant):
     """For longer than a request and a lease last. One lost attempt would fail an image."""
     plant.start_cluster()
+    plant.run("archive", "--create", ARCHIVE)
     sent = plant.fill(2000, "--attempts=1")
     archiver = plant.archiver("--timeout=5", "--metrics-file=metrics.prom")
     drain(plant, len(sent) - 1)
@@ -69,7 +70,11 @@ def answers(plant):
     plant.start_cluster()
     sent = plant.fill(50, "--attempts=1")
     with LossyRelay(plant.environment["AWS_ENDPOINT_URL"]) as relay:
-        for name in (b"archive.json", b"index/", b"images/"):
+        relay.losing = b"PUT /plant/images/archive.json"
+        plant.run("archive", "--create", ARCHIVE, "--timeout=5", code=4, AWS_ENDPOINT_URL=relay.url)
+        assert relay.lost[relay.losing]
+        plant.run("archive", "--create", ARCHIVE)
+        for name in (b"index/", b"images/"):
             relay.losing = b"PUT /plant/images/" + name
             # Without --follow it gives up.
             plant.run("archive", "records", "--to", ARCHIVE, "--timeout=5", code=4, AWS_ENDPOINT_URL=relay.url)
@@ -95,6 +100,7 @@ def answers(plant):
 def kills(plant):
     """Then the cluster is destroyed, and a new one gets a day from the archive."""
     plant.start_cluster(nodes=3, cores=2)
+    plant.run("archive", "--create", ARCHIVE)
     sent = plant.fill(IMAGES)
     plant.run("keys", "client", "archiver", "--receive=records", "--out=archiver.pem")
     archivers = [plant.archiver(HELIO_KEY="archiver.pem") for _ in range(2)]

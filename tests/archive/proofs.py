@@ -82,7 +82,7 @@ def lies(plant):
             liar.hides_checksums = dice.random() < 0.5
             kept |= send_lot(plant, lot, dice)
             make_merge_due(plant)
-            through(liar, plant, "archive", "records", "--to", ARCHIVE, "--no-create")
+            through(liar, plant, "archive", "records", "--to", ARCHIVE)
 
             path = dice.choice(sorted(kept))
             erase = ["erase", "--everywhere", "--archive", ARCHIVE, f"--path={path}", "--yes"]
@@ -133,6 +133,7 @@ def encrypted(plant):
 def rotten(plant):
     """MinIO begins its answer for an object with corrupt bytes, and cuts it off."""
     plant.start_cluster()
+    plant.run("archive", "--create", ARCHIVE)
     plant.run("register", "again")
     sent = plant.fill(10, size=lambda _: 200_000)
     plant.run("archive", "records", "--to", ARCHIVE)
@@ -150,6 +151,7 @@ def rotten(plant):
 def stalled(plant):
     """A proxy's window stays closed for longer than the 30 s that the HTTP library allows by default."""
     plant.start_cluster()
+    plant.run("archive", "--create", ARCHIVE)
     sent = plant.fill(1, size=lambda _: 1 << 20)
     with Liar() as proxy:
         proxy.stall_seconds = 35
@@ -161,6 +163,7 @@ def stalled(plant):
 def single_deletions(plant):
     """For stores without bulk deletion. The answer is only a status, so a listing must confirm it."""
     plant.start_cluster()
+    plant.run("archive", "--create", ARCHIVE)
     sent = plant.fill(8)
     plant.run("archive", "records", "--to", ARCHIVE)
     plant.environment["AWS_DISABLE_BULK_DELETE"] = "true"

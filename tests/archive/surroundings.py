@@ -57,6 +57,7 @@ def thin_line(plant):
 def uplink(plant):
     """One image alone takes longer than the timeout, in both directions."""
     plant.start_cluster()
+    plant.run("archive", "--create", ARCHIVE)
     sent = plant.fill(30, "--attempts=1", size=lambda serial: 3 << 20 if serial == 4 else 256 << 10)
     size = sum(image["bytes"] for image in sent)
     with thin_line(plant) as carried:
@@ -78,6 +79,7 @@ def start_nginx(plant, limit):
 
 def proxy(plant):
     plant.start_cluster()
+    plant.run("archive", "--create", ARCHIVE)
     sent = plant.fill(200, "--attempts=1", size=lambda serial: 2 << 20 if serial == 0 else 5000)
     nginx = start_nginx(plant, "1m")
     said = plant.run("archive", "records", "--to", ARCHIVE, code=16).stderr
@@ -104,6 +106,7 @@ def released(plant):
     """An archiver of 0.6.0 shares pool and archive, and each program erases what the other has written."""
     old = os.environ["HELIO_RELEASED"]
     plant.start_cluster(history=True)
+    plant.run("archive", "--create", ARCHIVE)
     plant.run("register", "detect", "--pool")
     sent = plant.fill(300, to="records,detect")
     plant.run("archive", "records", "--to", ARCHIVE)

@@ -3,6 +3,7 @@
 A cluster is one node here. Machine 1 has the stray one, and machine 2 the real one.
 """
 
+import re
 import shutil
 import socket
 
@@ -121,12 +122,13 @@ def clients_stay_through_an_outage(network, nodes):
         helio keys client camera --admin --nodes {REAL}
         helio definitions export --out definitions.toml --nodes {REAL}
         helio definitions apply definitions.toml --nodes {STRAY}
+        helio archive --create archive
         mkdir watched; cp a.jpg watched/1.jpg""")
     stray.stop()
     commands = {
         "watcher": "send watched --watch --timeout 2 --remove --to gallery,line",
         "worker": "work line --follow --timeout 2 --jobs 2 -- true",
-        "archiver": "archive line --follow --timeout 2 --to archive",
+        "archiver": "archive line --follow --timeout 2 --to archive --metrics-file archiver.prom",
         "receiver": "inbox gallery --follow --timeout 2 --out received",
     }
     clients = {name: network.spawn(name, "helio", *command.split()) for name, command in commands.items()}
@@ -138,7 +140,8 @@ def clients_stay_through_an_outage(network, nodes):
         return count(network, REAL, "line") == images and not any(waiting)
 
     until("the first image has passed", lambda: has_passed(1))
-    until("the archiver has started", (network.folder / "archive").exists)
+    metrics = network.folder / "archiver.prom"
+    until("the archiver has started", lambda: metrics.exists() and re.search(r"held_up\{.*\} 0", metrics.read_text()))
     real.kill()
     start_node(network, 1, "stray")
     network.run(f"cp a.jpg watched/2.jpg; helio send a.jpg --to line --nodes {STRAY}")

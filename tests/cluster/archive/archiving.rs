@@ -6,12 +6,12 @@ use std::time::Duration;
 use cluster::Setup;
 
 use crate::archive::proxy::Fault;
-use crate::archive::site::{FOLLOW, Site};
+use crate::archive::site::{FOLLOW, Site, single};
 use crate::archive::store::Kind;
 use crate::setup::shaped;
 
 #[test]
-fn two_archivers_with_a_workers_key_create_one_archive_and_share_the_pool() {
+fn two_archivers_with_a_workers_key_share_one_archive_and_the_pool() {
     let site = Site::with(Kind::Any, Setup { makes_keys: true, ..shaped() });
     site.ok("helio keys client archiver --receive records --no-manage; send \"$(seq 400)\" --to records");
     for archiver in [(); 2].map(|()| site.spawn("helio archive records --to $A --jobs 1 --key archiver.pem")) {
@@ -86,13 +86,14 @@ fn folder_that_is_moved_or_takes_no_more_bytes_fails_no_image() {
 
 #[test]
 fn wrong_pool_or_foreign_prefix_changes_nothing() {
-    let site = Site::new(Kind::Any);
+    let site = Site::without_archive(Kind::Any, single());
     site.says("send a --to records,gallery; helio archive gallery --to $A", 3, "pool");
     site.says("helio archive recorsd --to $A", 3, "recorsd");
     site.says("helio find --archive $A", 2, "is empty");
     site.store.write("invoice.pdf", b"foreign");
     for command in [
         FOLLOW,
+        "helio archive --create $A",
         "helio archive --verify $A",
         "helio find --archive $A",
         "helio replay --archive $A --to gallery",
@@ -145,14 +146,14 @@ fn refused_image_stays_in_the_pool_and_holds_up_no_other() {
 }
 
 #[test]
-fn no_create_needs_an_archive() {
-    let site = Site::new(Kind::Folder);
+fn only_create_begins_an_archive() {
+    let site = Site::without_archive(Kind::Folder, single());
     site.ok("send a --to records; mkdir empty");
-    site.says("helio archive records --to empty --no-create --follow", 2, "--create");
-    site.says("helio archive records --to absent --no-create", 10, "--create");
+    site.says("helio archive records --to empty --follow", 2, "--create");
+    site.says("helio archive records --to absent", 10, "--create");
     site.ok("rmdir empty; test ! -e absent");
     site.says("helio archive --create $A", 0, "is a new archive");
-    site.ok("archive --no-create");
+    site.ok("archive");
     site.says("helio archive --create $A", 0, "already");
     site.verify(1);
 }

@@ -80,7 +80,7 @@ fn results_that_only_the_cluster_knows_go_from_every_archive_that_is_named() {
     site.ok("helio register detect more --pool; send a --to detect --label customer=acme");
     site.ok("helio work detect --result-to records,more --remove-label customer -- cat; archive");
     site.says("helio archive more --to '~/second'", 2, "full path");
-    site.says("helio archive more --to second", 0, "is a new archive");
+    site.says("helio archive --create second; helio archive more --to second", 0, "is a new archive");
     site.ok(&format!("{ERASE} --archive second --derived --yes --at-most 2"));
     assert_eq!(site.finds("--archive second"), "");
     site.verify(0);

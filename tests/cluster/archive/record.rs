@@ -87,8 +87,8 @@ fn refill_gives_the_same_rows_again_and_no_erased_image() {
 #[test]
 fn refill_refuses_mistakes_and_changes_nothing() {
     let site = site(Kind::Folder);
-    site.says("archive --refill", 2, "no archive");
-    assert_eq!(site.store.names(""), [""; 0]);
+    site.says("mkdir empty; helio archive records --to empty --refill", 2, "no archive");
+    site.ok("rmdir empty");
     site.ok("archive");
     site.says("helio archive gallery --to $A --refill", 2, "no pool");
     site.says("archive --refill --follow", 2, "--follow");

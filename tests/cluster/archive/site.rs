@@ -1,4 +1,4 @@
-//! A user with a shell, a cluster with the pool `records` and the inbox `gallery`, and a place for an archive in `$A`.
+//! A user with a shell, a cluster with the pool `records` and the inbox `gallery`, and an archive in `$A`.
 
 use std::fs;
 use std::path::Path;
@@ -37,6 +37,13 @@ impl Site {
     }
 
     pub fn with(kind: Kind, setup: Setup) -> Site {
+        let site = Site::without_archive(kind, setup);
+        site.ok("helio archive --create $A");
+        site
+    }
+
+    /// `$A` is empty.
+    pub fn without_archive(kind: Kind, setup: Setup) -> Site {
         let home = tempfile::tempdir().unwrap();
         let site = Site { cluster: start(setup, &[]), store: Store::new(kind, home.path()), home };
         site.ok(REGISTER);

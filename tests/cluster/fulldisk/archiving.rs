@@ -14,6 +14,7 @@ use crate::until;
 /// The journal of each XFS in it takes 64 MiB.
 pub const FILESYSTEM_BYTES: u64 = 1 << 30;
 const DRIVE_BYTES: u64 = 16 << 20;
+const CREATE: &str = "helio archive --create mnt/archive";
 const ARCHIVE: &str = "exec helio archive pool --to mnt/archive";
 
 /// A fault, and its remedy.
@@ -28,6 +29,7 @@ const FAULTS: [[&str; 2]; 4] = [
 pub fn held_up(folder: &Path) {
     let site = Site::new(folder);
     site.shell("mkdir drive mnt; mount -t tmpfs -o size=4M drive drive; mount --bind drive mnt").ok();
+    site.shell(CREATE).ok();
     let log = folder.join("archiver.log");
     let mut command = site.command(&format!("{ARCHIVE} --follow --metrics-file metrics"));
     let _archiver = Process::start(&mut command, &log).unwrap();
@@ -65,7 +67,7 @@ pub fn power_cuts(folder: &Path) {
         mount()
     };
     let mut volume = mount();
-    site.shell(&format!("helio register pool --attempts 5 --lease 1s; {ARCHIVE}")).ok();
+    site.shell(&format!("helio register pool --attempts 5 --lease 1s; {CREATE}")).ok();
     for round in 1.. {
         site.send("pool");
         volume.drive().hold_flush();

@@ -62,6 +62,7 @@ helio inbox gallery --out pictures --wait 0
 helio find detect --since yesterday --out found
 has_mode 640 found/*cat.png
 XDG_STATE_HOME="$PWD/state" helio replay detect --to detect
+helio archive --create records
 helio archive detect --to records
 helio archive --verify records
 helio where detect 1

@@ -278,6 +278,7 @@ def troubled_watcher(plant: Plant) -> None:
 def troubled_archiver(plant: Plant) -> None:
     plant.helio("register records --pool")
     plant.helio("send a.jpg --to records")
+    plant.helio("archive --create store")
     plant.helio("archive records --to store")
     # At its start, an archiver reads the days that have recent erasures.
     plant.helio("erase --archive-only --archive store --since yesterday --yes")

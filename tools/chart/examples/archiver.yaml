@@ -23,7 +23,7 @@ spec:
         - name: archive
           # The image of the nodes.
           image: IMAGE
-          args: [archive, records, --to, "s3://plant/images", --no-create, --follow]
+          args: [archive, records, --to, "s3://plant/images", --follow]
           env:
             - {name: HELIO_NODES, value: "heliograph:7400"}
             - {name: HELIO_KEY, value: /key/records.pem}

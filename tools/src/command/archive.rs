@@ -69,13 +69,9 @@ fn archive_pool(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Res
     let mut reporter = Reporter::new(&reporting, pool, &location, progress.clone())?;
     check_mounted(&location)?;
     let stop = Arc::<AtomicBool>::default();
-    // The pool comes first, so that a mistyped name creates no archive.
     let mut options = connect::options(&arguments.nodes)?;
     let workers = open_workers(arguments, &mut options, pool, &stop)?;
     let archive = Arc::new(open_archive(arguments, address, &progress, &mut reporter)?);
-    if archive.is_new() {
-        note!("helio: {location} was empty, and is a new archive");
-    }
     signals::on_stop(stop.clone(), Second::Exits)?;
     let upkeep = Upkeep::start(archive.clone(), progress.clone());
     let settings = Settings {
@@ -150,9 +146,8 @@ fn open_archive(
     progress: &Progress,
     reporter: &mut Reporter,
 ) -> Result<Archive, Error> {
-    let intent = if arguments.no_create { Intent::Open } else { Intent::Create };
     loop {
-        match archives::open(address, intent, &arguments.nodes) {
+        match archives::open(address, Intent::Open, &arguments.nodes) {
             Err(error @ Error::Unavailable(_)) if arguments.follow => _ = progress.on_store_failed(&error),
             opened => return opened.inspect(|_| progress.on_opened()),
         }

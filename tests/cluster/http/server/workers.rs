@@ -200,7 +200,7 @@ fn archiver_that_keeps_up_with_a_camera_counts_as_a_worker() {
     let site = site();
     let folder = site.file("archive");
     site.helio(&["archive", "--create", &folder]).ok();
-    let archiver = start(&site, "archiver", &["archive", "detect", "--to", &folder, "--no-create", "--follow"]);
+    let archiver = start(&site, "archiver", &["archive", "detect", "--to", &folder, "--follow"]);
     let mut client = Client::new(options(&site)).unwrap();
     with_camera(options(&site), || {
         until("it has archived some", || client.pool_activity("detect").unwrap().finished > 0);

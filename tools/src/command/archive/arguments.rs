@@ -14,14 +14,14 @@ Each image becomes a plain object, and a row of an index in Parquet. It leaves t
 archivers may share a pool and an archive. While the store is down, images wait in the pool. One that the store refuses while it takes others stays there as failed. `find`, `replay` and `erase` take \
 --archive.
 
-ARCHIVE is s3://BUCKET/PREFIX or a folder, and must be empty at first. A bucket needs AWS_ACCESS_KEY_ID and \
+ARCHIVE is s3://BUCKET/PREFIX or a folder, in which --create has begun an archive. A bucket needs AWS_ACCESS_KEY_ID and \
 AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL or AWS_REGION. HELIO_INSTANCE_CREDENTIALS=1 asks the cloud for credentials instead.
 
 Without --follow it ends when the pool is drained. The exit code is 16 if failed images are left, or if --verify finds a fault.
 
 Examples:
   helio archive --create s3://plant/images
-  helio archive records --to s3://plant/images --no-create --follow
+  helio archive records --to s3://plant/images --follow
   helio archive records --to /srv/archive
   helio archive records --to /srv/archive --refill
   helio archive --verify s3://plant/images --since yesterday"
@@ -30,13 +30,13 @@ pub struct ArchiveArguments {
     /// The pool: see `helio register --pool`.
     #[arg(value_name = "POOL", required_unless_present_any = ["verify", "create"])]
     pub name: Option<String>,
-    /// The archive; created if it is empty.
+    /// The archive: see --create.
     #[arg(long, value_name = "ARCHIVE", required_unless_present_any = ["verify", "create"])]
     pub to: Option<PathBuf>,
-    /// Fail if there is no archive yet. Use it in services and containers, where an empty folder means a missing drive.
-    #[arg(long, requires = "to")]
-    pub no_create: bool,
-    /// Only create an archive in this empty folder or bucket. It needs no cluster.
+    /// Has no effect. The services and programs of 0.6.0 give it.
+    #[arg(long, requires = "to", hide = true)]
+    no_create: bool,
+    /// Create an archive in this empty folder or bucket. It needs no cluster.
     #[arg(long, value_name = "ARCHIVE")]
     #[arg(conflicts_with_all = ["name", "to", "no_create", "follow", "jobs", "metrics_file", "verify", "since", "until"])]
     pub create: Option<PathBuf>,
