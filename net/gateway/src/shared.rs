@@ -14,6 +14,7 @@ pub mod limits;
 pub mod offload;
 pub mod openapi;
 pub mod pace;
+pub mod parameters;
 pub mod problem;
 pub mod proof;
 pub mod reader;

@@ -326,7 +326,7 @@ fn changed_names_are_reported() {
 }
 
 #[test]
-fn unknown_query_parameters_are_reported() {
+fn unknown_query_parameters_are_refused() {
     let gallery = Gallery::new();
     for (line, body, name) in [
         ("POST /v1/images?from=camera&to=gallery&name=a&filename=b", "abc", "filename"),
@@ -334,18 +334,22 @@ fn unknown_query_parameters_are_reported() {
         ("GET /v1/inboxes/gallery?after=0&limit=1&key=x", "", "key"),
         ("GET /v1/inboxes?prefix=g&after=a&limit=1", "", "limit"),
         ("GET /v1/keys?to=gallery&from=a", "", "from"),
-        ("POST /v1/inboxes/gallery/ack?_=1", r#"{"upto": 0}"#, "_"),
+        ("POST /v1/inboxes/gallery/ack?worker=a", r#"{"upto": 0}"#, "worker"),
+        ("GET /v1/inboxes/gallery/1?size=1", "", "size"),
+        ("GET /v1/cluster?a=1", "", "a"),
+        ("POST /v1/uploads?name=a", "", "name"),
     ] {
-        let notes = &gallery.ask(line, &[], body.as_bytes()).json()["notes"];
-        assert_eq!(*notes, json!([format!("the query parameter \"{name}\" was ignored")]), "{line}");
+        let answer = gallery.ask(line, &[], body.as_bytes());
+        let start = format!("the query parameter \"{name}\" is unknown");
+        assert!(answer.status == 400 && answer.json()["detail"].as_str().unwrap().starts_with(&start), "{answer:?}");
     }
-    for line in
-        ["GET /v1/inboxes/gallery/1", "HEAD /v1/inboxes/gallery/9", "GET /v1/cluster", "POST /v1/uploads", "GET /"]
-    {
-        let head = gallery.ask(&format!("{line}?a%0D%0Ab=1"), &[], b"").head;
-        assert!(head.contains(r#"heliograph-note: the query parameter "a\r\nb" was ignored"#), "{line}: {head}");
-    }
+    assert_eq!(gallery.ask("HEAD /v1/inboxes/gallery/9?a=1", &[], b"").status, 400);
+    assert_eq!(gallery.ask("OPTIONS /v1/uploads?from=camera", &[], b"").status, 204);
+    assert_eq!(gallery.ask("GET /v1/nothing?a=1", &[], b"").status, 404);
+    assert_eq!(gallery.ask("GET /v1/inboxes/gallery?_=1", &[], b"").json()["waiting"], 0);
+    let head = gallery.ask("GET /?a%0D%0Ab=1", &[], b"").head;
+    assert!(head.contains(r#"heliograph-note: the query parameter "a\r\nb" was ignored"#), "{head}");
     let many: String = (0..200).map(|number| format!("&%E2%82%AC{number}=1")).collect();
-    let head = gallery.ask(&format!("{SEND}{many}"), &[], b"abc").head;
+    let head = gallery.ask(&format!("GET /?_=1{many}"), &[], b"").head;
     assert!(head.len() < 4096 && head.contains("not listed"), "{head}");
 }

@@ -17,7 +17,7 @@ use utoipa_axum::routes;
 use super::history::selection::ms_of;
 use crate::shared::callers;
 use crate::shared::door::{Door, Shared};
-use crate::shared::problem::{Problem, Query, Strict, quoted};
+use crate::shared::problem::{Problem, Query, quoted};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
@@ -82,7 +82,6 @@ struct TrailEvent {
 )]
 async fn audit(
     State(door): Shared,
-    Strict(_): Strict,
     Query(Wanted { since, until, by, action, subject }): Query<Wanted>,
     headers: HeaderMap,
 ) -> Result<Json<Trail>, Problem> {

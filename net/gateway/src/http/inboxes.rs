@@ -32,7 +32,6 @@ use crate::shared::door::{Door, Shared};
 use crate::shared::limits::{JSON_BYTES_MAX, LIST_MAX};
 use crate::shared::openapi::{Filter, Name, Receivers};
 use crate::shared::problem::{Notes, Path, Problem, Query};
-use crate::shared::unread::KnownQuery;
 use crate::shared::viewer::{Image, List, Meant, Viewer};
 use crate::shared::way::receivers_of;
 
@@ -352,7 +351,6 @@ async fn acknowledge(
     State(door): Shared,
     Path(name): Path<String>,
     (Query(meant), Query(seen)): (Query<Meant>, Query<Seen>),
-    _: KnownQuery,
     notes: Notes,
     headers: HeaderMap,
     body: Body,

@@ -14,7 +14,7 @@ use utoipa_axum::routes;
 use crate::shared::callers;
 use crate::shared::door::{Door, Shared};
 use crate::shared::openapi::Name;
-use crate::shared::problem::{Path, Problem, Strict};
+use crate::shared::problem::{Path, Problem};
 
 /// The routes of this file.
 pub fn routes() -> OpenApiRouter<Arc<Door>> {
@@ -69,7 +69,6 @@ struct PoolWorker {
 )]
 async fn workers(
     State(door): Shared,
-    Strict(_): Strict,
     Path(name): Path<String>,
     headers: HeaderMap,
 ) -> Result<Json<PoolWorkers>, Problem> {

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use headers::authorization::Basic;
 use headers::{Authorization, HeaderMapExt};
 
+use crate::shared::parameters::OfCamera;
 use crate::shared::problem::Problem;
 
 const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"Heliograph\"");
@@ -44,6 +45,7 @@ fn is_upload(request: &Request) -> bool {
 fn replace_password(request: &mut Request, has_keys: bool) -> Result<(), Problem> {
     let Some(basic) = request.headers().typed_get::<Authorization<Basic>>() else { return Ok(()) };
     request.headers_mut().remove(header::AUTHORIZATION);
+    request.extensions_mut().insert(OfCamera);
     // Some cameras insist on a password, and a cluster without keys has none.
     if !has_keys {
         return Ok(());

@@ -1,12 +1,12 @@
 //! `/openapi.json`, made from the `#[utoipa::path]` of the handlers. It also tells which query parameters a route reads, so every other
-//! one is reported as ignored.
+//! one is refused.
 
 #![allow(unused_qualifications)] // In what `IntoParams` makes.
 
 use std::sync::Arc;
 
 use axum::body::Bytes;
-use axum::extract::{Query, Request, State};
+use axum::extract::{Request, State};
 use axum::http::{Method, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
@@ -18,8 +18,8 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::shared::door::Door;
-use crate::shared::problem::{Notes, quoted};
-use crate::shared::unread::UnknownParameters;
+use crate::shared::parameters;
+use crate::shared::problem::Notes;
 
 /// Declares types that stand for a shared schema in annotations.
 macro_rules! schemas {
@@ -198,21 +198,20 @@ fn members(object: &mut Value) -> impl Iterator<Item = &mut Value> {
     object.as_object_mut().into_iter().flat_map(|object| object.values_mut())
 }
 
-/// Notes the query parameters that the route does not have, and writes all notes into the answer.
-async fn report(State(document): State<Arc<Value>>, notes: Notes, mut request: Request, next: Next) -> Response {
+/// Checks the names of the query parameters, and writes all notes into the answer.
+async fn report(State(document): State<Arc<Value>>, notes: Notes, request: Request, next: Next) -> Response {
     let operations = operations_of(&document, request.uri().path());
     let method = request.method().as_str().to_lowercase();
     let method = if request.method() == Method::HEAD && operations["head"].is_null() { "get" } else { &method };
-    let known = operations[method]["parameters"].as_array().map_or(&[][..], Vec::as_slice);
-    let Query(given) = Query::<Vec<(String, String)>>::try_from_uri(request.uri()).unwrap_or_default();
-    let mut unknown = Vec::new();
-    for (name, _) in given {
-        if !known.iter().any(|known| known["in"] == "query" && known["name"] == name) {
-            notes.add(format!("the query parameter {} was ignored", quoted(&name)));
-            unknown.push(name);
-        }
+    let operation = &operations[method];
+    let in_query = operation["parameters"].as_array().into_iter().flatten().filter(|known| known["in"] == "query");
+    let known = Vec::from_iter(in_query.filter_map(|known| known["name"].as_str()));
+    // The router answers a request for a route that does not exist.
+    if !operation.is_null()
+        && let Err(problem) = parameters::check(&request, &known, &notes)
+    {
+        return problem.into_response();
     }
-    request.extensions_mut().insert(UnknownParameters(unknown));
     let mut response = next.run(request).await;
     notes.write(response.headers_mut());
     response

@@ -5,7 +5,6 @@ mod reason;
 
 use axum::extract::FromRequestParts;
 use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::session::SessionFailure;
@@ -106,23 +105,6 @@ pub struct Path<T>(pub T);
 #[derive(FromRequestParts)]
 #[from_request(via(axum::extract::Query), rejection(Problem))]
 pub struct Query<T>(pub T);
-
-/// The notes of a request that must have no unknown parameter: a misspelled filter would replay or delete more than was meant.
-pub struct Strict(pub Notes);
-
-impl<S: Sync> FromRequestParts<S> for Strict {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Strict, Problem> {
-        let Ok(notes) = Notes::from_request_parts(parts, state).await;
-        match notes.texts().first() {
-            Some(note) => {
-                Err(Problem::bad(format!("{note}, so nothing was done: /openapi.json lists this route's parameters")))
-            }
-            None => Ok(Strict(notes)),
-        }
-    }
-}
 
 impl From<PathRejection> for Problem {
     fn from(rejection: PathRejection) -> Problem {

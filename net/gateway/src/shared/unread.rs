@@ -5,33 +5,16 @@ use axum::http::header;
 use axum::http::request::Parts;
 
 use crate::shared::body::unused;
-use crate::shared::problem::{Notes, Problem, quoted};
+use crate::shared::problem::{Notes, Problem};
 
-/// Clients add these to all of their requests: against caches, and to say who works. They select no images.
-const NEUTRAL_PARAMETERS: [&str; 3] = ["_", "worker", "lease"];
 /// What clients write for no body.
 const EMPTY_BODIES: [&str; 5] = ["", "{}", "[]", "null", "\"\""];
 
-/// The names in a request's query that its route does not have.
-#[derive(Clone)]
-pub struct UnknownParameters(pub Vec<String>);
-
-/// Refuses unknown parameters, for a route that reads its body and its preconditions itself.
-pub struct KnownQuery;
-
-/// Refuses unknown parameters, a body that says anything, and preconditions.
+/// Refuses a body that says anything, and preconditions.
 pub struct NothingUnread;
 
 /// The same refusal, for a route that deletes only with some of its parameters.
 pub struct Unread(pub Result<(), Problem>);
-
-impl<S: Sync> FromRequestParts<S> for KnownQuery {
-    type Rejection = Problem;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<KnownQuery, Problem> {
-        check_query(parts).map(|()| KnownQuery)
-    }
-}
 
 impl<S: Send + Sync> FromRequest<S> for NothingUnread {
     type Rejection = Problem;
@@ -48,15 +31,7 @@ impl<S: Send + Sync> FromRequest<S> for Unread {
         let (mut parts, body) = request.into_parts();
         let Ok(notes) = Notes::from_request_parts(&mut parts, state).await;
         let text = unused::text_of(body, &notes).await?;
-        Ok(Unread(check_query(&parts).and(check_body(&text)).and(check_preconditions(&parts))))
-    }
-}
-
-fn check_query(parts: &Parts) -> Result<(), Problem> {
-    let mut names = parts.extensions.get::<UnknownParameters>().into_iter().flat_map(|unknown| &unknown.0);
-    match names.find(|name| !NEUTRAL_PARAMETERS.contains(&name.as_str())) {
-        Some(name) => Err(refusal(&format!("parameter {}", quoted(name)), "/openapi.json lists its parameters")),
-        None => Ok(()),
+        Ok(Unread(check_body(&text).and(check_preconditions(&parts))))
     }
 }
 

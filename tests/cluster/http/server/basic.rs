@@ -4,6 +4,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use cluster::keyring::token_in;
 
 use super::site::Site;
+use crate::http::ground::Judge;
 
 #[test]
 fn only_uploads_that_come_from_no_browser_take_a_password() {
@@ -32,5 +33,22 @@ fn only_uploads_that_come_from_no_browser_take_a_password() {
     for line in ["GET /v1/inboxes/gallery", "GET /v1/inboxes/gallery/1", "PUT /v1/inboxes/other", "GET /metrics"] {
         assert_eq!(ask(line, &[("Authorization", &right)], b""), (401, false), "{line}");
     }
+    assert_eq!(site.helio(&["find", "gallery", "--json"]).ok().stdout.lines().count(), 1);
+}
+
+#[test]
+fn camera_may_add_parameters_unless_they_are_near_misses() {
+    let site = Site::start(1, |_| Vec::new());
+    let password = token_in(site.file("camera.pem")).unwrap();
+    let basic = format!("Basic {}", BASE64_STANDARD.encode(format!("anyone:{password}")));
+    let upload = |more: &str| {
+        let line = format!("POST /v1/images?from=camera&to=gallery&{more}");
+        cluster::http::ask(site.doors[0], &line, &[("Authorization", &basic)], b"cat").unwrap()
+    };
+    for more in ["labels=a=b", "lable=a=b", "label.a=b", "Name=a", "contentType=a/b", "TO=other"] {
+        upload(more).fails(400, "did you mean");
+    }
+    let answer = upload("ts=1&channel=2&time=3");
+    assert!(answer.status == 201 && answer.head.contains("\"channel\" was ignored"), "{answer:?}");
     assert_eq!(site.helio(&["find", "gallery", "--json"]).ok().stdout.lines().count(), 1);
 }

@@ -20,7 +20,7 @@ use utoipa_axum::routes;
 use crate::shared::callers;
 use crate::shared::door::{Door, Shared};
 use crate::shared::openapi::Name;
-use crate::shared::problem::{Notes, Path, Problem, Query, Strict};
+use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::unread::NothingUnread;
 use crate::shared::viewer::{Meant, Viewer};
 
@@ -82,7 +82,7 @@ struct Erased {
 )]
 async fn delete_waiting(
     State(door): Shared,
-    Strict(notes): Strict,
+    notes: Notes,
     Path(name): Path<String>,
     (Query(known), Query(end)): (Query<Known>, Query<End>),
     Query(seen): Query<Seen>,
@@ -109,7 +109,7 @@ async fn delete_waiting(
 )]
 async fn delete_retained(
     State(door): Shared,
-    Strict(notes): Strict,
+    notes: Notes,
     Path(name): Path<String>,
     (Query(known), Query(end)): (Query<Known>, Query<End>),
     Query(seen): Query<Seen>,
@@ -139,7 +139,7 @@ async fn delete_retained(
 )]
 async fn erase_in_inbox(
     State(door): Shared,
-    Strict(notes): Strict,
+    notes: Notes,
     Path((name, place)): Path<(String, u64)>,
     Query(known): Query<Known>,
     Query(seen): Query<Seen>,
@@ -195,7 +195,7 @@ async fn delete_one(viewer: &mut Viewer, inbox: &InboxStatus, image: &FoundImage
 )]
 async fn erase(
     State(door): Shared,
-    Strict(notes): Strict,
+    notes: Notes,
     Path(id): Path<String>,
     Query(Proof { record, checksum }): Query<Proof>,
     headers: HeaderMap,

@@ -22,7 +22,7 @@ use crate::shared::callers;
 use crate::shared::door::{Door, Shared};
 use crate::shared::limits::{ERASURE_MATCHES_MAX, SEARCH_STEPS_MAX};
 use crate::shared::openapi::{Filter, Name};
-use crate::shared::problem::{Problem, Query, Strict, quoted};
+use crate::shared::problem::{Problem, Query, quoted};
 use crate::shared::unread::NothingUnread;
 
 /// The routes of this file.
@@ -95,7 +95,6 @@ struct KeptPlace {
 )]
 async fn erase_all(
     State(door): Shared,
-    Strict(_): Strict,
     (Query(selection), Query(extent)): (Query<Selection>, Query<Extent>),
     uri: Uri,
     headers: HeaderMap,

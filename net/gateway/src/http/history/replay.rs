@@ -37,7 +37,7 @@ use crate::shared::description::labels_of;
 use crate::shared::door::{Door, Shared};
 use crate::shared::limits::{REPLAY_BODY_BYTES_MAX, REPLAY_PLACES_MAX, REPLAY_STEP};
 use crate::shared::openapi::{Filter, IdempotencyKey, Name, Receivers};
-use crate::shared::problem::{Notes, Path, Problem, Query, Strict, quoted};
+use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
 use crate::shared::spool::InMemory;
 use crate::shared::viewer::{Meant, Viewer};
 use crate::shared::way::{check_from, receivers_of};
@@ -115,7 +115,7 @@ struct ReplayProgress {
 )]
 async fn replay(
     State(door): Shared,
-    Strict(notes): Strict,
+    notes: Notes,
     Path(name): Path<String>,
     (Query(target), Query(selection), Query(meant)): (Query<Target>, Query<Selection>, Query<Meant>),
     uri: Uri,

@@ -18,7 +18,7 @@ use utoipa_axum::routes;
 use crate::shared::callers;
 use crate::shared::door::{Door, Shared};
 use crate::shared::openapi::Name;
-use crate::shared::problem::{Notes, Path, Problem, Query, Strict};
+use crate::shared::problem::{Notes, Path, Problem, Query};
 use crate::shared::unread::NothingUnread;
 use crate::shared::viewer::{Meant, Viewer};
 
@@ -128,7 +128,7 @@ async fn cluster_retention(
 )]
 async fn retain_by_default(
     State(door): Shared,
-    Strict(notes): Strict,
+    notes: Notes,
     Query(DefaultTime { for_ms }): Query<DefaultTime>,
     headers: HeaderMap,
     _: NothingUnread,
@@ -166,7 +166,7 @@ async fn inbox_retention(
 )]
 async fn retain(
     State(door): Shared,
-    Strict(notes): Strict,
+    notes: Notes,
     Path(name): Path<String>,
     Query(Retention { for_ms, bytes }): Query<Retention>,
     Query(meant): Query<Meant>,
@@ -187,7 +187,7 @@ async fn retain(
 )]
 async fn reset_retention(
     State(door): Shared,
-    Strict(notes): Strict,
+    notes: Notes,
     Path(name): Path<String>,
     Query(meant): Query<Meant>,
     headers: HeaderMap,

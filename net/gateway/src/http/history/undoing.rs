@@ -18,7 +18,7 @@ use utoipa_axum::routes;
 
 use crate::shared::door::{Door, Shared};
 use crate::shared::openapi::Name;
-use crate::shared::problem::{Path, Problem, Query, Strict};
+use crate::shared::problem::{Path, Problem, Query};
 use crate::shared::proof::Seen;
 use crate::shared::unread::NothingUnread;
 use crate::shared::viewer::{Meant, Viewer};
@@ -62,7 +62,6 @@ struct Undone {
 )]
 async fn undo(
     State(door): Shared,
-    _: Strict,
     Path((name, place)): Path<(String, u64)>,
     Query(Decision { inbox, reviewer, result }): Query<Decision>,
     Query(seen): Query<Seen>,
