@@ -15,6 +15,7 @@ mod fault;
 mod folders;
 mod get;
 mod history;
+mod hosts;
 mod list;
 mod multipart;
 mod object;
@@ -71,6 +72,7 @@ pub fn routes(
         domains,
         folders: Default::default(),
         histories: history::Histories::default(),
+        hosts: hosts::Hosts::default(),
         shelves: shelf::Shelves::default(),
         uploads,
     });
@@ -111,6 +113,7 @@ async fn answer(call: Call, body: Body) -> Result<Response, Fault> {
         let (caller, request) = (call.caller.clone(), Request::from_parts(call.head, body));
         return relay::pass_s3(caller, node, request).await.map_err(|problem| Fault::unavailable(problem.detail()));
     }
+    call.s3.hosts.check(&call).await?;
     let Some(operation) = Operation::of(&call)? else {
         if call.head.method != Method::POST || call.parameter("uploads").is_some() {
             payload::expect_none(&call, body).await?;

@@ -58,6 +58,31 @@ fn replaced_s3_secret_ends_former_credentials_and_their_running_uploads() {
 }
 
 #[test]
+fn s3_upload_with_its_bucket_in_an_unknown_host_reaches_no_other_receiver() {
+    let mut cluster = Cluster::prepare(Setup { nodes: 1, makes_keys: true, ..shaped() }).unwrap();
+    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let secret = cluster.key_file("s3.secret").unwrap();
+    let secret = secret.to_str().unwrap();
+    cluster.bring_up(1, &["--s3", &address, "--s3-secret", secret, "--http-names", "detect.named.example"]);
+    register(&cluster, &["gallery", "detect", "line.2"]);
+    cluster.helio(&format!("keys client camera --s3 --s3-secret {secret}")).ok();
+    fs::write(cluster.folder().join("a.png"), "a picture").unwrap();
+    let upload_at = |host: &str| {
+        let mut command = upload(&cluster, &address, "camera", "a.png");
+        command.args(["--header", &format!("Host: {host}")]);
+        run(command).stdout
+    };
+    for host in ["detect.s3.example", "line.2.s3.example"] {
+        let answer = upload_at(host);
+        assert!(answer.ends_with("400") && answer.contains("add s3.example to --s3-domains"), "{answer}");
+    }
+    assert_eq!(cluster.waiting("gallery"), 0);
+    for host in ["s3.example", "gallery.example", "detect.named.example"] {
+        assert_eq!(upload_at(host), "200", "{host}");
+    }
+}
+
+#[test]
 fn dropped_authority_ends_the_open_connections_of_its_keys() {
     let mut cluster = start(Setup { nodes: 3, makes_keys: true, log: "info".into(), ..shaped() }, &[]);
     let file = cluster.key_file("admin.pem").unwrap();

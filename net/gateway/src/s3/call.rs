@@ -13,6 +13,7 @@ use proto::slips::Slip;
 
 use super::fault::Fault;
 use super::history::Histories;
+use super::hosts::Hosts;
 use super::secret::S3Secret;
 use super::secret_file::SecretFile;
 use super::shelf::{Shelf, Shelves};
@@ -40,6 +41,7 @@ pub struct S3 {
     /// The latest folder markers: a hash of client, bucket and key, and the time.
     pub folders: Mutex<VecDeque<(u128, u64)>>,
     pub histories: Histories,
+    pub hosts: Hosts,
     pub shelves: Shelves,
     pub uploads: Uploads,
 }
@@ -141,11 +143,16 @@ impl Call {
         Ok(self.caller.check_sending(self.sender(), std::slice::from_ref(&self.bucket)).await?)
     }
 
+    /// As the client wrote it.
+    pub fn host(&self) -> &str {
+        host_of(&self.head)
+    }
+
     /// The URL of its object, in the style of the request.
     pub fn location(&self) -> String {
         let is_tls = self.head.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
         let scheme = if is_tls { "https" } else { "http" };
-        let host = host_of(&self.head);
+        let host = self.host();
         let key = utf8_percent_encode(&self.key, ESCAPED);
         match self.s3.domains.bucket_of(host) {
             Some(_) => format!("{scheme}://{host}/{key}"),

@@ -27,6 +27,11 @@ impl Domains {
         self.domains.contains(&name_of(host)) || self.bucket_of(host).is_some()
     }
 
+    /// Whether the settings tell if this host has a bucket.
+    pub fn knows(&self, host: &str) -> bool {
+        self.contains(host) || self.servers.contains(&name_of(host))
+    }
+
     /// What precedes the longest domain that fits.
     pub fn bucket_of(&self, host: &str) -> Option<String> {
         let name = name_of(host);
