@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use hex::FromHex;
+use proto::tunnel::{ADMINISTRATOR, has_name};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::{self, cipher_suite, kx_group};
 use rustls::pki_types::pem::PemObject;
@@ -46,10 +47,18 @@ pub enum KeySource {
 }
 
 impl KeySource {
-    /// Reads it, again each time.
+    /// Reads it, again each time. Refuses an administrator's key in a file that everybody can read.
     pub fn load(&self) -> Result<Credentials, KeyError> {
         match self {
-            KeySource::File(path) => Credentials::load(path),
+            KeySource::File(path) => {
+                let text = read_text(path)?;
+                let credentials = Credentials::parse(&text)?;
+                if credentials.certificate().is_some_and(|own| has_name(own, ADMINISTRATOR)) {
+                    refuse_if_public(path)?;
+                }
+                warn_of_secret(path, &text);
+                Ok(credentials)
+            }
             KeySource::Text(text) => Credentials::parse(text),
         }
     }
@@ -105,6 +114,9 @@ pub enum KeyError {
     /// It is not a key file.
     #[error("this is no key file ({0}): make one with `helio keys`")]
     Malformed(String),
+    /// It allows everything, and every user of this machine can read it.
+    #[error("everybody on this machine can read this key, which allows everything: run `chmod o-rwx {}`", .0.display())]
+    Public(PathBuf),
 }
 
 impl Credentials {
@@ -226,20 +238,35 @@ impl Credentials {
 
 /// The text of a key file. Warns if it has a secret that everybody can read.
 pub fn read_key_file(path: &Path) -> Result<String, KeyError> {
-    let text = text_file::read_at_most(path, FILE_BYTES_MAX).map_err(|error| match error.kind() {
+    read_text(path).inspect(|text| warn_of_secret(path, text))
+}
+
+fn read_text(path: &Path) -> Result<String, KeyError> {
+    text_file::read_at_most(path, FILE_BYTES_MAX).map_err(|error| match error.kind() {
         io::ErrorKind::InvalidData => KeyError::Malformed(error.to_string()),
         _ => KeyError::Unreadable(error),
-    })?;
+    })
+}
+
+fn warn_of_secret(path: &Path, text: &str) {
     if text.contains("PRIVATE KEY") || text.contains("Token:") {
         warn_if_public(path);
     }
-    Ok(text)
+}
+
+/// Fails if every user of this machine may read the file of an administrator or an authority.
+pub fn refuse_if_public(path: &Path) -> Result<(), KeyError> {
+    if is_public(path) { Err(KeyError::Public(path.to_owned())) } else { Ok(()) }
+}
+
+fn is_public(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o004 != 0)
 }
 
 /// Logs a warning if every user of this machine may read a file that has a secret. It does so once, until that is mended.
 pub fn warn_if_public(path: &Path) {
     static REPORTED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
-    let is_public = fs::metadata(path).is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o004 != 0);
+    let is_public = is_public(path);
     let mut reported = REPORTED.lock().unwrap_or_else(PoisonError::into_inner);
     if !is_public {
         reported.remove(path);

@@ -74,7 +74,7 @@ pub mod window;
 #[doc(hidden)]
 pub mod worker;
 
-pub use credentials::{Credentials, KeyError, KeySource, read_key_file, warn_if_public};
+pub use credentials::{Credentials, KeyError, KeySource, read_key_file, refuse_if_public, warn_if_public};
 pub use error::{ClientError, SendError};
 pub use proto::activity::{PoolActivity, WorkerActivity};
 pub use proto::audit::{AuditEvent, AuditPage, Author};

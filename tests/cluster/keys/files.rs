@@ -102,7 +102,8 @@ fn renewed_for_a_receiver(ground: &Ground) -> Result<(), Problem> {
     ensure(bytes == Some(vec![7; 3000]), || "the image did not arrive".to_owned())
 }
 
-/// Each kind of secret: no warning while only its group may read it, and one when everybody may.
+/// Each kind of secret: no warning while only its group may read it, and one when everybody may. Those that allow
+/// everything are refused then.
 fn public(ground: &mut Ground) -> Result<(), Problem> {
     let (folder, seal_key, inbox) = (ground.file(""), ground.file("gallery.seal-key"), ground.file("inbox"));
     let cases: [(&str, &str, &[&str]); 5] = [
@@ -117,7 +118,12 @@ fn public(ground: &mut Ground) -> Result<(), Problem> {
         for (mode, expected) in [(0o644, 1), (0o640, 0)] {
             chmod(&ground.file(file), mode)?;
             let mut command = ground.cluster.client_command(HELIO);
-            let said = cluster::run(command.args(arguments).env("HELIO_KEY", ground.file(key))).ok().stderr;
+            let ran = cluster::run(command.args(arguments).env("HELIO_KEY", ground.file(key)));
+            if mode == 0o644 && matches!(file, "admin.pem" | "authority.pem") {
+                ensure(ran.code != 0 && ran.stderr.contains("chmod o-rwx"), || format!("{file} was used: {ran:?}"))?;
+                continue;
+            }
+            let said = ran.ok().stderr;
             let is_right = said.matches(WARNING).count() == expected;
             ensure(is_right, || format!("{arguments:?} with {file} of mode {mode:o}: {said}"))?;
         }

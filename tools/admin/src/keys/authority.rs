@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 use std::{io, thread};
 
-use client::{text_file, warn_if_public};
+use client::{refuse_if_public, text_file};
 use proto::ids::NodeId;
 use proto::tunnel::{ADMINISTRATOR, ANY_NODE, name_of_node};
 use rcgen::{
@@ -118,7 +118,7 @@ impl Folder {
         };
         let lock = lock(path).map_err(unread)?;
         let text = text_file::read(&file).map_err(unread)?;
-        warn_if_public(&file);
+        refuse_if_public(&file).map_err(io::Error::other).map_err(failed(&file))?;
         let authorities: Option<Vec<Authority>> = blocks(&text).chunks(2).map(Authority::parse).collect();
         let Some(authorities) = authorities.filter(|authorities| !authorities.is_empty()) else {
             let error = "a certificate or its private key is missing or damaged; copy the whole file again".to_owned();

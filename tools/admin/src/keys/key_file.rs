@@ -37,6 +37,7 @@ impl Content {
             Ok(key) => Ok(Content::Key(key)),
             Err(KeyError::Malformed(_)) => Ok(if found.len() == 0 { Content::Nothing } else { Content::Other }),
             Err(KeyError::Unreadable(error)) => Err(error),
+            Err(error @ KeyError::Public(_)) => Err(io::Error::other(error)),
         }
     }
 }
