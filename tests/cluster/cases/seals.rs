@@ -108,6 +108,12 @@ fn wrong_lost_and_changed_keys_are_errors_that_say_what_to_do() {
 
     // The key is lost, and the receiver makes another one.
     fs::remove_file(gallery.home.join(".config/heliograph/gallery.seal-key")).unwrap();
+    for more in [&[][..], &["--seal-key", ".config/heliograph/other.seal-key", "--max-images", "1"]] {
+        other.helio(&[&["register", "gallery", "--seal"], more].concat()).fails(3, "--replace-key");
+    }
+    assert!(!other.home.join(".config/heliograph/gallery.seal-key").exists());
+    gallery.helio(&["register", "gallery", "--seal"]).fails(3, &format!("is sealed for {first}"));
+    gallery.helio(&["register", "gallery", "--seal", "--replace-key"]).ok();
     let second = gallery.seal("gallery");
     let send = ["send", "a.png", "--to", "gallery"];
     camera.helio(&send).fails(3, &format!("was {first} and is {second} now"));

@@ -72,7 +72,7 @@ fn keys_and_lists_that_were_saved_on_windows_mean_the_same() {
         assert_eq!(fs::read(folder.join("in/000000000001-a.jpg")).unwrap(), b"picture");
 
         save(editor, &folder.join(".config/heliograph/known-receivers"));
-        let second = register("second.key");
+        let second = register("second.key --replace-key");
         let second = second.trim().rsplit(' ').next().unwrap();
         helio(send).fails(3, &format!("--receiver-key {second}"));
         // As from `$(cat key.txt)`. The confirmed key is appended to the list, which stays readable.

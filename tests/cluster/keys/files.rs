@@ -84,7 +84,7 @@ fn renewed_for_a_node(ground: &mut Ground) -> Result<(), Problem> {
 /// A receiver that stays connected gets a new token and a new key for sealed images, and its former token is revoked.
 fn renewed_for_a_receiver(ground: &Ground) -> Result<(), Problem> {
     let seal_key = ground.file("gallery.seal-key");
-    let register = || ground.helio(&["register", "gallery", "--seal", "--seal-key", text(&seal_key)]);
+    let register = || ground.helio(&["register", "gallery", "--seal", "--replace-key", "--seal-key", text(&seal_key)]);
     let mut options = ground.client("gallery", &[])?;
     options.seals.own = Some(seal_key.clone());
     register()?;

@@ -19,7 +19,11 @@ pub fn run(_: bool) -> Result<String, Problem> {
     ensure(!said.contains("more rights"), || format!("the same rights: {said}"))?;
     ground.run("first", "register gallery")?;
 
-    let (third, said) = make(&ground, "")?;
+    let before = fs::read(ground.file("gallery.pem")).map_err(problem("read"))?;
+    ensure_refused(ground.run("admin", "keys client gallery"), "--more-rights")?;
+    ensure(fs::read(ground.file("gallery.pem")).is_ok_and(|now| now == before), || "the file changed".to_owned())?;
+
+    let (third, said) = make(&ground, "--more-rights")?;
     let gains = "it may send as gallery; it may send to *; it may change or unregister gallery (no --no-manage); \
                  it never expires (no --days)\n";
     ensure(said.contains(gains), || format!("no gains: {said}"))?;

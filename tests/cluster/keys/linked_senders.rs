@@ -30,7 +30,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
     ground.run("admin", "send a.png --from camera-1 --to own")?;
 
     for (pattern, expected) in [("camera-*", "camera-1"), ("*", "camera-1"), ("*@*", ""), ("@*", "")] {
-        let options = ground.client("asker", &["--send-as", pattern, "--send-to", "own"])?;
+        let options = ground.client("asker", &["--send-as", pattern, "--send-to", "own", "--more-rights"])?;
         let mut client = Client::new(options).map_err(problem("client"))?;
         let found = client.find_first(&Query::everywhere(), 9).map_err(problem("find"))?;
         let senders = Vec::from_iter(found.into_iter().map(|image| image.sender)).join(" ");

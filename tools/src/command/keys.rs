@@ -143,6 +143,7 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
         link,
         admin,
         days,
+        more_rights,
         s3,
         s3_secret,
         out,
@@ -183,6 +184,11 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
         files.add_credentials(&s3::credentials(s3_secret, &grant, &token)?)?;
     }
     let mut client = Client::new(options)?;
+    let former = former_keys::of(&mut client, name)?;
+    let new = Rights { grant: &grant, is_restricted: *no_manage };
+    if !more_rights {
+        former_keys::refuse_gains(&former, new)?;
+    }
     if *no_manage {
         client.grant_restricted(grant.clone())?;
     } else {
@@ -204,7 +210,7 @@ fn client(arguments: &KeysClientArguments) -> Result<(), Failure> {
             path.display()
         );
     }
-    former_keys::report(&mut client, nodes, Rights { grant: &grant, is_restricted: *no_manage }, replaced);
+    former_keys::report(&former, nodes, new, replaced);
     Ok(())
 }
 

@@ -34,7 +34,8 @@ some asks first; a script needs --yes.
 
 With --seal, senders encrypt images for this receiver, and no server can see them. The command makes a private key on this machine and \
 prints the public one: tell it to senders, so that they can compare. Make a copy of the private key. Without it nobody can open the \
-images. It is a key of the program `age`. If the file exists, its last key is used.
+images. It is a key of the program `age`. If the file exists, its last key is used. \
+A receiver that has another key keeps it, unless you add --replace-key.
 
 Examples:
   helio register gallery archive
@@ -55,6 +56,9 @@ pub struct RegisterArguments {
     /// File with the private key [default: ~/.config/heliograph/NAME.seal-key]
     #[arg(long, requires = "seal", value_name = "FILE")]
     pub seal_key: Option<PathBuf>,
+    /// Replace the receiver's public key by this machine's. Machines with only the former key cannot open new images.
+    #[arg(long, requires = "seal")]
+    pub replace_key: bool,
     /// Apply a limit at once and without asking, even if it deletes waiting or retained images.
     #[arg(long)]
     pub yes: bool,
@@ -254,8 +258,21 @@ impl Sealing {
             Some(path) => path.clone(),
             None => connect::seal_key_path(name)?,
         };
+        let before = client.seals(&[name.to_owned()])?.pop().filter(|before| !before.is_empty());
+        // A new file would stand where the receiver's real key belongs.
+        if let Some(before) = &before
+            && !arguments.replace_key
+            && (!path.exists() || connect::seal_keys(&path)?.public() != *before)
+        {
+            let text = format!(
+                "{name} is sealed for {before}, which is not the last key in {}. Nothing was changed. Copy the file \
+                 with that key there. If it is lost, or you want a new key, add --replace-key",
+                path.display()
+            );
+            return Err(Failure::new(Cause::Refused, text));
+        }
         let public = load_or_make(&path)?.public();
-        let replaced = client.seals(&[name.to_owned()])?.pop().filter(|before| !before.is_empty() && *before != public);
+        let replaced = before.filter(|before| *before != public);
         Ok(Sealing { path, public, replaced })
     }
 

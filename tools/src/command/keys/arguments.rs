@@ -132,7 +132,7 @@ Without options, a client may send to everybody under its own name, and receive 
 characters.
 
 To rotate a key, make it again with the same options, give it to the client, then revoke the former one by its id. \
-The command shows how, and warns if the new key has more rights.
+The command shows how, and refuses a key with more rights than before, unless you add --more-rights.
 
 Examples:
   helio keys client camera-1 --send-to gallery
@@ -173,6 +173,9 @@ pub struct KeysClientArguments {
     /// How long the key is valid [default: until it is revoked]
     #[arg(long, value_name = "DAYS", value_parser = units::whole::<u32>(DAYS, 1..=36500))]
     pub days: Option<u32>,
+    /// Make it although it allows more than this client's present keys.
+    #[arg(long)]
+    pub more_rights: bool,
     /// Also write credentials for S3 tools, beside the key, as NAME.s3
     #[arg(long, conflicts_with = "link")]
     pub s3: bool,

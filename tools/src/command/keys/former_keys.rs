@@ -8,6 +8,7 @@ use admin::keys::wording::short;
 use client::{Client, KnownKey};
 use proto::grants::{Grant, KeyId, matches};
 use proto::links::is_link;
+use terminal::exit::{Cause, Failure};
 use terminal::moment::now_ms;
 
 /// A key's rights.
@@ -17,22 +18,37 @@ pub struct Rights<'a> {
     pub is_restricted: bool,
 }
 
-/// `replaced` is the client's key that was in the file. The new key is made already, so nothing here fails the command.
-pub fn report(client: &mut Client, nodes: &Nodes, new: Rights<'_>, replaced: Option<KeyId>) {
-    let name = &new.grant.name;
-    let mut former = match client.keys() {
-        Ok(keys) => keys,
-        Err(error) => {
-            note!("warning: former keys of {name} may still work; see `helio keys list`: {error}");
-            return;
-        }
-    };
-    // A sign-in ends with the key that made it.
-    former.retain(|KnownKey { grant, parent, .. }| {
-        grant.name == *name && grant.key != new.grant.key && parent.is_none() && !grant.is_revoked()
-    });
-    tell_valid(&former, name, nodes);
-    warn_of_gains(&former, new);
+/// The keys of this client that are not revoked. A sign-in ends with the key that made it.
+pub fn of(client: &mut Client, name: &str) -> Result<Vec<KnownKey>, Failure> {
+    // A node that lags would not know a key that was just made.
+    client.probe(&[])?;
+    let mut former = client.keys()?;
+    former.retain(|KnownKey { grant, parent, .. }| grant.name == name && parent.is_none() && !grant.is_revoked());
+    Ok(former)
+}
+
+/// Fails unless the new key is the first, or one of the former keys allows all that it does.
+pub fn refuse_gains(former: &[KnownKey], new: Rights<'_>) -> Result<(), Failure> {
+    let gains_over = |key: &KnownKey| gains(Rights { grant: &key.grant, is_restricted: key.is_restricted }, new);
+    let Some(closest) = former.iter().min_by_key(|key| gains_over(key).len()) else { return Ok(()) };
+    let gains = gains_over(closest);
+    if gains.is_empty() {
+        return Ok(());
+    }
+    let text = format!(
+        "no key was made, since it would have more rights than the key {} of {}: it {}. Give the options of that key, \
+         which `helio keys list` shows, or add --more-rights",
+        short(&closest.grant.key),
+        new.grant.name,
+        gains.join("; it ")
+    );
+    Err(Failure::new(Cause::Refused, text))
+}
+
+/// `replaced` is the client's key that was in the file.
+pub fn report(former: &[KnownKey], nodes: &Nodes, new: Rights<'_>, replaced: Option<KeyId>) {
+    tell_valid(former, &new.grant.name, nodes);
+    warn_of_gains(former, new);
     if let Some(replaced) = replaced.filter(|replaced| former.iter().all(|key| key.grant.key != *replaced)) {
         let id = short(&replaced);
         note!("warning: the former key {id} is revoked, so its rights are unknown: check those of the new key");
