@@ -156,3 +156,18 @@ fn dry_run_ends_as_the_erasure_would_for_that_key() {
     assert_eq!(planned.stdout.replace(r#""dry_run":true"#, r#""dry_run":false"#), done.stdout);
     assert_eq!(site.finds("gallery"), "other c");
 }
+
+#[test]
+fn empty_filter_erases_nothing() {
+    let site = Site::new(Kind::Folder);
+    site.ok("send a --to records,gallery --label customer=; archive");
+    for place in ["gallery", "--everywhere", "--everywhere --archive $A", "--archive-only --archive $A"] {
+        for filter in ["--label customer=", "--path ' '"] {
+            site.says(&format!("helio erase {place} --sender helio {filter} --yes"), 3, "has no value");
+        }
+        for flag in ["since", "until", "origin", "path", "label", "content-type", "image"] {
+            assert_eq!(site.shell(&format!("helio erase {place} --sender helio --{flag} '' --yes")).code, 2, "{flag}");
+        }
+    }
+    assert_eq!([site.finds("gallery"), site.finds("--archive $A")], ["a", "a"]);
+}

@@ -326,6 +326,16 @@ fn changed_names_are_reported() {
 }
 
 #[test]
+fn erasure_with_an_empty_filter_is_refused() {
+    let gallery = Gallery::new();
+    assert_eq!(gallery.ask("POST /v1/images?from=camera&to=gallery&name=a&label=customer=", &[], b"abc").status, 201);
+    for filter in ["label=customer=", "label=", "path=", "path=+", "since=", "origin=", "state=", "name="] {
+        assert_eq!(gallery.ask(&format!("POST /v1/erase?sender=camera&{filter}"), &[], b"").status, 400, "{filter}");
+    }
+    gallery.has(&[("a", b"abc")]);
+}
+
+#[test]
 fn unknown_query_parameters_are_refused() {
     let gallery = Gallery::new();
     for (line, body, name) in [

@@ -102,7 +102,9 @@ impl EraseArguments {
             let text = "--archive needs --everywhere or --archive-only, and a filter such as --label customer=acme or --image s109.1";
             return Err(Failure::new(Cause::Usage, text));
         }
-        self.filters.query_of_archive()
+        let query = self.filters.query_of_archive()?;
+        client::order_of(&query)?; // Refuses an empty filter, also for a dry run without a cluster.
+        Ok(query)
     }
 
     pub(super) fn check_count(&self, erasure: &Erasure) -> Result<(), Failure> {

@@ -420,9 +420,16 @@ fn forget_description(image: &mut FoundImage) {
     (image.results, image.forwards) = Default::default();
 }
 
-/// A search as the arguments of `helio erase`, for the audit trail. One without a filter is refused: an unset variable
-/// must not erase everything.
+/// A search as the arguments of `helio erase`, for the audit trail. One without a filter, or with an empty one, is
+/// refused: an unset variable must not choose what is erased.
 pub fn order_of(query: &Query) -> Result<String, ClientError> {
+    let empty_label = query.details.labels().find(|(_, value)| value.trim().is_empty());
+    let is_path_blank = !query.path.is_empty() && query.path.trim().is_empty();
+    if empty_label.is_some() || is_path_blank {
+        let filter = empty_label.map_or_else(|| "the path".to_owned(), |(key, _)| format!("the label {key}"));
+        let text = format!("{filter} has no value, so nothing was erased: give one, or erase the images by their ids");
+        return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
+    }
     let time = |ms: Option<i64>| {
         let time = utc::from_ms(i128::from(ms?.div_euclid(1000)) * 1000).map(utc::format);
         time.or(ms.map(|ms| ms.to_string()))
