@@ -80,7 +80,7 @@ fn results_that_only_the_cluster_knows_go_from_every_archive_that_is_named() {
     site.ok("helio register detect more --pool; send a --to detect --label customer=acme");
     site.ok("helio work detect --result-to records,more --remove-label customer -- cat; archive");
     site.says("helio archive more --to '~/second'", 2, "full path");
-    site.says("helio archive more --to second", 0, "is a new archive");
+    site.says("helio archive --create second; helio archive more --to second", 0, "is a new archive");
     site.ok(&format!("{ERASE} --archive second --derived --yes --at-most 2"));
     assert_eq!(site.finds("--archive second"), "");
     site.verify(0);
@@ -155,4 +155,19 @@ fn dry_run_ends_as_the_erasure_would_for_that_key() {
     let done = site.shell(&format!("{erase} --yes")).fails(3, "stays in 1 place");
     assert_eq!(planned.stdout.replace(r#""dry_run":true"#, r#""dry_run":false"#), done.stdout);
     assert_eq!(site.finds("gallery"), "other c");
+}
+
+#[test]
+fn empty_filter_erases_nothing() {
+    let site = Site::new(Kind::Folder);
+    site.ok("send a --to records,gallery --label customer=; archive");
+    for place in ["gallery", "--everywhere", "--everywhere --archive $A", "--archive-only --archive $A"] {
+        for filter in ["--label customer=", "--path ' '"] {
+            site.says(&format!("helio erase {place} --sender helio {filter} --yes"), 3, "has no value");
+        }
+        for flag in ["since", "until", "origin", "path", "label", "content-type", "image"] {
+            assert_eq!(site.shell(&format!("helio erase {place} --sender helio --{flag} '' --yes")).code, 2, "{flag}");
+        }
+    }
+    assert_eq!([site.finds("gallery"), site.finds("--archive $A")], ["a", "a"]);
 }

@@ -34,13 +34,14 @@ some asks first; a script needs --yes.
 
 With --seal, senders encrypt images for this receiver, and no server can see them. The command makes a private key on this machine and \
 prints the public one: tell it to senders, so that they can compare. Make a copy of the private key. Without it nobody can open the \
-images. It is a key of the program `age`. If the file exists, its last key is used.
+images. It is a key of the program `age`. If the file exists, its last key is used. \
+A receiver that has another key keeps it, unless you add --replace-key.
 
 Examples:
   helio register gallery archive
   helio register gallery --seal
   helio register detect --pool --retain-for 7d --retain-bytes 2T
-  helio register archive --keep-for 2d --max-bytes 500G --when-full drop-oldest
+  helio register archive --ttl 2d --max-bytes 500G --when-full drop-oldest
   helio register gallery@east")]
 pub struct RegisterArguments {
     /// Names: letters, digits, '.', '_' and '-', at most 128 of them. `gallery@east` is a client of a linked cluster.
@@ -55,6 +56,9 @@ pub struct RegisterArguments {
     /// File with the private key [default: ~/.config/heliograph/NAME.seal-key]
     #[arg(long, requires = "seal", value_name = "FILE")]
     pub seal_key: Option<PathBuf>,
+    /// Replace the receiver's public key by this machine's. Machines with only the former key cannot open new images.
+    #[arg(long, requires = "seal")]
+    pub replace_key: bool,
     /// Apply a limit at once and without asking, even if it deletes waiting or retained images.
     #[arg(long)]
     pub yes: bool,
@@ -67,6 +71,13 @@ pub struct RegisterArguments {
     pub rules: RuleArguments,
     #[command(flatten)]
     pub retention: RetentionArguments,
+    #[arg(long, hide = true, value_name = "DURATION", value_parser = refuse_keep_for)]
+    keep_for: Option<String>,
+}
+
+fn refuse_keep_for(_: &str) -> Result<String, &'static str> {
+    Err("this flag is now --ttl, and needs a unit. `--ttl 7d` deletes images after seven days, received or not. \
+         To keep received images, use --retain-for")
 }
 
 impl RegisterArguments {
@@ -201,7 +212,7 @@ fn explain_retention(
         |keep_ms: &u64| after.is_some_and(|after| !after.is_off() && *keep_ms < after.for_ms.unwrap_or(u64::MAX));
     if let Some(keep_ms) = keep_ms.filter(is_shorter) {
         note!(
-            "{name}: --keep-for deletes retained images sooner, {} after they were accepted.",
+            "{name}: --ttl deletes retained images sooner, {} after they were accepted.",
             rules::time_in_words(keep_ms)
         );
     }
@@ -247,8 +258,21 @@ impl Sealing {
             Some(path) => path.clone(),
             None => connect::seal_key_path(name)?,
         };
+        let before = client.seals(&[name.to_owned()])?.pop().filter(|before| !before.is_empty());
+        // A new file would stand where the receiver's real key belongs.
+        if let Some(before) = &before
+            && !arguments.replace_key
+            && (!path.exists() || connect::seal_keys(&path)?.public() != *before)
+        {
+            let text = format!(
+                "{name} is sealed for {before}, which is not the last key in {}. Nothing was changed. Copy the file \
+                 with that key there. If it is lost, or you want a new key, add --replace-key",
+                path.display()
+            );
+            return Err(Failure::new(Cause::Refused, text));
+        }
         let public = load_or_make(&path)?.public();
-        let replaced = client.seals(&[name.to_owned()])?.pop().filter(|before| !before.is_empty() && *before != public);
+        let replaced = before.filter(|before| *before != public);
         Ok(Sealing { path, public, replaced })
     }
 
