@@ -83,7 +83,7 @@ fn keys_only_queue() {
 
 #[test]
 fn crowd_only_queues() {
-    run(1).crowd_only_queues();
+    run(3).crowd_only_queues();
 }
 
 #[test]

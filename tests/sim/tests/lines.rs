@@ -80,7 +80,7 @@ fn image_that_queues_for_a_busy_drive_is_sent_once() {
 #[test]
 fn cameras_of_a_pool_use_all_nodes_after_a_rolling_restart_and_each_keeps_one_copy() {
     Run::new(Plan::quiet(1, 3)).cameras_spread_again();
-    Run::new(Plan { cores: 2, ..Plan::quiet(2, 4) }).cameras_spread_again();
+    Run::new(Plan { cores: 2, ..Plan::quiet(1, 4) }).cameras_spread_again();
 }
 
 #[test]
