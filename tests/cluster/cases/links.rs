@@ -28,6 +28,19 @@ fn names(cluster: &Cluster, count: usize) -> Vec<String> {
 }
 
 #[test]
+fn image_that_is_dropped_from_an_outbox_does_not_count_as_received() {
+    let [west, mut east] = clusters();
+    let nodes = &west.address(1).client;
+    link(nodes, &east);
+    east.stop_all().unwrap();
+    let image = client::Image::from_bytes(b"a picture".to_vec(), "a.png").to(["gallery@east"]);
+    let receipt = west.camera(Routing::Any).send(image).unwrap();
+    helio(nodes, &["link", "drop", &proto::links::queue_of("gallery@east", "camera"), "1", "--yes"]).ok();
+    let settled = west.client().wait_settled(&receipt.records, PATIENCE).unwrap();
+    assert_eq!((settled.missing, settled.deleted), (0, 1));
+}
+
+#[test]
 fn receivers_of_other_clusters_are_refused_with_the_remedy_until_they_are_registered() {
     let [west, east] = clusters();
     let nodes = &west.address(1).client;

@@ -11,6 +11,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish};
 use proto::error::Refusal;
 use proto::ids::InboxSeq;
 use proto::inboxes::InboxStatus;
+use proto::links::is_outbox;
 use serde_json::json;
 use terminal::consent::need_consent;
 use terminal::exit::{Cause, Failure};
@@ -119,7 +120,7 @@ pub fn run(arguments: &DropArguments) -> Result<(), Failure> {
         preview(&mut client, arguments, &inbox, ending, upto)?;
     }
     let bar = bar(upto.0.saturating_sub(inbox.acked.0));
-    let (images, bytes) = if history.is_some() {
+    let (images, bytes) = if !is_outbox(name) {
         delete_waiting(&mut client, &inbox, upto, &bar)?
     } else {
         client.drop_images(&inbox, upto, |done| bar.set_position(done.images)).map(|done| (done.images, done.bytes))?

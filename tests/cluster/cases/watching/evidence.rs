@@ -292,6 +292,20 @@ fn sender_tidies_only_its_own_files_among_kept_images() {
 }
 
 #[test]
+fn image_that_is_dropped_or_erased_does_not_count_as_received() {
+    for order in ["drop archive 2 --yes", "erase archive 2 --yes"] {
+        let mut ground = Ground::of_one_node();
+        ground.helio("send in --to archive").ok();
+        let mut sending = ground.start("send in --to archive --wait received");
+        ground.until("it is accepted", |ground| ground.said().contains("accepted as"));
+        ground.helio(order).ok();
+        ground.helio("inbox archive --out out --wait 0");
+        assert_eq!(sending.wait(PATIENCE).unwrap().and_then(|status| status.code()), Some(17), "{order}");
+        assert!(ground.said().contains("deleted"), "{order}: {}", ground.said());
+    }
+}
+
+#[test]
 fn another_cluster_cannot_confirm_that_an_image_was_received() {
     let mut ground = Ground::of_one_node();
     let mut sending = ground.start("send in --to archive --wait received");

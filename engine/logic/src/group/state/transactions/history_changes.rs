@@ -161,6 +161,7 @@ impl Removal<'_> {
             let record = self.state.inboxes.dequeue((inbox, place));
             self.state.withdraw((inbox, place), record);
             self.state.leave_inbox((inbox, place), &mut self.freed);
+            self.state.inboxes.remember_deleted(inbox, record);
             self.inboxes.insert(inbox);
             self.images += 1;
         }

@@ -4,6 +4,7 @@ use proto::history::HistoryChange;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::inboxes::InboxDropped;
 use proto::limits::DROP_IMAGES_MAX;
+use proto::links::is_outbox;
 use proto::pools::PLACES_MAX;
 
 use super::history_changes;
@@ -31,7 +32,8 @@ impl State {
         }
         let mut freed = Vec::new();
         let most = InboxSeq(before.acked.0.saturating_add(DROP_IMAGES_MAX));
-        if unregister && before.pool.is_none() {
+        // A relay acknowledges with `Acked`.
+        if (unregister || is_outbox(&before.name)) && before.pool.is_none() {
             let leaving =
                 self.inboxes.places_after(inbox, InboxSeq(0)).take_while(|(place, _)| *place <= upto.min(most));
             for (_, record) in leaving.collect::<Vec<_>>() {
@@ -76,8 +78,14 @@ impl State {
 
     /// A waiting image was received. It has left the queue, and is not out.
     pub(crate) fn receive(&mut self, place: Place, freed: &mut Vec<Freed>) {
-        if self.retains(place.0) {
-            self.retain(place);
+        let record = self.inboxes.record_at(place).expect("the caller found an image");
+        if self.images.is_damaged(record) {
+            // Its receiver got only a notice that it was lost or erased.
+            self.inboxes.remember_deleted(place.0, record);
+        } else if self.retains(place.0) && !self.is_beyond_history(place.0, record) {
+            let length = self.images.begin_retention(record);
+            self.history.insert(place, record, length, self.now());
+            self.schedule(place.0);
         }
         self.leave_inbox(place, freed);
     }
@@ -157,15 +165,5 @@ impl State {
             let Some((place, _)) = self.inboxes.places_after(inbox, InboxSeq(0)).next() else { return };
             self.delete((inbox, place), Deletion::Dropped, freed);
         }
-    }
-
-    fn retain(&mut self, place: Place) {
-        let record = self.inboxes.record_at(place).expect("the caller found an image");
-        if self.images.is_damaged(record) || self.is_beyond_history(place.0, record) {
-            return;
-        }
-        let length = self.images.begin_retention(record);
-        self.history.insert(place, record, length, self.now());
-        self.schedule(place.0);
     }
 }
