@@ -13,6 +13,7 @@ use wire_derive::Wire;
 
 use crate::checksum::crc64;
 use crate::ids::{ClusterId, ImageId};
+use crate::limits::NAME_BYTES_MAX;
 
 /// Outboxes of each link.
 pub const OUTBOXES: u64 = 16;
@@ -122,6 +123,18 @@ pub const ALL_REMOTE: &str = "@@";
 /// The name of an outbox.
 pub fn outbox(link: &str, number: u64) -> String {
     format!("@{link}/{number}")
+}
+
+/// How the names of all inboxes begin in which a link sets images aside.
+pub fn set_aside_prefix(link: &str) -> String {
+    format!("set-aside.{link}.")
+}
+
+/// The inbox for the plain images that this receiver of a linked cluster has not got, because one there takes only sealed ones.
+pub fn set_aside_inbox(link: &str, receiver: &str) -> String {
+    let mut name = set_aside_prefix(link) + receiver;
+    name.truncate(name.floor_char_boundary(NAME_BYTES_MAX));
+    name
 }
 
 /// The name of the inbox in which images of `sender` for `receiver` wait: its own, or the outbox of its link.

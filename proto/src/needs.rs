@@ -59,6 +59,7 @@ impl LeaderRequest {
     pub fn needs(&self) -> Version {
         match self {
             LeaderRequest::ChangeCluster(ClusterChange::Require(version)) => *version,
+            LeaderRequest::Forward(forwarding) if crate::links::is_outbox(&forwarding.name) => Version::SETTING_ASIDE,
             _ => Version::BASE,
         }
     }

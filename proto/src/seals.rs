@@ -1,10 +1,13 @@
 //! Seals: the public keys of receivers. Senders encrypt images for them, so that no node can see a picture.
 //!
-//! Nodes never look into an image and know nothing of its encryption. A seal is a text that they keep for the receiver, and an image
-//! comes with the number of the seals for which its sender says it is sealed.
+//! A seal is a text that nodes keep for the receiver, and an image comes with the number of the seals for which its sender says it
+//! is sealed. Another cluster may not know a seal yet, so an image that comes over a link is judged by its first bytes.
 
 use crate::checksum::crc64;
 use crate::limits::SEAL_BYTES_MAX;
+
+/// How every sealed image begins.
+pub const MAGIC: &[u8] = b"age-encryption.org/v1\n";
 
 /// Stands for the seals of an image's receivers, in their order. 0 if nobody has one: then the image is sent as it is.
 pub fn number_of<'a>(seals: impl IntoIterator<Item = &'a str>) -> u64 {

@@ -17,6 +17,8 @@ impl Version {
     pub const BASE: Version = Version(PROTOCOL_VERSION_MIN);
     /// Routes ignore the letter case of labels.
     pub const CASELESS_ROUTES: Version = Version(14);
+    /// Images are forwarded out of an outbox.
+    pub const SETTING_ASIDE: Version = Version(14);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -63,6 +63,7 @@ pub mod request;
 mod scripted;
 pub mod sender;
 pub mod session;
+mod set_aside;
 pub mod shell;
 pub mod sidecar;
 pub mod text_file;

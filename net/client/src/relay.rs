@@ -13,7 +13,7 @@
 //!
 //! There is only one answer to trouble: close both connections and start over, after a while. Only `Accepted` counts. A refusal
 //! means "not yet", and the image stays in the outbox. The first image of each attempt asks how much of it is there already; the
-//! bytes that are not needed are thrown away here.
+//! bytes that are not needed are thrown away here. Only a plain image for a sealed receiver is refused for good: see `set_aside`.
 //!
 //! Invariants: `images` are consecutive places after the last acknowledgement that was sent; `spent <= credit`.
 
@@ -25,6 +25,7 @@ use proto::error::Refusal;
 use proto::ids::{ImageId, InboxId, InboxSeq, RequestId, Sequence, SessionId};
 use proto::limits::CHUNK_BYTES_MAX;
 use proto::links::{Relay, session_sender};
+use proto::pools::PLACES_MAX;
 use proto::reasons::Reason;
 
 use crate::error::refusal_line;
@@ -32,6 +33,7 @@ use crate::limits::{RELAY_STUCK_US, RELAY_UNACCEPTED_BYTES_MAX, RELAY_WAIT_US_MA
 use crate::line::{Line, LineEvent};
 use crate::replies::replies_of;
 use crate::session::{Action, LinkId, LinkInput, Routing, SessionOptions, Trouble};
+use crate::set_aside::{Refused, SettingAside};
 use crate::window::Window;
 
 /// What a relay is told.
@@ -87,6 +89,7 @@ struct Passing {
     sent: u64,    // bytes sent to the other cluster, in this attempt
     sent_at: u64, // the last of them, or else its head
     is_done: bool,
+    is_plain: bool, // the other cluster wants it sealed
 }
 
 /// The image whose chunks come from the own node.
@@ -123,6 +126,7 @@ pub struct RelaySession {
     news_at: u64,               // when something last moved
     unreached_at: Option<u64>,  // since when the other cluster cannot be reached although images wait
     is_overtaken: bool,         // the outbox has moved on since the last image came, so no trouble is current
+    aside: Option<SettingAside>,
     status: RelayStatus,
 }
 
@@ -160,6 +164,7 @@ impl RelaySession {
             news_at: 0,
             unreached_at: None,
             is_overtaken: false,
+            aside: None,
             status,
         }
     }
@@ -191,6 +196,7 @@ impl RelaySession {
         self.reach(now_us, actions);
         self.open_session(now_us, actions);
         self.permit(actions);
+        self.begin_setting_aside(actions);
     }
 
     /// When `RelayInput::Tick` is due; `u64::MAX` for never.
@@ -249,6 +255,18 @@ impl RelaySession {
                     self.start_over(now_us, "", actions);
                 }
             }
+            ClientReply::Failure { request: Some(_), text, .. } if self.aside.is_some() => {
+                let why = format!("plain images for a sealed receiver cannot be set aside: {text}");
+                self.start_over(now_us, &why, actions);
+            }
+            ClientReply::Seals { .. }
+            | ClientReply::Registered { .. }
+            | ClientReply::Forwarded { .. }
+            | ClientReply::Dropped { .. }
+                if self.aside.is_some() =>
+            {
+                self.set_aside(now_us, reply, actions);
+            }
             // A head comes again after the skip. A failure closes the connection, and that is an input of its own.
             ClientReply::Head(_) | ClientReply::Failure { .. } => {}
             ClientReply::Guide(_)
@@ -274,7 +292,8 @@ impl RelaySession {
         }
         self.incoming = (!head.is_damaged).then_some(Incoming { seq, length, end: 0, from: 0 });
         self.skips = head.is_damaged.then_some(seq);
-        self.images.push_back(Passing { is_done: head.is_damaged, head: Box::new(head), sent: 0, sent_at: now_us });
+        let is_done = head.is_damaged;
+        self.images.push_back(Passing { head: Box::new(head), sent: 0, sent_at: now_us, is_done, is_plain: false });
         if self.skips.is_some() {
             self.acknowledge(actions);
         } else if let Phase::Open(session) = self.phase
@@ -376,6 +395,8 @@ impl RelaySession {
             }
             // It was accepted, and lost there since: its receivers are told.
             ClientReply::Refused { image, refusal: Refusal::Damaged, .. } => self.on_accepted(now_us, image, actions),
+            ClientReply::Refused { image, refusal: Refusal::WrongSeal, .. } => self.on_plain(now_us, image),
+            ClientReply::Seals { .. } if self.aside.is_some() => self.set_aside(now_us, reply, actions),
             ClientReply::Refused { image, refusal, text } => {
                 if refusal == Refusal::UnknownReceiver {
                     self.register_again(image, actions);
@@ -425,10 +446,50 @@ impl RelaySession {
         self.status.text.clear();
         // The own node sends only a few hundred images ahead, which fill no window if they are small.
         self.window.on_accepted(length, self.window.size(), took_us);
-        // What still comes of it is not needed.
+        self.skip_rest_of(image);
+        self.acknowledge(actions);
+    }
+
+    /// What still comes of it is not needed.
+    fn skip_rest_of(&mut self, image: ImageId) {
         let incoming = self.incoming.iter_mut().filter(|incoming| incoming.seq.0 == image.sequence.0);
         incoming.for_each(|incoming| incoming.from = incoming.length);
-        self.acknowledge(actions);
+    }
+
+    fn on_plain(&mut self, now_us: u64, image: ImageId) {
+        let Some(passing) = self.find(image) else { return };
+        passing.is_plain = true;
+        self.news_at = now_us;
+        self.skip_rest_of(image);
+    }
+
+    /// `None` until the acknowledgements of all earlier images are committed.
+    fn refused(&self) -> Option<Refused> {
+        let first = self.images.front().filter(|first| first.is_plain && first.head.seq.0 == self.mark.0 + 1)?;
+        let Home::Open(outbox) = self.home else { return None };
+        let receivers = first.head.receivers.clone();
+        let alike = self.images.iter().take_while(|next| next.is_plain && next.head.receivers == receivers);
+        Some(Refused { outbox, places: alike.take(PLACES_MAX).map(|next| next.head.seq).collect(), receivers })
+    }
+
+    fn begin_setting_aside(&mut self, actions: &mut Actions) {
+        if self.aside.is_none()
+            && let (Some(refused), Some(up)) = (self.refused(), self.line.up())
+        {
+            let (aside, request) = SettingAside::begin(refused);
+            actions.push(Action::Send { link: up.link, request });
+            self.aside = Some(aside);
+        }
+    }
+
+    /// Later images wait for these in the other cluster, so they are sent again with a new mark.
+    fn set_aside(&mut self, now_us: u64, answer: ClientReply, actions: &mut Actions) {
+        self.news_at = now_us;
+        let step = self.refused().zip(self.aside.as_mut());
+        match step.and_then(|(refused, aside)| aside.on_answer(&self.relay, &refused, answer)) {
+            Some(request) => actions.push(Action::Event(RelayEvent::Ask(request))),
+            None => self.start_over(now_us, "", actions),
+        }
     }
 
     fn find(&mut self, image: ImageId) -> Option<&mut Passing> {
@@ -532,6 +593,7 @@ impl RelaySession {
         }
         self.phase = Phase::Closed;
         self.images.clear();
+        self.aside = None;
         (self.incoming, self.skips, self.is_streaming) = (None, None, false);
         (self.received, self.told) = (0, 0);
         self.window = Window::new(WINDOW_FIRST_BYTES, RELAY_UNACCEPTED_BYTES_MAX);

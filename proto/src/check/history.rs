@@ -49,7 +49,10 @@ impl Forwarding {
     /// Whether it keeps the rules.
     pub fn check(&self) -> Result<(), CheckError> {
         client_name("sender", &self.sender)?;
-        client_name("name", &self.name)?;
+        match crate::links::is_outbox(&self.name) {
+            true => inner_name("name", &self.name)?,
+            false => client_name("name", &self.name)?,
+        }
         inbox(self.inbox)?;
         length("places", self.places.len(), 0, PLACES_MAX)?;
         let mut previous = 0;

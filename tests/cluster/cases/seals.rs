@@ -201,6 +201,45 @@ fn image_for_another_cluster_is_sealed_for_the_key_that_its_receiver_has_there()
     assert!(!is_stored(&west, MARKER) && !is_stored(&east, MARKER));
 }
 
+#[test]
+fn link_sets_plain_images_for_a_sealed_receiver_aside_and_learns_its_key() {
+    assert_eq!(proto::seals::MAGIC, seal::MAGIC);
+    let [mut west, mut east] = clusters();
+    let (camera, gallery) = (Machine::new(&west, "camera"), Machine::new(&east, "gallery"));
+    gallery.helio(&["register", "gallery", "open"]).ok();
+    helio_words(&camera.nodes, &format!("link add east {}", link_words(&east))).ok();
+    camera.helio(&["register", "gallery@east", "open@east"]).ok();
+    let key = gallery.seal("gallery");
+    camera.write("a.png", &picture(1000));
+    camera.write("b.png", &picture(3_000_000));
+    camera.write("c.png", b"for everybody");
+    let send = |words: &str| camera.helio(&Vec::from_iter(words.split(' ').chain(["--from", "camera"])));
+
+    // All wait in one outbox.
+    east.numbers().into_iter().for_each(|node| east.kill(node).unwrap());
+    send("send a.png b.png --to gallery@east").ok();
+    send("send c.png --to open@east").ok();
+    east.start_all().unwrap();
+    send("send c.png --to open@east --wait received --timeout 120").ok();
+    assert_eq!(east.client().inbox("open").unwrap().images, 2);
+    assert!(east.client().inbox("gallery").unwrap().images == 0 && !is_stored(&east, MARKER));
+    let said = camera.helio(&["link", "list"]).ok().stdout;
+    assert!(said.contains("2 images") && said.contains("set-aside.east.gallery"), "{said}");
+    assert_eq!(west.client().inbox("gallery@east").unwrap().seal, key);
+
+    camera.helio(&["inbox", "set-aside.east.gallery", "--out", "in"]).ok();
+    assert_eq!(camera.received("000000000002-b.png"), picture(3_000_000));
+    send("send in/000000000001-a.png --to gallery@east").ok();
+    let has_come = |_: &mut Cluster| {
+        let images = east.client().inbox("gallery").unwrap().images;
+        (images == 1).then_some(()).ok_or_else(|| Problem("nothing came".to_owned()))
+    };
+    west.wait_for("the sealed image arrives", PATIENCE, has_come).unwrap();
+    gallery.helio(&["inbox", "gallery", "--out", "in"]).ok();
+    assert_eq!(gallery.received("000000000001-000000000001-a.png"), picture(1000));
+    assert!(!is_stored(&east, MARKER));
+}
+
 fn count(folder: &Path) -> usize {
     fs::read_dir(folder).unwrap().count()
 }

@@ -12,7 +12,7 @@ use logic::seam::io::{ConnId, Input};
 use proto::client::{ClientReply, ClientRequest, Target};
 use proto::error::Refusal;
 use proto::ids::{Address, ClusterId, CoreId, NodeId, RequestId};
-use proto::links::{Link, LinkAction, LinkChange, Relay};
+use proto::links::{Link, LinkAction, LinkChange, Relay, set_aside_inbox};
 
 use crate::disk::Facts;
 use crate::faults::{Fault, Phase};
@@ -167,6 +167,38 @@ impl Clusters {
         self.send_some();
         self.pass_until(self.now_us() + NOTICED_US);
         self.runs[0].expect_trouble(|trouble| matches!(trouble, Trouble::Stalled { relays: 1.., .. }));
+    }
+
+    /// A receiver gets a public key while images for it wait in the other cluster, whose nodes then die as they set those aside.
+    pub fn receiver_turns_sealing_on(&mut self) {
+        let names = Vec::from_iter((0..RECEIVERS).map(|at| set_aside_inbox(&link_name(1), &receiver_name(at))));
+        names.iter().for_each(|name| _ = ask(&mut self.runs[0], &register_as(name)));
+        let seal = "age1far".to_owned();
+        ask(&mut self.runs[1], &ClientRequest::Register { request: RequestId(1), name: receiver_name(1), seal });
+        self.pass_until(self.now_us() + 1_000_000);
+        self.cuts.clusters.insert((0, 1), u64::MAX);
+        (0..5).for_each(|_| self.send_some());
+        self.runs[0].others *= 3;
+        self.pass_until(self.now_us() + 10_000_000);
+        for name in &names {
+            let user = InboxUser::new(&mut self.runs[0].world, name);
+            self.receivers[0].push(user);
+        }
+        let mut plain = 0;
+        for image in self.images.iter_mut().filter(|image| image.to.contains(&(1, 1))) {
+            let aside =
+                |&(cluster, at): &(usize, usize)| if cluster == 1 { (0, RECEIVERS + at) } else { (cluster, at) };
+            image.to = image.to.iter().map(aside).collect();
+            plain += usize::from(image.outcome.is_some_and(|(_, is_accepted)| is_accepted));
+        }
+        assert!((1..self.images.len()).contains(&plain), "{plain} of {} images are for it", self.images.len());
+        self.cuts.clusters.clear();
+        for node in self.runs[0].world.nodes() {
+            let rest_us = self.random.within(0, 3_000_000);
+            self.pass_until(self.now_us() + rest_us);
+            self.runs[0].world.crash(node, Fault::Kill);
+        }
+        self.settle();
     }
 
     /// The sending cluster loses its power just when the other has accepted an image, and is away until every session that can

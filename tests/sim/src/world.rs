@@ -755,13 +755,13 @@ impl World {
         let buf = BufId(self.next_buf);
         self.next_buf += 1;
         self.core(at).buffers.insert(buf, Buffer { facts, holds: 1, dues });
-        Body { buf, length: facts.length, crc32: facts.crc32, crc64: facts.crc64 }
+        Body { buf, length: facts.length, crc32: facts.crc32, crc64: facts.crc64, looks_sealed: false }
     }
 
     fn hold(&mut self, at: Address, body: Body) -> Body {
         let Buffer { facts, holds, .. } = self.buffer(at, body.buf);
         *holds += 1;
-        Body { buf: body.buf, length: facts.length, crc32: facts.crc32, crc64: facts.crc64 }
+        Body { buf: body.buf, length: facts.length, crc32: facts.crc32, crc64: facts.crc64, looks_sealed: false }
     }
 
     pub(crate) fn facts(&mut self, at: Address, buf: BufId) -> Facts {

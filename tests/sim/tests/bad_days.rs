@@ -117,3 +117,10 @@ fn listeners_at_every_node_hear_of_an_image_long_before_the_next_tick() {
         assert!(spread_us < 10_000, "seed {seed}: {spread_us} us");
     }
 }
+
+#[test]
+fn plain_images_for_a_sealed_receiver_are_set_aside_and_hold_up_no_other() {
+    for seed in 1..=6 {
+        Clusters::new(4 * seed, Limits { links: true, ..Limits::FULL }).receiver_turns_sealing_on();
+    }
+}

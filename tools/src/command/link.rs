@@ -14,7 +14,7 @@ use proto::client::RelayStatus;
 use proto::error::Refusal;
 use proto::ids::ClusterId;
 use proto::inboxes::InboxStatus;
-use proto::links::{Link, LinkAction, is_outbox, link_of};
+use proto::links::{Link, LinkAction, is_outbox, link_of, set_aside_prefix};
 use serde_json::json;
 use terminal::exit::{Cause, Failure};
 use terminal::moment::{age, now_ms};
@@ -170,11 +170,15 @@ fn forget(arguments: &LinkNameArguments) -> Result<(), Failure> {
 /// The outboxes of a link, or of all links.
 fn outboxes(client: &mut Client, link: &str) -> Result<Vec<InboxStatus>, Failure> {
     let prefix = if link.is_empty() { "@".to_owned() } else { format!("@{link}/") };
+    Ok(inboxes(client, &prefix)?.into_iter().filter(|inbox| is_outbox(&inbox.name)).collect())
+}
+
+fn inboxes(client: &mut Client, prefix: &str) -> Result<Vec<InboxStatus>, Failure> {
     let (mut all, mut after) = (Vec::new(), String::new());
     loop {
-        let page = client.inboxes(&prefix, &after)?;
+        let page = client.inboxes(prefix, &after)?;
         after = page.inboxes.last().map(|last| last.name.clone()).unwrap_or_default();
-        all.extend(page.inboxes.into_iter().filter(|inbox| is_outbox(&inbox.name)));
+        all.extend(page.inboxes);
         if !page.more {
             return Ok(all);
         }
@@ -199,10 +203,21 @@ fn list(arguments: &LinkListArguments) -> Result<(), Failure> {
             all.iter().filter(|outbox| link_of(&outbox.name) == Some(&link.name)).map(|outbox| outbox.acked.0).sum()
         };
         let rate = sent(&outboxes).saturating_sub(sent(&before)) as f64 / seconds;
+        let mut aside = inboxes(&mut client, &set_aside_prefix(&link.name))?;
+        aside.retain(|inbox| inbox.images > 0);
         if arguments.json {
-            say!("{}", link_json(link, &its, rate, &relays));
+            let mut json = link_json(link, &its, rate, &relays);
+            json["set_aside"] =
+                aside.iter().map(|inbox| json!({ "name": inbox.name, "images": inbox.images })).collect();
+            say!("{json}");
         } else {
             print(link, &its, rate, &relays);
+            for InboxStatus { name, images, .. } in &aside {
+                let images = counted(*images, "image");
+                say!(
+                    "{images} set aside, since a receiver wants them sealed: save them with `helio inbox {name}`, and send them again"
+                );
+            }
         }
     }
     if links.is_empty() && !arguments.json {

@@ -469,7 +469,8 @@ impl Running {
 
     /// Applies a committed entry, and tells everyone whom it concerns. Returns whether the view may have changed.
     fn apply_entry(&mut self, cx: &mut Context<'_>, entry: &Committed, audience: &mut Audience) -> bool {
-        let pools = self.state.inboxes().pools().len();
+        let kinds = |state: &State| (state.inboxes().pools().len(), state.inboxes().sealed().len());
+        let before = kinds(&self.state);
         let routes = self.state.routes().revision();
         let applied = apply(&mut self.state, entry.index, entry.data()).unwrap_or_else(|error| {
             cx.out.push(Effect::Fatal { text: error.text });
@@ -497,7 +498,7 @@ impl Running {
         }
         self.end_if_outdated(cx);
         matches!(outcome, Outcome::Founded | Outcome::RingChanged | Outcome::Changed | Outcome::Removed(_))
-            || self.state.inboxes().pools().len() != pools
+            || kinds(&self.state) != before
             || self.state.routes().revision() != routes
     }
 
@@ -707,6 +708,7 @@ impl Running {
             && Arc::ptr_eq(&known.capacities, self.state.cluster().capacities())
             && Arc::ptr_eq(&known.routes, self.state.routes().rules())
             && Arc::ptr_eq(&known.pools, self.state.inboxes().pools())
+            && Arc::ptr_eq(&known.sealed, self.state.inboxes().sealed())
             && Arc::ptr_eq(&known.revoking, self.revoking.keys());
         (!is_known).then(|| View {
             cluster: self.state.cluster().id(),
@@ -729,6 +731,7 @@ impl Running {
             capacities: Arc::clone(self.state.cluster().capacities()),
             routes: Arc::clone(self.state.routes().rules()),
             pools: Arc::clone(self.state.inboxes().pools()),
+            sealed: Arc::clone(self.state.inboxes().sealed()),
             revoking: Arc::clone(self.revoking.keys()),
             shut_out: known.shut_out.clone(),
         })

@@ -405,7 +405,7 @@ fn image_goes_to_another_core_of_a_node_with_room_and_later_ones_follow() {
         home.step(Input::Peer { from, incarnation: Incarnation(1), link: 0, message, body: None });
     };
     let holder_of = |home: &mut Home, image| {
-        let body = Some(Body { buf: BufId(1), length: 1 << 20, crc32: 0, crc64: 0 });
+        let body = Some(Body { buf: BufId(1), length: 1 << 20, crc32: 0, crc64: 0, looks_sealed: false });
         home.step(Input::Client {
             conn: CONN,
             message: ClientRequest::Chunk(ChunkHead { image, offset: 0, crc32: 0 }),
@@ -569,7 +569,7 @@ fn reads_that_find_their_bytes_are_no_questions_and_others_are() {
         panic!("{:?}", home.effects)
     };
     let message = PeerMessage::Fetched { request, image, offset: 0, crc32: 1 };
-    let body = Some(Body { buf: BufId(1), length: 10, crc32: 1, crc64: 1 });
+    let body = Some(Body { buf: BufId(1), length: 10, crc32: 1, crc64: 1, looks_sealed: false });
     home.step(Input::Peer { from: OTHER, incarnation: Incarnation(1), link: 0, message, body });
     let placed = Some(Box::new(piece(1).placed));
     assert!(

@@ -137,7 +137,7 @@ impl Core {
         let (ticket, file) = read.unwrap();
         self.step(Input::ChunkRead {
             ticket,
-            result: Ok(Body { buf: BufId(ticket.0), length: 10, crc32: 0, crc64: number }),
+            result: Ok(Body { buf: BufId(ticket.0), length: 10, crc32: 0, crc64: number, looks_sealed: false }),
         });
         file.0
     }
@@ -320,7 +320,13 @@ fn scrub_passes_a_forbidden_file_whose_chunks_stay_even_if_they_are_given_up() {
         }
         for effect in std::mem::take(&mut core.effects) {
             let Effect::ChunkRead { ticket, extent, .. } = effect else { continue };
-            let body = Body { buf: BufId(ticket.0), length: 10, crc32: 0, crc64: 101 + u64::from(extent.block) };
+            let body = Body {
+                buf: BufId(ticket.0),
+                length: 10,
+                crc32: 0,
+                crc64: 101 + u64::from(extent.block),
+                looks_sealed: false,
+            };
             let result = if extent.file == FileId(1) { Err(DiskError::Forbidden) } else { Ok(body) };
             reads_of_last += usize::from(extent == slots[199].extent);
             core.step(Input::ChunkRead { ticket, result });
@@ -335,7 +341,7 @@ fn full_core_names_one_with_room_and_half_of_the_node_is_kept_from_links() {
     let store = |core: &mut Core, leaves| {
         let ObjectId { image, fingerprint } = slot(1, 1, 0).object;
         let message = PeerMessage::Store { image, fingerprint, offset: 0, crc32: 0, leaves, is_batched: false };
-        let body = Some(Body { buf: BufId(1), length: 10, crc32: 0, crc64: 1 });
+        let body = Some(Body { buf: BufId(1), length: 10, crc32: 0, crc64: 1, looks_sealed: false });
         core.step(Input::Peer { from: Address::default(), incarnation: Incarnation(1), link: 0, message, body });
         core.take(|effect| match effect {
             Effect::Send { message: PeerMessage::StoreRefused { refusal, other_core, .. }, .. } => {

@@ -132,7 +132,10 @@ impl Ingest {
     /// Bytes of an image.
     pub fn on_chunk(&mut self, cx: &mut Context<'_>, conn: ConnId, head: ChunkHead, body: Body) {
         match self.uploads.get_mut(&head.image).filter(|upload| upload.conn == conn) {
-            Some(upload) => upload.on_chunk(cx, head, body),
+            Some(upload) => match text_of_plain(cx, &upload.begin, head, body) {
+                Some(text) => self.end(cx, head.image, Refusal::WrongSeal, text),
+                None => upload.on_chunk(cx, head, body),
+            },
             None => cx.discard(Discard::OutOfOrder),
         }
         cx.release(body.buf);
@@ -377,6 +380,15 @@ impl Ingest {
         self.count_refusal(cx, &upload.begin, refusal);
         upload.finish(cx, ClientReply::Refused { image, refusal, text });
     }
+}
+
+/// Why no node may store this chunk: it begins a plain image that a link brings to a sealed receiver.
+fn text_of_plain(cx: &Context<'_>, begin: &Begin, head: ChunkHead, body: Body) -> Option<String> {
+    if begin.origin.is_none() || head.offset > 0 || body.looks_sealed {
+        return None;
+    }
+    let name = begin.receivers.iter().find(|name| cx.view.sealed.contains(name.as_str()))?;
+    Some(format!("{name:?} takes only sealed images, and this one is plain"))
 }
 
 /// The object on its way: other bytes under the same id are not meant.

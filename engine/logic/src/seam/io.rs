@@ -124,6 +124,8 @@ pub struct Body {
     pub crc32: u32,
     /// CRC-64 of the payload.
     pub crc64: u64,
+    /// Whether the payload begins as a sealed image does.
+    pub looks_sealed: bool,
 }
 
 /// Where a chunk lies in a core's store.

@@ -66,6 +66,8 @@ pub struct View {
     pub capacities: Arc<Capacities>,
     /// The names of the pools.
     pub pools: Arc<BTreeSet<Arc<str>>>,
+    /// The names of the receivers that take only sealed images.
+    pub sealed: Arc<BTreeSet<Arc<str>>>,
     /// Keys that the log revoked when this node started, in entries that it has not applied since. They may be committed.
     pub revoking: Arc<BTreeSet<KeyId>>,
     /// Why this node does not belong to the cluster and cannot join it, with the remedy; `None` if it can.

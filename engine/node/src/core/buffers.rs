@@ -121,11 +121,12 @@ impl Buffers {
         let buf = BufId(self.table.next.get() + 1);
         self.table.next.set(buf.0);
         trace(buf, &chunk, "held");
+        let looks_sealed = chunk.payload(length as usize).starts_with(proto::seals::MAGIC);
         let (dues, chunk) = (Some((dues.into(), chunk.take_permit())), Rc::new(chunk));
         let entry = Entry { chunk, length, crc64, holds: 1, uses: 0, transits: 0, is_kept: false, dues };
         let before = self.table.entries.borrow_mut().insert(buf, entry);
         assert!(before.is_none(), "{buf:?} was added twice");
-        Body { buf, length, crc32, crc64 }
+        Body { buf, length, crc32, crc64, looks_sealed }
     }
 
     /// Adds a hold of logic, for a body that logic sends to its own core.
@@ -135,7 +136,7 @@ impl Buffers {
             (entry.length, entry.crc64)
         });
         assert_eq!(length, body.length, "a body is sent whole");
-        Body { buf: body.buf, length, crc32: body.crc32, crc64 }
+        Body { crc64, ..body }
     }
 
     /// Removes a hold of logic.
@@ -276,7 +277,7 @@ mod tests {
         on_executor(|pool, meter, buffers| {
             let body = buffers.add(filled(&pool, 1000), Some(meter.on_body(1000).unwrap()));
             let sending = buffers.use_for(body.buf, Use::Forward);
-            let again = buffers.again(Body { buf: body.buf, length: 1000, crc32: 7, crc64: 0 });
+            let again = buffers.again(Body { length: 1000, crc32: 7, crc64: 0, ..body });
             assert_eq!(again, body, "sending to the own core keeps buffer and checksums");
             buffers.release(body.buf);
             buffers.release(body.buf);

@@ -99,7 +99,7 @@ mod tests {
     }
 
     fn body(buf: u64) -> Body {
-        Body { buf: BufId(buf), length: 4096 - 512, crc32: 0, crc64: 0 }
+        Body { buf: BufId(buf), length: 4096 - 512, crc32: 0, crc64: 0, looks_sealed: false }
     }
 
     #[test]

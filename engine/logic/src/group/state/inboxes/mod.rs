@@ -37,6 +37,7 @@ pub struct Inboxes {
     // Indexes.
     names: BTreeMap<Arc<str>, InboxId>,
     pools: Arc<BTreeSet<Arc<str>>>,
+    sealed: Arc<BTreeSet<Arc<str>>>,
     deleting: BTreeSet<InboxId>, // those whose rules delete images
     postponing: BTreeSet<InboxId>,
     postponed_times: BTreeSet<(u64, InboxId)>,
@@ -118,6 +119,11 @@ impl Inboxes {
         &self.pools
     }
 
+    /// The names of the receivers that have a public key.
+    pub fn sealed(&self) -> &Arc<BTreeSet<Arc<str>>> {
+        &self.sealed
+    }
+
     /// The inboxes that delete images by themselves.
     pub fn deleting(&self) -> &BTreeSet<InboxId> {
         &self.deleting
@@ -189,6 +195,7 @@ impl Inboxes {
         if let Some(id) = self.id_of(name) {
             if seal.is_some() {
                 self.inbox_to_change(id).seal = seal;
+                self.index_seal(id);
             }
             return id;
         }
@@ -196,6 +203,7 @@ impl Inboxes {
         let name: Arc<str> = name.into();
         self.names.insert(name.clone(), id);
         self.all.insert(id, Inbox { name, seal, ..Inbox::default() });
+        self.index_seal(id);
         id
     }
 
@@ -208,6 +216,9 @@ impl Inboxes {
         self.deleting.remove(&id);
         if inbox.is_pool() {
             Arc::make_mut(&mut self.pools).remove(&inbox.name);
+        }
+        if inbox.seal.is_some() {
+            Arc::make_mut(&mut self.sealed).remove(&inbox.name);
         }
     }
 
@@ -320,6 +331,7 @@ impl Inboxes {
         self.names.insert(item.name.clone(), id).is_none().then_some(())?;
         self.all.insert(id, Inbox::from_item(item));
         self.index_rules(id);
+        self.index_seal(id);
         self.set_postponed(id, postponed);
         Some(())
     }
@@ -353,6 +365,13 @@ impl Inboxes {
 
     fn extra_to_change(&mut self, id: InboxId, since_ms: u64) -> &mut ExtraItem {
         self.inbox_to_change(id).extra.get_or_insert_with(|| Box::new(ExtraItem { since_ms, ..ExtraItem::default() }))
+    }
+
+    fn index_seal(&mut self, id: InboxId) {
+        let inbox = &self.all[&id];
+        if inbox.seal.is_some() && !self.sealed.contains(&inbox.name) {
+            Arc::make_mut(&mut self.sealed).insert(inbox.name.clone());
+        }
     }
 
     /// Enters an inbox in the lists that its kind and its rules call for.

@@ -290,8 +290,8 @@ impl State {
         self.why_full(inbox, length, input).filter(|_| !self.makes_room(inbox)).map_or(Ok(()), Err)
     }
 
-    /// An image must be sealed for the keys that its receivers have now. Those that come over a link were accepted
-    /// before.
+    /// An image must be sealed for the keys that its receivers have now. Those that come over a link are judged by
+    /// their ingest.
     fn check_seals(&self, receivers: &[String], inboxes: &[InboxId], seals: u64) -> Result<(), Fault> {
         let seal = |inbox: &InboxId| self.inboxes.at(*inbox).seal();
         let sealed = inboxes.iter().position(|inbox| !seal(inbox).is_empty());

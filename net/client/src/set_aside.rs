@@ -1,0 +1,111 @@
+//! How a relay sets aside plain images that the other cluster refuses, because a receiver there takes only sealed ones.
+//!
+//! ```text
+//! own node ("home")         relay         the other cluster
+//!                           Seals ------> the receivers' public keys
+//! Seals, Register* <-------               new images are sealed from now on; an inbox for each receiver
+//! Forward <----------------               the images wait there, too
+//! Drop <-------------------               only then they leave the outbox
+//! ```
+//! Each step may be repeated, also by another relay.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use proto::client::{ClientReply, ClientRequest};
+use proto::history::{FORWARD_RECEIVERS_MAX, Forwarding};
+use proto::ids::{InboxId, InboxSeq, RequestId};
+use proto::inboxes::InboxDrop;
+use proto::links::{Relay, set_aside_inbox};
+
+/// The sender's name of the forwards.
+const SENDER: &str = "link";
+/// One request is open at a time, and a new attempt has new connections.
+const REQUEST: RequestId = RequestId(u64::MAX);
+
+/// The refused images at the front of an outbox that have the same receivers.
+#[derive(Debug)]
+pub(crate) struct Refused {
+    pub outbox: InboxId,
+    pub places: Vec<InboxSeq>,
+    /// As the other cluster calls them.
+    pub receivers: Vec<String>,
+}
+
+/// What the answer that is due will tell.
+#[derive(Debug)]
+pub(crate) enum SettingAside {
+    SealsThere,
+    SealsHere {
+        there: Vec<String>,
+    },
+    /// That the first of these requests has succeeded.
+    Orders(VecDeque<ClientRequest>),
+}
+
+impl SettingAside {
+    /// Also returns the first request, which is for the other cluster.
+    pub fn begin(refused: Refused) -> (SettingAside, ClientRequest) {
+        (SettingAside::SealsThere, ClientRequest::Seals { request: REQUEST, names: refused.receivers })
+    }
+
+    /// Takes an answer, and returns the next request for the own node. `None` ends the attempt.
+    pub fn on_answer(&mut self, relay: &Relay, refused: &Refused, answer: ClientReply) -> Option<ClientRequest> {
+        let remote = refused.receivers.iter().map(|name| format!("{name}@{}", relay.link.name));
+        match (&mut *self, answer) {
+            (SettingAside::SealsThere, ClientReply::Seals { seals, .. }) => {
+                *self = SettingAside::SealsHere { there: seals };
+                Some(ClientRequest::Seals { request: REQUEST, names: remote.collect() })
+            }
+            (SettingAside::SealsHere { there }, ClientReply::Seals { seals: here, .. }) => {
+                // A key that is known is replaced only by an operator.
+                let keys = remote.zip(there.drain(..)).zip(here);
+                let new = keys.filter(|((_, there), here)| here.is_empty() && !there.is_empty());
+                let learn = new.map(|((name, seal), _)| ClientRequest::Register { request: REQUEST, name, seal });
+                let orders: VecDeque<ClientRequest> = learn.chain(orders_to_move(relay, refused)?).collect();
+                let first = orders.front().cloned();
+                *self = SettingAside::Orders(orders);
+                first
+            }
+            (SettingAside::Orders(orders), answer) => {
+                match (orders.front()?, answer) {
+                    (ClientRequest::Register { .. }, ClientReply::Registered { .. }) => _ = orders.pop_front(),
+                    (ClientRequest::Forward { forwarding, .. }, ClientReply::Forwarded { forwarded, .. })
+                        if forwarded.missing.is_empty() =>
+                    {
+                        // The first request only opens the session.
+                        if forwarding.places.last() <= Some(&forwarded.upto) {
+                            orders.pop_front();
+                        }
+                    }
+                    (_, _) => return None,
+                }
+                orders.front().cloned()
+            }
+            (_, _) => None,
+        }
+    }
+}
+
+/// Moves the images from the outbox to an inbox for each of their receivers.
+fn orders_to_move(relay: &Relay, refused: &Refused) -> Option<Vec<ClientRequest>> {
+    let (request, name, inbox) = (REQUEST, &relay.outbox, refused.outbox);
+    let inboxes = refused.receivers.iter().map(|receiver| set_aside_inbox(&relay.link.name, receiver));
+    let inboxes = Vec::from_iter(BTreeSet::from_iter(inboxes));
+    let register =
+        inboxes.iter().map(|name| ClientRequest::Register { request, name: name.clone(), seal: String::new() });
+    // A session forwards each place once, so each group of inboxes has its own.
+    let forward = (0u128..).zip(inboxes.chunks(FORWARD_RECEIVERS_MAX)).map(|(group, receivers)| {
+        let forwarding = Forwarding {
+            sender: SENDER.to_owned(),
+            key: relay.session_key() ^ (u128::from(inbox.0) << 64) ^ (group << 32),
+            name: name.clone(),
+            inbox,
+            places: refused.places.clone(),
+            receivers: receivers.to_vec(),
+            is_guest: false,
+        };
+        ClientRequest::Forward { request, forwarding }
+    });
+    let drop = InboxDrop { name: name.clone(), inbox, upto: *refused.places.last()?, unregister: false };
+    Some(register.chain(forward).chain([ClientRequest::Drop { request, drop, witness: 0 }]).collect())
+}
