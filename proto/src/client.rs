@@ -530,8 +530,9 @@ pub struct Begin {
     pub input: Option<Box<PoolPlace>>,
     /// The result shares the bytes of its `input`, so none follow.
     pub passes: bool,
-    /// Unless it is 0, this is no result, but that further output of `input`, which stays. Input and number are its idempotency key, for
-    /// all senders: a number that was accepted is `Repeated`, and one that skips another is `Withdrawn`.
+    /// Unless it is 0, this is no result, but that further output of `input`, which stays. It is `Repeated` if the last output of
+    /// that number, from any sender, had the same bytes, description and receivers; before version 14, whatever it had. A number that
+    /// skips another is `Withdrawn`.
     pub output: u32,
     /// Unless 0, the `Witness::digest` of `input`. With another image at that place, this one is refused.
     pub witness: u64,

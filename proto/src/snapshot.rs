@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! head; routes by name; grants by key; inboxes by id; sessions by id; images that sessions remember, by id;
-//! images of pools that are not fresh, by place; spent leases by id; slips by key; events by record;
-//! finishers by place; undelivered images by record
+//! images of pools that are not fresh, by place; their outputs by place and number; spent leases by id; slips by key;
+//! events by record; finishers by place; undelivered images by record
 //! ```
 //! A piece has items of one or more of these lists. The images that wait in an inbox are not listed again: they are the
 //! undelivered images for that inbox whose record is above `acked_record`, in order.
@@ -94,6 +94,9 @@ pub struct Piece {
     /// The reviewers who have finished retained images.
     #[wire(with = sparse)]
     pub finishers: Vec<FinisherItem>,
+    /// The accepted outputs of the images in `outs`. Empty before version 14.
+    #[wire(with = sparse)]
+    pub outputs: Vec<OutputItem>,
 }
 
 /// See `Piece::head`.
@@ -329,7 +332,7 @@ pub struct OutItem {
     pub worker: String,
     /// The last lease that ran out, until its worker has said how the attempt ended; or 0.
     pub lapsed: u64,
-    /// Its further outputs that were accepted, in all attempts.
+    /// The highest number of its further outputs that were accepted, in all attempts.
     pub outputs: u32,
     /// It is leased together with other images.
     pub is_shared: bool,
@@ -338,6 +341,20 @@ pub struct OutItem {
     pub reviewer: String,
     /// A reviewer has rejected it, who is its `worker` since.
     pub is_rejected: bool,
+}
+
+/// The last further output that was accepted under one number, while its input is in its pool.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Wire)]
+#[wire(table = snapshot::AcceptedOutput)]
+pub struct OutputItem {
+    /// The pool.
+    pub inbox: InboxId,
+    /// The input's place.
+    pub place: InboxSeq,
+    /// From 1.
+    pub number: u32,
+    /// A checksum of its bytes, description and receivers.
+    pub content: u64,
 }
 
 /// Who has finished a retained image, under a lease that named its place.

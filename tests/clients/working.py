@@ -85,7 +85,7 @@ def test_handler_outcomes_arrive_once_and_bad_ones_fail_alone(ground):
     counted = User(ground, "work_outcomes", name=pool, to=ground.name).result()
     assert counted == [2, ["camera"]], counted
     images = ground.helio.waiting(ground.name)
-    expected = [("pass", b"cat"), ("crops-1", b"11"), ("crops-2", b"22"), ("boxes.json", b"{}")]
+    expected = [("pass", b"cat"), ("crops-1", b"11"), ("crops-1", b"12"), ("crops-2", b"22"), ("boxes.json", b"{}")]
     assert [(image.name, image.read()) for image in images] == expected
     assert images[0].labels.items() > {"score": "0.9", "ok": "false", "text": "a=b&c +%41\n😀"}.items()
     assert [(image.name, image.attempt) for image in ground.helio.waiting(pool)] == [(name, 2) for name in bad]

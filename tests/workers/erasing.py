@@ -59,7 +59,7 @@ def check_search(stage):
     name = "globex.crops.unlabel"
     hits = call(stage, "find", labels=GLOBEX)
     equal(sorted(hits[:2]), [["archive", name, "waiting", None, name], [stage.pool, name, "received", None, name]])
-    equal([(hit[0], hit[-1]) for hit in hits[2:]], [(stage.receiver, f"crop {number} of attempt 1") for number in (1, 2)])
+    equal([(hit[0], hit[-1]) for hit in hits[2:]], [(stage.receiver, f"crop {number}") for number in (1, 2)])
     equal([hit[0] for hit in call(stage, "find", stage.key, labels=GLOBEX)], [stage.pool])
     hits = call(stage, "find", path="bulk", newest_first=True)
     equal([hit[-1] for hit in hits], [f"bulk{number}" for number in reversed(range(BULK))])

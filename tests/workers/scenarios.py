@@ -525,6 +525,20 @@ def route_sorts_a_passed_image_and_a_second_attempt_repeats_no_crop(stage):
     equal(stage.cluster.request("GET", f"inboxes/{stage.receiver}/3"), name.encode())
 
 
+@scenario()
+def second_attempt_loses_no_crop_that_differs(stage):
+    route = f"sorted-{stage.pool}"
+    stage.cluster.run("route", "add", route, "--label", "kind=crop", "--to", stage.receiver)
+    stage.allow("--receive", stage.pool, "--send-to", route)
+    stage.cluster.run("register", stage.pool, "--pool", "--attempts", "2")
+    stage.send("cat.crops.vary")
+    stage.start(results=route)
+    matches(stage.failed("cat"), "cannot be routed")
+    places = [image["place"] for image in stage.cluster.images(stage.receiver)]
+    crops = [stage.cluster.request("GET", f"inboxes/{stage.receiver}/{place}") for place in places]
+    equal(sorted(crops), [b"crop %d of attempt %d" % (number, attempt) for number in (1, 2) for attempt in (1, 2)])
+
+
 @scenario(MODULES, needs_keys=True)
 def result_comes_from_the_pool_if_the_key_allows_that(stage):
     stage.allow(*stage.rights, "--send-as", "*")

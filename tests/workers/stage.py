@@ -9,7 +9,8 @@ steps, and returns "seen " and the image's bytes.
     lazy     modules read only after waiting       crash, exit    kill -9 of the worker; Python's SystemExit
     empty, huge, number    results that no cluster takes
     label    score=0.9, ok=true and line=4         mislabel       an invalid label
-    rename   to TAG.json                           crops          two outputs "crop N of attempt A", with kind=crop
+    rename   to TAG.json                           crops          two outputs "crop N", with kind=crop
+    vary     the crops end with " of attempt A"
     told     labels from the image's JSON          unlabel        removes the label line
     facts    the result is a JSON list of what the image offers
     pass     passes the image on; the command does so with all images, if PASS_ON is set

@@ -93,8 +93,8 @@ fn handle(job: &Job, bytes: Vec<u8>) -> Result<Outcome, Fault> {
     let is_passed = steps.clone().any(|step| step == "pass");
     let mut outcome =
         if is_passed { Outcome::pass_on() } else { Outcome::result([b"seen ".as_slice(), &bytes].concat()) };
-    let crop =
-        |number: u32| Output::new(format!("crop {number} of attempt {}", job.attempt).into()).label("kind", "crop");
+    let ending = if script.contains(".vary") { format!(" of attempt {}", job.attempt) } else { String::new() };
+    let crop = |number: u32| Output::new(format!("crop {number}{ending}").into()).label("kind", "crop");
     for step in steps {
         match step {
             "once" if job.attempt > 1 => break,

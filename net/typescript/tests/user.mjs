@@ -262,7 +262,7 @@ async function workOutcomes() {
   };
   const count = await workWith((image) => outcomes[image.name](image));
   await assert.rejects(helio.receive(job.to, () => new PassOn(), { forever: false }), /sends no results/);
-  assert.deepEqual((await helio.waiting(job.to)).flatMap((image) => image.labels.crop ?? []), ["1", "2"]);
+  assert.deepEqual((await helio.waiting(job.to)).flatMap((image) => image.labels.crop ?? []), ["1", "1", "2"]);
   const origins = [];
   for await (const image of helio.find(job.to, { contentType: "text/*" })) origins.push(image.origin);
   return [count, origins];

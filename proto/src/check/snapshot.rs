@@ -18,7 +18,7 @@ impl crate::slips::Slip {
 impl Piece {
     /// The number of items in all its lists.
     pub fn items(&self) -> usize {
-        let of_pools = self.outs.len() + self.spent.len() + self.finishers.len();
+        let of_pools = self.outs.len() + self.outputs.len() + self.spent.len() + self.finishers.len();
         let of_root =
             self.senders.len() + self.parties.len() + self.holders.len() + self.described.len() + self.pages.len();
         self.grants.len()

@@ -2875,6 +2875,153 @@ impl ::core::fmt::Debug for Spent<'_> {
       ds.finish()
   }
 }
+pub enum AcceptedOutputOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct AcceptedOutput<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for AcceptedOutput<'a> {
+  type Inner = AcceptedOutput<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> AcceptedOutput<'a> {
+  pub const VT_INBOX: ::flatbuffers::VOffsetT = 4;
+  pub const VT_PLACE: ::flatbuffers::VOffsetT = 6;
+  pub const VT_NUMBER: ::flatbuffers::VOffsetT = 8;
+  pub const VT_CONTENT: ::flatbuffers::VOffsetT = 10;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    AcceptedOutput { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args AcceptedOutputArgs
+  ) -> ::flatbuffers::WIPOffset<AcceptedOutput<'bldr>> {
+    let mut builder = AcceptedOutputBuilder::new(_fbb);
+    builder.add_content(args.content);
+    builder.add_place(args.place);
+    builder.add_inbox(args.inbox);
+    builder.add_number(args.number);
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn inbox(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(AcceptedOutput::VT_INBOX, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn place(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(AcceptedOutput::VT_PLACE, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn number(&self) -> u32 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u32>(AcceptedOutput::VT_NUMBER, Some(0)).unwrap()}
+  }
+  #[inline]
+  pub fn content(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(AcceptedOutput::VT_CONTENT, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for AcceptedOutput<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<u64>("inbox", Self::VT_INBOX, false)?
+     .visit_field::<u64>("place", Self::VT_PLACE, false)?
+     .visit_field::<u32>("number", Self::VT_NUMBER, false)?
+     .visit_field::<u64>("content", Self::VT_CONTENT, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct AcceptedOutputArgs {
+    pub inbox: u64,
+    pub place: u64,
+    pub number: u32,
+    pub content: u64,
+}
+impl<'a> Default for AcceptedOutputArgs {
+  #[inline]
+  fn default() -> Self {
+    AcceptedOutputArgs {
+      inbox: 0,
+      place: 0,
+      number: 0,
+      content: 0,
+    }
+  }
+}
+
+pub struct AcceptedOutputBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AcceptedOutputBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_inbox(&mut self, inbox: u64) {
+    self.fbb_.push_slot::<u64>(AcceptedOutput::VT_INBOX, inbox, 0);
+  }
+  #[inline]
+  pub fn add_place(&mut self, place: u64) {
+    self.fbb_.push_slot::<u64>(AcceptedOutput::VT_PLACE, place, 0);
+  }
+  #[inline]
+  pub fn add_number(&mut self, number: u32) {
+    self.fbb_.push_slot::<u32>(AcceptedOutput::VT_NUMBER, number, 0);
+  }
+  #[inline]
+  pub fn add_content(&mut self, content: u64) {
+    self.fbb_.push_slot::<u64>(AcceptedOutput::VT_CONTENT, content, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> AcceptedOutputBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    AcceptedOutputBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<AcceptedOutput<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for AcceptedOutput<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("AcceptedOutput");
+      ds.field("inbox", &self.inbox());
+      ds.field("place", &self.place());
+      ds.field("number", &self.number());
+      ds.field("content", &self.content());
+      ds.finish()
+  }
+}
 pub enum SlipOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -3487,6 +3634,7 @@ impl<'a> Piece<'a> {
   pub const VT_ROUTE: ::flatbuffers::VOffsetT = 34;
   pub const VT_EVENTS: ::flatbuffers::VOffsetT = 36;
   pub const VT_FINISHERS: ::flatbuffers::VOffsetT = 38;
+  pub const VT_OUTPUTS: ::flatbuffers::VOffsetT = 40;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -3498,6 +3646,7 @@ impl<'a> Piece<'a> {
     args: &'args PieceArgs<'args>
   ) -> ::flatbuffers::WIPOffset<Piece<'bldr>> {
     let mut builder = PieceBuilder::new(_fbb);
+    if let Some(x) = args.outputs { builder.add_outputs(x); }
     if let Some(x) = args.finishers { builder.add_finishers(x); }
     if let Some(x) = args.events { builder.add_events(x); }
     if let Some(x) = args.route { builder.add_route(x); }
@@ -3646,6 +3795,13 @@ impl<'a> Piece<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Finisher>>>>(Piece::VT_FINISHERS, None)}
   }
+  #[inline]
+  pub fn outputs(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<AcceptedOutput<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<AcceptedOutput>>>>(Piece::VT_OUTPUTS, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Piece<'_> {
@@ -3672,6 +3828,7 @@ impl ::flatbuffers::Verifiable for Piece<'_> {
      .visit_field::<::flatbuffers::ForwardsUOffset<super::ids::RouteStatus>>("route", Self::VT_ROUTE, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::AuditEvent>>>>("events", Self::VT_EVENTS, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<Finisher>>>>("finishers", Self::VT_FINISHERS, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<AcceptedOutput>>>>("outputs", Self::VT_OUTPUTS, false)?
      .finish();
     Ok(())
   }
@@ -3695,6 +3852,7 @@ pub struct PieceArgs<'a> {
     pub route: Option<::flatbuffers::WIPOffset<super::ids::RouteStatus<'a>>>,
     pub events: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::AuditEvent<'a>>>>>,
     pub finishers: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Finisher<'a>>>>>,
+    pub outputs: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<AcceptedOutput<'a>>>>>,
 }
 impl<'a> Default for PieceArgs<'a> {
   #[inline]
@@ -3718,6 +3876,7 @@ impl<'a> Default for PieceArgs<'a> {
       route: None,
       events: None,
       finishers: None,
+      outputs: None,
     }
   }
 }
@@ -3800,6 +3959,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PieceBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_FINISHERS, finishers);
   }
   #[inline]
+  pub fn add_outputs(&mut self, outputs: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<AcceptedOutput<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Piece::VT_OUTPUTS, outputs);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> PieceBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     PieceBuilder {
@@ -3835,6 +3998,7 @@ impl ::core::fmt::Debug for Piece<'_> {
       ds.field("route", &self.route());
       ds.field("events", &self.events());
       ds.field("finishers", &self.finishers());
+      ds.field("outputs", &self.outputs());
       ds.finish()
   }
 }

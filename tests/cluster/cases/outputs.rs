@@ -144,17 +144,45 @@ fn sealed_picture_and_its_details_come_out_only_on_request() {
 }
 
 #[test]
-fn second_attempt_repeats_no_sealed_output() {
+fn second_attempt_loses_no_output_whatever_their_order_or_names() {
+    // The first attempt fails after its outputs, since its result is unroutable. Each word is NAME=BYTES.
+    for (first, second, expected) in [
+        ("a=left", "a=left m=right", "left right"),
+        ("a=left", "m=right z=left", "left right left"),
+        ("a=blank", "a=blank b=blank", "blank blank"),
+        ("b=blank", "a=blank b=blank", "blank blank blank"),
+    ] {
+        let ground = Ground::new();
+        ground.helio("register done", &[]);
+        ground.helio("route add line --label never=set --to done", &[]);
+        ground.shoot("detect");
+        for (crops, result_to) in [(first, "line"), (second, "done")] {
+            let script = format!("for crop in {crops}; do printf ${{crop#*=}} >$HELIO_OUTPUTS/${{crop%=*}}; done");
+            ground.drain(&format!("detect --pass-on --result-to {result_to} --outputs-to review"), &script);
+            ground.helio("retry detect --all", &[]);
+        }
+        let count = ground.waiting("review");
+        let mut inbox = client::Inbox::open(ground.options(), "review").unwrap();
+        let crops = (0..count).map(|_| String::from_utf8(inbox.receive(PATIENCE).unwrap().unwrap().bytes).unwrap());
+        assert_eq!(Vec::from_iter(crops).join(" "), expected, "{first}, then {second}");
+        assert_eq!([ground.waiting("detect"), ground.waiting("done")], [0, 1]);
+    }
+}
+
+#[test]
+fn second_attempt_loses_no_sealed_output() {
     let ground = Ground::new();
     ground.helio("register vault --seal --seal-key vault.key", &[]);
+    // The first route waits until the new cluster has enabled protocol 14.
+    ground.route("line", "review");
     ground.shoot("detect");
-    for (bytes, is_done) in [(2 << 20, false), (1, true)] {
+    for (bytes, is_done, waiting) in [(2 << 20, false, 20), (1, true, 41)] {
         let mut worker = ground.worker("detect", "vault");
         let job = worker.take(PATIENCE).unwrap().unwrap();
         let outputs = (0..20).map(|number| Output::new(vec![number]));
         let ending = worker.finish(&job, outputs.fold(Outcome::result(vec![0; bytes]), Outcome::output)).unwrap();
         assert_eq!(ending == Ending::Done, is_done, "{ending:?}");
-        assert_eq!(ground.waiting("vault"), 20 + u64::from(is_done));
+        assert_eq!(ground.waiting("vault"), waiting);
         ground.helio("retry detect --all", &[]);
     }
 }

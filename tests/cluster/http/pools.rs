@@ -94,10 +94,11 @@ fn outputs_arrive_once_and_results_keep_their_origin_through_two_pools() {
     detect("outputs/0?to=out", b"crop").fails(422, "from 1");
     detect("outputs/1?to=sort", b"refused").fails(422, "cannot be routed");
     let tries = [b"\xff\xd8\xff\xe0", b"\xff\xd8\xff\xe0", b"else"];
-    assert_eq!(tries.map(|crop| detect("outputs/1?to=out", crop).status), [201, 208, 208]);
+    assert_eq!(tries.map(|crop| detect("outputs/1?to=out", crop).status), [201, 208, 507]);
     detect("outputs/3?to=detect", b"early").fails(422, "order");
     detect("outputs/2?to=out", b"refused").fails(507, "output 2");
     any("PUT /v1/inboxes/out/rules?max_images=0", b"");
+    assert_eq!([(); 2].map(|()| detect("outputs/1?to=out", b"else").status), [201, 208]);
     assert_eq!(detect("outputs/2?to=out&file_name=c.json&label=line=5", b"{}").status, 201);
     detect("forward?to=sort", b"").fails(422, "cannot be routed");
     detect("forward?to=out&label=no%20key=x", b"").fails(422, "label");
@@ -114,11 +115,12 @@ fn outputs_arrive_once_and_results_keep_their_origin_through_two_pools() {
     assert_eq!(worker("measure")("result?to=out&label=mm=9", b"9 mm").status, 201);
     let all = json!([
         ["a/b-1.raw", "image/jpeg", "3", "1"],
+        ["a/b-1.raw", null, "3", "1"],
         ["a/c.json", "application/json", "5", "2"],
         ["a/b.tif", null, "4", null]
     ]);
     assert_eq!(listed("out"), all);
-    let labels = &any("GET /v1/inboxes/out", b"").json()["images"][2]["labels"];
+    let labels = &any("GET /v1/inboxes/out", b"").json()["images"][3]["labels"];
     assert_eq!(*labels, json!({ "input": passed["image"], "line": "4", "lot": "7", "mm": "9" }));
 }
 

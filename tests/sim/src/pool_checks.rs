@@ -2,7 +2,8 @@
 //!
 //! - An image goes only when it is done, has got its result, is discarded, or a limit says so; never early, and never while leased
 //!   unless a worker finishes it.
-//! - A result is accepted if and only if its input goes with the same record. Of its outputs, exactly the next one is.
+//! - A result is accepted if and only if its input goes with the same record. Of its outputs, the next one is, and from
+//!   version 14 on any that differs from the last one of its number. No other is.
 //! - A lease has one image, and an image one lease. Only its worker or its time ends a lease.
 //! - Attempts never exceed the limit, and fall only when they are given back or renewed. A lease that ran out is refunded once at most.
 //! - A reviewer's lease that runs out costs no attempt. History names the reviewer who has finished an image.
@@ -13,10 +14,11 @@ use std::collections::BTreeMap;
 
 use logic::group::state::{Outcome, State};
 use proto::batches::leases_from;
-use proto::ids::{InboxId, InboxSeq};
+use proto::ids::{Fingerprint, InboxId, InboxSeq};
 use proto::pools::{Back, InboxAction, InboxChange, Stage, Work};
 use proto::record::{Record, RecordBody};
 use proto::slips::WITHDRAWAL;
+use proto::versions::Version;
 use proto::workers::Retries;
 
 use crate::limit_checks::LimitChecks;
@@ -28,13 +30,13 @@ type Place = (InboxId, InboxSeq);
 struct Image {
     work: Option<Work>,
     accepted_ms: u64,
-    is_shared: bool,          // its last lease is one of a batch
-    reviewer: Option<String>, // who has that lease, if it named its place
-    outputs: u32,
-    lease: u64,         // the last one
-    lapsed: u64,        // the last one that ran out, until its worker speaks
-    worker: String,     // the last one
-    kept_until_ms: u64, // for other workers
+    is_shared: bool,                   // its last lease is one of a batch
+    reviewer: Option<String>,          // who has that lease, if it named its place
+    outputs: Vec<Option<Fingerprint>>, // the last one of each number, unless that came before version 14
+    lease: u64,                        // the last one
+    lapsed: u64,                       // the last one that ran out, until its worker speaks
+    worker: String,                    // the last one
+    kept_until_ms: u64,                // for other workers
 }
 
 impl Image {
@@ -140,12 +142,22 @@ impl PoolChecks {
             && let Some(output) = &ready.output
             && *outcome != Outcome::Ignored
         {
-            let is_next = |input: &&mut Image| input.outputs + 1 == output.number;
-            let input = self.images.get_mut(&output.input).filter(is_next);
+            // Outputs of the simulator that have the same bytes are equal.
+            let content = (state.enabled() >= Version(14)).then_some(ready.fingerprint);
+            let at = output.number as usize - 1;
+            let is_new = |input: &&mut Image| match input.outputs.get(at) {
+                Some(last) => content.is_some() && *last != content,
+                None => at == input.outputs.len(),
+            };
+            let input = self.images.get_mut(&output.input).filter(is_new);
             // It has no source while it is being erased.
             let is_due = input.is_some() && state.source_at(output.input).is_some();
             match outcome.accepted() {
-                Some(_) => input.expect("only the next output counts").outputs += 1,
+                Some(_) => {
+                    let outputs = &mut input.expect("only a new output counts").outputs;
+                    outputs.resize(outputs.len().max(at + 1), None);
+                    outputs[at] = content;
+                }
                 None => assert!(!is_due, "{output:?} is refused"),
             }
         }

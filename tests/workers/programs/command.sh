@@ -29,7 +29,8 @@ for step in $HELIO_IMAGE_PATH$ALWAYS; do
         crops)
             for number in 1 2; do
                 crop=$HELIO_OUTPUTS/${HELIO_IMAGE_PATH%.*}-$number.${HELIO_IMAGE_PATH##*.}
-                printf 'crop %s of attempt %s' "$number" "$HELIO_IMAGE_ATTEMPT" >"$crop"
+                printf 'crop %s' "$number" >"$crop"
+                case $HELIO_IMAGE_PATH in *.vary*) printf ' of attempt %s' "$HELIO_IMAGE_ATTEMPT" >>"$crop" ;; esac
                 echo kind=crop >"$crop.labels"
             done
             ;;

@@ -86,7 +86,8 @@ def conclude(tag, image, steps, picture):
     if "rename" in steps:
         changes["name"] = f"{tag}.json"
     if "crops" in steps:
-        changes["outputs"] = [Output(b"crop %d of attempt %d" % (number, attempt), labels={"kind": "crop"}) for number in (1, 2)]
+        ending = b" of attempt %d" % attempt if "vary" in steps else b""
+        changes["outputs"] = [Output(b"crop %d%s" % (number, ending), labels={"kind": "crop"}) for number in (1, 2)]
     if "pass" in steps:
         return PassOn(**changes)
     return Result(b"seen " + picture, **changes) if changes else b"seen " + picture

@@ -26,7 +26,8 @@ function emptied(images, way) {
 
 async function handleSteps({ image, picture, tag, steps }) {
   const changes = {};
-  const crop = (number) => new Output(Buffer.from(`crop ${number} of attempt ${image.attempt}`), { labels: { kind: "crop" } });
+  const ending = steps.includes("vary") ? ` of attempt ${image.attempt}` : "";
+  const crop = (number) => new Output(Buffer.from(`crop ${number}${ending}`), { labels: { kind: "crop" } });
   if (steps.includes("once") && image.attempt > 1) steps.length = 0;
   for (const step of steps) {
     while (step === "wait" && !existsSync(`go-${tag}`)) await sleep(200);

@@ -151,8 +151,9 @@ const _: () = assert!(OUTPUTS_MAX == 10_000);
 
 /// Send a further output of an image, such as a crop, before its result
 ///
-/// It inherits as a result does, has its number in the label `output`, and by default the name STEM-NUMBER.EXT. Each number arrives
-/// once, in however many attempts. Send them in order. 404 if the image is gone, or was never leased.
+/// It inherits as a result does, has its number in the label `output`, and by default the name STEM-NUMBER.EXT. It is skipped if
+/// the last output of its number had the same bytes, name, type, labels and receivers. Send them in order.
+/// 404 if the image is gone, or was never leased.
 #[utoipa::path(
     post, path = "/v1/pools/{name}/images/{place}/outputs/{number}", tag = "pools",
     params(
@@ -169,7 +170,7 @@ const _: () = assert!(OUTPUTS_MAX == 10_000);
     request_body(description = "The output. No form.", content((Binary = "application/octet-stream"))),
     responses(
         (status = 201, description = "Accepted.", body = Receipt),
-        (status = 208, description = "An output with this number was accepted before: go on.", body = EarlierOutput),
+        (status = 208, description = "This very output was accepted before: go on.", body = EarlierOutput),
     ),
 )]
 async fn send_output(

@@ -140,7 +140,7 @@ impl Way {
         }
     }
 
-    /// As `send`, for a worker's output. `None` if one of this number was accepted before.
+    /// As `send`, for a worker's output. `None` if the same one was accepted before.
     pub async fn send_output(
         self,
         (input, number): (PoolPlace, NonZeroU32),

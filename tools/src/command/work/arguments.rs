@@ -28,7 +28,7 @@ With --result-to, standard output is a pipe that takes the result. It has the na
 COMMAND may write labels for the result into the file $HELIO_RESULT_LABELS, as KEY=VALUE lines or a JSON object; with --pass-on, \
 also to standard output. The keys @name and @type set its file name and content type, and @remove=KEY leaves out an \
 inherited label. Files that it puts into the folder \
-$HELIO_OUTPUTS are sent before the result, once; FILE.labels has the labels of FILE.
+$HELIO_OUTPUTS are sent before the result; FILE.labels has the labels of FILE.
 
 Without --follow it ends when only failed images are left. SIGTERM and SIGINT let running jobs finish.
 

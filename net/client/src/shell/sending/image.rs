@@ -152,8 +152,8 @@ impl Image {
         Image { seal_rule, ..self }
     }
 
-    /// It is a further output of an image of a pool that was leased. Send them in the order of their numbers. One whose number was accepted
-    /// before, from any sender, gets `Refusal::Repeated`.
+    /// It is a further output of an image of a pool that was leased. Send them in the order of their numbers. One that equals the
+    /// last accepted output of its number, from any sender, gets `Refusal::Repeated`.
     pub fn output_of(self, input: PoolPlace, number: NonZeroU32) -> Image {
         self.known_by(Identity::Result(Input {
             place: input.into(),

@@ -90,8 +90,8 @@ impl Shipment {
         self.outputs.keys().next().copied()
     }
 
-    /// Sends the outputs, and then the result. An error is that of `next_output`, or else of the result. Another call is harmless
-    /// whatever became of this one: each number counts once, and the input goes with the first result.
+    /// Sends the outputs, and then the result. An error is that of `next_output`, or else of the result. Another call is safe
+    /// whatever became of this one: at worst it repeats a sealed output, and the input goes with the first result.
     pub async fn send(&mut self, sender: &AsyncSender) -> Result<(), SendError> {
         while !self.outputs.is_empty() {
             self.send_some_outputs(sender).await?;
@@ -107,17 +107,15 @@ impl Shipment {
         for (number, image) in self.outputs.iter().take(OUTPUTS_AT_ONCE) {
             started.push((*number, sender.start(image.clone()).await));
         }
-        // After a refused one, the cluster refuses the others.
+        // In a later attempt, those after a refused one may be accepted. Sent again, a sealed one would arrive twice.
+        let mut first_error = None;
         for (number, pending) in started {
-            match pending?.await {
-                Err(SendError::Refused { refusal: Refusal::Repeated, .. }) => {
-                    tracing::warn!(number, "an earlier attempt has sent this output, so it is not sent again")
-                }
-                sent => drop(sent?),
+            match async { pending?.await }.await {
+                Ok(_) | Err(SendError::Refused { refusal: Refusal::Repeated, .. }) => _ = self.outputs.remove(&number),
+                Err(error) => _ = first_error.get_or_insert(error),
             }
-            self.outputs.remove(&number);
         }
-        Ok(())
+        first_error.map_or(Ok(()), Err)
     }
 }
 

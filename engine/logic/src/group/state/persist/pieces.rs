@@ -71,7 +71,7 @@ impl State {
     /// About how many bytes the next snapshot writes, beside pages of descriptions.
     pub fn snapshot_bytes(&self) -> u64 {
         let items = 1 + self.inboxes.len() + self.leases.all().len() as u64 + self.deduplication.len();
-        let items = items + self.trail.len() + self.history.finishers();
+        let items = items + self.trail.len() + self.history.finishers() + self.leases.remembered_outputs();
         if !ApplyRule::PagedSnapshots.holds_in(self.enabled()) {
             return SNAPSHOT_ITEM_BYTES * (items + self.sessions.len() + self.images.len());
         }
@@ -182,6 +182,8 @@ impl State {
             Cursor::Sessions(after) => frozen.take_sessions(after, &mut piece),
             Cursor::Images(after) => frozen.take_images(after, &mut piece),
             Cursor::Outs if let Some(outs) = self.leases.take_frozen() => piece.outs = outs,
+            // Another cursor would add an empty piece, and so change the digests of old states.
+            Cursor::Outs if let Some(outputs) = self.leases.take_frozen_outputs() => piece.outputs = outputs,
             Cursor::Outs => frozen.cursor = Cursor::Spent,
             Cursor::Spent if let Some(spent) = self.leases.take_frozen_spent() => piece.spent = spent,
             Cursor::Spent => frozen.cursor = Cursor::Slips,

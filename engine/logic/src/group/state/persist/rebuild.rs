@@ -8,7 +8,9 @@ use proto::audit::AuditEvent;
 use proto::grants::Grant;
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex, SessionId};
 use proto::postponing::ALL_INBOXES;
-use proto::snapshot::{Head, ImageItem, InboxItem, OutItem, Piece, SessionItem, SpentItem, UndeliveredItem};
+use proto::snapshot::{
+    Head, ImageItem, InboxItem, OutItem, OutputItem, Piece, SessionItem, SpentItem, UndeliveredItem,
+};
 use proto::terms::Terms;
 
 use super::frozen::PageId;
@@ -104,6 +106,7 @@ impl Rebuild {
         piece.sessions.into_iter().try_for_each(|item| self.add_session(item))?;
         piece.images.into_iter().try_for_each(|item| self.add_image(item))?;
         piece.outs.into_iter().try_for_each(|item| self.add_out(item))?;
+        piece.outputs.into_iter().try_for_each(|item| self.add_output(item))?;
         piece.spent.into_iter().try_for_each(|item| self.add_spent(item))?;
         piece.slips.into_iter().for_each(|item| self.state.deduplication.insert(item));
         piece.events.into_iter().try_for_each(|event| self.add_event(event))?;
@@ -223,6 +226,10 @@ impl Rebuild {
             && (item.record <= pool.acked_record) == (item.place <= pool.acked)
             && self.outs.insert((item.record, item.inbox), item.place).is_none();
         is_sane.then(|| self.state.leases.restore(item)).flatten().ok_or(BadSnapshot::Value { list: "place", found })
+    }
+
+    fn add_output(&mut self, item: OutputItem) -> Result<(), BadSnapshot> {
+        self.state.leases.restore_output(item).ok_or(BadSnapshot::Value { list: "output", found: item.place.0 })
     }
 
     fn add_event(&mut self, event: AuditEvent) -> Result<(), BadSnapshot> {

@@ -7,7 +7,6 @@
 use proto::batches::REASON_OF_BATCH;
 use proto::ids::{InboxId, InboxSeq};
 use proto::pools::{Back, PLACES_MAX, REASON_OF_TIME, Stage, reason_of};
-use proto::record::Output;
 use proto::rules::Rules;
 use proto::snapshot::OutItem;
 use proto::workers::{Retries, WORKER_NAME_BYTES_MAX, WorkerFacts};
@@ -181,11 +180,6 @@ impl Leases {
             out.until_ms = 0;
         }
         self.set(out);
-    }
-
-    /// An output was accepted.
-    pub(crate) fn note_output(&mut self, output: &Output) {
-        self.set(OutItem { outputs: output.number, ..self.at(output.input).clone() });
     }
 
     /// Ends the lease of an image whose batch has failed.

@@ -16,8 +16,10 @@
 //! |---|---|
 //! | `mod` | the items, their indexes, and the leases that have ended |
 //! | `attempts` | who gets the next attempt, and what one costs the image when it ends without success |
+//! | `outputs` | which further outputs an attempt need not send again |
 
 mod attempts;
+mod outputs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -39,6 +41,7 @@ pub(crate) type LeaseId = (InboxId, u64);
 pub struct Leases {
     outs: CowMap<Place, OutItem>,
     spent: CowMap<LeaseId, SpentItem>,
+    contents: CowMap<(Place, u32), u64>, // of accepted outputs, by input and number
     // Indexes.
     pools: BTreeMap<InboxId, Pool>, // that have images out
     held: BTreeMap<LeaseId, InboxSeq>,
@@ -190,6 +193,7 @@ impl Leases {
     /// An image is gone. Returns its record, if it was out.
     pub(crate) fn remove(&mut self, place: Place) -> Option<LogIndex> {
         let old = self.unindex(place, 0)?;
+        self.forget_outputs(place);
         if self.counts(place.0).out() == 0 {
             self.pools.remove(&place.0);
         }
@@ -208,11 +212,13 @@ impl Leases {
 
     pub(crate) fn freeze(&mut self) {
         self.outs.freeze();
+        self.contents.freeze();
         self.spent.freeze();
     }
 
     pub(crate) fn thaw(&mut self) {
         self.outs.thaw();
+        self.contents.thaw();
         self.spent.thaw();
     }
 

@@ -55,6 +55,8 @@ pub enum ApplyRule {
     OversizedImagesSkipHistory,
     /// The audit trail lacks changes of members.
     MemberAudit,
+    /// An output is skipped if one of its number was accepted, whatever its content.
+    OutputContents,
 }
 
 impl ApplyRule {
@@ -88,6 +90,7 @@ impl ApplyRule {
             | Self::NewestImageStays
             | Self::OversizedImagesSkipHistory
             | Self::MemberAudit => Version(10),
+            Self::OutputContents => Version(14),
         }
     }
 }

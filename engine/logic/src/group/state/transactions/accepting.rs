@@ -175,9 +175,13 @@ impl State {
             }
         }
         match &record.output {
-            Some(output) => self.fault_of_output(output),
+            Some(output) => self.fault_of_output(output, self.output_content(record)),
             None => self.deduplication.first_attempt(upload?, self.now()).map(|_| Refusal::Repeated),
         }
+    }
+
+    fn output_content(&self, record: &Ready) -> Option<u64> {
+        self.content_of_output(record.fingerprint, &record.description, self.names_given(record))
     }
 
     /// Gives a decided image its row and its places. Returns the inboxes in which it waits.
@@ -209,7 +213,8 @@ impl State {
             is_erased: false,
         };
         if let Some(output) = &record.output {
-            self.leases.note_output(output);
+            let content = self.output_content(record);
+            self.leases.note_output(output, content);
         }
         if let Some(routed) = &record.routed {
             self.routes.count(routed, &self.links.shown_sender(&image.sender), now.wall_ms);

@@ -620,6 +620,58 @@ fn outputs_count_once_and_in_order_whoever_sends_them_until_their_input_is_gone(
     assert_eq!([site.pass_to("b"), send(&mut site, "gpu-1", 3)], ["b", "NotWaiting"]);
 }
 
+impl Site {
+    /// Sends an output of the pool's first image, whose bytes have this checksum.
+    fn send_output(&mut self, output: u32, checksum: u64, name: &str, to: &str) -> String {
+        let input = self.passing(to).input;
+        let fingerprint = Fingerprint { length: 10, checksum };
+        let description = Description::named(name);
+        let intent = Intent { input, output, fingerprint, description, ..self.intent("gpu", to) };
+        self.deliver(&intent)
+    }
+}
+
+#[test]
+fn output_is_skipped_only_for_one_of_its_number_with_the_same_bytes_name_and_receivers() {
+    let mut site = Site::upgraded();
+    site.set_route("line", &[], "a");
+    site.send(&["pool"]);
+    site.lease(1);
+    for (number, checksum, name, to, expected) in [
+        (1, 7, "x", "line", "a"),
+        (1, 7, "x", "line", "Repeated"),
+        (2, 7, "x", "line", "a"),
+        (1, 8, "x", "line", "a"),
+        (1, 8, "y", "line", "a"),
+        (1, 8, "y", "b", "b"),
+        (1, 8, "y", "b", "Repeated"),
+        (2, 7, "x", "line", "Repeated"),
+        (4, 9, "x", "a", "Withdrawn"),
+        (3, 9, "x", "a", "a"),
+    ] {
+        assert_eq!(site.send_output(number, checksum, name, to), expected, "{number} {checksum} {name} {to}");
+    }
+}
+
+#[test]
+fn contents_of_outputs_count_from_version_14_outlast_a_snapshot_and_go_with_their_input() {
+    let mut site = Site::new();
+    site.send(&["pool"]);
+    site.lease(1);
+    assert_eq!([7, 8].map(|checksum| site.send_output(1, checksum, "x", "a")), ["a", "Repeated"]);
+    assert_eq!(site.state.leases().remembered_outputs(), 0);
+    site.apply(RecordBody::Enable { version: proto::versions::Version(14), is_new: false });
+    assert_eq!(site.send_output(1, 8, "x", "a"), "a");
+
+    let mut rebuild = Rebuild::new(site.state.applied());
+    site.state.freeze();
+    std::iter::from_fn(|| site.state.take_piece()).for_each(|piece| rebuild.add(piece).unwrap());
+    site.state = rebuild.finish().unwrap();
+    assert_eq!([8, 7].map(|checksum| site.send_output(1, checksum, "x", "a")), ["Repeated", "a"]);
+    assert_eq!(site.pass_to("b"), "b");
+    assert_eq!(site.state.leases().remembered_outputs(), 0);
+}
+
 #[test]
 fn rules_take_decomposed_accents() {
     let mut route = route("line", &[], "b");

@@ -3,10 +3,12 @@
 
 use std::borrow::Cow;
 
+use proto::checksum::crc64;
+use proto::description::Description;
 use proto::error::Refusal;
 use proto::grants::Grant;
 use proto::history::Forward;
-use proto::ids::{InboxId, LogIndex, SessionId};
+use proto::ids::{Fingerprint, InboxId, LogIndex, SessionId};
 use proto::limits::RECEIVERS_MAX;
 use proto::links::{is_outbox, is_remote, link_of, queue_of};
 use proto::peer::Intent;
@@ -17,7 +19,8 @@ use proto::seals::number_of;
 
 use super::missed;
 use crate::group::state::routing::{sender_of, text_of_unknown};
-use crate::group::state::shared::{Fault, Place};
+use crate::group::state::sessions::content_of;
+use crate::group::state::shared::{ApplyRule, Fault, Place};
 use crate::group::state::{State, mutants};
 use crate::seam::mutant::Mutant;
 
@@ -52,8 +55,12 @@ impl State {
         earlier: Option<&Addressed<'static>>,
     ) -> Result<Addressed<'a>, Fault> {
         // First, since the receivers that have it may be full by now.
-        if intent.as_output().and_then(|output| self.fault_of_output(&output)) == Some(Refusal::Repeated) {
-            return Err((Refusal::Repeated, "an output with this number was accepted before".to_owned()));
+        if let Some(output) = intent.as_output() {
+            let names = intent.receivers.iter().map(String::as_str);
+            let content = self.content_of_output(intent.fingerprint, &intent.description, names);
+            if self.fault_of_output(&output, content) == Some(Refusal::Repeated) {
+                return Err((Refusal::Repeated, "this output was accepted before".to_owned()));
+            }
         }
         let mut addressed = match earlier {
             Some(earlier @ Addressed { routed: Some(routed), .. }) if routed.revision == self.routes.revision() => {
@@ -174,13 +181,31 @@ impl State {
         names.iter().map(String::as_str).chain(direct)
     }
 
-    /// Outputs count only in the order of their numbers. So one number tells all attempts which have arrived.
-    pub(crate) fn fault_of_output(&self, output: &Output) -> Option<Refusal> {
-        match self.leases.get(output.input).filter(|out| !self.images.is_erased(out.record)) {
-            None => Some(Refusal::NotWaiting),
-            Some(out) if output.number <= out.outputs => Some(Refusal::Repeated),
-            Some(out) => (output.number - out.outputs > 1).then_some(Refusal::Withdrawn),
+    /// What tells two outputs of one number apart: bytes, description, and the names that the worker gave as receivers.
+    /// `None` while the cluster goes by the number alone.
+    pub(crate) fn content_of_output<'a>(
+        &self,
+        fingerprint: Fingerprint,
+        description: &'a Description,
+        names: impl Iterator<Item = &'a str>,
+    ) -> Option<u64> {
+        if !ApplyRule::OutputContents.holds_in(self.enabled()) {
+            return None;
         }
+        let content_type = crc64(description.details().content_type().unwrap_or_default().as_bytes());
+        let parts = [fingerprint.length, fingerprint.checksum, content_type, content_of(description, names, None)];
+        Some(crc64(parts.map(u64::to_le_bytes).as_flattened()))
+    }
+
+    /// Why an output with this `content_of_output` is refused. No number counts before the one below it.
+    pub(crate) fn fault_of_output(&self, output: &Output, content: Option<u64>) -> Option<Refusal> {
+        let Some(out) = self.leases.get(output.input).filter(|out| !self.images.is_erased(out.record)) else {
+            return Some(Refusal::NotWaiting);
+        };
+        if output.number > out.outputs {
+            return (output.number - out.outputs > 1).then_some(Refusal::Withdrawn);
+        }
+        content.is_none_or(|content| self.leases.has_output(output, content)).then_some(Refusal::Repeated)
     }
 
     /// Replaces routes by their targets.

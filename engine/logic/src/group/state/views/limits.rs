@@ -84,7 +84,11 @@ impl State {
             places: self.inboxes.places().len(),
             retained: self.history.images(),
             attempted: self.leases.all().len() as u64,
-            items: self.inboxes.len() + self.deduplication.len() + self.images.numbered() + self.history.finishers(),
+            items: self.inboxes.len()
+                + self.deduplication.len()
+                + self.images.numbered()
+                + self.history.finishers()
+                + self.leases.remembered_outputs(),
         }
     }
 }
