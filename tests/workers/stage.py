@@ -20,7 +20,7 @@ timeout of ordinary calls), PREFETCH, SEAL_KEY and REVEAL. SIGTERM makes the pro
 
 With BATCH, and perhaps BATCH_WAIT_MS, the handler takes batches. It appends a line of their tags to $BATCHES, and all their lines to
 $CALLS, before it takes any steps. The errors of fail, ramble and reject are among its outcomes. The step "short" leaves one out.
-With TAKING, it takes its list apart: shift (from the front), pop, sort, or keyed (from the back, and Rust returns outcomes by job).
+With TAKING, it takes its list apart: shift (from the front), pop, sort, or keyed (from the back).
 """
 
 import secrets

@@ -62,15 +62,14 @@ fn work(worker: &mut Worker) -> Result<(), SendError> {
     };
     let wait = setting("BATCH_WAIT_MS").parse().map(Duration::from_millis);
     let batching = wait.map_or(batching, |wait| batching.wait(wait));
-    if setting("TAKING") == "keyed" {
-        let work_on = |(job, bytes): (Job, Vec<u8>)| (job.clone(), note_call(&job).and_then(|()| handle(&job, bytes)));
-        return worker.process_batches_by_job(batching, |images| Ok(images.into_iter().rev().map(work_on).collect()));
-    }
-    worker.process_batches(batching, |images| {
+    worker.process_batches_by_job(batching, |mut images| {
         append("BATCHES", &Vec::from_iter(images.iter().map(|(job, _)| tag_of(job))).join(" "))?;
         images.iter().try_for_each(|(job, _)| note_call(job))?;
+        if setting("TAKING") == "keyed" {
+            images.reverse();
+        }
         let answered = images.into_iter().filter(|(job, _)| !job.head.name.contains(".short"));
-        Ok(answered.map(|(job, bytes)| handle(&job, bytes)).collect())
+        Ok(answered.map(|(job, bytes)| (job.clone(), handle(&job, bytes))).collect())
     })
 }
 

@@ -181,7 +181,7 @@ pub fn work(mut site: Site) -> Checked {
 
     let (mut worker, stop) = pool_with(&options, "batches", &["a", "b"])?;
     work_until(&mut site, &until_review_has(2), &stop, || {
-        worker.process_batches(Batching::of(2), |images| Ok(images.iter().map(|_| Ok(Outcome::pass_on())).collect()))
+        worker.process_batches_by_job(Batching::of(2), |images| Ok(images.into_iter().map(|(job, _)| (job, Ok(Outcome::pass_on()))).collect()))
     })?;
     let (mut worker, stop) = pool_with(&options, "sorted", &["c", "d"])?;
     work_until(&mut site, &until_review_has(4), &stop, || {

@@ -50,19 +50,9 @@ impl Worker {
         block_on(self.0.process_until_idle(idle, |job, bytes| ready(work(&job, bytes))))
     }
 
-    /// As `process`, for a function that takes several images, and returns an outcome or a fault for each, in their
+    /// As `process`, for a function that takes several images, and returns each job with its outcome or fault, in any
     /// order. If the call fails as a whole, that costs no attempt: each of its images comes again, alone.
-    ///
-    /// A function that sorts or takes apart its list needs `process_batches_by_job`.
-    pub fn process_batches(
-        &mut self,
-        batching: Batching,
-        mut work: impl FnMut(Vec<(Job, Vec<u8>)>) -> Result<Vec<Result<Outcome, Fault>>, Fault>,
-    ) -> Result<(), SendError> {
-        block_on(self.0.process_batches(batching, |images| ready(work(images))))
-    }
-
-    /// As `process_batches`, for a function that returns each job with its outcome or fault, in any order.
+    #[doc(alias = "process_batches")]
     pub fn process_batches_by_job(
         &mut self,
         batching: Batching,
@@ -74,6 +64,8 @@ impl Worker {
 
 /// What a function returns: by default the bytes of a result, if there is one.
 type Worked<T = Option<Vec<u8>>> = Result<T, Fault>;
+/// What a function for batches returns.
+type Outcomes = Vec<(Job, Worked<Outcome>)>;
 
 impl AsyncWorker {
     /// As [`Worker::run`]. A future that outlasts the pool's time for an attempt is dropped.
@@ -110,8 +102,9 @@ impl AsyncWorker {
         self.work_on_each(Some(idle), work).await
     }
 
-    /// As [`Worker::process_batches`]. A future that outlasts the pool's time for an attempt is dropped.
-    pub async fn process_batches<F: Future<Output = Worked<Vec<Worked<Outcome>>>>>(
+    /// As [`Worker::process_batches_by_job`]. A future that outlasts the pool's time for an attempt is dropped.
+    #[doc(alias = "process_batches")]
+    pub async fn process_batches_by_job<F: Future<Output = Worked<Outcomes>>>(
         &mut self,
         batching: Batching,
         work: impl FnMut(Vec<(Job, Vec<u8>)>) -> F,
@@ -135,20 +128,6 @@ impl AsyncWorker {
         ended.and(settled)
     }
 
-    /// As [`Worker::process_batches_by_job`]. A future that outlasts the pool's time for an attempt is dropped.
-    pub async fn process_batches_by_job<F: Future<Output = Worked<Vec<(Job, Worked<Outcome>)>>>>(
-        &mut self,
-        batching: Batching,
-        mut work: impl FnMut(Vec<(Job, Vec<u8>)>) -> F,
-    ) -> Result<(), SendError> {
-        let in_order = move |images: Vec<(Job, Vec<u8>)>| {
-            let leases: Vec<u64> = images.iter().map(|(job, _)| job.lease).collect();
-            let worked = work(images);
-            async move { ordered_by(&leases, worked.await?) }
-        };
-        self.process_batches(batching, in_order).await
-    }
-
     async fn work_on_each<T: Into<Outcome>, F: Future<Output = Worked<T>>>(
         &mut self,
         idle: Option<Duration>,
@@ -156,13 +135,13 @@ impl AsyncWorker {
     ) -> Result<(), SendError> {
         let on_one = move |mut images: Vec<(Job, Vec<u8>)>| {
             let (job, bytes) = images.pop().expect("no batch is empty");
-            let worked = work(job, bytes);
-            async move { Ok(vec![worked.await.map(T::into)]) }
+            let worked = work(job.clone(), bytes);
+            async move { Ok(vec![(job, worked.await.map(T::into))]) }
         };
-        self.process_batches(Batching { idle, ..Batching::of(1) }, on_one).await
+        self.process_batches_by_job(Batching { idle, ..Batching::of(1) }, on_one).await
     }
 
-    async fn work_on_all<F: Future<Output = Worked<Vec<Worked<Outcome>>>>>(
+    async fn work_on_all<F: Future<Output = Worked<Outcomes>>>(
         &mut self,
         batching: Batching,
         mut work: impl FnMut(Vec<(Job, Vec<u8>)>) -> F,
@@ -179,7 +158,7 @@ impl AsyncWorker {
         Ok(())
     }
 
-    async fn call<F: Future<Output = Worked<Vec<Worked<Outcome>>>>>(
+    async fn call<F: Future<Output = Worked<Outcomes>>>(
         &mut self,
         leased: Vec<Job>,
         work: impl FnOnce(Vec<(Job, Vec<u8>)>) -> F,
@@ -203,7 +182,7 @@ impl AsyncWorker {
         }
         let worked = self.supervise(async { work(images).await }).await;
         let is_shared = self.session.step(|session, now| session.on_returned(now, &jobs[0]));
-        let outcomes = match worked.and_then(|outcomes| one_for_each(outcomes, jobs.len())) {
+        let outcomes = match worked.and_then(|outcomes| ordered_by(&jobs, outcomes)) {
             Ok(outcomes) => outcomes,
             Err(fault) if jobs.len() == 1 => vec![Err(fault)],
             Err(fault) => {
@@ -241,16 +220,10 @@ impl AsyncWorker {
     }
 }
 
-fn one_for_each<T>(outcomes: Vec<T>, images: usize) -> Worked<Vec<T>> {
-    if outcomes.len() != images {
-        return Err(Fault::Failed(format!("the function returned {} outcomes for {images} images", outcomes.len())));
-    }
-    Ok(outcomes)
-}
-
-fn ordered_by(leases: &[u64], mut outcomes: Vec<(Job, Worked<Outcome>)>) -> Worked<Vec<Worked<Outcome>>> {
-    outcomes.sort_by_key(|(job, _)| leases.iter().position(|lease| *lease == job.lease));
-    if !outcomes.iter().map(|(job, _)| &job.lease).eq(leases) {
+fn ordered_by(jobs: &[Job], mut outcomes: Outcomes) -> Worked<Vec<Worked<Outcome>>> {
+    let leases = || jobs.iter().map(|job| job.lease);
+    outcomes.sort_by_key(|(job, _)| leases().position(|lease| lease == job.lease));
+    if !outcomes.iter().map(|(job, _)| job.lease).eq(leases()) {
         return Err(Fault::Failed("the function must return each of its jobs once, and no other".to_owned()));
     }
     Ok(outcomes.into_iter().map(|(_, outcome)| outcome).collect())
