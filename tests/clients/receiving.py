@@ -55,11 +55,11 @@ def test_names_and_permissions_are_those_of_helio_inbox(ground):
 
 def test_no_part_of_a_safe_path_is_hidden(ground):
     safe_paths = {
-        ".profile": "profile",
-        ".config/viewer/.settings": "config/viewer/settings",
-        " .ssh/..keys/\u3000.id": "ssh/keys/id",
-        ".../\u200b.a": "image/_.a",
-        "a\\.git/.b\\.c": "a_.git/b_.c",
+        ".profile": "_profile",
+        ".config/viewer/.settings": "_config/viewer/_settings",
+        " .ssh/..keys/\u3000.id": "ssh/_.keys/id",
+        ".../\u200b.a": "_/_.a",
+        "a\\.git/.b\\.c": "a_.git/_b_.c",
     }
     for path in safe_paths:
         ground.helio.send(b"picture", sender="camera", to=ground.name, path=path)

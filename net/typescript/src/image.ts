@@ -152,7 +152,7 @@ export class Image {
     return safeName(this.name);
   }
 
-  /** The path, or else the name, with safe names as its parts. Other images may have the same. */
+  /** The path, or else the name, with safe names as its parts: `.config/a` becomes `_config/a`. Other images may have the same. */
   get safePath(): string {
     return safePath(this.path ?? this.name);
   }

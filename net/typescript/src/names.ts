@@ -12,9 +12,9 @@ export function safeName(name: string): string {
   return trimmed(shortened(trimmed(last.replace(UNSAFE, "_")))) || "image";
 }
 
-/** A relative path whose parts are all safe names. */
+/** A relative path whose parts are all safe names. A leading dot becomes `_`, so `.config` stays apart from `config`. */
 export function safePath(path: string): string {
-  return path.split("/").map((part) => safeName(part.replaceAll("\\", "_"))).join("/");
+  return path.split("/").map((part) => safeName(part.replace(/^\.|\\/g, "_"))).join("/");
 }
 
 function trimmed(name: string): string {

@@ -25,5 +25,5 @@ def safe_name(name: str) -> str:
 
 
 def safe_path(path: str) -> str:
-    """A relative path whose parts are all safe names."""
-    return "/".join(safe_name(part.replace("\\", "_")) for part in path.split("/"))
+    """A relative path whose parts are all safe names. A leading dot becomes `_`, so `.config` stays apart from `config`."""
+    return "/".join(safe_name(re.sub(r"^\.|\\", "_", part)) for part in path.split("/"))

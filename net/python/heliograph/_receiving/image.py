@@ -116,7 +116,7 @@ class BaseImage:
 
     @property
     def safe_path(self) -> str:
-        """The path, or else the name, with safe names as its parts. Other images may have the same."""
+        """The path, or else the name, with safe names as its parts: `.config/a` becomes `_config/a`. Other images may have the same."""
         return safe_path(self.path or self.name)
 
     @property
