@@ -76,8 +76,8 @@ class Stage:
     def limit_results(self, images):
         self.cluster.request("PUT", f"inboxes/{self.receiver}/rules", max_images=images)
 
-    def replace_key(self):
-        self.cluster.run("keys", "client", self.client, *self.rights, "--out", self.key)
+    def replace_key(self, *flags):
+        self.cluster.run("keys", "client", self.client, *self.rights, *flags, "--out", self.key)
 
     def revoke_key(self):
         self.cluster.run("keys", "revoke", self.client)
@@ -128,7 +128,7 @@ class Stage:
         """Without keys, everything is allowed."""
         self.rights = rights
         if self.cluster.shape.keys:
-            self.replace_key()
+            self.replace_key("--more-rights")
 
     def send(self, *names, to=None, picture=None):
         for name in names:
