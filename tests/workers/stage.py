@@ -9,7 +9,8 @@ steps, and returns "seen " and the image's bytes.
     lazy     modules read only after waiting       crash, exit    kill -9 of the worker; Python's SystemExit
     empty, huge, number    results that no cluster takes
     label    score=0.9, ok=true and line=4         mislabel       an invalid label
-    rename   to TAG.json                           crops          two outputs "crop N of attempt A", with kind=crop
+    rename   to TAG.json                           crops          two outputs "crop N", with kind=crop
+    vary     the crops end with " of attempt A"
     told     labels from the image's JSON          unlabel        removes the label line
     facts    the result is a JSON list of what the image offers
     pass     passes the image on; the command does so with all images, if PASS_ON is set
@@ -19,7 +20,7 @@ timeout of ordinary calls), PREFETCH, SEAL_KEY and REVEAL. SIGTERM makes the pro
 
 With BATCH, and perhaps BATCH_WAIT_MS, the handler takes batches. It appends a line of their tags to $BATCHES, and all their lines to
 $CALLS, before it takes any steps. The errors of fail, ramble and reject are among its outcomes. The step "short" leaves one out.
-With TAKING, it takes its list apart: shift (from the front), pop, sort, or keyed (from the back, and Rust returns outcomes by job).
+With TAKING, it takes its list apart: shift (from the front), pop, sort, or keyed (from the back).
 """
 
 import secrets
@@ -75,8 +76,8 @@ class Stage:
     def limit_results(self, images):
         self.cluster.request("PUT", f"inboxes/{self.receiver}/rules", max_images=images)
 
-    def replace_key(self):
-        self.cluster.run("keys", "client", self.client, *self.rights, "--out", self.key)
+    def replace_key(self, *flags):
+        self.cluster.run("keys", "client", self.client, *self.rights, *flags, "--out", self.key)
 
     def revoke_key(self):
         self.cluster.run("keys", "revoke", self.client)
@@ -127,7 +128,7 @@ class Stage:
         """Without keys, everything is allowed."""
         self.rights = rights
         if self.cluster.shape.keys:
-            self.replace_key()
+            self.replace_key("--more-rights")
 
     def send(self, *names, to=None, picture=None):
         for name in names:
