@@ -3,7 +3,9 @@
 
 use wire_derive::Wire;
 
+use crate::archives::KnownArchive;
 use crate::ids::{ImageId, InboxId, InboxSeq, LogIndex, SessionId};
+use crate::versions::Version;
 
 /// For how long a new cluster retains received images.
 pub const DEFAULT_RETAIN_MS: u64 = 86_400_000;
@@ -104,6 +106,9 @@ pub struct Histories {
     /// The inboxes that the key may read, if they retain images, or have rejected ones or a retention of their own.
     /// Ordered by id.
     pub inboxes: Vec<InboxHistory>,
+    /// Only on `ARCHIVES_PAGE`: the archives of the pools that the key may read.
+    #[wire(with = sparse)]
+    pub archives: Vec<KnownArchive>,
 }
 
 /// A change of what is retained. It is a request, and then its record. Each may be repeated without harm.
@@ -123,6 +128,14 @@ impl HistoryChange {
     /// A change of the whole cluster.
     pub fn of_cluster(body: HistoryAction) -> HistoryChange {
         HistoryChange { name: String::new(), inbox: InboxId(0), body }
+    }
+
+    /// The oldest version that can read it.
+    pub fn needs(&self) -> Version {
+        match self.body {
+            HistoryAction::NoteArchive { .. } | HistoryAction::ForgetArchive { .. } => Version::KNOWN_ARCHIVES,
+            _ => Version::BASE,
+        }
     }
 
     /// The images that it names for erasing, in its inbox or in the cluster.
@@ -200,6 +213,18 @@ pub enum HistoryAction {
         order: String,
         /// All that the order has erased so far, so that a repetition adds nothing.
         images: u64,
+    },
+    /// Of a pool: its images go to this archive.
+    NoteArchive {
+        /// See `KnownArchive`.
+        address: String,
+        /// The same.
+        id: u64,
+    },
+    /// Of the cluster: the archives at this address are gone.
+    ForgetArchive {
+        /// See `KnownArchive`.
+        address: String,
     },
 }
 

@@ -5,6 +5,7 @@
 //! bytes) is never touched here: it stays where it was received.
 
 pub mod activity;
+pub mod archives;
 pub mod audit;
 pub mod batches;
 pub mod capacity;

@@ -14,6 +14,7 @@ impl RecordBody {
     pub fn needs(&self) -> Version {
         match self {
             RecordBody::Genesis { .. } | RecordBody::Enable { .. } => Version::FIRST,
+            RecordBody::ChangeHistory(change) => change.needs(),
             _ => Version::BASE,
         }
     }
@@ -59,6 +60,7 @@ impl LeaderRequest {
     pub fn needs(&self) -> Version {
         match self {
             LeaderRequest::ChangeCluster(ClusterChange::Require(version)) => *version,
+            LeaderRequest::ChangeHistory(change) => change.needs(),
             LeaderRequest::Forward(forwarding) if crate::links::is_outbox(&forwarding.name) => Version::SETTING_ASIDE,
             _ => Version::BASE,
         }

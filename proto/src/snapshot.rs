@@ -177,6 +177,9 @@ pub struct Head {
     pub forgotten_ms: u64,
     /// See `RecordBody::RepairRate`.
     pub repair_rate_min: u64,
+    /// Empty before version 14.
+    #[wire(with = sparse)]
+    pub archives: Vec<crate::archives::KnownArchive>,
 }
 
 /// What a member said last about its version.

@@ -19,6 +19,8 @@ impl Version {
     pub const CASELESS_ROUTES: Version = Version(14);
     /// Images are forwarded out of an outbox.
     pub const SETTING_ASIDE: Version = Version(14);
+    /// The cluster knows the archives of its pools.
+    pub const KNOWN_ARCHIVES: Version = Version(14);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

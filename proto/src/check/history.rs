@@ -4,6 +4,7 @@ use super::{
     CheckError, at_least_one, client_name, file_name, fingerprint, image, inbox, inner_name, length, range,
     receiver_names,
 };
+use crate::archives::ADDRESS_BYTES_MAX;
 use crate::audit::DETAIL_BYTES_MAX;
 use crate::finding::{Findings, Query};
 use crate::history::{FORWARD_RECEIVERS_MAX, Forward, Forwarding, HistoryAction, HistoryChange, ORIGINALS_MAX};
@@ -32,6 +33,8 @@ impl HistoryChange {
                 client_name("reviewer", reviewer).and(of_inbox())
             }
             HistoryAction::Trim { .. } => of_cluster(),
+            HistoryAction::NoteArchive { ref address, .. } => of_inbox().and(archive_address(address)),
+            HistoryAction::ForgetArchive { ref address } => of_cluster().and(archive_address(address)),
             HistoryAction::NoteErasure { ref order, .. } => {
                 of_cluster().and(length("order", order.len(), 0, DETAIL_BYTES_MAX))
             }
@@ -43,6 +46,12 @@ impl HistoryChange {
             }
         }
     }
+}
+
+/// It is printed on administrators' terminals.
+fn archive_address(address: &str) -> Result<(), CheckError> {
+    length("address", address.len(), 1, ADDRESS_BYTES_MAX)?;
+    length("control characters in the address", address.matches(char::is_control).count(), 0, 0)
 }
 
 impl Forwarding {

@@ -73,6 +73,7 @@ impl Head {
         length("checkpoints", self.checkpoints.len(), 0, crate::chain::CHECKPOINTS_MAX)?;
         length("timelines", self.timelines.len(), 0, crate::timelines::TIMELINES_MAX)?;
         length("capacities", self.capacities.len(), 0, NODES_MAX)?;
+        length("archives", self.archives.len(), 0, crate::archives::ARCHIVES_MAX)?;
         length("links", self.links.len(), 0, LINKS_MAX)?;
         self.links.iter().try_for_each(link)?;
         range("copies", u64::from(self.copies), 0, HOLDERS_MAX as u64)?;

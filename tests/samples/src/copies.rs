@@ -30,6 +30,18 @@ pub(super) fn requests(request: RequestId) -> [ClientRequest; 6] {
         },
         ClientRequest::ChangeHistory {
             request,
+            change: HistoryChange::of_cluster(HistoryAction::ForgetArchive { address: "s3://a".into() }),
+        },
+        ClientRequest::ChangeHistory {
+            request,
+            change: HistoryChange {
+                name: "records".into(),
+                inbox: InboxId(5),
+                body: HistoryAction::NoteArchive { address: "s3://a".into(), id: 3 },
+            },
+        },
+        ClientRequest::ChangeHistory {
+            request,
             change: HistoryChange { name: "review".into(), inbox: InboxId(5), body },
         },
     ]

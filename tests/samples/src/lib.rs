@@ -1112,6 +1112,7 @@ pub fn records() -> Vec<Record> {
 /// Pieces of a snapshot.
 pub fn pieces() -> Vec<Piece> {
     let head = Head {
+        archives: Vec::new(),
         cluster: CLUSTER,
         copies: 2,
         image_bytes_max: 64 << 20,
@@ -1145,6 +1146,8 @@ pub fn pieces() -> Vec<Piece> {
         forgotten: 0,
         forgotten_ms: 0,
     };
+    let archives = vec![proto::archives::KnownArchive { pool: "records".into(), address: "s3://a".into(), id: 3 }];
+    let archived = Piece { head: Some(Head { archives, ..head.clone() }), ..Piece::default() };
     let chained = Head { chain: Some(9), checkpoints: vec![health::CHECKPOINT], ..head.clone() };
     let inbox = InboxItem {
         inbox: INBOX,
@@ -1189,6 +1192,8 @@ pub fn pieces() -> Vec<Piece> {
         },
         Piece { grants: vec![Arc::new(grant())], terms: vec![terms()], ..Piece::default() },
         Piece { head: Some(chained), ..Piece::default() },
+        pools::outputs_piece(),
+        archived,
         pools::postponed_piece(inbox.clone()),
         pools::lapsed_piece(pools::piece(inbox.clone(), undelivered.clone())),
         pools::piece(inbox, undelivered.clone()),

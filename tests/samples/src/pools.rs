@@ -6,7 +6,7 @@ use proto::inboxes::{InboxStatus, WaitingImage};
 use proto::pools::{Back, InboxAction, InboxChange, InboxChanged, PoolStatus, Stage, Work};
 use proto::postponing::{Postponed, PostponedPage, Postponement, Tally};
 use proto::rules::Rules;
-use proto::snapshot::{ExtraItem, InboxItem, OutItem, Piece, SpentItem, UndeliveredItem};
+use proto::snapshot::{ExtraItem, InboxItem, OutItem, OutputItem, Piece, SpentItem, UndeliveredItem};
 use proto::workers::{Retries, WorkerFacts};
 
 const RULES: Rules = Rules {
@@ -111,6 +111,11 @@ pub(super) fn lapsed_piece(mut piece: Piece) -> Piece {
     piece.outs[0].worker = worker().name;
     piece.outs[0].lapsed = 7;
     piece
+}
+
+pub(super) fn outputs_piece() -> Piece {
+    let outputs = vec![OutputItem { inbox: InboxId(4), place: InboxSeq(14), number: 2, content: 16 }];
+    Piece { outputs, ..Piece::default() }
 }
 
 pub(super) const TALLY: Tally = Tally { upto: InboxSeq(9), images: 4, bytes: 500, is_unfinished: true };

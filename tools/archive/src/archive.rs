@@ -30,6 +30,7 @@ const RECENT: Duration = Duration::from_secs(31 * 86_400);
 pub struct Archive {
     store: Box<dyn Store>,
     name: String,
+    id: u64,
     is_new: bool,
     reader: Reader,
     writer: Writer,
@@ -47,6 +48,7 @@ impl Archive {
         let mut archive = Archive {
             store,
             name: name.to_owned(),
+            id: 0,
             is_new: false,
             reader: Reader::default(),
             writer: Writer::default(),
@@ -54,15 +56,23 @@ impl Archive {
         };
         if intent == Intent::Create && archive.is_empty()? {
             archive.is_new = true;
-            let text = format!("{}\n", json!({ "format": FORMAT, "version": VERSION }));
+            let id = format!("{:016x}", getrandom::u64().expect("the kernel has random numbers"));
+            let text = format!("{}\n", json!({ "format": FORMAT, "version": VERSION, "id": id }));
             archive.store.put(&[Object { name: MARKER.to_owned(), bytes: text.into() }])?;
         }
-        archive.check().map(|()| archive)
+        let marker = archive.marker()?;
+        archive.id = marker["id"].as_str().and_then(|id| u64::from_str_radix(id, 16).ok()).unwrap_or(0);
+        Ok(archive)
     }
 
     /// What messages call it.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Random, so that a cluster knows it under any address; 0 if a release before 0.7.0 has created it.
+    pub fn id(&self) -> u64 {
+        self.id
     }
 
     /// Whether opening it has created it.
@@ -77,6 +87,10 @@ impl Archive {
 
     /// Fails unless the store answers, and still has an archive of this format.
     pub fn check(&self) -> Result<(), Error> {
+        self.marker().map(drop)
+    }
+
+    fn marker(&self) -> Result<Value, Error> {
         let wrong = |text: &str| Err(Error::Setting(format!("{} {text}", self.name)));
         let marker: Value = match self.store.read(MARKER, 0..MARKER_BYTES_MAX) {
             Err(Error::Missing(_)) if self.is_empty()? => {
@@ -97,7 +111,7 @@ impl Archive {
             bytes => serde_json::from_slice(&bytes?).unwrap_or_default(),
         };
         match marker["version"].as_u64() {
-            Some(VERSION) if marker["format"] == FORMAT => Ok(()),
+            Some(VERSION) if marker["format"] == FORMAT => Ok(marker),
             Some(version) if marker["format"] == FORMAT => wrong(&format!("has format {version}: upgrade helio")),
             _ => wrong("has an archive.json that is damaged or another program's: restore it, or check the address"),
         }

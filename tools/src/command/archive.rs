@@ -1,6 +1,7 @@
 //! `helio archive`: a worker that moves the images of a pool into a bucket or folder.
 
 mod arguments;
+mod known;
 mod refilling;
 mod verifying;
 
@@ -26,10 +27,16 @@ use crate::process::signals::{self, Second};
 const LOOK: Duration = Duration::from_millis(20);
 const OPEN_PAUSE: Duration = Duration::from_secs(2);
 
-/// Archives until the pool is drained, or until interrupted; or creates, refills or verifies.
+/// Archives until the pool is drained, or until interrupted; or does one of the other jobs.
 pub fn run(arguments: &ArchiveArguments) -> Result<(), Failure> {
     if let Some(address) = &arguments.create {
         return create(arguments, address);
+    }
+    if let Some(address) = &arguments.forget {
+        return known::forget(arguments, address);
+    }
+    if arguments.list {
+        return known::list(arguments);
     }
     match (&arguments.verify, &arguments.name, &arguments.to) {
         (Some(address), ..) => verifying::run(address, arguments),
@@ -72,6 +79,7 @@ fn archive_pool(arguments: &ArchiveArguments, pool: &str, address: &Path) -> Res
     let mut options = connect::options(&arguments.nodes)?;
     let workers = open_workers(arguments, &mut options, pool, &stop)?;
     let archive = Arc::new(open_archive(arguments, address, &progress, &mut reporter)?);
+    known::note(&options, pool, &archive, arguments.follow)?;
     signals::on_stop(stop.clone(), Second::Exits)?;
     let upkeep = Upkeep::start(archive.clone(), progress.clone());
     let settings = Settings {

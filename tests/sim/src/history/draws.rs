@@ -78,6 +78,14 @@ pub(super) fn draw_task(random: &mut Random, checks: &Checks) -> Option<Task> {
             let order = format!("archive {}", random.within(0, 2));
             Task::change_cluster(HistoryAction::NoteErasure { order, images: random.within(0, 3) })
         }
+        35 if POOLS.contains(&name) => {
+            let id = random.within(0, 3);
+            let address = format!("s3://plant/{id}");
+            match random.chance(70) {
+                true => Task::change(name, inbox, HistoryAction::NoteArchive { address, id }),
+                false => Task::change_cluster(HistoryAction::ForgetArchive { address }),
+            }
+        }
         35 => Task::Ask(Question::Audit(LogIndex(0))),
         36 => {
             let change =

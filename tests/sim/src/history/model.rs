@@ -83,6 +83,7 @@ pub(crate) struct Model {
     released: Vec<LogIndex>, // those that the present record has taken out of `needed`
     default_ms: Option<u64>, // once history is enabled
     senders: BTreeMap<SessionId, String>,
+    archives: BTreeSet<(String, String)>, // pool and address
 }
 
 impl Model {
@@ -100,6 +101,8 @@ impl Model {
                 self.note_change(applied, state.applied());
                 self.note_erasures(applied, outcome, state);
                 self.note_undo(applied, outcome, state);
+                let known = state.history().archives().iter().map(|known| (known.pool.clone(), known.address.clone()));
+                assert_eq!(BTreeSet::from_iter(known), self.archives, "the archives after {applied:?}");
                 change = Some(applied);
             }
             _ => self.note_arrival(record, outcome, state),
@@ -156,6 +159,10 @@ impl Model {
             HistoryAction::Retain { retention: Some(retention) } => _ = self.retentions.insert(change.inbox, retention),
             HistoryAction::Retain { retention: None } => _ = self.retentions.remove(&change.inbox),
             HistoryAction::RetainByDefault { for_ms } => self.default_ms = Some(for_ms),
+            HistoryAction::NoteArchive { ref address, .. } => {
+                self.archives.insert((change.name.clone(), address.clone()));
+            }
+            HistoryAction::ForgetArchive { ref address } => self.archives.retain(|(_, known)| known != address),
             HistoryAction::Erase { record, original } if change.name.is_empty() => {
                 let Some(image) = self.images.get(&record) else { return };
                 let has_place = image.places.iter().any(|place| self.stays[place].gone.is_none());
@@ -440,7 +447,9 @@ impl Model {
             HistoryAction::DeleteRetained { upto } => !is_waiting && seq <= upto,
             HistoryAction::Retain { .. }
             | HistoryAction::RetainByDefault { .. }
-            | HistoryAction::NoteErasure { .. } => false,
+            | HistoryAction::NoteErasure { .. }
+            | HistoryAction::NoteArchive { .. }
+            | HistoryAction::ForgetArchive { .. } => false,
         }
     }
 

@@ -28,10 +28,10 @@ Examples:
 )]
 pub struct ArchiveArguments {
     /// The pool: see `helio register --pool`.
-    #[arg(value_name = "POOL", required_unless_present_any = ["verify", "create"])]
+    #[arg(value_name = "POOL", required_unless_present_any = ["verify", "create", "list", "forget"])]
     pub name: Option<String>,
     /// The archive: see --create.
-    #[arg(long, value_name = "ARCHIVE", required_unless_present_any = ["verify", "create"])]
+    #[arg(long, value_name = "ARCHIVE", required_unless_present_any = ["verify", "create", "list", "forget"])]
     pub to: Option<PathBuf>,
     /// Has no effect. The services and programs of 0.6.0 give it.
     #[arg(long, requires = "to", hide = true)]
@@ -40,6 +40,13 @@ pub struct ArchiveArguments {
     #[arg(long, value_name = "ARCHIVE")]
     #[arg(conflicts_with_all = ["name", "to", "no_create", "follow", "jobs", "metrics_file", "verify", "since", "until"])]
     pub create: Option<PathBuf>,
+    /// List the archives that the cluster knows. `helio erase --everywhere` must name them all.
+    #[arg(long, conflicts_with_all = ["name", "to", "create", "verify", "follow", "jobs", "metrics_file", "forget"])]
+    pub list: bool,
+    /// Make the cluster forget an archive that is gone. It deletes no image.
+    #[arg(long, value_name = "ARCHIVE")]
+    #[arg(conflicts_with_all = ["name", "to", "create", "verify", "follow", "jobs", "metrics_file"])]
+    pub forget: Option<PathBuf>,
     /// After restoring the archive from a backup: put back the images that the pool still retains, as they were
     /// archived. It skips what is there or erased, and leaves waiting images to the archiver.
     #[arg(long, requires = "to", conflicts_with_all = ["follow", "jobs", "metrics_file", "create"])]

@@ -37,6 +37,8 @@ pub fn text_of(change: &HistoryChange) -> String {
         HistoryAction::NoteErasure { ref order, images } => {
             format!("{images} archived images are erased by the order {order:?}")
         }
+        HistoryAction::NoteArchive { ref address, .. } => format!("its images go to the archive {address:?}"),
+        HistoryAction::ForgetArchive { ref address } => format!("the archive {address:?} is forgotten"),
         HistoryAction::Trim { bytes: 0 } => "history is trimmed to its limits".to_owned(),
         HistoryAction::Trim { bytes } => format!("history is trimmed, and gives up {bytes} bytes"),
     };
@@ -69,6 +71,8 @@ pub fn json_of(change: &HistoryChange) -> Value {
         HistoryAction::NoteErasure { ref order, images } => {
             json!({ "action": "note-erasure", "archived": images, "order": order })
         }
+        HistoryAction::NoteArchive { ref address, .. } => json!({ "action": "note-archive", "archive": address }),
+        HistoryAction::ForgetArchive { ref address } => json!({ "action": "forget-archive", "archive": address }),
         HistoryAction::Trim { bytes } => json!({ "action": "trim", "bytes": bytes }),
     };
     body["name"] = json!(change.name);

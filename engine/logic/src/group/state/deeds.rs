@@ -160,6 +160,14 @@ fn step_of_history(state: &Before<'_>, HistoryChange { name, inbox, body }: &His
             let decision = if result.is_some() { "sent on" } else { "done" };
             Some(step(Action::Undo, name, &format!("{decision} by {reviewer}")))
         }
+        HistoryAction::NoteArchive { address, id } => {
+            let is_known = state.history.archives().iter().any(|known| known.pool == *name && known.is(address, *id));
+            (!is_known).then(|| step(Action::Inbox, name, &format!("archived to {address}")))
+        }
+        HistoryAction::ForgetArchive { address } => {
+            let is_known = state.history.archives().iter().any(|known| known.address == *address);
+            is_known.then(|| step(Action::Setting, "", &format!("forgot the archive {address}")))
+        }
         HistoryAction::Trim { .. } => None,
     }
 }

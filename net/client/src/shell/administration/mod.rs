@@ -13,6 +13,7 @@
 //! | `probe` | the load of commit measurements |
 
 pub(crate) mod choice;
+mod archives;
 pub mod client;
 pub(crate) mod erasure;
 mod erasure_steps;

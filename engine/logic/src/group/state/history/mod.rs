@@ -4,12 +4,16 @@
 //! They have a table of their own. So no limit for waiting images counts them, and trimming cannot reach unfinished
 //! work.
 
+mod archives;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::archives::KnownArchive;
 use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::BLOCK_BYTES;
 use proto::snapshot::FinisherItem;
 
+pub(crate) use self::archives::Archives;
 use super::shared::{Amount, CowMap, Moment, Place};
 use crate::seam::table::Table;
 
@@ -17,12 +21,13 @@ use crate::seam::table::Table;
 /// a part of the format.
 type RetainedRow = [u64; 5];
 
-/// All but `table`, `finishers` and `default_ms` follows from the rows and the schedules.
+/// All but `table`, `finishers`, `default_ms` and `archives` follows from the rows and the schedules.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     table: Table<2, 5>,
     finishers: CowMap<Place, String>, // only reviewers, so other images cost nothing
     default_ms: u64,
+    archives: Archives,
     by_age: Table<3, 3>, // inbox, log time, place: a pool's images are received in any order
     inboxes: BTreeMap<InboxId, Amount>, // that have rows, also unregistered ones
     schedules: BTreeMap<InboxId, Schedule>,
@@ -49,6 +54,15 @@ impl History {
     /// Whether an inbox retains an image at this place.
     pub fn is_retained(&self, inbox: InboxId, place: InboxSeq) -> bool {
         self.record_at((inbox, place)).is_some()
+    }
+
+    /// Where pools have put images for longer.
+    pub fn archives(&self) -> &[KnownArchive] {
+        self.archives.all()
+    }
+
+    pub(crate) fn archives_to_change(&mut self) -> &mut Archives {
+        &mut self.archives
     }
 
     /// Whether some history would give way to new images.

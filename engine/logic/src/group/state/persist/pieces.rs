@@ -159,6 +159,7 @@ impl State {
             is_paged: false,
             routes_revision: self.routes.revision(),
             retain_ms: self.history.default_ms(),
+            archives: self.history.archives().to_vec(),
             wall_ms: 0,
             is_new,
             has_own_images_max,

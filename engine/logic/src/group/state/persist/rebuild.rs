@@ -14,6 +14,7 @@ use proto::snapshot::{
 use proto::terms::Terms;
 
 use super::frozen::PageId;
+use crate::group::state::history::Archives;
 use super::rebuild_pages::PagedRebuild;
 use crate::group::state::State;
 use crate::group::state::cluster::{Chain, Cluster, Config, Members, Timelines, Versions};
@@ -162,6 +163,7 @@ impl Rebuild {
             routes_revision,
             forgotten,
             forgotten_ms,
+            archives,
         } = head;
         let own = self.own.take();
         self.paged = is_paged.then(|| PagedRebuild::new(&mut self.state, self.upto, own));
@@ -190,6 +192,7 @@ impl Rebuild {
         state.log_time_ms = log_time_ms;
         state.wall_ms = wall_ms;
         state.history.set_default_ms(retain_ms);
+        *state.history.archives_to_change() = Archives::restore(archives);
         state.routes.revise(routes_revision);
         state.inboxes.set_postponed(ALL_INBOXES, postponed);
     }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use proto::archives::KnownArchive;
 use proto::error::Refusal;
 use proto::history::{HistoryAction, HistoryChange, Original};
 use proto::ids::{ImageId, InboxId, InboxSeq, LogIndex};
@@ -106,6 +107,11 @@ impl Removal<'_> {
                 self.undo((inbox, place), reviewer, result, witness)?
             }
             HistoryAction::NoteErasure { .. } => {}
+            HistoryAction::NoteArchive { ref address, id } => {
+                let archive = KnownArchive { pool: change.name.clone(), address: address.clone(), id };
+                self.state.history.archives_to_change().note(archive)?;
+            }
+            HistoryAction::ForgetArchive { ref address } => self.state.history.archives_to_change().forget(address),
             HistoryAction::Trim { bytes } => {
                 while self.steps_left() > 0
                     && let Some(owner) = self.state.images.first_erasing()

@@ -147,6 +147,10 @@ impl State {
         histories.default_ms = self.history.default_ms();
         Amount { images: histories.default_images_max, bytes: histories.default_bytes_max } = self.default_limits();
         histories.damaged = self.images.damaged_retained();
+        if first == proto::archives::ARCHIVES_PAGE {
+            let all = self.history.archives().iter();
+            histories.archives = all.filter(|known| grant.is_none_or(|grant| grant.may_read(&known.pool))).cloned().collect();
+        }
         let mut inboxes = self.inboxes.from(first).map(|(inbox, _)| inbox);
         let has_any = |inbox: &InboxId| {
             self.history.sum_of(*inbox).images + self.leases.rejected(*inbox) > 0

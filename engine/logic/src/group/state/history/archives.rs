@@ -1,0 +1,69 @@
+//! The archives to which pools' images have gone. One stays until an administrator says that it is gone.
+
+use proto::archives::{ARCHIVES_MAX, KnownArchive};
+use proto::error::Refusal;
+
+use crate::group::state::shared::Fault;
+
+/// In the order of their first notes.
+#[derive(Clone, Debug, Default)]
+pub struct Archives(Vec<KnownArchive>);
+
+impl Archives {
+    /// Each pair of a pool and an archive once.
+    pub fn all(&self) -> &[KnownArchive] {
+        &self.0
+    }
+
+    pub(crate) fn restore(all: Vec<KnownArchive>) -> Archives {
+        Archives(all)
+    }
+
+    /// An archive that has moved takes its new address.
+    pub(crate) fn note(&mut self, new: KnownArchive) -> Result<(), Fault> {
+        match self.0.iter().position(|known| known.pool == new.pool && known.is(&new.address, new.id)) {
+            Some(at) => self.0[at] = new,
+            None if self.0.len() < ARCHIVES_MAX => self.0.push(new),
+            None => {
+                let text = format!(
+                    "the cluster knows {ARCHIVES_MAX} archives of pools, which is the most: `helio archive --list` \
+                     shows them, and `helio archive --forget` removes one that is gone"
+                );
+                return Err((Refusal::BadRequest, text));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn forget(&mut self, address: &str) {
+        self.0.retain(|known| known.address != address);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn archive(pool: &str, address: &str, id: u64) -> KnownArchive {
+        KnownArchive { pool: pool.to_owned(), address: address.to_owned(), id }
+    }
+
+    #[test]
+    fn archive_is_known_by_its_id_or_else_by_its_address() {
+        let mut archives = Archives::default();
+        let notes = [("a", "/x", 1), ("a", "/moved", 1), ("a", "/moved", 2), ("b", "/old", 0), ("b", "/old", 0)];
+        for (pool, address, id) in notes {
+            archives.note(archive(pool, address, id)).unwrap();
+        }
+        assert_eq!(archives.all(), [archive("a", "/moved", 1), archive("a", "/moved", 2), archive("b", "/old", 0)]);
+        archives.forget("/moved");
+        assert_eq!(archives.all(), [archive("b", "/old", 0)]);
+    }
+
+    #[test]
+    fn full_list_refuses_only_a_new_archive() {
+        let mut archives = Archives::restore((1..=ARCHIVES_MAX as u64).map(|id| archive("a", "/x", id)).collect());
+        assert!(archives.note(archive("a", "/x", 1)).is_ok());
+        assert!(archives.note(archive("b", "/x", 1)).unwrap_err().1.contains("--forget"));
+    }
+}

@@ -1,0 +1,36 @@
+//! The archives that a cluster knows, so that an erasure can tell whether it has reached all copies.
+
+use wire_derive::Wire;
+
+use crate::ids::InboxId;
+
+/// Pairs of a pool and an archive that a cluster knows.
+pub const ARCHIVES_MAX: usize = 128;
+/// A longer address is cut.
+pub const ADDRESS_BYTES_MAX: usize = 512;
+/// The page of `Histories` that begins here lists no inbox, and has the archives.
+pub const ARCHIVES_PAGE: InboxId = InboxId(u64::MAX);
+
+/// An archive to which a pool's images have gone.
+#[derive(Clone, Debug, PartialEq, Eq, Wire)]
+#[wire(table = ids::KnownArchive)]
+pub struct KnownArchive {
+    /// It may be unregistered by now.
+    pub pool: String,
+    /// What the archiver calls it.
+    pub address: String,
+    /// The id in its `archive.json`; 0 if that has none.
+    pub id: u64,
+}
+
+impl KnownArchive {
+    /// Whether it is this archive. Other machines may have another path for it, or another archive at its path.
+    pub fn is(&self, address: &str, id: u64) -> bool {
+        self.id == id && (id != 0 || self.address == cut(address))
+    }
+}
+
+/// An address as the cluster keeps it.
+pub fn cut(address: &str) -> &str {
+    &address[..address.floor_char_boundary(ADDRESS_BYTES_MAX)]
+}
