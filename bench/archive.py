@@ -163,7 +163,7 @@ class Bench:
         expect(len(self.measure("one serial", "find", serial)), 2)
         expect(len(self.measure("full scan", "find", f"--path={number:09}.jpg")), 2)
         [last] = self.measure("--latest, one serial", "find", "--latest", serial)
-        [replay] = self.measure("--latest, all pictures", "replay", "--latest", "--to=records", "--path=camera-", "--dry-run")
+        [replay] = self.measure("--latest, all pictures", "replay", "--latest", "--to=records", "--path=*camera-*", "--dry-run")
         expect(replay["images"], (rows + 1) // 2 - self.erased)
         self.erase("erasing one picture", f"--label=customer={last['labels']['customer']}", serial)
         self.erase("erasing one of 53 customers", f"--label=customer={last['labels']['customer']}")

@@ -7,7 +7,7 @@ use wire_derive::Wire;
 use crate::description::{Description, Details};
 use crate::history::InboxHistory;
 use crate::ids::{Fingerprint, ImageId, InboxId, InboxSeq, LogIndex};
-use crate::limits::WAITING_PAGE;
+use crate::limits::{PATH_BYTES_MAX, WAITING_PAGE};
 use crate::routes::RouteStatus;
 
 /// Results, and forwards, that are listed for one image.
@@ -49,7 +49,8 @@ pub struct Query {
     pub image: Option<ImageId>,
     /// Who sent it.
     pub sender: String,
-    /// A part of its path or name, in upper or lower case. With `*`, a pattern for the whole path or the whole file name.
+    /// Its whole path or its whole file name, in upper or lower case; `*` stands for any text. Until
+    /// `Version::WHOLE_PATHS` is enabled, one without `*` also matches a part.
     pub path: String,
     /// `path` is the whole path, or its last parts, in the same case.
     pub is_exact: bool,
@@ -106,6 +107,30 @@ impl Query {
             || !self.content_type.is_empty()
             || self.details.labels().next().is_some()
             || self.modified_since_ms.or(self.modified_until_ms).is_some()
+    }
+
+    /// Whether its path has no `*`. Older versions take such a path for a part.
+    pub fn has_plain_path(&self) -> bool {
+        !self.is_exact && !self.path.is_empty() && !self.path.contains('*')
+    }
+
+    /// For a path that matches nothing: the search for it as a part, and the one for it alone, without other filters.
+    /// If only the first finds an image, `text_of_partial_path` applies.
+    pub fn path_probes(&self) -> Option<[Query; 2]> {
+        let part = Query { path: format!("*{}*", self.path), ..self.clone() };
+        let whole = Query { path: self.path.clone(), seen: self.seen, ..Query::of(&self.name) };
+        (self.has_plain_path() && part.path.len() <= PATH_BYTES_MAX).then_some([part, whole])
+    }
+
+    /// Why a search is refused whose path is only a part of some paths, with the remedy.
+    pub fn text_of_partial_path(&self) -> String {
+        let path = &self.path;
+        let remedy = if path.ends_with('/') {
+            format!("write '{path}*' for that folder, or '*{path}*' for every path that contains it")
+        } else {
+            format!("write '*{path}*' for every path that contains it")
+        };
+        format!("no image has the whole path or file name '{path}': {remedy}")
     }
 
     /// The route and the target of `missed_by`.

@@ -17,6 +17,8 @@ impl Version {
     pub const BASE: Version = Version(PROTOCOL_VERSION_MIN);
     /// Routes ignore the letter case of labels.
     pub const CASELESS_ROUTES: Version = Version(14);
+    /// A path without `*` in a search is a whole path or file name, as in routes.
+    pub const WHOLE_PATHS: Version = Version(14);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

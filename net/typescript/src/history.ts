@@ -17,7 +17,7 @@ export interface Filter {
   modifiedUntil?: Date | string;
   sentBy?: string;
   origin?: string;
-  /** A part of the path or name, or a pattern with `*`. */
+  /** The whole path or file name. `*` stands for any text. */
   path?: string;
   /** Such as `image/png` or `image/*`. */
   contentType?: string;

@@ -1,6 +1,7 @@
 //! `helio erase --archive`.
 
 mod families;
+mod selection;
 
 use cluster::Setup;
 use serde_json::json;

@@ -23,12 +23,12 @@ const IMAGES: &str = "mkdir -p in/Été; echo a >in/Été/Caf\u{e9}.JPG; echo b 
 const FITTING: &str = "--sender left|--sender again|--origin left|--origin right --sender sort|--label n=7|\
     --label n=7.0|--label n=007|--label n=7.50|--label ok=true|--label ok=True|--label ok=false --label n=7|\
     --label who=Ren\u{e9}|--label who=Rene\u{301}|--label empty=|--label 'text=a=\"b\", c'|--label model=v2|\
-    --path CAF\u{c9}|--path cafe\u{301}|--path 'été/*'|--path '*.jpg'|--path 'caf*'|--path image|\
+    --path CAF\u{c9}.jpg|--path cafe\u{301}.png|--path 'été/*'|--path '*.jpg'|--path 'caf*'|--path '*image*'|\
     --content-type 'image/*'|--content-type text/plain|--modified-since 2020-05-01T10:00:00|\
     --modified-since 2020-05-01T10:00:01|--modified-until 2020-05-01T10:00:00|--modified-until 2020-05-01T10:00:01|\
     --limit 3|--newest --limit 2";
 const BORDERLINE: &str = "--sender lef|--origin again|--label n=7.5|--label n=7.00|--label n=7e0|--label ok=TRUE|\
-    --label N=7|--label who=Rene|--label model=7|--path cafe|--path '*.jp'|--content-type '*/*'|--since yesterday|\
+    --label N=7|--label who=Rene|--label model=7|--path '*cafe*'|--path cafe|--path '*.jp'|--content-type '*/*'|--since yesterday|\
     --modified-until 1960-01-01T00:00:01|--modified-until 1960-01-01|--modified-since 1965-01-01|\
     --image s999.1|--newest";
 

@@ -18,7 +18,7 @@ fn restore_overwrites_nothing_and_brings_back_nothing_that_was_erased() {
     site.ok("helio replay records --path erased-late --to records");
     site.restart_after("cp -a $D backup");
     let erase = "helio erase --everywhere --archive $A --yes --path";
-    site.ok(&format!("{erase} early; send lost --to records; archive; {erase} late"));
+    site.ok(&format!("{erase} erased-early; send lost --to records; archive; {erase} erased-late"));
     site.restart_after("rm -r $D; mv backup $D");
     site.says("sleep 1; send new --to records; archive", 0, "2 erased images left out");
     assert_eq!(site.finds("--archive $A"), "kept twice lost new");

@@ -46,7 +46,7 @@ fn large_image_and_result_with_many_labels_come_back_whole_and_once_for_a_key() 
             assert_eq!(copy.get(field).expect(field), &original[field]);
         }
     }
-    site.ok("helio find --archive $A --path large --out found; cmp large.tif found/*");
+    site.ok("helio find --archive $A --path large.tif --out found; cmp large.tif found/*");
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn erasure_after_the_history_reaches_the_original_everywhere_and_is_audited() {
     site.says(&format!("{erase} --derived --yes --at-most 2"), 3, "namely 3");
     assert_eq!(site.json("helio audit --action erase").len(), 0);
     site.says(&format!("{erase} --derived --yes --at-most 3"), 0, "3 images erased in");
-    assert_eq!([site.finds("--archive $A --path acme"), site.finds("gallery")], ["", "birch"]);
+    assert_eq!([site.finds("--archive $A --path 'acme*'"), site.finds("gallery")], ["", "birch"]);
     site.verify(3);
     let events = site.json("helio audit --action erase");
     assert_eq!(Vec::from_iter(events.iter().map(|event| event["images"].as_u64().unwrap())), [0, 1, 3]);

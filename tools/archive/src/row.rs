@@ -122,18 +122,13 @@ impl Row {
             && (query.content_type.is_empty() || has_type(&query.content_type, details.content_type()))
             && (!has_modified
                 || details.modified_ns().is_some_and(|ns| modified.contains(&ns.div_euclid(1_000_000_000))))
-            && (query.path.is_empty() || self.has_path(&folded(&query.path)))
+            && (query.path.is_empty() || fits_path(&folded(&query.path), &folded(self.description.shown())))
     }
 
     /// About how much memory it takes.
     pub(crate) fn memory_bytes(&self) -> usize {
         let labels = self.description.details().labels().map(|(key, value)| 48 + key.len() + value.len());
         512 + 2 * self.description.shown().len() + labels.sum::<usize>()
-    }
-
-    fn has_path(&self, wanted: &str) -> bool {
-        let path = folded(self.description.shown());
-        if wanted.contains('*') { fits_path(wanted, &path) } else { path.contains(wanted) }
     }
 }
 

@@ -83,6 +83,7 @@ fn of_local_file(client: &mut Client, path: &str, count: usize) -> Result<Vec<Fo
     };
     let mut query = Query::everywhere();
     query.path = received.map_or(file, |(_, name)| name).to_owned();
+    query.is_exact = true;
     query.is_backwards = true;
     let mut images = Vec::new();
     if query.path.is_empty() || query.path == path || query.check().is_err() {

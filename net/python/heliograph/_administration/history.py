@@ -26,7 +26,7 @@ class Filter(TypedDict, total=False):
     modified_until: datetime | float | None
     sent_by: str | None
     origin: str | None
-    #: A part of the path or name, or a pattern with `*`.
+    #: The whole path or file name. `*` stands for any text.
     path: str | None
     #: Such as "image/png" or "image/*".
     content_type: str | None

@@ -103,7 +103,7 @@ impl Stay {
     }
 }
 
-/// Simulated queries have whole seconds, and no patterns.
+/// Simulated queries have whole seconds, and their paths have `*` at both ends.
 fn fits(query: &Query, record: LogIndex, image: &Image) -> bool {
     let details = image.description.details();
     let is_within = |ms: Option<i64>, since_ms: Option<i64>, until_ms: Option<i64>| {
@@ -117,5 +117,5 @@ fn fits(query: &Query, record: LogIndex, image: &Image) -> bool {
         && (query.sender.is_empty() || query.sender == image.sender)
         && query.details.origin().is_none_or(|origin| origin == details.origin().unwrap_or(&image.sender))
         && query.details.labels().all(|(key, value)| details.label(key).map(meaning) == Some(meaning(value)))
-        && image.description.shown().to_uppercase().contains(&query.path.to_uppercase())
+        && image.description.shown().to_uppercase().contains(&query.path.trim_matches('*').to_uppercase())
 }

@@ -153,7 +153,7 @@ fn draw_query(random: &mut Random, name: &str, inbox: InboxId, like: &Image) -> 
     match random.within(0, 14) {
         0 => query.sender.clone_from(&like.sender),
         1 => query.image = Some(like.id),
-        2 => query.path = random.pick(&["Card/", "1", like.description.name()]).to_string(),
+        2 => query.path = format!("*{}*", random.pick(&["Card/", "1", like.description.name()])),
         3 => query.details = details.clone(),
         4 => {
             query.details = query.details.with_origin(details.origin().unwrap_or(&like.sender)).expect("it is a sender")

@@ -51,6 +51,16 @@ pub fn latest(
     Ok(Some(latest))
 }
 
+/// As `Client::check_path`.
+pub fn check_path(archive: &Archive, query: &Query) -> Result<(), Failure> {
+    let Some([part, whole]) = query.path_probes() else { return Ok(()) };
+    let finds_any = |query: &Query| archive.search(query)?.next_row().map(|row| row.is_some());
+    if finds_any(&part)? && !finds_any(&whole)? {
+        return Err(Failure::new(Cause::Refused, query.text_of_partial_path()));
+    }
+    Ok(())
+}
+
 /// Names the unreadable files, and fails if there are any.
 pub fn check_damage(damage: &Damage) -> Result<(), Failure> {
     if damage.is_empty() {

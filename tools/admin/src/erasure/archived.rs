@@ -40,7 +40,8 @@ pub fn with_archives(
     let mut names = BTreeSet::new();
     opened.retain(|archive| names.insert(archive.name().to_owned()));
     // Images move from the cluster to an archive, so in this order no image passes between the searches.
-    let mut cluster = request.everywhere.then(|| InCluster::search(request, query.clone())).transpose()?;
+    let mut cluster =
+        request.everywhere.then(|| InCluster::search_beside_archives(request, query.clone())).transpose()?;
     if cluster.is_none() {
         filters::echo_times("archive", &query);
     }
@@ -55,10 +56,16 @@ pub fn with_archives(
         check_id(&all, &query)?;
     }
     let in_cluster = cluster.as_ref().map_or(0, |cluster| cluster.erasure.pictures());
-    ask(in_cluster + (all.len() - known) as u64, &overturned)?;
+    let images = in_cluster + (all.len() - known) as u64;
+    ask(images, &overturned)?;
     if !request.dry_run {
         carry_out(request, &query, &mut plans, cluster.as_mut())?;
         plans.iter_mut().try_for_each(|plan| plan.count_arrivals(query.clone(), began_ms)).map_err(unfinished)?;
+    }
+    // Only now, so that the repetition of an erasure that has no rows left still finishes it.
+    if images == 0 {
+        cluster.as_mut().map_or(Ok(()), |cluster| cluster.client.check_path(&query))?;
+        opened.iter().try_for_each(|archive| archives::check_path(archive, &query))?;
     }
     let damage = Damage::from_iter(plans.iter().flat_map(|plan| plan.damage.clone()));
     let reports = Vec::from_iter(plans.into_iter().map(Plan::into_report));

@@ -46,13 +46,24 @@ pub struct Outcome {
 
 impl InCluster {
     /// The caller asks for consent.
-    pub fn search(request: &Request<'_>, mut query: Query) -> Result<InCluster, Failure> {
+    pub fn search(request: &Request<'_>, query: Query) -> Result<InCluster, Failure> {
+        let mut cluster = InCluster::search_beside_archives(request, query.clone())?;
+        if cluster.erasure.left() == 0 {
+            cluster.client.check_path(&query)?;
+        }
+        Ok(cluster)
+    }
+
+    /// Accepts a path that matches nothing here, since an archive may have it.
+    pub(super) fn search_beside_archives(request: &Request<'_>, mut query: Query) -> Result<InCluster, Failure> {
         let (watch, mut client) = connect::watched(request.nodes)?;
         if !request.everywhere {
             query.inbox = client.inbox(&query.name)?.inbox;
         }
+        client::order_of(&query)?; // Refuses an empty filter before the search.
         let sealed = filters::explain(&mut client, &query)?;
-        let erasure = client.plan_erasure(&query, request.reach())?;
+        let matches = client.find_all_to_erase(&query)?;
+        let erasure = client.plan_erasure_of(&matches, &client::order_of(&query)?, request.reach())?;
         for (name, places) in places_by_inbox(&erasure) {
             note!("{name}: {}", counted(places, "image"));
         }

@@ -37,8 +37,8 @@ pub struct Filters {
     /// First sent under this name, whoever has replayed it or made a result of it since.
     #[arg(long, value_name = "NAME")]
     origin: Option<String>,
-    /// A part of its path, or a pattern with * for the whole path or file name. Case does not count.
-    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    /// Its whole path or file name; * stands for any text: cat.png, 'acme/*', '*4711*'. Case does not count.
+    #[arg(long, value_name = "PATTERN", value_parser = NonEmptyStringValueParser::new())]
     path: Option<String>,
     /// It has this label; may be given several times.
     #[arg(long = "label", value_name = "KEY=VALUE")]

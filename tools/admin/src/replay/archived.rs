@@ -42,6 +42,7 @@ pub fn from_archive(
 ) -> Result<(), Failure> {
     let query = request.filters.query_of_archive()?;
     let archive = archives::open(address, Intent::Open, request.nodes)?;
+    archives::check_path(&archive, &query)?;
     let (watch, mut client) = connect::watched(request.nodes)?;
     let uploader = Uploader::new(request, &archive, &mut client, receivers)?;
     drop(watch);

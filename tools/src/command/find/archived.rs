@@ -27,8 +27,9 @@ pub fn search(
     filters::echo_times(archive.name(), query);
     let latest = archives::latest(&archive, query, latest, None)?;
     let search = archives::search(&archive, query, latest.as_ref())?;
-    let mut source = InArchive { archive: &archive, search, hits: VecDeque::new(), count: 1 };
-    show(&mut source).and(archives::check_search(&source.search))
+    let mut source = InArchive { archive: &archive, search, hits: VecDeque::new(), count: 1, has_found: false };
+    show(&mut source).and(archives::check_search(&source.search))?;
+    if source.has_found { Ok(()) } else { archives::check_path(&archive, query) }
 }
 
 struct InArchive<'a> {
@@ -36,6 +37,7 @@ struct InArchive<'a> {
     search: Search<'a>,
     hits: VecDeque<(Row, Option<u64>)>, // with the size of the object; the first one was given last
     count: usize,
+    has_found: bool,
 }
 
 impl Source for InArchive<'_> {
@@ -43,6 +45,7 @@ impl Source for InArchive<'_> {
         self.hits.pop_front();
         if self.hits.is_empty() {
             let rows = self.search.next_rows(self.count)?;
+            self.has_found |= !rows.is_empty();
             self.count = (self.count * 2).min(HITS_MAX);
             let store = self.archive.store();
             let sizes = in_parallel(&rows, |row| store.size(&row.object.to_string()))?;

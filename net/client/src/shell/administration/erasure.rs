@@ -17,7 +17,8 @@ use proto::links::is_remote;
 use crate::error::ClientError;
 use crate::shell::administration::client::AsyncClient;
 use crate::shell::administration::erasure_steps::{self, Places, Step, parents};
-use crate::shell::administration::family::{Members, check_count, gather, has_it, own_grant};
+use crate::shell::administration::family::{Members, check_count, find_unerased, gather, has_it, own_grant};
+use crate::shell::administration::paths;
 use crate::utc;
 
 /// What an erasure takes with the images that it is given.
@@ -193,17 +194,25 @@ pub(super) async fn plan_erasure(
     reach: Reach,
 ) -> Result<Erasure, ClientError> {
     let order = order_of(query)?;
-    let mut named = BTreeSet::new();
-    let mut matches = Places::new();
+    let matches = find_all_to_erase(client, query).await?;
+    if matches.is_empty() {
+        paths::check_path(client, query).await?;
+    }
+    plan_erasure_of(client, &matches, &order, reach).await
+}
+
+/// See `AsyncClient::find_all_to_erase`.
+pub(super) async fn find_all_to_erase(client: &mut AsyncClient, query: &Query) -> Result<Vec<FoundImage>, ClientError> {
+    let mut matches = Vec::new();
     let mut rest = Some(query.clone());
     while let Some(query) = rest {
-        let page = find_to_erase(client, &query).await?;
+        let mut page = find_to_erase(client, &query).await?;
         rest = query.after(&page);
-        named.extend(page.images.iter().map(|image| image.original_record));
-        matches.extend(places_of(&page.images));
-        check_count(named.len())?;
+        page.images.iter_mut().for_each(forget_description);
+        matches.append(&mut page.images);
+        check_count(matches.len())?;
     }
-    plan(client, named, matches, &order, reach).await
+    Ok(matches)
 }
 
 /// See `AsyncClient::plan_erasure_of`.
@@ -218,6 +227,7 @@ pub(super) async fn plan_erasure_of(
 
 /// See `AsyncClient::find_to_erase`.
 pub(super) async fn find_to_erase(client: &mut AsyncClient, query: &Query) -> Result<Findings, ClientError> {
+    paths::check_erasable(client, query).await?;
     let mut page = find_unerased(client, query).await?;
     if !query.name.is_empty()
         && let Some(grant) = own_grant(client).await?.filter(|grant| !grant.may_receive(&query.name))
@@ -247,13 +257,6 @@ pub(super) async fn count_other_spelling(client: &mut AsyncClient, query: &Query
 
 fn is_exact(image: &FoundImage, query: &Query) -> bool {
     !query.details.has_booleans() || image.description.details().has_exact_labels_of(&query.details)
-}
-
-async fn find_unerased(client: &mut AsyncClient, query: &Query) -> Result<Findings, ClientError> {
-    let has_states = query.name.is_empty() && query.fates != 0;
-    let mut page = if has_states { client.find_in_all(query).await? } else { client.find(query).await? };
-    page.images.retain(|image| !image.is_erased);
-    Ok(page)
 }
 
 /// See `AsyncClient::continue_erasure`.

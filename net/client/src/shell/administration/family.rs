@@ -23,13 +23,21 @@ pub(super) async fn find_in_all(client: &mut AsyncClient, query: &Query) -> Resu
     let grant = own_grant(client).await?;
     let mut asked = query.clone();
     asked.fates = 0;
-    let mut page = client.find(&asked).await?;
+    let mut page = client.find_page(&asked).await?;
     page.images.retain_mut(|image| {
         image
             .receivers
             .retain(|at| has_it(at, grant.as_ref()) && (query.fates == 0 || query.fates & at.fate.bit() != 0));
         !image.receivers.is_empty() && !image.is_erased
     });
+    Ok(page)
+}
+
+/// One answer without erased images. It also finds an original that only its copies keep.
+pub(super) async fn find_unerased(client: &mut AsyncClient, query: &Query) -> Result<Findings, ClientError> {
+    let has_states = query.name.is_empty() && query.fates != 0;
+    let mut page = if has_states { find_in_all(client, query).await? } else { client.find_page(query).await? };
+    page.images.retain(|image| !image.is_erased);
     Ok(page)
 }
 

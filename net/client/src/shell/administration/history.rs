@@ -16,8 +16,8 @@ use crate::error::ClientError;
 use crate::request::{Answer, Question};
 use crate::shell::administration::client::{AsyncClient, Client, unmatched};
 use crate::shell::administration::erasure::{self, Erasure, Reach};
-use crate::shell::administration::family;
 use crate::shell::administration::reading::Pieces;
+use crate::shell::administration::{family, paths};
 
 #[blocking(Client)]
 impl AsyncClient {
@@ -64,8 +64,21 @@ impl AsyncClient {
         self.change_history(HistoryChange::of_cluster(HistoryAction::RetainByDefault { for_ms })).await.map(drop)
     }
 
-    /// The next images that fit. `Query::after` goes on from there, also after an empty answer.
+    /// The next images that fit. `Query::after` goes on from there, also after an empty answer. The first call
+    /// fails as `check_path` does.
     pub async fn find(&mut self, query: &Query) -> Result<Findings, ClientError> {
+        let page = self.find_page(query).await?;
+        paths::check_answer(self, query, &page).await?;
+        Ok(page)
+    }
+
+    /// Fails, with the pattern to use, if no image has the query's path as its whole path or file name, but the search
+    /// would find some that contain it.
+    pub async fn check_path(&mut self, query: &Query) -> Result<(), ClientError> {
+        paths::check_path(self, query).await
+    }
+
+    pub(super) async fn find_page(&mut self, query: &Query) -> Result<Findings, ClientError> {
         let Answer::Findings(findings) = self.ask("searching", Question::Query(Box::new(query.clone()))).await? else {
             unmatched()
         };
@@ -159,7 +172,9 @@ impl AsyncClient {
     /// As `find` with `Query::everywhere`, but only in the inboxes that the key may read. `Query::fates` counts here.
     /// Each image lists just the inboxes in which it fits. The places of erased images are left out.
     pub async fn find_in_all(&mut self, query: &Query) -> Result<Findings, ClientError> {
-        family::find_in_all(self, query).await
+        let page = family::find_in_all(self, query).await?;
+        paths::check_answer(self, query, &page).await?;
+        Ok(page)
     }
 
     /// The originals of these images, and all that was made of those: forwards, results and outputs, through any number
@@ -202,9 +217,15 @@ impl AsyncClient {
         erasure::plan_erasure_of(self, images, order, reach).await
     }
 
-    /// One answer of the search that `plan_erasure` makes. It also finds an original that only its copies keep.
+    /// One answer of the search that `plan_erasure` makes. It also finds an original that only its copies keep. If
+    /// the whole search finds nothing, call `check_path`.
     pub async fn find_to_erase(&mut self, query: &Query) -> Result<Findings, ClientError> {
         erasure::find_to_erase(self, query).await
+    }
+
+    /// The images of all those answers, without their descriptions.
+    pub async fn find_all_to_erase(&mut self, query: &Query) -> Result<Vec<FoundImage>, ClientError> {
+        erasure::find_all_to_erase(self, query).await
     }
 
     /// How many images a search finds that an erasure leaves, since they have `True` for `true` or `False` for `false`,

@@ -7,6 +7,7 @@
 //! | `pools`, `postponing` | an inbox's rules, a pool's single images and workers, and limits that begin later |
 //! | `history`, `replay`, `replay_plan`, `reading` | finding, erasing and sending again; the audit trail; timelines; reading an image that stays |
 //! | `family`, `erasure`, `erasure_steps` | all that was made of an image; erasing many images |
+//! | `paths` | refuses a search whose path may mean other images than its author does |
 //! | `keys`, `links`, `routes` | keys, other clusters, and routes |
 //! | `one_node`, `enabling` | questions to one certain node; the version that is enabled |
 //! | `taking_back` | gives one core the bytes of images that the cluster misses |
@@ -21,6 +22,7 @@ pub(crate) mod history;
 pub(crate) mod keys;
 pub mod links;
 pub(crate) mod one_node;
+mod paths;
 pub(crate) mod pools;
 pub(crate) mod postponing;
 pub mod probe;

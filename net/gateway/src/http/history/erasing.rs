@@ -112,6 +112,9 @@ async fn erase_all(
     query.before = extent.before.map(LogIndex);
     let reach = if extent.derived { Reach::Derived } else { Reach::Copies };
     let mut page = first_matches(&mut client, query.clone()).await?;
+    if extent.past == 0 && page.images.is_empty() {
+        client.check_path(&query).await?;
+    }
     let before = query.before.get_or_insert(LogIndex(page.applied.0 + 1)).0;
     if let Some(expected) = extent.at_most {
         let all = all_matches(&mut client, &query, page.clone()).await?;

@@ -38,7 +38,8 @@ pub struct Selection {
     /// Only images that this sender sent first, whether or not they were forwarded since, and their results.
     #[param(nullable = false)]
     origin: Option<String>,
-    /// A part of the path or name, in upper or lower case. With `*`, a pattern for the whole path or name.
+    /// The whole path or file name, in upper or lower case; `*` stands for any text. A text that is only a part of some
+    /// paths is refused, with the pattern to use.
     #[param(nullable = false)]
     path: Option<String>,
     /// A content type without its parameters, in upper or lower case. `*` stands for any text, as in `image/*`.

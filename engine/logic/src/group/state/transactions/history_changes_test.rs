@@ -513,6 +513,23 @@ fn searches_find_what_a_plain_filter_finds_although_the_clock_jumps() {
 }
 
 #[test]
+fn path_without_a_star_is_a_part_only_until_whole_paths_are_enabled() {
+    let mut site = Site::new();
+    site.session("cam");
+    (0..200).for_each(|_| site.step(1));
+    let count = |site: &Site, path: &str| {
+        let mut query = Query::everywhere();
+        query.path = path.to_owned();
+        site.find(query).len()
+    };
+    let all = count(&site, "day/*");
+    assert!(all > 0);
+    assert_eq!(count(&site, "day/"), all);
+    site.apply(RecordBody::Enable { version: Version::WHOLE_PATHS, is_new: false });
+    assert_eq!(["day/", "png", "day/*", "*png"].map(|path| count(&site, path)), [0, 0, all, all]);
+}
+
+#[test]
 fn bytes_are_stored_exactly_while_an_inbox_has_them() {
     for seed in 0..20 {
         let mut site = Site::new();

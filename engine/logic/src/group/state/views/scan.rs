@@ -13,6 +13,7 @@ use proto::ids::{InboxId, InboxSeq, LogIndex};
 use proto::limits::WAITING_PAGE;
 use proto::routes::has_type;
 use proto::spelling::{composed, fits_path, folded};
+use proto::versions::Version;
 
 use super::fates::{fate_at, first_sender, found_image, is_hidden};
 use super::missed::is_missed;
@@ -205,7 +206,7 @@ impl Scan {
             && (query.content_type.is_empty() || has_type(&query.content_type, packed.content_type()))
             && query.details.origin().is_none_or(is_from)
             && seconds(query.modified_since_ms, query.modified_until_ms).is_none_or(was_modified)
-            && (query.path.is_empty() || self.has_path(packed.shown()))
+            && (query.path.is_empty() || self.has_path(state.enabled(), packed.shown()))
     }
 
     /// True unless the query asks for that.
@@ -215,7 +216,7 @@ impl Scan {
         })
     }
 
-    fn has_path(&self, path: &str) -> bool {
+    fn has_path(&self, enabled: Version, path: &str) -> bool {
         let wanted = self.query.path.as_str();
         if self.query.is_exact {
             return composed(path)
@@ -223,7 +224,12 @@ impl Scan {
                 .is_some_and(|folders| folders.is_empty() || folders.ends_with('/'));
         }
         let path = folded(path);
-        if wanted.contains('*') { fits_path(wanted, &path) } else { path.contains(wanted) }
+        // Until then other nodes match a part, and a search may continue at any of them.
+        if enabled >= Version::WHOLE_PATHS || wanted.contains('*') {
+            fits_path(wanted, &path)
+        } else {
+            path.contains(wanted)
+        }
     }
 }
 
