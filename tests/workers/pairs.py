@@ -250,7 +250,8 @@ def sealed_images_are_dropped_erased_and_routed_without_their_details(stage):
     until("the drop", lambda: [image["place"] for image in cluster.images(stage.pool)] == [2, 3])
     cluster.run("replay", stage.pool, "--to", vault)
     refused(cluster, 15, "sealed", "erase", files[2].name, "--yes")
-    cluster.run("erase", stage.pool, "2", "--yes")
+    refused(cluster, 3, "still wait", "erase", stage.pool, "2", "--yes")
+    cluster.run("erase", cluster.images(stage.pool)[0]["id"], "--yes")
     equal(len(waiting(cluster, vault)), 1)
 
     # Rules see the inherited labels only if the worker reveals them.

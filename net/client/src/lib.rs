@@ -91,6 +91,7 @@ pub use shell::administration::erasure::{Erasure, Reach, order_of};
 pub use shell::administration::history::inbox_address_id;
 pub use shell::administration::keys::{KnownKey, SignInKey};
 pub use shell::administration::one_node::{NodeReport, count_refusals, give_up_unreadable, report_of, timelines_of};
+pub use shell::administration::overturned::Overturned;
 pub use shell::administration::postponing::{LimitsPreview, PostponedLimits};
 pub use shell::administration::replay::{Forward, Replay};
 pub use shell::administration::taking_back::TakingBack;

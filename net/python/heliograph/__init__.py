@@ -389,8 +389,8 @@ class Heliograph:
     ) -> Erasure:
         """Erases the images that match the filter, with all that share their bytes, for good. After a failure, repeat the call.
 
-        `receiver` limits the search to one inbox; what it finds still leaves all. `derived` also erases results and outputs, through
-        any number of pools. `dry_run` only counts. A key that is no administrator's erases only in its own inboxes.
+        `receiver` limits the search to one inbox; an image that still waits in another is refused. `derived` also erases results and
+        outputs, through any number of pools. `dry_run` only counts. A key that is no administrator's erases only in its own inboxes.
         Copies in archives stay: `helio erase --archive` erases those.
         If more images than `at_most` would go, none does. Give it in programs: a filter that is `None` does not apply.
         """

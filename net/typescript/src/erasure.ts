@@ -8,7 +8,7 @@ import { isPlain, labelQuery } from "./labels.js";
 const MS_MIN = 1e11;
 
 export interface Erasing extends Filter {
-  /** Search only this inbox. What is found still leaves all. */
+  /** Search only this inbox. What is found leaves the history of all, but is refused if it still waits in another. */
   receiver?: string;
   /** Also erase results and outputs, through any number of pools. */
   derived?: boolean;
@@ -37,7 +37,7 @@ export interface Erasure {
   pictures: number;
   /** The ids of their results and outputs that stay. */
   remaining: string[];
-  /** A dry run does not find these. */
+  /** A dry run has instead those that wait in another inbox than `receiver`, for which the erasure would be refused. */
   kept: KeptPlace[];
   /** Receivers in other clusters to which some were sent. What has crossed stays there. */
   linked: string[];
@@ -48,10 +48,12 @@ export interface Erasure {
   isDone: boolean;
   /** Once it is done, if any: the images that stay since they have `True` for `true`, or the like. */
   otherSpelling?: number;
+  /** If any, the pictures that stay since a later stage contradicts a label of the filter: the ids of those stages. */
+  overturned?: string[];
 }
 
 /** One answer of the gateway. */
-interface Step extends Pick<Erasure, "remaining" | "kept" | "linked" | "sealed"> {
+interface Step extends Pick<Erasure, "remaining" | "kept" | "linked" | "sealed" | "overturned"> {
   everywhere: boolean;
   images: string[];
   next_past: number | null;
@@ -99,6 +101,7 @@ class Tally {
   readonly #remaining = new Set<string>();
   readonly #kept = new Map<string, KeptPlace>();
   readonly #linked = new Set<string>();
+  readonly #overturned = new Set<string>();
   readonly #sealed: string[] = [];
 
   add(step: Step): Erasure {
@@ -110,6 +113,7 @@ class Tally {
     for (const image of step.remaining) if (!this.#erased.has(image)) this.#remaining.add(image);
     for (const at of step.kept) this.#kept.set(`${at.name}/${at.place}`, at);
     for (const name of step.linked) this.#linked.add(name);
+    for (const image of step.overturned ?? []) this.#overturned.add(image);
     this.#sealed.push(...step.sealed);
     return {
       pictures: this.#erased.size,
@@ -120,6 +124,7 @@ class Tally {
       isEverywhere: step.everywhere,
       isDone: step.next_past === null,
       ...(step.other_spelling ? { otherSpelling: step.other_spelling } : {}),
+      ...(this.#overturned.size > 0 ? { overturned: [...this.#overturned] } : {}),
     };
   }
 }

@@ -100,7 +100,7 @@ fn erasure_in_a_versioned_bucket_only_hides_and_fails_each_time() {
 }
 
 #[test]
-fn later_verdict_is_warned_of_at_every_entrance() {
+fn picture_with_a_later_verdict_stays_at_every_entrance() {
     let site = Site::new(Kind::Any);
     site.ok(r#"helio register detect review --pool; send 'good cracked dented' --to detect,records
         helio work detect --pass-on --result-to review,records -- sed 's/dented/verdict=fail/;t;s/.*/verdict=pass/'
@@ -112,11 +112,16 @@ fn later_verdict_is_warned_of_at_every_entrance() {
         site.says(&format!("{erase} --dry-run"), 0, &format!("cracked: image {stage} has verdict=fail"));
         let expected = json!([{ "image": stage, "path": "cracked", "label": "verdict=fail" }]);
         assert_eq!(site.json(&format!("{erase} --dry-run"))[0]["overturned"], expected, "{reach}");
-        let question = "including 1 picture whose later stage contradicts the filter? [y/N]";
+        let question = "Keeping 1 picture whose later stage contradicts the filter";
         site.says(&format!("echo n | script -qec \"{erase}\" /dev/null"), 3, question);
         assert!(!site.ok(&format!("{erase} --path good --dry-run")).contains("later stage"), "{reach}");
     }
     site.verify(9);
+    site.ok("helio erase --everywhere --label verdict=pass --yes");
+    assert_eq!(site.finds("records"), "cracked cracked cracked");
+    let report = site.json("helio erase --everywhere --archive $A --label verdict=pass --yes").remove(0);
+    assert_eq!((&report["archives"][0]["images"], &report["archives"][0]["arrived"]), (&json!(6), &json!(0)));
+    assert_eq!([site.finds("records"), site.finds("--archive $A")], ["cracked cracked cracked"; 2]);
 }
 
 #[test]

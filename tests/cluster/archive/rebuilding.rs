@@ -59,7 +59,7 @@ fn erasure_warns_of_relatives_that_a_salvage_has_separated_and_everywhere_leaves
         for name in acme other; do send $name --to records,gallery,detect --label customer=$name; done
         helio work detect --result-to crops -- sed s/^/crop/; helio definitions export --out definitions.toml");
     let erase = "helio erase --label customer=acme --derived --yes";
-    assert!(!site.ok(&format!("{erase} gallery --dry-run")).contains("separated"));
+    assert!(!site.ok(&format!("{erase} --everywhere --dry-run")).contains("separated"));
     site.restart_after("cp -a $D old");
     site.ok("archive");
     site.restart_after("rm -r $D");

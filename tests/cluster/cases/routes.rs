@@ -272,7 +272,7 @@ fn truth_values_match_in_both_spellings_but_are_erased_apart() {
     site.helio("send b.png --to line --label defect=true").ok();
     assert_eq!(site.finds("review --label defect=true"), ["a.jpg", "b.png"]);
     site.helio("replay review --to gallery").ok();
-    site.hears("erase review --label defect=True --dry-run", "1 image with the other spelling");
+    site.hears("erase --everywhere --label defect=True --dry-run", "1 image with the other spelling");
     let erased = site.json("erase --everywhere --label defect=true --yes");
     assert_eq!((&erased["images"], &erased["other_spelling"]), (&json!(1), &json!(1)));
     assert_eq!(site.finds("review --label defect=true"), ["a.jpg"]);

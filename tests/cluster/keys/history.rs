@@ -104,17 +104,20 @@ fn interrupted_erasure(ground: &Ground) -> Result<(), Problem> {
     ground.run("admin", "register team-detect team-crops --pool --retain-for 1d")?;
     ground.run("admin", "register team-originals team-results others")?;
     ground.run("admin", "send c --to team-results")?;
-    ground.run("admin", "send a b --to team-detect,team-originals --label customer=acme")?;
+    ground.run("admin", "send a b --from camera --to team-detect,team-originals --label customer=acme")?;
     ground.run("admin", "work team-detect --result-to team-crops,team-results,others -- echo crop")?;
     ground.run("admin", "work team-crops --result-to team-results -- echo size")?;
+    ensure_refused(ground.run("team", "erase team-detect --label customer=acme --yes"), "wait in 'team-originals'")?;
+    let erase = "erase --everywhere --sender camera --state received --derived --yes";
     // Results wait behind `c`. As long as they stay, no repetition succeeds.
     for _ in 0..2 {
-        ensure_refused(ground.run("team", "erase team-detect --label customer=acme --derived --yes"), "find it again")?;
+        ensure_refused(ground.run("team", erase), "find it again")?;
     }
     ground.run("team", "drop team-results 1 --yes")?;
     let mut client = Client::new(ground.options(&ground.file("team.pem"))).map_err(problem("client"))?;
-    let mut query = Query::of("team-detect");
-    query.details = query.details.with_label("customer", "acme").map_err(problem("label"))?;
+    let mut query = Query::everywhere();
+    query.sender = "camera".to_owned();
+    query.fates = client::Fate::Received.bit();
     for _ in 0..10 {
         let mut erasure = client.plan_erasure(&query, Reach::Derived).map_err(problem("plan"))?;
         client.continue_erasure(&mut erasure).map_err(problem("erase"))?;
@@ -133,7 +136,7 @@ fn erasure_beside_a_worker(ground: &Ground) -> Result<(), Problem> {
     let mut erasure = client.plan_erasure(&query, Reach::Derived).map_err(problem("plan"))?;
     ground.run("admin", "work team-detect --result-to team-crops -- echo crop")?;
     client.continue_erasure(&mut erasure).map_err(problem("erase"))?;
-    ground.run("team", "erase team-detect --label customer=globex --derived --yes")?;
+    ground.run("team", "erase --everywhere --label customer=globex --state received --derived --yes")?;
     let left = client.find_in_all(&Query::everywhere()).map_err(problem("find"))?.images;
     ensure(left.is_empty(), || format!("the erasure has left {left:?}"))
 }

@@ -35,7 +35,7 @@ class Erasure:
     pictures: int = 0
     #: The ids of their results and outputs that stay.
     remaining: tuple[str, ...] = ()
-    #: A dry run does not find these.
+    #: A dry run has instead those that wait in another inbox than `receiver`, for which the erasure would be refused.
     kept: tuple[KeptPlace, ...] = ()
     #: Receivers in other clusters to which some were sent. What has crossed stays there.
     linked: tuple[str, ...] = ()
@@ -46,6 +46,8 @@ class Erasure:
     is_done: bool = False
     #: Once it is done: the images that stay since they have `True` for `true` or `False` for `false`, or the reverse.
     other_spelling: int = 0
+    #: The pictures that stay since a later stage has another value for a label of the filter: the ids of those stages.
+    overturned: tuple[str, ...] = ()
 
 
 class Eraser:
@@ -99,6 +101,7 @@ class Eraser:
             is_everywhere=answer["everywhere"],
             is_done=answer["next_past"] is None,
             other_spelling=answer.get("other_spelling", 0),
+            overturned=tuple(dict.fromkeys([*self.progress.overturned, *answer.get("overturned", ())])),
         )
 
 

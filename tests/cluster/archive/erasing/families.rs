@@ -128,9 +128,21 @@ impl Plant {
         let (rows, live) = present();
         let reach = if is_everywhere { "--everywhere" } else { "--archive-only" };
         let derived = if takes_results { "--derived" } else { "" };
-        let reports = self.site.json(&format!("helio erase {reach} --archive $A --label step={label} {derived} --yes"));
-        let ids = ["results", "suspected"].map(|list| reports[0]["archives"][0][list].as_array().unwrap().clone());
-        let is_named = |at: &usize| ids.concat().contains(&self.expected[at].object.image().to_string().into());
+        let erase = |filter: &str| {
+            self.site.json(&format!("helio erase {reach} --archive $A {filter} {derived} --yes")).remove(0)
+        };
+        let mut reports = vec![erase(&format!("--label step={label}"))];
+        // A later stage has another step, so such a picture goes only by its id.
+        if !reports[0]["overturned"].as_array().unwrap().is_empty() {
+            for at in rows.union(&live).filter(|at| self.story.image(**at).label == label) {
+                let name = self.expected[at].object;
+                let second = name.accepted_s();
+                reports.push(erase(&format!("--image {} --since {second} --until {}", name.image(), second + 1)));
+            }
+        }
+        let lists = reports.iter().flat_map(|report| ["results", "suspected"].map(|list| &report["archives"][0][list]));
+        let ids = Vec::from_iter(lists.flat_map(|list| list.as_array().unwrap().clone()));
+        let is_named = |at: &usize| ids.contains(&self.expected[at].object.image().to_string().into());
         let (rows_left, live_left) = present();
         let erased = &(&rows - &rows_left) | &(&live - &live_left);
         assert!(erased.is_disjoint(&(&rows_left | &live_left)), "one side has kept some of {erased:?}");

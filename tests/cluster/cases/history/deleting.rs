@@ -90,7 +90,8 @@ fn erasing_by_filter_names_crops_or_takes_them_and_the_trail_has_the_order() {
     user.hears("where pool 1", &[&format!("result {crop}")]);
     user.helio("erase --everywhere --yes").fails(2, "needs a filter");
     user.helio("erase --everywhere --label customer=acme").fails(3, "nothing was erased");
-    let plan = user.json("erase pool --label customer=acme --dry-run");
+    user.helio("erase pool --label customer=acme --dry-run").fails(3, "still wait in 'gallery'");
+    let plan = user.json("erase gallery --label customer=acme --dry-run");
     assert_eq!((&plan["images"], plan["results"].as_array().unwrap().len()), (&json!(2), 2));
     assert_eq!(user.column("find --everywhere --label customer=acme", "receiver"), "pool gallery pool gallery");
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use archive::{Archive, Damage, Error, Family, Intent, ObjectName, Reached, Row};
-use client::Query;
+use client::{FoundImage, Overturned, Query};
 use proto::checksum::crc64;
 use terminal::exit::{Cause, Failure};
 use terminal::moment::now_ms;
@@ -12,7 +12,6 @@ use terminal::table::counted;
 
 use super::cluster::InCluster;
 use super::counterparts;
-use super::overturned::Overturned;
 use super::report::ArchiveReport;
 use super::request::Request;
 use crate::access::archives;
@@ -39,18 +38,10 @@ pub fn with_archives(
     let mut opened = opened.collect::<Result<Vec<_>, _>>()?;
     let mut names = BTreeSet::new();
     opened.retain(|archive| names.insert(archive.name().to_owned()));
-    // Images move from the cluster to an archive, so in this order no image passes between the searches.
-    let mut cluster =
-        request.everywhere.then(|| InCluster::search_beside_archives(request, query.clone())).transpose()?;
-    if cluster.is_none() {
+    if !request.everywhere {
         filters::echo_times("archive", &query);
     }
-    let mut family = Family::new(&opened, request.derived).with_labels(&query.details);
-    let (mut plans, known) = plan(request, &query, &opened, &mut family, cluster.as_mut())?;
-    let stages = family.overturned().into_iter();
-    let overturned =
-        Vec::from_iter(stages.map(|it| Overturned { image: it.image.to_string(), path: it.path, label: it.label }));
-    drop(family); // It is large.
+    let Selection { mut cluster, mut plans, known, overturned, spared } = select(request, &query, &opened)?;
     let all = BTreeSet::from_iter(plans.iter().flat_map(|plan| plan.rounds.iter().flatten()));
     if !request.all {
         check_id(&all, &query)?;
@@ -60,7 +51,10 @@ pub fn with_archives(
     ask(images, &overturned)?;
     if !request.dry_run {
         carry_out(request, &query, &mut plans, cluster.as_mut())?;
-        plans.iter_mut().try_for_each(|plan| plan.count_arrivals(query.clone(), began_ms)).map_err(unfinished)?;
+        plans
+            .iter_mut()
+            .try_for_each(|plan| plan.count_arrivals(query.clone(), began_ms, &spared))
+            .map_err(unfinished)?;
     }
     // Only now, so that the repetition of an erasure that has no rows left still finishes it.
     if images == 0 {
@@ -72,16 +66,62 @@ pub fn with_archives(
     Ok(Erased { cluster, reports, overturned, damage })
 }
 
+/// What an erasure takes, and which pictures it keeps.
+struct Selection<'a> {
+    cluster: Option<InCluster>,
+    plans: Vec<Plan<'a>>,
+    /// How many images the cluster erases.
+    known: usize,
+    overturned: Vec<Overturned>,
+    /// All stages of the pictures that only cluster and archives together, or an archive, show to be overturned.
+    spared: BTreeSet<ObjectName>,
+}
+
+/// Only a complete family shows which pictures are overturned. If there are some, it is made again without them.
+fn select<'a>(request: &Request<'_>, query: &Query, archives: &'a [Archive]) -> Result<Selection<'a>, Failure> {
+    let mut overturned = Vec::new();
+    let mut spared = BTreeSet::<ObjectName>::new();
+    loop {
+        let ids = BTreeSet::from_iter(spared.iter().map(|name| (name.image(), name.checksum())));
+        let may_go = |image: &FoundImage| !ids.contains(&(image.image, image.fingerprint.checksum));
+        // Images move from the cluster to an archive, so in this order no image passes between the searches.
+        let cluster = request.everywhere.then(|| InCluster::search_among(request, query.clone(), may_go));
+        let mut cluster = cluster.transpose()?;
+        let mut family = Family::new(archives, request.derived).with_labels(&query.details);
+        let (plans, known) = plan(request, query, archives, &spared, &mut family, cluster.as_mut())?;
+        let contradictions = family.overturned();
+        if contradictions.is_empty() {
+            overturned.extend(cluster.iter().flat_map(|cluster| cluster.overturned.clone()));
+            return Ok(Selection { cluster, plans, known, overturned, spared });
+        }
+        let is_repeated = !spared.is_empty();
+        for contradiction in contradictions {
+            let stage = Overturned::new(contradiction.image, contradiction.path, contradiction.label);
+            if !is_repeated {
+                spared.extend(contradiction.stages);
+                overturned.push(stage);
+            } else if request.derived && contradiction.stages.iter().any(|name| spared.contains(name)) {
+                return Err(stage.refusal().into());
+            } else {
+                let text = "nothing was erased, since labels were corrected during the search: run it again";
+                return Err(Failure::new(Cause::Refused, text));
+            }
+        }
+        note!("Searching again, without the pictures whose later stage contradicts the filter.");
+    }
+}
+
 /// Also returns how many images the cluster erases.
 fn plan<'a>(
     request: &Request<'_>,
     query: &Query,
     archives: &'a [Archive],
+    spared: &BTreeSet<ObjectName>,
     family: &mut Family<'_>,
     mut cluster: Option<&mut InCluster>,
 ) -> Result<(Vec<Plan<'a>>, usize), Failure> {
     let mut known = cluster.as_mut().map_or(Ok(BTreeSet::new()), |it| counterparts::take_planned(it, family))?;
-    let plans = archives.iter().enumerate().map(|(at, archive)| Plan::search(archive, at, query, family));
+    let plans = archives.iter().enumerate().map(|(at, archive)| Plan::search(archive, at, query, spared, family));
     let mut plans = plans.collect::<Result<Vec<_>, _>>()?;
     family.complete()?;
     // Either side can lead to more relatives on the other.
@@ -172,10 +212,19 @@ struct Plan<'a> {
 
 impl<'a> Plan<'a> {
     /// Adds the rows that fit to the family, in which the archive has this position.
-    fn search(archive: &'a Archive, at: usize, query: &Query, family: &mut Family<'_>) -> Result<Plan<'a>, Error> {
+    fn search(
+        archive: &'a Archive,
+        at: usize,
+        query: &Query,
+        spared: &BTreeSet<ObjectName>,
+        family: &mut Family<'_>,
+    ) -> Result<Plan<'a>, Error> {
         let mut report = ArchiveReport { name: archive.name().to_owned(), ..ArchiveReport::default() };
         let mut search = archive.search(query)?.with_erased();
         while let Some(row) = search.next_row()? {
+            if spared.contains(&row.object) {
+                continue;
+            }
             if is_exact(&row, query) {
                 family.take(&row, Some(at))?;
                 report.images += 1;
@@ -231,11 +280,12 @@ impl<'a> Plan<'a> {
     }
 
     /// Cameras and workers went on after the search. Nobody has agreed to erase what they added.
-    fn count_arrivals(&mut self, mut query: Query, began_ms: u64) -> Result<(), Error> {
+    fn count_arrivals(&mut self, mut query: Query, began_ms: u64, spared: &BTreeSet<ObjectName>) -> Result<(), Error> {
         query.since_ms = query.since_ms.max(Some(began_ms.saturating_sub(CLOCK_SLACK_MS) as i64));
         let mut search = self.archive.search(&query)?.with_erased();
         while let Some(row) = search.next_row()? {
-            self.report.arrived += u64::from(is_exact(&row, &query) && !self.takes(&row.object));
+            let is_known = self.takes(&row.object) || spared.contains(&row.object);
+            self.report.arrived += u64::from(is_exact(&row, &query) && !is_known);
         }
         Ok(())
     }

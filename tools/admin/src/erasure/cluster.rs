@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Client, Erasure, Query};
+use client::{Client, Erasure, FoundImage, Overturned, Query};
 use proto::ids::ImageId;
 use terminal::exit::Failure;
 use terminal::steps::Steps;
 use terminal::table::counted;
 
-use super::overturned::{Finder, Overturned};
 use super::request::Request;
 use crate::access::connect::{self, Watch};
 use crate::inboxes::filters;
@@ -47,36 +46,41 @@ pub struct Outcome {
 impl InCluster {
     /// The caller asks for consent.
     pub fn search(request: &Request<'_>, query: Query) -> Result<InCluster, Failure> {
-        let mut cluster = InCluster::search_beside_archives(request, query.clone())?;
+        let mut cluster = InCluster::search_among(request, query.clone(), |_| true)?;
         if cluster.erasure.left() == 0 {
             cluster.client.check_path(&query)?;
         }
         Ok(cluster)
     }
 
-    /// Accepts a path that matches nothing here, since an archive may have it.
-    pub(super) fn search_beside_archives(request: &Request<'_>, mut query: Query) -> Result<InCluster, Failure> {
+    /// Takes only the matches that `may_go`. It accepts a path that matches nothing here, since an archive may have it.
+    pub(super) fn search_among(
+        request: &Request<'_>,
+        mut query: Query,
+        may_go: impl Fn(&FoundImage) -> bool,
+    ) -> Result<InCluster, Failure> {
         let (watch, mut client) = connect::watched(request.nodes)?;
         if !request.everywhere {
             query.inbox = client.inbox(&query.name)?.inbox;
         }
         client::order_of(&query)?; // Refuses an empty filter before the search.
         let sealed = filters::explain(&mut client, &query)?;
-        let matches = client.find_all_to_erase(&query)?;
-        let erasure = client.plan_erasure_of(&matches, &client::order_of(&query)?, request.reach())?;
+        let mut matches = client.find_all_to_erase(&query)?;
+        matches.retain(may_go);
+        let erasure = client.plan_erasure_among(&query, &matches, request.reach())?;
+        erasure.check_inbox()?;
         for (name, places) in places_by_inbox(&erasure) {
             note!("{name}: {}", counted(places, "image"));
         }
-        let mut finder = Finder::new(&query.details);
-        let traits = Traits::of(&mut client, &erasure, |image| finder.add(image))?;
-        let overturned = finder.finish();
+        let traits = Traits::of(&mut client, &erasure)?;
+        let overturned = erasure.overturned().to_vec();
         let orphans = Orphans::default();
         Ok(InCluster { client, erasure, overturned, orphans, watch, query: Some(query), sealed, traits })
     }
 
     /// For an erasure that the caller has planned.
     pub fn of(watch: Watch, mut client: Client, erasure: Erasure) -> Result<InCluster, Failure> {
-        let traits = Traits::of(&mut client, &erasure, |_| ())?;
+        let traits = Traits::of(&mut client, &erasure)?;
         Ok(InCluster {
             client,
             erasure,
@@ -93,13 +97,18 @@ impl InCluster {
     #[cfg(feature = "engine")]
     pub(super) fn add(
         &mut self,
-        mut images: Vec<client::FoundImage>,
+        mut images: Vec<FoundImage>,
         request: &Request<'_>,
         order: &str,
     ) -> Result<(), Failure> {
         images.extend(self.erasure.images().cloned());
         self.erasure = self.client.plan_erasure_of(&images, order, request.reach())?;
-        self.traits = Traits::of(&mut self.client, &self.erasure, |_| ())?;
+        if !self.overturned.is_empty() {
+            // An archive has a later stage that fits again.
+            let taken = BTreeSet::from_iter(self.erasure.images().map(|image| image.image));
+            self.overturned.retain(|stage| !taken.contains(&stage.image));
+        }
+        self.traits = Traits::of(&mut self.client, &self.erasure)?;
         Ok(())
     }
 

@@ -5,13 +5,11 @@ mod archived;
 mod cluster;
 #[cfg(feature = "engine")]
 mod counterparts;
-mod overturned;
 mod report;
 mod request;
 
 #[cfg(feature = "engine")]
 pub use self::archived::{Erased, with_archives};
 pub use self::cluster::{InCluster, Outcome};
-pub use self::overturned::Overturned;
 pub use self::report::ArchiveReport;
 pub use self::request::Request;

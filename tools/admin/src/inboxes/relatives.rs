@@ -44,17 +44,10 @@ pub struct Traits {
 }
 
 impl Traits {
-    /// Before the erasure begins, since that removes the descriptions. `also` sees each, as with `describe`.
-    pub fn of(
-        client: &mut Client,
-        erasure: &Erasure,
-        mut also: impl FnMut(&FoundImage),
-    ) -> Result<Traits, ClientError> {
+    /// Before the erasure begins, since that removes the descriptions.
+    pub fn of(client: &mut Client, erasure: &Erasure) -> Result<Traits, ClientError> {
         let mut traits = Traits::default();
-        describe(client, erasure, |image| {
-            traits.add(image);
-            also(image);
-        })?;
+        describe(client, erasure, |image| traits.add(image))?;
         traits.known.extend(erasure.remaining().map(|image| image.original_record));
         Ok(traits)
     }

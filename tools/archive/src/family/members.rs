@@ -35,6 +35,8 @@ pub struct Contradiction {
     pub path: String,
     /// `KEY=VALUE`, as it has it.
     pub label: String,
+    /// All stages of its picture.
+    pub stages: Vec<ObjectName>,
 }
 
 /// Whether a row was made of the image that its label `input` names.
@@ -52,6 +54,7 @@ impl Member {
             image: row.object.image(),
             path: row.description.shown().to_owned(),
             label: format!("{key}={value}"),
+            stages: Vec::new(),
         });
         Member {
             object: row.object,
@@ -163,7 +166,8 @@ impl<'a> Pictures<'a> {
         self.members.iter().map(is_result).collect()
     }
 
-    /// For each taken picture, its newest stage that contradicts the labels which an earlier one has.
+    /// For each taken picture, its newest stage that contradicts the labels which an earlier one has. A match after
+    /// that counts only if it was made of it: any other may have inherited its labels from before.
     pub fn overturned(&self) -> Vec<Contradiction> {
         let mut first_matches: HashMap<usize, &Member> = HashMap::new();
         let mut last_others: HashMap<usize, &Member> = HashMap::new();
@@ -177,9 +181,21 @@ impl<'a> Pictures<'a> {
             }
         }
         last_others.retain(|leader, last| first_matches.get(leader).is_some_and(|first| !last.is_before(first)));
-        let mut overturned = Vec::from_iter(last_others.into_values());
-        overturned.sort_unstable_by_key(|member| member.object);
-        overturned.into_iter().filter_map(|member| member.contradiction.as_deref().cloned()).collect()
+        let mut stages: HashMap<usize, Vec<ObjectName>> = HashMap::new();
+        for (member, leader) in self.members.iter().zip(&self.leaders) {
+            let Some(last) = last_others.get(leader) else { continue };
+            if member.has_labels && member.stage.input == last.stage.id && last.is_before(member) {
+                last_others.remove(leader);
+            } else {
+                stages.entry(*leader).or_default().push(member.object);
+            }
+        }
+        let mut overturned = Vec::from_iter(last_others);
+        overturned.sort_unstable_by_key(|(_, member)| member.object);
+        let with_stages = |(leader, member): (usize, &Member)| {
+            Some(Contradiction { stages: stages.remove(&leader)?, ..*member.contradiction.clone()? })
+        };
+        overturned.into_iter().filter_map(with_stages).collect()
     }
 
     /// Its label names a taken picture, something confirms that, and it can mean no other picture.

@@ -170,6 +170,7 @@ fn only_a_later_stage_with_another_value_overturns_a_match() {
         ),
         ("in one second, against places", "1 2 a 1 1; 1 1 a 1 -", "fail pass", Some("s1.2 verdict=fail")),
         ("the reverse", "1 2 a 1 1; 1 1 a 1 -", "pass fail", None),
+        ("a correction of the correction", "1 1 a 1 -; 2 2 a 1 1; 3 3 a 1 2", "pass fail pass", None),
         ("a crop", "1 1 a 1 -; 2 2 b 2 1", "pass fail", None),
     ] {
         let mut images = with_file_times(parse(rows), |_| 1);

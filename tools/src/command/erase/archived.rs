@@ -1,7 +1,8 @@
 //! `helio erase --archive`.
 
 use admin::access::archives;
-use admin::erasure::{self, Erased, Overturned};
+use admin::erasure::{self, Erased};
+use client::Overturned;
 use terminal::consent::need_consent;
 use terminal::exit::{Cause, Failure};
 
@@ -26,7 +27,7 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
 }
 
 fn ask(arguments: &EraseArguments, images: u64, overturned: &[Overturned]) -> Result<(), Failure> {
-    question::warn(overturned);
+    question::tell_kept(overturned);
     if let Some(expected) = arguments.at_most
         && images > expected
     {
@@ -36,6 +37,6 @@ fn ask(arguments: &EraseArguments, images: u64, overturned: &[Overturned]) -> Re
         );
         return Err(Failure::new(Cause::Refused, text));
     }
-    let question = question::text(images, overturned);
+    let question = question::text(images);
     need_consent(arguments.yes || arguments.dry_run || images == 0, &question, "nothing was erased")
 }

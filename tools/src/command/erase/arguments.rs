@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use admin::access::connect::Nodes;
-use admin::erasure::{Overturned, Request};
+use admin::erasure::Request;
 use admin::inboxes::filters::Filters;
 use clap::Args;
-use client::{Erasure, Query};
+use client::{Erasure, Overturned, Query};
 use terminal::consent::need_consent;
 use terminal::exit::{Cause, Failure};
 
@@ -23,16 +23,16 @@ Name one image, or take the filters of `helio find` with a receiver or --everywh
 asks; a script needs --yes. It cannot be undone. If it is killed, run it again.
 
 With an administrator's key, or in a cluster without keys, an image leaves every inbox in which it waits or is retained, and \
-so do its original and all copies replayed from an inbox. Any other key erases them only in the inboxes that it may manage.
+so do its original and all copies replayed from an inbox. Any other key erases them only in the inboxes that it may manage. If you name an inbox, and an image still waits in another, nothing is erased.
 
 Results and outputs of an image are named, and go only with --derived. What receivers and linked clusters have got stays, and so \
-does an archive that --archive does not name. All stages of a picture go together, even if a later one has changed \
-the label that you ask for; the command warns of those first. What may be a copy or result without proof is named, and stays. \
+does an archive that --archive does not name. All stages of a picture go together. A picture stays if a later stage has \
+another value for a label that you ask for. What may be a copy or result without proof is named, and stays. \
 Freed disk blocks are not overwritten at once.
 
 Examples:
   helio erase s109.1
-  helio erase gallery 17 --derived --yes
+  helio erase gallery 17 --yes
   helio erase DCIM/100/cat.png --all --yes
   helio erase --everywhere --label customer=acme --derived --dry-run
   helio erase --everywhere --archive s3://plant/images --label customer=acme
@@ -112,9 +112,9 @@ impl EraseArguments {
     }
 
     pub(super) fn need_consent(&self, erasure: &Erasure, overturned: &[Overturned]) -> Result<(), Failure> {
-        question::warn(overturned);
+        question::tell_kept(overturned);
         self.check_count(erasure)?;
-        let question = question::text(erasure.pictures(), overturned);
+        let question = question::text(erasure.pictures());
         need_consent(self.yes || self.dry_run || erasure.left() == 0, &question, "nothing was erased")
     }
 }

@@ -30,7 +30,11 @@ pub fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Era
     // The trail keeps the order, so that has no path.
     let order = Vec::from_iter(named.iter().take(3).map(|image| image.image.to_string())).join(" ");
     let order = if named.len() > 3 { format!("{order} and more") } else { order };
-    let erasure = client.plan_erasure_of(&named, &order, arguments.request().reach())?;
+    let plan = |client: &mut Client| {
+        let erasure = client.plan_erasure_of(&named, &order, arguments.request().reach());
+        erasure.map(|erasure| if let Reference::Place(name, _) = reference { erasure.within(name) } else { erasure })
+    };
+    let erasure = plan(client)?;
     if let Some(at) = erasure.kept().next().filter(|_| matches!(reference, Reference::Place(..))) {
         return Err(Failure::new(
             Cause::Refused,
@@ -40,6 +44,7 @@ pub fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Era
     if erasure.left() == 0 && !erasure.is_everywhere() && !named.iter().all(|image| image.is_erased) {
         return Err(Failure::new(Cause::Refused, "the image is in no inbox of your key: ask an administrator"));
     }
+    erasure.check_inbox()?;
     let family = client.family_of(&named)?;
     for (image, at) in erasure.places() {
         let known = family.binary_search_by_key(&image.record, |member| member.record).map(|found| &family[found]);
@@ -56,7 +61,8 @@ pub fn plan_image(client: &mut Client, arguments: &EraseArguments) -> Result<Era
     }
     arguments.need_consent(&erasure, &[])?;
     // Workers and replays went on while the user was thinking.
-    let erasure = client.plan_erasure_of(&named, &order, arguments.request().reach())?;
+    let erasure = plan(client)?;
+    erasure.check_inbox()?;
     arguments.check_count(&erasure)?;
     Ok(erasure)
 }

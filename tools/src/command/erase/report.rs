@@ -1,10 +1,10 @@
 //! What an erasure has removed, or would remove, and what remains.
 
-use admin::erasure::{ArchiveReport, Outcome, Overturned};
+use admin::erasure::{ArchiveReport, Outcome};
 use admin::inboxes::history;
 use admin::inboxes::relatives::Separated;
-use client::Whereabouts;
-use serde_json::json;
+use client::{Overturned, Whereabouts};
+use serde_json::{Value, json};
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
@@ -60,7 +60,7 @@ impl Report<'_> {
                 "other_spelling": self.cluster.other_spelling,
                 "separated": Vec::from_iter(self.cluster.separated.images.iter().map(ToString::to_string)),
                 "separated_incomplete": self.cluster.separated.is_incomplete,
-                "overturned": self.overturned,
+                "overturned": json_of_overturned(self.overturned),
                 "archives": self.archives,
             });
             return say!("{line}");
@@ -161,7 +161,10 @@ fn print_remains_of(report: &ArchiveReport) {
 
 pub fn print_without_cluster(archives: &[ArchiveReport], overturned: &[Overturned], is_dry: bool, is_json: bool) {
     if is_json {
-        return say!("{}", json!({ "dry_run": is_dry, "overturned": overturned, "archives": archives }));
+        return say!(
+            "{}",
+            json!({ "dry_run": is_dry, "overturned": json_of_overturned(overturned), "archives": archives })
+        );
     }
     archives.iter().for_each(|archive| say!("{}", headline(archive, is_dry)));
     say!("{}", if is_dry { "What would remain:" } else { "What remains:" });
@@ -177,6 +180,13 @@ fn print_remains_in(archives: &[ArchiveReport]) {
     say!("  archived results whose input is not archived, unless they fit the filters or the cluster knows them");
     say!("  objects whose index file was deleted, if any: `helio archive --verify` names them");
     say!("  every copy in other archives, replicas and backups");
+}
+
+fn json_of_overturned(stages: &[Overturned]) -> Value {
+    stages
+        .iter()
+        .map(|stage| json!({ "image": stage.image.to_string(), "path": stage.path, "label": stage.label }))
+        .collect()
 }
 
 fn first_of(ids: &[impl ToString]) -> String {

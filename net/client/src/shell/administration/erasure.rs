@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::audit::DETAIL_BYTES_MAX;
-use proto::description::Description;
+use proto::description::{Description, Details};
 use proto::error::Refusal;
 use proto::finding::{Fate, Findings, FoundImage, Query, Whereabouts};
 use proto::grants::Grant;
@@ -18,6 +18,7 @@ use crate::error::ClientError;
 use crate::shell::administration::client::AsyncClient;
 use crate::shell::administration::erasure_steps::{self, Places, Step, parents};
 use crate::shell::administration::family::{Members, check_count, find_unerased, gather, has_it, own_grant};
+use crate::shell::administration::overturned::{Overturned, Stages};
 use crate::shell::administration::paths;
 use crate::utc;
 
@@ -38,6 +39,9 @@ pub struct Erasure {
     order: String,
     reach: Reach,
     grant: Option<Grant>,
+    inbox: String, // the one that was named, if any
+    elsewhere: Vec<Whereabouts>,
+    overturned: Vec<Overturned>,
     named: BTreeSet<LogIndex>, // originals
     members: Members,
     matches: Places,
@@ -99,6 +103,39 @@ impl Erasure {
     /// Whether a place of `kept` stays because the key may only read its inbox.
     pub fn is_read_only(&self, at: &Whereabouts) -> bool {
         self.grant.as_ref().is_some_and(|grant| has_it(at, Some(grant)) && !grant.may_receive(&at.name))
+    }
+
+    /// The pictures that fit the filter and stay, since a later stage has another value for one of its labels.
+    pub fn overturned(&self) -> &[Overturned] {
+        &self.overturned
+    }
+
+    /// Names the inbox in which its images were found. A plan for a search of one inbox has that already.
+    #[must_use]
+    pub fn within(self, inbox: &str) -> Erasure {
+        let others = self.places().map(|(_, at)| at).filter(|at| at.name != inbox && at.fate != Fate::Received);
+        let elsewhere = others.cloned().collect();
+        Erasure { inbox: inbox.to_owned(), elsewhere, ..self }
+    }
+
+    /// If it names an inbox: the places in other inboxes whose images it would take before they are received.
+    pub fn waiting_elsewhere(&self) -> &[Whereabouts] {
+        &self.elsewhere
+    }
+
+    /// Refuses a plan with places in `waiting_elsewhere`, as each step does.
+    pub fn check_inbox(&self) -> Result<(), ClientError> {
+        let Some(first) = self.elsewhere.first() else { return Ok(()) };
+        let names = BTreeSet::from_iter(self.elsewhere.iter().map(|at| &at.name));
+        let more = if names.len() > 1 { " and other inboxes" } else { "" };
+        let inbox = &self.inbox;
+        let text = format!(
+            "this erasure names '{inbox}', but would also take images that still wait in '{}'{more}. To erase them \
+             there too, name no inbox: use --everywhere, or an image's id. To delete them only in '{inbox}', use \
+             `helio drop`",
+            first.name
+        );
+        Err(ClientError::Refused { refusal: Refusal::BadRequest, text })
     }
 
     /// Refuses a plan with more `pictures` than the caller expects. Call it before the first step.
@@ -193,12 +230,12 @@ pub(super) async fn plan_erasure(
     query: &Query,
     reach: Reach,
 ) -> Result<Erasure, ClientError> {
-    let order = order_of(query)?;
+    order_of(query)?; // Refuses an empty filter before the search.
     let matches = find_all_to_erase(client, query).await?;
     if matches.is_empty() {
         paths::check_path(client, query).await?;
     }
-    plan_erasure_of(client, &matches, &order, reach).await
+    plan_erasure_among(client, query, &matches, reach).await
 }
 
 /// See `AsyncClient::find_all_to_erase`.
@@ -222,7 +259,17 @@ pub(super) async fn plan_erasure_of(
     order: &str,
     reach: Reach,
 ) -> Result<Erasure, ClientError> {
-    plan(client, images.iter().map(|image| image.original_record).collect(), places_of(images), order, reach).await
+    plan(client, &Query::everywhere(), images, order, reach).await
+}
+
+/// See `AsyncClient::plan_erasure_among`.
+pub(super) async fn plan_erasure_among(
+    client: &mut AsyncClient,
+    query: &Query,
+    matches: &[FoundImage],
+    reach: Reach,
+) -> Result<Erasure, ClientError> {
+    plan(client, query, matches, &order_of(query)?, reach).await
 }
 
 /// See `AsyncClient::find_to_erase`.
@@ -261,6 +308,7 @@ fn is_exact(image: &FoundImage, query: &Query) -> bool {
 
 /// See `AsyncClient::continue_erasure`.
 pub(super) async fn continue_erasure(client: &mut AsyncClient, erasure: &mut Erasure) -> Result<(), ClientError> {
+    erasure.check_inbox()?;
     if erasure.is_everywhere() { erase_originals(client, erasure).await } else { erase_place(client, erasure).await }
 }
 
@@ -365,10 +413,40 @@ fn places_of(images: &[FoundImage]) -> Places {
     images.iter().flat_map(|image| &image.receivers).map(|at| (at.inbox, at.place)).collect()
 }
 
+/// Returns the families of the `named` originals. Those pictures leave `named` whose later stage contradicts the labels.
+async fn gather_unless_overturned(
+    client: &mut AsyncClient,
+    named: &mut BTreeSet<LogIndex>,
+    labels: &Details,
+    reach: Reach,
+) -> Result<(Members, Vec<Overturned>), ClientError> {
+    let mut members = Members::new();
+    let mut stages = Stages::new(labels);
+    let trim = |image: &mut FoundImage| {
+        stages.add(image);
+        forget_description(image);
+    };
+    gather(client, named.clone(), &mut members, trim).await?;
+    let overturned = stages.overturned(&members);
+    let kept = overturned.iter().filter(|(picture, _)| named.remove(picture));
+    let kept = Vec::from_iter(kept.map(|(_, stage)| stage.clone()));
+    if !kept.is_empty() {
+        members.clear();
+        gather(client, named.clone(), &mut members, forget_description).await?;
+    }
+    if reach == Reach::Derived
+        && let Some(result) = members.values().find_map(|image| overturned.get(&image.original_record))
+    {
+        return Err(result.refusal());
+    }
+    Ok((members, kept))
+}
+
+/// Of `query`, only the inbox and the labels count.
 async fn plan(
     client: &mut AsyncClient,
-    named: BTreeSet<LogIndex>,
-    matches: Places,
+    query: &Query,
+    matches: &[FoundImage],
     order: &str,
     reach: Reach,
 ) -> Result<Erasure, ClientError> {
@@ -380,17 +458,20 @@ async fn plan(
         let text = format!("the key {:?} may only read: ask an administrator to erase", grant.name);
         return Err(ClientError::Refused { refusal: Refusal::NotPermitted, text });
     }
-    let mut members = Members::new();
-    gather(client, named.clone(), &mut members, forget_description).await?;
+    let mut named = matches.iter().map(|image| image.original_record).collect();
+    let (members, overturned) = gather_unless_overturned(client, &mut named, &query.details, reach).await?;
     let mut order = if reach == Reach::Derived { format!("--derived {order}") } else { order.to_owned() };
     order.truncate(order.floor_char_boundary(DETAIL_BYTES_MAX));
     let mut erasure = Erasure {
         order,
         reach,
         grant,
+        inbox: String::new(),
+        elsewhere: Vec::new(),
+        overturned,
         named,
         members,
-        matches,
+        matches: places_of(matches),
         originals: Vec::new(),
         steps: Vec::new(),
         previous: None,
@@ -415,7 +496,7 @@ async fn plan(
             check_right(client, &step.at).await?;
         }
     }
-    Ok(erasure)
+    Ok(if query.name.is_empty() { erasure } else { erasure.within(&query.name) })
 }
 
 fn forget_description(image: &mut FoundImage) {

@@ -75,7 +75,7 @@ pub(super) async fn gather(
     client: &mut AsyncClient,
     mut records: BTreeSet<LogIndex>,
     members: &mut Members,
-    trim: fn(&mut FoundImage),
+    mut trim: impl FnMut(&mut FoundImage),
 ) -> Result<(), ClientError> {
     let mut unasked = Vec::from_iter(records.iter().copied());
     let mut seen = LogIndex(0);

@@ -190,7 +190,7 @@ impl AsyncClient {
     }
 
     /// Finds what erasing the images of this search would remove. It changes nothing: see `continue_erasure`. A
-    /// key that may not erase them is refused.
+    /// key that may not erase them is refused. For what it spares, see `Erasure::overturned` and `Erasure::check_inbox`.
     ///
     /// ```no_run
     /// # fn erase(client: &mut client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -207,7 +207,18 @@ impl AsyncClient {
         erasure::plan_erasure(self, query, reach).await
     }
 
-    /// The same for images that were found. The audit trail keeps `order`, so it should not name the pictures.
+    /// The same for some of the images that `find_to_erase` has found with this query.
+    pub async fn plan_erasure_among(
+        &mut self,
+        query: &Query,
+        matches: &[FoundImage],
+        reach: Reach,
+    ) -> Result<Erasure, ClientError> {
+        erasure::plan_erasure_among(self, query, matches, reach).await
+    }
+
+    /// The same for these very images, whatever their labels and inboxes. The audit trail keeps `order`, so it
+    /// should not name the pictures.
     pub async fn plan_erasure_of(
         &mut self,
         images: &[FoundImage],

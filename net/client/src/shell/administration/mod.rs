@@ -6,7 +6,7 @@
 //! | `choice` | which cluster a new client takes, if its addresses lead to several |
 //! | `pools`, `postponing` | an inbox's rules, a pool's single images and workers, and limits that begin later |
 //! | `history`, `replay`, `replay_plan`, `reading` | finding, erasing and sending again; the audit trail; timelines; reading an image that stays |
-//! | `family`, `erasure`, `erasure_steps` | all that was made of an image; erasing many images |
+//! | `family`, `erasure`, `erasure_steps`, `overturned` | all that was made of an image; erasing many images, and which stay |
 //! | `paths` | refuses a search whose path may mean other images than its author does |
 //! | `keys`, `links`, `routes` | keys, other clusters, and routes |
 //! | `one_node`, `enabling` | questions to one certain node; the version that is enabled |
@@ -22,6 +22,7 @@ pub(crate) mod history;
 pub(crate) mod keys;
 pub mod links;
 pub(crate) mod one_node;
+pub(crate) mod overturned;
 mod paths;
 pub(crate) mod pools;
 pub(crate) mod postponing;

@@ -33,7 +33,8 @@ pub fn routes() -> OpenApiRouter<Arc<Door>> {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct Extent {
-    /// Search only this inbox. The images that are found still leave every inbox.
+    /// Search only this inbox. The images also leave the history of others, but one that still waits in another is
+    /// refused.
     #[param(nullable = false, value_type = Option<Name>)]
     name: Option<String>,
     /// Also erase their results and outputs, through any number of pools.
@@ -63,8 +64,11 @@ struct ErasureStep {
     /// The ids of their results and outputs that stay, unless a later step takes them.
     remaining: BTreeSet<String>,
     /// The places that only an administrator can erase, since other images wait before them, and those of the
-    /// images that they were made of. A dry run has none.
+    /// images that they were made of. A dry run has instead those that wait in another inbox than `name`, for which
+    /// the erasure would be refused.
     kept: Vec<KeptPlace>,
+    /// The pictures that stay since a later stage has another value for a label of the filter: the ids of those stages.
+    overturned: BTreeSet<String>,
     /// The receivers in other clusters to which some were sent. What has crossed stays there.
     linked: Vec<String>,
     /// In the first answer: the inboxes whose images the filter cannot see, since they are sealed.
@@ -105,7 +109,7 @@ async fn erase_all(
         return Err(Problem::bad(format!("{} is not the name of an inbox", quoted(name))));
     }
     let mut query = selection.into_query(extent.name.as_deref().unwrap_or_default(), &uri)?;
-    let order = client::order_of(&query)?;
+    client::order_of(&query)?; // Refuses an empty filter before the search.
     let is_blind = extent.past == 0 && query.needs_details();
     let sealed = if is_blind { client.sealed_inboxes(&query.name).await? } else { Vec::new() };
     query.first = extent.past.saturating_add(1);
@@ -124,20 +128,21 @@ async fn erase_all(
             );
             return Err(Problem::new(StatusCode::CONFLICT, text));
         }
-        let plan = client.plan_erasure_of(&all.images, &order, reach).await?;
+        let plan = client.plan_erasure_among(&query, &all.images, reach).await?;
         plan.check_at_most(expected).map_err(|error| Problem::new(StatusCode::CONFLICT, error))?;
         if query.fates != 0 {
             page = all; // By a later step, other images may have these states.
         }
     }
-    let plan = client.plan_erasure_of(&page.images, &order, reach).await?;
+    let plan = client.plan_erasure_among(&query, &page.images, reach).await?;
     let mut step = if extent.dry_run { ErasureStep::of(&plan) } else { carry_out(&mut client, plan).await? };
     if extent.derived && !step.kept.is_empty() && page.next.is_some() {
         // What waits before the kept results may belong to later matches.
         page = all_matches(&mut client, &query, page).await?;
-        let plan = client.plan_erasure_of(&page.images, &order, reach).await?;
+        let plan = client.plan_erasure_among(&query, &page.images, reach).await?;
         let mut whole = carry_out(&mut client, plan).await?;
         whole.images.append(&mut step.images);
+        whole.overturned.append(&mut step.overturned);
         whole.linked.append(&mut step.linked);
         whole.linked.sort();
         whole.linked.dedup();
@@ -185,11 +190,13 @@ async fn carry_out(client: &mut AsyncClient, mut erasure: Erasure) -> Result<Era
 
 impl ErasureStep {
     fn of(erasure: &Erasure) -> ErasureStep {
+        let kept = erasure.kept().chain(erasure.waiting_elsewhere());
         ErasureStep {
             everywhere: erasure.is_everywhere(),
             images: erasure.images().map(|image| image.original.to_string()).collect(),
             remaining: erasure.remaining().map(|image| image.original.to_string()).collect(),
-            kept: erasure.kept().map(|at| KeptPlace { name: at.name.clone(), place: at.place.0 }).collect(),
+            kept: kept.map(|at| KeptPlace { name: at.name.clone(), place: at.place.0 }).collect(),
+            overturned: erasure.overturned().iter().map(|stage| stage.image.to_string()).collect(),
             linked: erasure.linked().into_iter().map(str::to_owned).collect(),
             sealed: Vec::new(),
             other_spelling: 0,
