@@ -36,8 +36,9 @@ fn review_outlasts_a_new_model() {
     assert_eq!(sorted(&site, FAILED), "c");
     assert_eq!(sorted(&site, "--archive $A --latest=review,verdict --label review=pass"), "a b");
     assert_eq!(sorted(&site, "--archive $A --latest --label verdict=pass"), "a b c");
-    site.says("helio find --archive $A --latest --label review=fail", 0, "warning: --latest leaves out 1 picture");
-    assert!(!site.ok("helio find --archive $A --latest --label verdict=fail").contains("warning"));
+    assert_eq!(sorted(&site, "--archive $A --latest --label review=fail"), "c");
+    assert_eq!(sorted(&site, "--archive $A --latest --label review=pass --label verdict=pass"), "a");
+    assert_eq!(sorted(&site, "--archive $A --latest --label verdict=fail"), "");
 
     site.says("helio find --archive $A --latest=reveiw,verdict", 0, "has the label reveiw");
     assert!(!site.ok(&format!("helio find {FAILED}")).contains("spelling"));

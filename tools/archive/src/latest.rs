@@ -12,7 +12,7 @@ use std::io;
 use proto::finding::Query;
 
 use self::parts::{PARTS, Parts};
-use self::rule::{Candidate, Rule};
+use self::rule::Rule;
 use crate::archive::Archive;
 use crate::error::{Damage, Error};
 use crate::index::{KEYS_MAX, Key};
@@ -22,24 +22,28 @@ use crate::stages::Stage;
 
 /// See the top of this file. It takes eight bytes for each row that it has found.
 pub struct Latest {
-    labels: Vec<String>,
     checksums: Option<HashSet<u64>>, // of all that were found, if they are few
     parts: Vec<Box<[u64]>>,          // of `Stage::name`, ascending
-    hidden: u64,
     unseen: Vec<String>,
     damage: Damage,
 }
 
 impl Latest {
-    /// Without `labels`, the last stage counts; `rule.rs` says which counts with them. Stages that were accepted at
+    /// `rule.rs` says which stage counts, with and without `labels`. Stages that were accepted at
     /// `until_ms` or later do not.
     pub fn find(archive: &Archive, query: &Query, labels: &[String], until_ms: Option<i64>) -> Result<Latest, Error> {
         let rule = Rule::new(query, labels);
-        let checksums = few_checksums(archive, &rule.queries())?;
+        let mut checksums = None;
+        for queries in rule.prefilters() {
+            checksums = few_checksums(archive, &queries)?;
+            if checksums.is_some() {
+                break;
+            }
+        }
         let mut parts = Parts::new();
         let mut damage = Damage::new();
         // Yesterday's review outranks today's verdict.
-        let mut needs_earlier = !labels.is_empty();
+        let mut needs_earlier = rule.needs_earlier();
         let mut unseen = None;
         let mut times = Query::everywhere();
         times.since_ms = query.since_ms;
@@ -48,12 +52,11 @@ impl Latest {
             let mut search = near(archive.search(&times)?, checksums.as_ref());
             while let Some(row) = search.next_row()? {
                 if checksums.as_ref().is_none_or(|few| few.contains(&row.object.checksum())) {
-                    let candidate = rule.candidate(&row);
                     // Only an earlier row can prove that two such rows are one picture.
-                    needs_earlier |= candidate.stage.original == 0 && candidate.stage.input != 0;
+                    needs_earlier |= row.original.is_none() && row.input().is_some();
                     let unseen: &mut Vec<_> = unseen.get_or_insert_with(|| labels.to_vec());
                     unseen.retain(|key| row.description.details().label(key).is_none());
-                    parts.add(candidate).map_err(no_room)?;
+                    rule.candidates(&row).try_for_each(|candidate| parts.add(candidate)).map_err(no_room)?;
                 }
             }
             damage.extend(search.damage().clone());
@@ -61,35 +64,24 @@ impl Latest {
             times.until_ms = Some(since_ms - since_ms.rem_euclid(1000));
         }
         let unseen = unseen.unwrap_or_default();
-        let mut latest = Latest { labels: labels.to_vec(), checksums, parts: Vec::new(), hidden: 0, unseen, damage };
+        let mut latest = Latest { checksums, parts: Vec::new(), unseen, damage };
         for part in 0..PARTS {
-            latest.add_part(parts.take(part).map_err(no_room)?);
+            let mut names = rule.choose(parts.take(part).map_err(no_room)?);
+            names.sort_unstable();
+            latest.parts.push(names.into());
         }
         Ok(latest)
     }
 
     /// Gives these rows. `query` is the one that found them, perhaps with a shorter time.
     pub fn search<'a>(&'a self, archive: &'a Archive, query: &Query) -> Result<Search<'a>, Error> {
-        let search = near(archive.search(query)?.without_labels(&self.labels), self.checksums.as_ref());
+        let search = near(archive.search(query)?.without_labels(), self.checksums.as_ref());
         Ok(search.only(|row| self.contains(row), self.damage.clone()))
-    }
-
-    /// How many pictures are left out although one of their stages fits, while the stage that counts does not have a
-    /// label of the filter at all.
-    pub fn hidden(&self) -> u64 {
-        self.hidden
     }
 
     /// The listed labels that no stage of the pictures in question has, if there are such pictures.
     pub fn unseen(&self) -> &[String] {
         &self.unseen
-    }
-
-    fn add_part(&mut self, candidates: Vec<Candidate>) {
-        let mut choice = rule::choose(candidates);
-        choice.names.sort_unstable();
-        self.parts.push(choice.names.into());
-        self.hidden += choice.hidden;
     }
 
     fn contains(&self, row: &Row) -> bool {
@@ -120,6 +112,6 @@ fn near<'a>(search: Search<'a>, checksums: Option<&HashSet<u64>>) -> Search<'a> 
 fn no_room(error: io::Error) -> Error {
     let bytes = parts::CANDIDATE_BYTES;
     Error::Folder(format!(
-        "--latest needs a temporary file of {bytes} bytes for each row: {error}; set TMPDIR to a folder"
+        "--latest needs a temporary file of {bytes} bytes for each row and label: {error}; set TMPDIR to a folder"
     ))
 }

@@ -68,9 +68,10 @@ impl<'a> Search<'a> {
         Search { keys, ..self }
     }
 
-    /// Leaves the query's filters on these labels to the caller.
-    pub(crate) fn without_labels(mut self, keys: &[String]) -> Search<'a> {
-        self.query.details = keys.iter().fold(self.query.details, |details, key| details.without_label(key));
+    /// Leaves the query's filters on labels to the caller.
+    pub(crate) fn without_labels(mut self) -> Search<'a> {
+        let wanted = &self.query.details;
+        self.query.details = wanted.labels().fold(wanted.clone(), |details, (key, _)| details.without_label(key));
         Search { cursor: Cursor::new(self.store, self.query.clone()), ..self }
     }
 

@@ -25,7 +25,7 @@ pub fn search<'a>(archive: &'a Archive, query: &Query, latest: Option<&'a Latest
     }
 }
 
-/// Carries out `--latest`, if it is given; see `Latest::find`. Warns of matches that the user may not mean to hide.
+/// Carries out `--latest`, if it is given; see `Latest::find`. Names listed labels that may be typos.
 pub fn latest(
     archive: &Archive,
     query: &Query,
@@ -36,17 +36,6 @@ pub fn latest(
     let latest = Latest::find(archive, query, labels, until_ms)?;
     for key in latest.unseen() {
         note!("--latest: none of these pictures has the label {key}. If some should, check its spelling.");
-    }
-    if latest.hidden() > 0 {
-        let filtered = query.details.labels().map(|(key, _)| key);
-        let keys = Vec::from_iter(filtered.filter(|key| !labels.iter().any(|label| label == key)));
-        note!(
-            "helio: warning: --latest leaves out {} with a stage that fits, since the stage that counts has no label \
-             {}. With --latest={}, the stage that set this label counts.",
-            counted(latest.hidden(), "picture"),
-            keys.join(" or "),
-            keys[0]
-        );
     }
     Ok(Some(latest))
 }

@@ -62,14 +62,21 @@ fn temporary_file() -> io::Result<File> {
 type Packed = [[u8; 8]; 10];
 
 fn pack(candidate: Candidate) -> Packed {
-    let Candidate { stage, rank, value, fits, lacks_label } = candidate;
+    let Candidate { stage, criterion, rank, value, has_value, fits_rest } = candidate;
     let Stage { content, name, id, original, input, modified, accepted_s, place } = stage;
-    let rest = u64::from(rank) << 2 | u64::from(fits) << 1 | u64::from(lacks_label);
+    let rest = u64::from(rank) << 32 | u64::from(criterion) << 16 | u64::from(has_value) << 1 | u64::from(fits_rest);
     [content, name, id, original, input, modified, accepted_s, place, value, rest].map(u64::to_ne_bytes)
 }
 
 fn unpack(packed: &Packed) -> Candidate {
     let [content, name, id, original, input, modified, accepted_s, place, value, rest] = packed.map(u64::from_ne_bytes);
     let stage = Stage { content, name, id, original, input, modified, accepted_s, place };
-    Candidate { stage, rank: (rest >> 2) as u32, value, fits: rest & 2 != 0, lacks_label: rest & 1 != 0 }
+    Candidate {
+        stage,
+        criterion: (rest >> 16) as u16,
+        rank: (rest >> 32) as u32,
+        value,
+        has_value: rest & 2 != 0,
+        fits_rest: rest & 1 != 0,
+    }
 }

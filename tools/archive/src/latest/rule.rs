@@ -1,8 +1,11 @@
 //! Which stage of a picture counts.
 //!
-//! The user lists labels, such as `review,verdict`. The first of them that any stage has is the picture's, and the
-//! newest stage that set it counts. A stage has set a label unless its input is archived with the same value. A
-//! picture without any of these labels counts by its last stage.
+//! A picture fits if it meets each *criterion*. Each label of the filter is one, and the newest stage that set that
+//! label decides it. A stage has set a label unless its input is archived with the same value.
+//!
+//! The user may list labels, such as `review,verdict`. Together they are one criterion, and the first of them that any
+//! stage has is the picture's. The stage that decides it stands for the picture; if none has such a label, the last one
+//! does. Without a list, the newest stage stands for it that has the most labels of the filter.
 
 use proto::finding::Query;
 use proto::spelling::is_equivalent;
@@ -10,93 +13,135 @@ use proto::spelling::is_equivalent;
 use crate::row::Row;
 use crate::stages::{Stage, digest, inputs, newest, pictures};
 
-/// The rank of a stage without any of the listed labels.
+/// The rank of a stage without any label of a criterion.
 const UNLISTED: u32 = u32::MAX;
 
 /// A query, and the labels that choose a stage.
 pub struct Rule<'a> {
-    labels: &'a [String],
-    values: Vec<&'a str>, // what the query asks of these labels
-    rest: Query,          // all else that it asks
+    criteria: Vec<Criterion<'a>>, // at least one
+    has_list: bool,               // the first criterion is the user's list, or has no labels
+    rest: Query,                  // all else that the query asks
 }
 
-/// What is kept of a row.
+struct Criterion<'a> {
+    keys: Vec<&'a str>,
+    values: Vec<&'a str>, // what the query asks of these labels
+}
+
+/// What is kept of a row, for one criterion.
 #[derive(Clone, Copy)]
 pub struct Candidate {
     pub stage: Stage,
-    /// The position of the first listed label that it has. Later ones cannot be its picture's.
+    /// The position of the criterion.
+    pub criterion: u16,
+    /// The position of the first of its labels that the row has. Later ones cannot be its picture's.
     pub rank: u32,
     /// A digest of that label's value.
     pub value: u64,
-    pub fits: bool,
-    /// It does not have one of the other labels of the query, with any value.
-    pub lacks_label: bool,
-}
-
-/// What `choose` finds.
-pub struct Choice {
-    /// The `Stage::name` of each stage that counts and fits.
-    pub names: Vec<u64>,
-    /// See `Latest::hidden`.
-    pub hidden: u64,
+    /// The query asks for that value, or for none.
+    pub has_value: bool,
+    /// It fits the query, apart from the labels.
+    pub fits_rest: bool,
 }
 
 impl<'a> Rule<'a> {
     pub fn new(query: &'a Query, labels: &'a [String]) -> Rule<'a> {
+        let listed = Vec::from_iter(labels.iter().map(String::as_str));
+        let others = query.details.labels().filter(|(key, _)| !listed.contains(key));
+        let mut criteria =
+            Vec::from_iter(others.map(|(key, value)| Criterion { keys: vec![key], values: vec![value] }));
+        let has_list = !listed.is_empty() || criteria.is_empty();
+        if has_list {
+            let values = listed.iter().filter_map(|key| query.details.label(key)).collect();
+            criteria.insert(0, Criterion { keys: listed, values });
+        }
         let mut rest = query.clone();
-        rest.details = labels.iter().fold(rest.details, |details, key| details.without_label(key));
-        Rule { labels, values: labels.iter().filter_map(|key| query.details.label(key)).collect(), rest }
+        rest.details = query.details.labels().fold(rest.details, |details, (key, _)| details.without_label(key));
+        Rule { criteria, has_list, rest }
     }
 
-    /// Each row that fits is found by one of these. They name labels, so that the index can skip most rows.
-    pub fn queries(&self) -> Vec<Query> {
-        let Some(value) = self.values.first() else { return vec![self.rest.clone()] };
-        let with_label = |key: &String| {
-            let mut query = self.rest.clone();
+    /// Whether a stage from before the time of the query may decide.
+    pub fn needs_earlier(&self) -> bool {
+        !self.criteria[0].keys.is_empty()
+    }
+
+    /// Lists of queries. In each list, one query finds a stage of each picture that fits. They name labels, so that the
+    /// index can skip most rows.
+    pub fn prefilters(&self) -> Vec<Vec<Query>> {
+        let chosen_by = if self.has_list { &self.criteria[..1] } else { &self.criteria };
+        let mut lists = vec![Vec::from_iter(chosen_by.iter().flat_map(|criterion| criterion.queries(&self.rest)))];
+        if self.criteria.len() > 1 {
+            // A serial number is rare, but the stage that stands for the picture need not have it.
+            let selective = self.criteria.iter().filter(|criterion| !criterion.values.is_empty());
+            lists.extend(selective.map(|criterion| criterion.queries(&Query::everywhere())));
+        }
+        lists
+    }
+
+    /// One for each criterion.
+    pub fn candidates(&self, row: &Row) -> impl Iterator<Item = Candidate> {
+        let details = row.description.details();
+        let stage = Stage::of(row);
+        let fits_rest = row.fits(&self.rest);
+        self.criteria.iter().zip(0..).map(move |(Criterion { keys, values }, criterion)| {
+            let first = keys.iter().zip(0..).find_map(|(key, rank)| Some((rank, details.label(key)?)));
+            let has_value = values.iter().all(|wanted| first.is_some_and(|(_, value)| is_equivalent(value, wanted)));
+            let rank = first.map_or(UNLISTED, |(rank, _)| rank);
+            Candidate { stage, criterion, rank, value: digest(first), has_value, fits_rest }
+        })
+    }
+
+    /// The `Stage::name` of each stage that stands for a picture that fits. `candidates` has all stages of its pictures.
+    pub fn choose(&self, mut candidates: Vec<Candidate>) -> Vec<u64> {
+        candidates.sort_unstable_by_key(|it| (it.criterion, it.stage.order(), it.stage.name));
+        // Each has the same stages in the same order.
+        let by_criterion = Vec::from_iter(candidates.chunk_by(|one, next| one.criterion == next.criterion));
+        let Some(&first) = by_criterion.first() else { return Vec::new() };
+        let stages = Vec::from_iter(first.iter().map(|candidate| candidate.stage));
+        let pictures = pictures(&stages);
+        let mut fits = vec![true; stages.len()];
+        for candidates in &by_criterion {
+            for at in deciding(candidates, &stages, &pictures) {
+                fits[pictures[at]] &= candidates[at].has_value;
+            }
+        }
+        let chosen = if self.has_list {
+            deciding(first, &stages, &pictures)
+        } else {
+            let values = |at: usize| by_criterion.iter().filter(|candidates| candidates[at].has_value).count();
+            let mut most = vec![0; stages.len()];
+            for (at, &picture) in pictures.iter().enumerate() {
+                most[picture] = most[picture].max(values(at));
+            }
+            newest(&stages, &pictures, |at| values(at) == most[pictures[at]])
+        };
+        chosen.into_iter().filter(|&at| fits[pictures[at]] && first[at].fits_rest).map(|at| stages[at].name).collect()
+    }
+}
+
+impl Criterion<'_> {
+    /// One of these finds each row that fits `base` and has the wanted value.
+    fn queries(&self, base: &Query) -> Vec<Query> {
+        let Some(value) = self.values.first() else { return vec![base.clone()] };
+        let with_label = |key: &&str| {
+            let mut query = base.clone();
             // If the label exceeds a limit, the wider query serves.
             query.details = query.details.clone().with_worked_label(key, value).unwrap_or(query.details);
             query
         };
-        self.labels.iter().map(with_label).collect()
-    }
-
-    pub fn candidate(&self, row: &Row) -> Candidate {
-        let details = row.description.details();
-        let first = self.labels.iter().zip(0..).find_map(|(key, rank)| Some((rank, details.label(key)?)));
-        let has_value = |wanted: &&str| first.is_some_and(|(_, value)| is_equivalent(value, wanted));
-        Candidate {
-            stage: Stage::of(row),
-            rank: first.map_or(UNLISTED, |(rank, _)| rank),
-            value: digest(first),
-            fits: row.fits(&self.rest) && self.values.iter().all(has_value),
-            lacks_label: self.rest.details.labels().any(|(key, _)| details.label(key).is_none()),
-        }
+        self.keys.iter().map(with_label).collect()
     }
 }
 
-/// `candidates` has all stages of its pictures.
-pub fn choose(mut candidates: Vec<Candidate>) -> Choice {
-    candidates.sort_unstable_by_key(|candidate| candidate.stage.order());
-    let stages = Vec::from_iter(candidates.iter().map(|candidate| candidate.stage));
-    let pictures = pictures(&stages);
+/// For each picture, the position of the stage that decides the criterion of these candidates.
+fn deciding(candidates: &[Candidate], stages: &[Stage], pictures: &[usize]) -> Vec<usize> {
     let mut ranks = vec![UNLISTED; stages.len()];
-    let mut has_match = vec![false; stages.len()];
-    for (candidate, &picture) in candidates.iter().zip(&pictures) {
+    for (candidate, &picture) in candidates.iter().zip(pictures) {
         ranks[picture] = ranks[picture].min(candidate.rank);
-        has_match[picture] |= candidate.fits;
     }
-    let may_count = |at: usize| {
+    newest(stages, pictures, |at| {
         let Candidate { rank, value, .. } = candidates[at];
-        let is_inherited = || inputs(&stages, &pictures, at).any(|input| candidates[input].value == value);
+        let is_inherited = || inputs(stages, pictures, at).any(|input| candidates[input].value == value);
         rank == ranks[pictures[at]] && (rank == UNLISTED || !is_inherited())
-    };
-    let mut choice = Choice { names: Vec::new(), hidden: 0 };
-    for at in newest(&stages, &pictures, may_count) {
-        if candidates[at].fits {
-            choice.names.push(stages[at].name);
-        } else if candidates[at].lacks_label && has_match[pictures[at]] {
-            choice.hidden += 1;
-        }
-    }
-    choice
+    })
 }

@@ -1,4 +1,4 @@
-//! Which stage counts if `--latest` names labels.
+//! Which stage counts if `--latest` or its filter names labels.
 
 use archive::{Bytes, Intent, Latest, ObjectName};
 use proto::checksum::crc64;
@@ -28,13 +28,13 @@ fn place_of(stages: &str) -> Place {
     place
 }
 
-/// The ids that it finds, and how many pictures it warns of.
-fn latest(place: &Place, labels: &str, query: &Query) -> (Vec<u64>, u64) {
+/// The ids that it finds.
+fn latest(place: &Place, labels: &str, query: &Query) -> Vec<u64> {
     let archive = place.archive();
     let labels = Vec::from_iter(labels.split_terminator(',').map(str::to_owned));
     let latest = Latest::find(&archive, query, &labels, None).unwrap();
     let rows = rows_of(latest.search(&archive, query).unwrap()).unwrap();
-    (rows.iter().map(|row| 100 - row.place).collect(), latest.hidden())
+    rows.iter().map(|row| 100 - row.place).collect()
 }
 
 #[test]
@@ -53,12 +53,12 @@ fn newest_stage_that_set_the_first_label_counts() {
         ("another spelling", "1 - verdict=x; 2 1 review=7.0", 2, "7"),
     ] {
         let place = place_of(stages);
-        assert_eq!(latest(&place, "review,verdict", &query(&[])), (vec![counts], 0), "{what}");
+        assert_eq!(latest(&place, "review,verdict", &query(&[])), [counts], "{what}");
         for key in ["review", "verdict"] {
             for wanted in ["a", "b", "c", "x", "7", "none", "pass", "fail"] {
                 let found = latest(&place, "review,verdict", &query(&[&format!("{key}={wanted}")]));
                 let expected = if wanted == value { vec![counts] } else { vec![] };
-                assert_eq!(found, (expected, 0), "{what}: {key}={wanted}");
+                assert_eq!(found, expected, "{what}: {key}={wanted}");
             }
         }
     }
@@ -67,8 +67,8 @@ fn newest_stage_that_set_the_first_label_counts() {
 #[test]
 fn picture_without_the_labels_counts_by_its_last_stage() {
     let place = place_of("1 - serial=7; 2 1 serial=7");
-    assert_eq!(latest(&place, "review,verdict", &query(&["serial=7"])), (vec![2], 0));
-    assert_eq!(latest(&place, "review,verdict", &query(&["verdict=fail"])), (vec![], 0));
+    assert_eq!(latest(&place, "review,verdict", &query(&["serial=7"])), [2]);
+    assert_eq!(latest(&place, "review,verdict", &query(&["verdict=fail"])), [0; 0]);
 }
 
 #[test]
@@ -76,19 +76,26 @@ fn review_before_the_time_of_a_search_still_counts() {
     let place = place_of("1 - review=fail; 90000 9 verdict=pass");
     let mut today = query(&["verdict=pass"]);
     today.since_ms = Some((START_MS + DAY_SECONDS * 1000) as i64);
-    assert_eq!(latest(&place, "review,verdict", &today), (vec![], 0));
-    assert_eq!(latest(&place, "verdict", &today), (vec![2], 0));
+    assert_eq!(latest(&place, "review,verdict", &today), [0; 0]);
+    assert_eq!(latest(&place, "verdict", &today), [2]);
 }
 
 #[test]
-fn match_is_reported_only_if_a_missing_label_hides_it() {
-    let parallel = place_of("1 -; 2 1 verdict=fail; 3 1 serial=7");
-    assert_eq!(latest(&parallel, "", &query(&["verdict=fail"])), (vec![], 1));
-    assert_eq!(latest(&parallel, "", &query(&["verdict=pass"])), (vec![], 0));
-    assert_eq!(latest(&parallel, "", &query(&["serial=7"])), (vec![3], 0));
-    assert_eq!(latest(&parallel, "verdict", &query(&["serial=7"])), (vec![], 1));
-    let overturned = place_of("1 - verdict=fail; 2 1 verdict=pass");
-    assert_eq!(latest(&overturned, "", &query(&["verdict=fail"])), (vec![], 0));
+fn each_label_of_the_filter_counts_by_the_newest_stage_that_set_it() {
+    for (what, stages, list, labels, found) in [
+        ("a parallel worker", "1 -; 2 1 verdict=fail; 3 1 serial=7", "", "verdict=fail", &[2][..]),
+        ("both their labels", "1 -; 2 1 verdict=fail; 3 1 serial=7", "", "verdict=fail serial=7", &[3]),
+        ("only one of them", "1 -; 2 1 verdict=fail; 3 1 serial=7", "", "verdict=pass serial=7", &[]),
+        ("beside a list", "1 -; 2 1 verdict=fail; 3 1 serial=7", "verdict", "serial=7", &[2]),
+        ("an overturned verdict", "1 - verdict=fail; 2 1 verdict=pass", "", "verdict=fail", &[]),
+        ("a later stage has it", "1 - verdict=fail; 2 1 verdict=fail serial=7", "", "verdict=fail", &[2]),
+        ("a stale copy", "1 - verdict=a; 2 1 verdict=b; 3 1 verdict=a serial=7", "", "verdict=a", &[]),
+        ("despite a stale copy", "1 - verdict=a; 2 1 verdict=b; 3 1 verdict=a serial=7", "", "verdict=b", &[2]),
+        ("two other values", "1 - verdict=a; 2 1 verdict=b; 3 1 verdict=c", "", "verdict=b", &[]),
+        ("one of two is overturned", "1 - verdict=a serial=7; 2 1 serial=8", "", "verdict=a serial=7", &[]),
+    ] {
+        assert_eq!(latest(&place_of(stages), list, &query(&Vec::from_iter(labels.split(' ')))), found, "{what}");
+    }
 }
 
 #[test]

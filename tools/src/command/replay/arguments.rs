@@ -33,9 +33,9 @@ pub struct ReplayArguments {
     /// Upload them from this archive instead: s3://BUCKET/PREFIX or a folder. Such images follow routes.
     #[arg(long, value_name = "ARCHIVE", conflicts_with_all = ["name", "before_route"])]
     pub archive: Option<PathBuf>,
-    /// Of an archived picture, only the last stage counts, and filters apply to that one. With --latest=review,verdict,
-    /// the newest stage that set `review` counts, or else the newest that set `verdict`. A filter on either label then
-    /// tests that one value.
+    /// Take each archived picture once, by its last stage. For each --label, the newest stage that set it counts. With
+    /// --latest=review,verdict, the newest stage that set `review` counts, or else the newest that set `verdict`. A filter
+    /// on either label then tests that one value.
     #[arg(long, requires = "archive", conflicts_with_all = ["name"])]
     #[arg(value_name = "LABEL,...", num_args = 0..=1, require_equals = true, value_delimiter = ',', value_parser = parse_label_key)]
     pub latest: Option<Vec<String>>,
