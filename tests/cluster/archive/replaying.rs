@@ -98,3 +98,14 @@ fn sealed_image_stays_sealed_and_is_replayed_only_with_its_key_to_a_sealed_recei
     site.ok("helio erase --everywhere --archive $A --sender camera --yes");
     site.verify(0);
 }
+
+#[test]
+fn replay_leaves_out_what_earlier_replays_have_added_to_the_archive() {
+    let site = Site::new(Kind::Folder);
+    site.ok("send 'a a b' --from camera --to records; archive; sleep 1; helio replay records --to records; archive");
+    for _ in 0..2 {
+        assert_eq!(site.json("helio replay --archive $A --to records --dry-run")[0]["images"], 3);
+        site.says("sleep 1; helio replay --archive $A --to records; archive", 0, "3 images replayed");
+    }
+    site.verify(12);
+}

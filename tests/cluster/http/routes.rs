@@ -128,3 +128,14 @@ fn each_content_type_is_found_and_is_a_replay_of_its_own() {
         site.has(&[("a", kind.as_bytes())]);
     }
 }
+
+#[test]
+fn replay_leaves_out_the_copies_that_earlier_replays_have_made() {
+    let site = Gallery::new();
+    site.ask("POST /v1/images?from=camera&to=gallery&name=a", &[], b"a");
+    for _ in 0..2 {
+        site.cluster.helio("replay gallery --to gallery").ok();
+    }
+    let planned = site.ask("POST /v1/inboxes/gallery/replay?from=a&to=gallery&dry_run=true", &[], b"").json();
+    assert_eq!((&planned["found"], site.cluster.waiting("gallery")), (&json!(1), 3));
+}

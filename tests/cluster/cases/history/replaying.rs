@@ -2,12 +2,13 @@
 
 use std::fs;
 
+use client::{Forward, Image, Query, Routing};
 use cluster::Process;
 use cluster::wait::soon;
 use serde_json::json;
 
 use super::user::User;
-use crate::setup::PATIENCE;
+use crate::setup::{PATIENCE, one_node};
 
 /// Starts a replay, and returns when it waits for its receiver.
 fn stalled(user: &User, words: &str, log: &str) -> Process {
@@ -91,5 +92,41 @@ fn keyed_replay_counts_only_what_its_receiver_has_got() {
     for time in ["7", "12M"] {
         let refused = user.helio(&format!("register pool --retain-for {time}"));
         assert!(refused.code == 2 && refused.stderr.contains("unclear"), "{refused:?}");
+    }
+}
+
+#[test]
+fn repeated_replay_into_its_own_inbox_sends_each_picture_once() {
+    let user = User::new();
+    user.helio("send a b a --from camera --to gallery; helio replay gallery --path b --to gallery --from anna").ok();
+    for _ in 0..2 {
+        assert_eq!(user.json("replay gallery --to gallery --from bea")["replayed"], 3);
+    }
+    assert_eq!(user.finds("gallery"), "a b a b a b a a b a");
+    for (filter, images) in [("--sender anna", 1), ("--sender bea", 3), ("--place 4-6", 2), ("--place 8-10", 3)] {
+        assert_eq!(user.json(&format!("replay gallery {filter} --to pool --dry-run"))["images"], images, "{filter}");
+    }
+    user.helio("inbox gallery --out got --wait 0; helio drop gallery 3 --yes; helio replay gallery --to pool").ok();
+    assert_eq!(user.finds("pool"), "b a a");
+}
+
+#[test]
+fn library_leaves_out_copies_that_lie_in_a_later_answer_of_its_search() {
+    let cluster = one_node();
+    let mut client = cluster.client();
+    client.register("gallery").unwrap();
+    let sender = cluster.camera(Routing::Any);
+    let start = |_| sender.start(Image::from_bytes(vec![7], "a").to(["gallery"])).unwrap();
+    for pending in Vec::from_iter((0..300).map(start)) {
+        pending.wait().unwrap();
+    }
+    let gallery = client.inbox("gallery").unwrap();
+    for key in ["first", "second", "third"] {
+        let forward = Forward::new(&gallery, "anna", ["gallery"], key);
+        let mut replay = client.plan_replay(forward, &Query::of("gallery")).unwrap();
+        while !replay.left().is_empty() {
+            client.continue_replay(&mut replay).unwrap();
+        }
+        assert_eq!(replay.forwarded(), 300);
     }
 }

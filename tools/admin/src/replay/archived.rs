@@ -4,6 +4,7 @@
 //! keeps that key and the times that the filters meant. Its "places" are seconds of acceptance, counted from 1. The
 //! "missing" ones have an image that was skipped. A later run returns only to those, since the cluster forgets keys.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use archive::{Archive, Intent, Row};
@@ -18,8 +19,9 @@ use terminal::steps::Steps;
 use terminal::table::counted;
 use terminal::when;
 
+use super::copies::Copies;
 use super::journal::{Journal, Plan};
-use super::repeats::Repeats;
+use super::repeats::{Repeats, tell_left_out};
 use super::replayer::random_key;
 use super::report::Report;
 use super::request::Request;
@@ -52,13 +54,20 @@ pub fn from_archive(
         let latest = archives::latest(&archive, &query, request.latest, None)?;
         let mut search = archives::search(&archive, &query, latest.as_ref())?;
         let mut repeats = Repeats::default();
+        let mut copies = Copies::default();
+        let mut left_out = 0;
         while let Some(row) = search.next_row()? {
+            if copies.repeats(&row) {
+                left_out += 1;
+                continue;
+            }
             report.images += 1;
             report.bytes += row.bytes;
             if latest.is_none() {
                 note_stage(&mut repeats, &row);
             }
         }
+        tell_left_out(archive.name(), left_out);
         repeats.tell(archive.name(), ONE_STAGE);
         tell(&report, archive.name());
         return archives::check_search(&search);
@@ -154,7 +163,13 @@ impl Replay<'_> {
         let mut search = archives::search(self.archive, &query, latest.as_ref())?;
         let mut first_left = None;
         let mut repeats = Repeats::default();
+        let mut copies = Copies::default();
+        let mut left_out = BTreeSet::new();
         while let Some(row) = search.next_row()? {
+            if copies.repeats(&row) {
+                left_out.insert(row.object);
+                continue;
+            }
             self.report.images += 1;
             if latest.is_none() {
                 note_stage(&mut repeats, &row);
@@ -165,6 +180,8 @@ impl Replay<'_> {
                 self.count(Outcome::Earlier);
             }
         }
+        drop(copies); // It is large.
+        tell_left_out(self.archive.name(), left_out.len() as u64);
         repeats.tell(self.archive.name(), ONE_STAGE);
         query.since_ms = first_left.or(query.until_ms);
         let is_whole = search.damage().is_empty();
@@ -174,7 +191,7 @@ impl Replay<'_> {
         while let mut rows = search.next_rows(STEP_IMAGES)?
             && let Some(last) = rows.last().map(place_of)
         {
-            rows.retain(|row| self.is_left(row));
+            rows.retain(|row| self.is_left(row) && !left_out.contains(&row.object));
             let skipped = self.send_step(&plan.key, &rows, &mut steps)?;
             let pasts = self.uploader.pasts();
             if !rows.is_empty()

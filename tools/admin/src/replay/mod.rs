@@ -3,6 +3,8 @@
 #[cfg(feature = "engine")]
 mod archived;
 mod backfill;
+#[cfg(feature = "engine")]
+mod copies;
 mod journal;
 mod repeats;
 mod replayer;

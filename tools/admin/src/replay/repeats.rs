@@ -1,8 +1,9 @@
-//! Notices that a replay sends several stages of one picture.
+//! Says that a replay sends several stages of one picture, or leaves out copies.
 
 use std::collections::HashSet;
 
 use proto::ids::ImageId;
+use terminal::table::counted;
 
 /// Stages mostly lie close together, so the search begins anew after so many pictures.
 const PICTURES_MAX: usize = 500_000;
@@ -27,5 +28,11 @@ impl Repeats {
         if self.is_found {
             note!("{source}: this includes several stages of one picture, and sends each as an image; {remedy}.");
         }
+    }
+}
+
+pub fn tell_left_out(source: &str, copies: u64) {
+    if copies > 0 {
+        note!("{source}: leaving out {} that earlier replays have made of these.", counted(copies, "image"));
     }
 }

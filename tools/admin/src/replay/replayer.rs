@@ -21,7 +21,7 @@ use terminal::table::{counted, grouped};
 use terminal::when;
 
 use super::journal::{Journal, Plan};
-use super::repeats::Repeats;
+use super::repeats::{Repeats, tell_left_out};
 use super::report::Report;
 use super::request::Request;
 use crate::access::connect::{self, Watch};
@@ -173,20 +173,21 @@ impl<'a> Replayer<'a> {
         let named = self.query.last.map_or(0, |last| last - self.query.first + 1);
         let mut plan = ReplayPlan::of_search(self.query.clone(), end);
         let mut unreceived = 0;
-        let mut forwards = 0;
+        let mut found = 0;
         let mut repeats = Repeats::default();
         while let Some(query) = &plan.search {
             let mut page = self.client.find(query)?;
             page.images.retain(|image| !image.is_erased);
+            found += page.images.len() as u64;
+            self.client.leave_out_repeats(query, InboxSeq(self.query.first), &mut page)?;
             plan.on_page(&page, InboxSeq(0)); // The journal learns of missing images only from steps.
             for image in page.images {
                 unreceived += u64::from(image.receivers.iter().any(|at| at.fate != Fate::Received));
-                forwards += u64::from(image.original != image.image);
                 repeats.on_image(image.original, image.fingerprint.checksum);
             }
         }
         let name = &self.source.name;
-        if let absent @ 1.. = named.saturating_sub(plan.left.count()) {
+        if let absent @ 1.. = named.saturating_sub(found) {
             note!("{name}: {} of these places have no image that fits.", grouped(absent));
         }
         if unreceived > 0 && self.receivers.contains(name) {
@@ -196,12 +197,7 @@ impl<'a> Replayer<'a> {
             );
         }
         repeats.tell(name, "--sender or --place picks one");
-        if forwards > 0 {
-            note!(
-                "{name}: this includes {} from earlier replays or forwards; --sender or --until leaves those out.",
-                counted(forwards, "image")
-            );
-        }
+        tell_left_out(name, found - plan.left.count());
         Ok(plan)
     }
 

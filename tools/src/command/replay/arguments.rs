@@ -11,7 +11,8 @@ use clap::builder::NonEmptyStringValueParser;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Sends what `helio find` finds with the same filters, in order. Each becomes a new image with the same bytes, \
-path, time and labels, and with its first sender as its origin. Images that arrive after the start are not replayed.
+path, time and labels, and with its first sender as its origin. Images that arrive after the start are not replayed, and neither are \
+the copies that earlier replays have made of the same images.
 
 If the command is killed or fails, run it again with the same filters and receivers: it continues, and sends nothing twice. Its \
 journal is in ~/.local/state/heliograph/replays. Once it has finished, the same command is a new replay; with \

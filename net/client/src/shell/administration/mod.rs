@@ -5,7 +5,7 @@
 //! | `client` | the type; registering, lists and status |
 //! | `choice` | which cluster a new client takes, if its addresses lead to several |
 //! | `pools`, `postponing` | an inbox's rules, a pool's single images and workers, and limits that begin later |
-//! | `history`, `replay`, `replay_plan`, `reading` | finding, erasing and sending again; the audit trail; timelines; reading an image that stays |
+//! | `history`, `replay`, `replay_plan`, `repeats`, `reading` | finding, erasing and sending again; the audit trail; timelines; reading an image that stays |
 //! | `family`, `erasure`, `erasure_steps`, `overturned` | all that was made of an image; erasing many images, and which stay |
 //! | `paths` | refuses a search whose path may mean other images than its author does |
 //! | `keys`, `links`, `routes` | keys, other clusters, and routes |
@@ -28,6 +28,7 @@ pub(crate) mod pools;
 pub(crate) mod postponing;
 pub mod probe;
 pub(crate) mod reading;
+mod repeats;
 pub(crate) mod replay;
 pub mod replay_plan;
 pub(crate) mod routes;

@@ -2,7 +2,7 @@
 
 use client_macros::blocking;
 use proto::checksum::session_key;
-use proto::finding::Query;
+use proto::finding::{Findings, Query};
 use proto::history::{Forwarded, Forwarding};
 use proto::ids::{InboxSeq, LogIndex};
 use proto::inboxes::InboxStatus;
@@ -10,6 +10,7 @@ use proto::inboxes::InboxStatus;
 use crate::error::ClientError;
 use crate::request::{Answer, Question};
 use crate::shell::administration::client::{AsyncClient, Client, unmatched};
+use crate::shell::administration::repeats;
 use crate::shell::administration::replay_plan::ReplayPlan;
 
 /// From which inbox images are forwarded, by whom and to whom.
@@ -111,7 +112,7 @@ impl AsyncClient {
     }
 
     /// Finds the images of a replay in its source. Those do not count that were accepted after its idempotency key was first used. So
-    /// a replay into its own inbox ends, and planning it again continues it.
+    /// a replay into its own inbox ends, and planning it again continues it. See also `leave_out_repeats`.
     pub async fn plan_replay(&mut self, forward: Forward, query: &Query) -> Result<Replay, ClientError> {
         let progress = self.forward_some(&forward, &[]).await?;
         let start = LogIndex(progress.session.0);
@@ -119,13 +120,27 @@ impl AsyncClient {
         query.name.clone_from(&forward.0.name);
         query.inbox = forward.0.inbox;
         query.seen = start;
+        let lowest = InboxSeq(query.first);
         let mut plan = ReplayPlan::of_search(query, Some(start));
         while let Some(query) = &plan.search {
-            plan.on_page(&self.find(query).await?, progress.upto);
+            let mut page = self.find(query).await?;
+            self.leave_out_repeats(query, lowest, &mut page).await?;
+            plan.on_page(&page, progress.upto);
         }
         let places = plan.missing.iter().copied().chain(plan.left.iter().map(InboxSeq)).collect();
         plan.on_forwarded(&progress);
         Ok(Replay { forward, plan, places })
+    }
+
+    /// For a replay's search: removes from an answer the copies, made by earlier replays, of images that the search finds
+    /// at an earlier place. `lowest` is the place at which the whole search began.
+    pub async fn leave_out_repeats(
+        &mut self,
+        query: &Query,
+        lowest: InboxSeq,
+        page: &mut Findings,
+    ) -> Result<(), ClientError> {
+        repeats::leave_out(self, query, lowest, page).await
     }
 
     /// Forwards the next images, or finds that some are missing; never both. After an error it may be called again.

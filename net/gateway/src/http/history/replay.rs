@@ -102,7 +102,8 @@ struct ReplayProgress {
 /// Send waiting or retained images again, in order, without copying their bytes
 ///
 /// Each request does about a second of the work. Continue with `next` until it is null. Repeat a request that gets no answer or
-/// 5xx; 507 means that a receiver is full. Images that arrive after the first request are not replayed.
+/// 5xx; 507 means that a receiver is full. Images that arrive after the first request are not replayed. Neither are
+/// the copies that earlier replays have made of images that the filter finds.
 #[utoipa::path(
     post, path = "/v1/inboxes/{name}/replay", tag = "history",
     params(
@@ -188,7 +189,8 @@ async fn search(viewer: &mut Viewer, plan: &mut ReplayPlan, is_dry: bool) -> Res
         && let Some(query) = &mut plan.search
     {
         query.inbox = InboxId(0); // The viewer compares the inbox, and answers 409.
-        let page = viewer.query(query).await?;
+        let mut page = viewer.query(query).await?;
+        viewer.caller.client()?.leave_out_repeats(query, InboxSeq(1), &mut page).await?;
         // Damaged images are reported now: a later run could not tell them from those that were forwarded.
         plan.on_page(&page, InboxSeq(u64::MAX));
         if is_dry {

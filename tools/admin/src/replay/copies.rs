@@ -1,0 +1,49 @@
+//! Finds the rows of an archive that only repeat an earlier row, because a replay's images were archived, too.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::hash::{BuildHasher, RandomState};
+
+use archive::Row;
+use proto::ids::ImageId;
+
+/// Images that are remembered, at about 70 bytes each. The copies of further ones are sent.
+const IMAGES_MAX: usize = 2_000_000;
+
+/// It must see the rows of a search in order.
+#[derive(Default)]
+pub struct Copies {
+    hasher: RandomState,
+    firsts: HashMap<(u64, u64), First>, // by checksum, and a digest of all details
+}
+
+struct First {
+    sender: u64,
+    original: Option<ImageId>,
+}
+
+impl Copies {
+    /// Whether a row has the bytes, details and origin of an earlier one, and is no further frame of a still scene: it
+    /// shares that row's original, or another sender has sent it again.
+    pub fn repeats(&mut self, row: &Row) -> bool {
+        let details = row.description.details();
+        let origin = details.origin().unwrap_or(&row.sender);
+        let labels = Vec::from_iter(details.labels());
+        let all = (row.bytes, row.description.shown(), details.modified_ns(), details.content_type(), origin, labels);
+        let sender = self.hasher.hash_one(&row.sender);
+        let is_full = self.firsts.len() == IMAGES_MAX;
+        match self.firsts.entry((row.object.checksum(), self.hasher.hash_one(all))) {
+            Entry::Occupied(first) => {
+                let first = first.get();
+                details.origin().is_some()
+                    && (first.sender != sender || row.original.is_some() && first.original == row.original)
+            }
+            Entry::Vacant(entry) => {
+                if !is_full {
+                    entry.insert(First { sender, original: row.original });
+                }
+                false
+            }
+        }
+    }
+}
