@@ -256,6 +256,9 @@ fn new_target_catches_up_without_a_duplicate() {
         site.helio(words).ok();
     }
     assert_eq!(site.finds("review"), ["b.png", "a.jpg"]);
+    site.helio("replay archive --before-route line --to gallery,review")
+        .fails(3, "add a rule with its conditions first");
+    assert!(site.finds("gallery").is_empty());
     fs::write(site.0.folder().join("a.jpg.json"), "{}").unwrap();
     site.hears("send a.jpg a.jpg.json --to gallery", "--sidecar json");
     site.hears("inbox review --out out --layout {label.Serial}/{name}", "no label \"Serial\"");

@@ -69,6 +69,10 @@ fn without_the_checks_of_the_commands(ground: &Ground) -> Result<(), Problem> {
 fn replaying(ground: &Ground) -> Result<(), Problem> {
     ensure_refused(ground.run("gallery", "replay gallery --to archive"), REFUSAL)?;
     ensure_refused(ground.run("gallery", "replay gallery --to review --from camera"), REFUSAL)?;
+    ground.run("admin", "route add review --to review")?;
+    ground.client("filler", &["--receive", "gallery", "--send-to", "review"])?;
+    ensure_refused(ground.run("filler", "replay gallery --before-route review --to review"), "may not read")?;
+    ground.run("admin", "route remove review --all")?;
     says(ground, "gallery", "replay gallery --state received --to review", "2 images")?;
     says(ground, "review", "peek review", "gallery (origin camera)")?;
     let said = says(ground, "camera", "where a", "not shown to your key")?;

@@ -50,8 +50,7 @@ pub struct ReplayArguments {
     #[arg(long, value_name = "NAME")]
     pub from: Option<String>,
     /// Backfill a new rule of this route: send each receiver the earlier images that the rules now choose for it,
-    /// unless it got them already. A receiver that the route does not name gets all images from before the route's last
-    /// change.
+    /// unless it got them already. Each must be a target of the route, and your key must be able to read the route.
     #[arg(long, value_name = "ROUTE")]
     pub before_route: Option<String>,
     /// Only say what a new replay would send.
