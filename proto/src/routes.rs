@@ -106,6 +106,12 @@ impl Route {
         self.rules.iter().flat_map(|rule| &rule.to).chain(&self.default).map(String::as_str)
     }
 
+    /// Whether an image can reach the inbox of the route's own name.
+    pub fn feeds_own_inbox(&self) -> bool {
+        self.rules.iter().any(|rule| rule.to.contains(&self.name))
+            || self.default.contains(&self.name) && !self.rules.iter().any(RouteRule::is_unconditional)
+    }
+
     /// At least the room that its rules and targets take in a record.
     pub fn bytes(&self) -> usize {
         let of_rule = |rule: &RouteRule| {
@@ -205,6 +211,15 @@ impl Candidate<'_> {
 }
 
 impl RouteRule {
+    /// Whether it matches every image.
+    pub fn is_unconditional(&self) -> bool {
+        let patterns = [&self.sender, &self.origin, &self.path];
+        patterns.iter().all(|pattern| pattern.bytes().all(|letter| letter == b'*'))
+            && self.content_type.is_empty()
+            && self.labels.labels().next().is_none()
+            && self.modified_since_ms.or(self.modified_until_ms).is_none()
+    }
+
     /// Sends every image to these inboxes, until it gets conditions.
     pub fn to(targets: impl IntoIterator<Item = impl Into<String>>) -> RouteRule {
         RouteRule { to: targets.into_iter().map(Into::into).collect(), ..RouteRule::default() }

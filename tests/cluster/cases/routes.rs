@@ -175,11 +175,30 @@ fn changes_say_what_they_mean_and_mistakes_change_nothing() {
     site.hears("route remove line 2 --yes", "removed rule 2: origin scanner");
 
     site.hears("route add gallery --path *.png --to review", "gets only the images that match no rule");
-    site.hears("route add gallery --to archive", "NO new images. `helio route add gallery --to gallery`");
+    for words in ["add gallery --to archive", "add gallery --default --to archive", "remove gallery --default"] {
+        site.helio(&format!("route {words}")).fails(3, "the inbox 'gallery' would get no new images");
+    }
+    site.hears("route add gallery --to archive --yes", "NO new images. `helio route add gallery --to gallery`");
     site.hears("route add gallery --to gallery", "still gets every image");
     site.hears("route add line --to gallery", "not through the route");
     site.helio("route remove gallery 1 2 --default").ok();
     site.helio("route remove gallery 3").fails(3, "--yes");
+}
+
+#[test]
+fn route_leaves_the_inbox_of_its_name_without_images_only_by_an_explicit_order() {
+    let site = Site::new();
+    site.helio("route add gallery --to archive").fails(3, "`--to gallery,archive`");
+    let mut client = site.0.client();
+    let refused = client.change_route("gallery", |route| _ = route.add(&client::RouteRule::to(["archive"])));
+    assert!(refused.unwrap_err().to_string().contains("divert_route"));
+    fs::write(site.0.folder().join("all.toml"), "[[route.gallery.rule]]\nto = [\"archive\"]\n").unwrap();
+    site.helio("definitions apply all.toml").fails(3, "would get no new images");
+    site.helio("send a.jpg --to gallery").ok();
+    site.helio("definitions apply all.toml --yes").ok();
+    site.helio("route add gallery --to review").ok();
+    site.helio("send b.png --to gallery").ok();
+    assert_eq!([site.finds("gallery"), site.finds("archive")], [["a.jpg"], ["b.png"]]);
 }
 
 #[test]

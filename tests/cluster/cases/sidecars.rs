@@ -144,7 +144,7 @@ fn watcher_follows_a_route_that_takes_over_its_receiver_and_does_not_feed_itself
         let mut rule = RouteRule::to([target]);
         rule.labels = rule.labels.with_label("v", verdict).unwrap();
         client.change_route("archive", |route| _ = route.add(&rule)).unwrap();
-        client.change_route("archive", |route| route.default.clear()).unwrap();
+        client.divert_route("archive", |route| route.default.clear()).unwrap();
     };
     let watcher = ground.watch("-r --remove --remove-after 0 --labels-from-path *_{v}.jpg");
     ground.write("1_ok.jpg", "x", 1);

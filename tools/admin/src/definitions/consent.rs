@@ -14,7 +14,7 @@ use super::present::{Inbox, Present};
 use super::step::{Step, change_between};
 use crate::inboxes::history;
 use crate::inboxes::tightening::{Loss, explain_cluster_limits};
-use crate::routing::effects::risk;
+use crate::routing::effects::{risk, starving};
 use crate::settings;
 
 /// A plan that took the rights of its own key could neither finish nor be repeated.
@@ -67,8 +67,15 @@ pub fn risks(client: &mut Client, plan: &Plan<'_>, present: &Present) -> Result<
                 images += removed_with(client, seen.get_or_init(|| inbox))?;
             }
             Step::Route { name, wanted, has_inbox, prunes } => {
-                let Some(before) = present.routes.get(*name) else { continue };
-                risks.extend(risk(before, &wanted.applied_to(&before.route, *has_inbox, *prunes)));
+                let known = present.routes.get(*name);
+                let before = known.map_or_else(|| Route::new(name), |known| Route::clone(&known.route));
+                let after = wanted.applied_to(&before, *has_inbox, *prunes);
+                risks.extend(known.and_then(|known| risk(known, &after)));
+                // An inbox that the plan makes has no senders yet.
+                let is_fed = present.inboxes.contains_key(*name) && (known.is_none() || before.feeds_own_inbox());
+                if *has_inbox && is_fed && !after.feeds_own_inbox() {
+                    risks.push(starving(name));
+                }
             }
             Step::RemoveRoute(name) if !plan.has_inbox(name) => {
                 risks.extend(risk(&present.routes[*name], &Route::new(name)));

@@ -99,6 +99,7 @@ fn change_inbox(client: &mut Client, name: &str, before: Option<&Inbox>, after: 
     Ok(())
 }
 
+/// `consent::risks` has asked about an inbox that is left without images.
 fn change_route(
     client: &mut Client,
     name: &str,
@@ -110,9 +111,9 @@ fn change_route(
     let mut first = wanted.applied_to(&Route::new(name), has_inbox, prunes);
     if has_inbox && first.default.is_empty() && client.route(name)?.is_none() {
         first.default.push(name.to_owned());
-        client.change_route(name, |route| route.clone_from(&first))?;
+        client.divert_route(name, |route| route.clone_from(&first))?;
     }
-    client.change_route(name, |route| *route = wanted.applied_to(route, has_inbox, prunes))
+    client.divert_route(name, |route| *route = wanted.applied_to(route, has_inbox, prunes))
 }
 
 fn grant(client: &mut Client, key: &Key) -> Result<Outcome, Failure> {

@@ -3,11 +3,6 @@
 use client::{Route, RouteRule, RouteStatus};
 use terminal::moment::{age, now_ms};
 
-/// Whether a rule has no condition.
-pub fn is_unconditional(rule: &RouteRule) -> bool {
-    covers(rule, &RouteRule::default())
-}
-
 /// Whether `wide` certainly matches every image that `narrow` matches.
 pub fn covers(wide: &RouteRule, narrow: &RouteRule) -> bool {
     let admits = |wide: &str, narrow: &str| wide.is_empty() || wide == "*" || wide == narrow;
@@ -22,7 +17,7 @@ pub fn covers(wide: &RouteRule, narrow: &RouteRule) -> bool {
 
 /// Whether some images have nowhere to go.
 pub fn may_refuse(route: &Route) -> bool {
-    route.default.is_empty() && !route.rules.iter().any(is_unconditional)
+    route.default.is_empty() && !route.rules.iter().any(RouteRule::is_unconditional)
 }
 
 /// What the user should know about a route, each with its remedy.
@@ -34,7 +29,7 @@ pub fn remarks(route: &Route, has_inbox: bool) -> Vec<String> {
             "Images that match no rule are refused. `helio route add {name} --default --to INBOX` takes them."
         ));
     }
-    if let Some(rule) = route.rules.iter().find(|rule| is_unconditional(rule))
+    if let Some(rule) = route.rules.iter().find(|rule| rule.is_unconditional())
         && route.default.iter().any(|target| target != name)
     {
         remarks.push(format!("The default is not used while rule {} matches every image.", rule.number));
@@ -45,8 +40,8 @@ pub fn remarks(route: &Route, has_inbox: bool) -> Vec<String> {
 fn share_of_inbox(route: &Route) -> String {
     let name = &route.name;
     let own: Vec<&RouteRule> = route.rules.iter().filter(|rule| rule.to.contains(name)).collect();
-    let gets_rest = route.default.contains(name) && !route.rules.iter().any(is_unconditional);
-    if own.iter().any(|rule| is_unconditional(rule)) || gets_rest && own.len() == route.rules.len() {
+    let gets_rest = route.default.contains(name) && !route.rules.iter().any(RouteRule::is_unconditional);
+    if own.iter().any(|rule| rule.is_unconditional()) || gets_rest && own.len() == route.rules.len() {
         return format!("The inbox '{name}' still gets every image.");
     }
     let mut ways: Vec<String> = own.iter().map(|rule| format!("rule {}", rule.number)).collect();
@@ -57,6 +52,11 @@ fn share_of_inbox(route: &Route) -> String {
         format!("only the images that match {}", ways.join(" or "))
     };
     format!("The inbox '{name}' gets {share}. `helio route add {name} --to {name}` gives it all of them.")
+}
+
+/// The reason to ask first if `Client::would_starve` is true.
+pub fn starving(name: &str) -> String {
+    format!("the inbox '{name}' would get no new images")
 }
 
 /// Why senders may be refused after the change who were not before.

@@ -7,6 +7,7 @@ use clap::Args;
 use client::{ClientError, Route, RouteRule};
 use proto::name::check_receiver;
 use serde_json::json;
+use terminal::consent::{agrees, has_terminal};
 use terminal::exit::{Cause, Failure};
 
 use super::list;
@@ -17,7 +18,8 @@ An image goes to the inboxes of all rules that it matches, once to each. If it m
 refused. A change applies to the images that are accepted after it. Repeating the command changes nothing.
 
 A route may take over the name of an inbox, so that its senders need no change. That inbox becomes the default, which gets only \
-what no rule matches. Name it in --to if it should get the rule's images, too.
+what no rule matches. Name it in --to if it should get the rule's images, too. If it would get no images at all, the \
+command asks first; a script needs --yes.
 
 Examples:
   helio route add line --to archive,detect
@@ -37,6 +39,9 @@ pub struct AddArguments {
     /// Replace the rule with this number, in one step. It keeps its number and its count.
     #[arg(long, value_name = "NUMBER")]
     replace: Option<u32>,
+    /// Do not ask, even if the inbox of this name will get no new images.
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     nodes: Nodes,
     /// Print JSON.
@@ -62,6 +67,20 @@ impl AddArguments {
         }
     }
 
+    /// To leaving the inbox of the route's name without images.
+    fn need_consent(&self) -> Result<(), Failure> {
+        let risk = effects::starving(&self.name);
+        if self.yes || has_terminal() && agrees(&format!("{risk}. Go on?")) {
+            return Ok(());
+        }
+        let text = format!(
+            "{risk}, so nothing was changed: write `--to {},{}`, or add --yes to divert them all",
+            self.name,
+            self.to.join(",")
+        );
+        Err(Failure::new(Cause::Refused, text))
+    }
+
     /// Returns the rule's number; the default has none. After a failure the route is as before.
     fn apply(&self, rule: &RouteRule, route: &mut Route) -> Result<Option<u32>, Failure> {
         if self.default {
@@ -81,13 +100,20 @@ pub fn run(arguments: &AddArguments) -> Result<(), Failure> {
     let rule = arguments.conditions.rule(arguments.targets()?)?;
     let (_watch, mut client) = connect::watched(&arguments.nodes)?;
     let all = client.routes()?;
-    let before = client.route(name)?.map(|status| status.route);
+    let known = client.route(name)?;
+    let before = known.as_ref().map(|status| status.route.clone());
     let mut planned = before.as_deref().cloned().unwrap_or_else(|| Route::new(name));
     let mut outcome = arguments.apply(&rule, &mut planned);
     planned.check().map_err(|error| {
         Failure::new(Cause::Usage, format!("the route would be too large ({error}): shorten or remove rules"))
     })?;
-    client.change_route(name, |route| outcome = arguments.apply(&rule, route))?;
+    let change = |route: &mut Route| outcome = arguments.apply(&rule, route);
+    if client.would_starve(known.as_ref(), &planned)? {
+        arguments.need_consent()?;
+        client.divert_route(name, change)?;
+    } else {
+        client.change_route(name, change)?;
+    }
     let number = outcome?;
     let status = list::readable(&mut client, name)?;
     let is_changed = before.as_deref() != Some(&planned);

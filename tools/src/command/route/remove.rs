@@ -15,7 +15,7 @@ use super::list;
 #[command(override_usage = "helio route remove [OPTIONS] <NAME> <NUMBER...|--default|--all>")]
 #[command(after_help = "\
 Accepted images stay in their inboxes, and the other rules keep their numbers. If the route is in use and images could be \
-refused afterwards, the command asks first; a script needs --yes.
+refused afterwards, or the inbox of its name would get none, the command asks first; a script needs --yes.
 
 Examples:
   helio route remove line 2 3
@@ -33,7 +33,7 @@ pub struct RemoveArguments {
     /// Remove the whole route. An inbox of its name gets all images again.
     #[arg(long, group = "what", conflicts_with_all = ["numbers", "default"])]
     all: bool,
-    /// Do not ask, even if senders will be refused.
+    /// Do not ask, even if senders will be refused, or the inbox of this name will get no new images.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -66,11 +66,16 @@ pub fn run(arguments: &RemoveArguments) -> Result<(), Failure> {
     let mut after = Route::clone(&before.route);
     arguments.apply(&mut after);
     let returns_to_inbox = arguments.all && before.has_inbox;
-    if !returns_to_inbox && let Some(risk) = effects::risk(&before, &after) {
+    let starves = !arguments.all && client.would_starve(Some(&before), &after)?;
+    let risks = effects::risk(&before, &after).into_iter().chain(starves.then(|| effects::starving(name)));
+    let risk = Vec::from_iter(risks).join("; ");
+    if !returns_to_inbox && !risk.is_empty() {
         need_consent(arguments.yes, &format!("{risk}. Go on?"), &format!("{risk}. Nothing was removed"))?;
     }
     if arguments.all {
         client.remove_route(name)?;
+    } else if starves {
+        client.divert_route(name, |route| arguments.apply(route))?;
     } else {
         client.change_route(name, |route| arguments.apply(route))?;
     }

@@ -35,7 +35,8 @@ impl AsyncClient {
     }
 
     /// With an administrator's key: changes a route in one step, or makes it. Images that are accepted afterwards follow the new rules.
-    /// A new route that takes the name of an inbox gets that as its default, unless it has one.
+    /// A new route that takes the name of an inbox gets that as its default, unless it has one. A change after which
+    /// that inbox would get no images is refused: see `divert_route`.
     ///
     /// `change` may be called again, also on its own result, which it should then leave as it is. If it leaves a new route empty, none is made.
     ///
@@ -46,29 +47,59 @@ impl AsyncClient {
     /// # Ok::<(), client::ClientError>(())
     /// ```
     pub async fn change_route(&mut self, name: &str, mut change: impl FnMut(&mut Route)) -> Result<(), ClientError> {
-        self.replace_route(name, |known| {
-            let mut route = known.cloned().unwrap_or_else(|| Route::new(name));
-            change(&mut route);
-            name.clone_into(&mut route.name);
-            (known.is_some() || route.targets().next().is_some()).then_some(route)
-        })
-        .await
+        self.replace_route(name, false, |known| changed(name, known, &mut change)).await
+    }
+
+    /// As `change_route`, but the inbox of the route's name may be left without new images.
+    pub async fn divert_route(&mut self, name: &str, mut change: impl FnMut(&mut Route)) -> Result<(), ClientError> {
+        self.replace_route(name, true, |known| changed(name, known, &mut change)).await
+    }
+
+    /// Whether changing a route to `wanted` would leave the inbox of its name without the new images that it gets now.
+    pub async fn would_starve(&mut self, known: Option<&RouteStatus>, wanted: &Route) -> Result<bool, ClientError> {
+        if let Some(known) = known {
+            return Ok(known.has_inbox && known.route.feeds_own_inbox() && !wanted.feeds_own_inbox());
+        }
+        let mut wanted = wanted.clone();
+        if wanted.default.is_empty() {
+            wanted.default.push(wanted.name.clone());
+        }
+        if wanted.feeds_own_inbox() {
+            return Ok(false);
+        }
+        match self.inbox(&wanted.name).await {
+            // Another client may have made the route meanwhile. That then shows as an unused inbox.
+            Ok(_) => Ok(self.route(&wanted.name).await?.is_none_or(|known| known.has_inbox)),
+            // A key that may not look at an inbox may change no route either.
+            Err(ClientError::Refused { refusal: Refusal::UnknownReceiver | Refusal::NotPermitted, .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// With an administrator's key: removes a route, if there is one. An inbox of its name gets the images again.
     pub async fn remove_route(&mut self, name: &str) -> Result<(), ClientError> {
-        self.replace_route(name, |_| None).await
+        self.replace_route(name, true, |_| None).await
     }
 
     async fn replace_route(
         &mut self,
         name: &str,
+        may_starve: bool,
         mut make: impl FnMut(Option<&Route>) -> Option<Route>,
     ) -> Result<(), ClientError> {
         for _ in 0..TRIES_MAX {
             let (known, revision) = self.route_and_revision(name).await?;
             // Also without a difference: the key may lack the right, and see nothing.
             let wanted = make(known.as_ref().map(|known| &*known.route));
+            if !may_starve
+                && let Some(wanted) = &wanted
+                && self.would_starve(known.as_ref(), wanted).await?
+            {
+                let text = format!(
+                    "the inbox '{name}' would get no new images: name it among the targets, or call `divert_route`"
+                );
+                return Err(ClientError::Refused { refusal: Refusal::BadRequest, text });
+            }
             let change = RouteChange {
                 revision,
                 is_removed: wanted.is_none(),
@@ -101,4 +132,12 @@ impl AsyncClient {
         };
         Ok(page)
     }
+}
+
+/// `None` if the change leaves a new route empty.
+fn changed(name: &str, known: Option<&Route>, change: impl FnOnce(&mut Route)) -> Option<Route> {
+    let mut route = known.cloned().unwrap_or_else(|| Route::new(name));
+    change(&mut route);
+    name.clone_into(&mut route.name);
+    (known.is_some() || route.targets().next().is_some()).then_some(route)
 }
