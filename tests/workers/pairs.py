@@ -173,7 +173,7 @@ def no_limit_retention_or_replay_takes_a_leased_image_from_its_worker(stage):
     becomes(retained, cluster, stage.pool, expected=[])
     equal([waiting(cluster, stage.pool), stage.leased()], [["late", "back", "failed", "fresh"], 2])
 
-    cluster.run("register", stage.pool, "--retain-for=1d", "--keep-for=1", "--yes")
+    cluster.run("register", stage.pool, "--retain-for=1d", "--ttl=1s", "--yes")
     becomes(waiting, cluster, stage.pool, expected=["late", "back"])
     back.give_back("untouched")
     equal(late.post("result", stage.receiver, b"in time"), 201)

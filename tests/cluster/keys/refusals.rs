@@ -20,6 +20,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
     for words in [
         "register own --retain-for 1d",
         "register full own-pool --pool --retain-for 1d --max-images 2 --attempts 1",
+        "route add line --from *A* --to full",
         "route add line --label verdict=FAIL --to full",
         "route add secret --to own",
         "send a b --to full,own",
@@ -41,7 +42,7 @@ fn details_are_for_readers(ground: &Ground) -> Result<Vec<String>, Problem> {
         ("send a --to line --label verdict=FAIL", "too much waits", "max-images 2"),
         ("forward", "too much waits", "max-images 2"),
         ("POST /v1/images?to=full", "too much waits", "max-images 2"),
-        ("send a --to line --label verdict=fail", "no rule of", "rule 1"),
+        ("send a --to line --label verdict=pass", "no rule of", "rule 1"),
         ("unregister own --yes", "sends to", "secret"),
         ("register own --seal --seal-key own.key", "carries plain images", "secret"),
     ] {
