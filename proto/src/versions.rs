@@ -21,6 +21,8 @@ impl Version {
     pub const SETTING_ASIDE: Version = Version(14);
     /// The cluster knows the archives of its pools.
     pub const KNOWN_ARCHIVES: Version = Version(14);
+    /// A path without `*` in a search is a whole path or file name, as in routes.
+    pub const WHOLE_PATHS: Version = Version(14);
     /// This program.
     pub const OWN: Version = Version(PROTOCOL_VERSION_MAX);
 

@@ -173,7 +173,7 @@ def no_limit_retention_or_replay_takes_a_leased_image_from_its_worker(stage):
     becomes(retained, cluster, stage.pool, expected=[])
     equal([waiting(cluster, stage.pool), stage.leased()], [["late", "back", "failed", "fresh"], 2])
 
-    cluster.run("register", stage.pool, "--retain-for=1d", "--keep-for=1", "--yes")
+    cluster.run("register", stage.pool, "--retain-for=1d", "--ttl=1s", "--yes")
     becomes(waiting, cluster, stage.pool, expected=["late", "back"])
     back.give_back("untouched")
     equal(late.post("result", stage.receiver, b"in time"), 201)
@@ -250,7 +250,8 @@ def sealed_images_are_dropped_erased_and_routed_without_their_details(stage):
     until("the drop", lambda: [image["place"] for image in cluster.images(stage.pool)] == [2, 3])
     cluster.run("replay", stage.pool, "--to", vault)
     refused(cluster, 15, "sealed", "erase", files[2].name, "--yes")
-    cluster.run("erase", stage.pool, "2", "--yes")
+    refused(cluster, 3, "still wait", "erase", stage.pool, "2", "--yes")
+    cluster.run("erase", cluster.images(stage.pool)[0]["id"], "--yes")
     equal(len(waiting(cluster, vault)), 1)
 
     # Rules see the inherited labels only if the worker reveals them.

@@ -25,7 +25,7 @@ pub fn search<'a>(archive: &'a Archive, query: &Query, latest: Option<&'a Latest
     }
 }
 
-/// Carries out `--latest`, if it is given; see `Latest::find`. Warns of matches that the user may not mean to hide.
+/// Carries out `--latest`, if it is given; see `Latest::find`. Names listed labels that may be typos.
 pub fn latest(
     archive: &Archive,
     query: &Query,
@@ -37,18 +37,17 @@ pub fn latest(
     for key in latest.unseen() {
         note!("--latest: none of these pictures has the label {key}. If some should, check its spelling.");
     }
-    if latest.hidden() > 0 {
-        let filtered = query.details.labels().map(|(key, _)| key);
-        let keys = Vec::from_iter(filtered.filter(|key| !labels.iter().any(|label| label == key)));
-        note!(
-            "helio: warning: --latest leaves out {} with a stage that fits, since the stage that counts has no label \
-             {}. With --latest={}, the stage that set this label counts.",
-            counted(latest.hidden(), "picture"),
-            keys.join(" or "),
-            keys[0]
-        );
-    }
     Ok(Some(latest))
+}
+
+/// As `Client::check_path`.
+pub fn check_path(archive: &Archive, query: &Query) -> Result<(), Failure> {
+    let Some([part, whole]) = query.path_probes() else { return Ok(()) };
+    let finds_any = |query: &Query| archive.search(query)?.next_row().map(|row| row.is_some());
+    if finds_any(&part)? && !finds_any(&whole)? {
+        return Err(Failure::new(Cause::Refused, query.text_of_partial_path()));
+    }
+    Ok(())
 }
 
 /// Names the unreadable files, and fails if there are any.

@@ -11,7 +11,8 @@ use clap::builder::NonEmptyStringValueParser;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Sends what `helio find` finds with the same filters, in order. Each becomes a new image with the same bytes, \
-path, time and labels, and with its first sender as its origin. Images that arrive after the start are not replayed.
+path, time and labels, and with its first sender as its origin. Images that arrive after the start are not replayed, and neither are \
+the copies that earlier replays have made of the same images.
 
 If the command is killed or fails, run it again with the same filters and receivers: it continues, and sends nothing twice. Its \
 journal is in ~/.local/state/heliograph/replays. Once it has finished, the same command is a new replay; with \
@@ -33,9 +34,9 @@ pub struct ReplayArguments {
     /// Upload them from this archive instead: s3://BUCKET/PREFIX or a folder. Such images follow routes.
     #[arg(long, value_name = "ARCHIVE", conflicts_with_all = ["name", "before_route"])]
     pub archive: Option<PathBuf>,
-    /// Of an archived picture, only the last stage counts, and filters apply to that one. With --latest=review,verdict,
-    /// the newest stage that set `review` counts, or else the newest that set `verdict`. A filter on either label then
-    /// tests that one value.
+    /// Take each archived picture once, by its last stage. For each --label, the newest stage that set it counts. With
+    /// --latest=review,verdict, the newest stage that set `review` counts, or else the newest that set `verdict`. A filter
+    /// on either label then tests that one value.
     #[arg(long, requires = "archive", conflicts_with_all = ["name"])]
     #[arg(value_name = "LABEL,...", num_args = 0..=1, require_equals = true, value_delimiter = ',', value_parser = parse_label_key)]
     pub latest: Option<Vec<String>>,
@@ -49,8 +50,7 @@ pub struct ReplayArguments {
     #[arg(long, value_name = "NAME")]
     pub from: Option<String>,
     /// Backfill a new rule of this route: send each receiver the earlier images that the rules now choose for it,
-    /// unless it got them already. A receiver that the route does not name gets all images from before the route's last
-    /// change.
+    /// unless it got them already. Each must be a target of the route, and your key must be able to read the route.
     #[arg(long, value_name = "ROUTE")]
     pub before_route: Option<String>,
     /// Only say what a new replay would send.

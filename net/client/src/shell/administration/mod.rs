@@ -5,8 +5,9 @@
 //! | `client` | the type; registering, lists and status |
 //! | `choice` | which cluster a new client takes, if its addresses lead to several |
 //! | `pools`, `postponing` | an inbox's rules, a pool's single images and workers, and limits that begin later |
-//! | `history`, `replay`, `replay_plan`, `reading` | finding, erasing and sending again; the audit trail; timelines; reading an image that stays |
-//! | `family`, `erasure`, `erasure_steps` | all that was made of an image; erasing many images |
+//! | `history`, `replay`, `replay_plan`, `repeats`, `reading` | finding, erasing and sending again; the audit trail; timelines; reading an image that stays |
+//! | `family`, `erasure`, `erasure_steps`, `overturned` | all that was made of an image; erasing many images, and which stay |
+//! | `paths` | refuses a search whose path may mean other images than its author does |
 //! | `keys`, `links`, `routes` | keys, other clusters, and routes |
 //! | `one_node`, `enabling` | questions to one certain node; the version that is enabled |
 //! | `taking_back` | gives one core the bytes of images that the cluster misses |
@@ -22,10 +23,13 @@ pub(crate) mod history;
 pub(crate) mod keys;
 pub mod links;
 pub(crate) mod one_node;
+pub(crate) mod overturned;
+mod paths;
 pub(crate) mod pools;
 pub(crate) mod postponing;
 pub mod probe;
 pub(crate) mod reading;
+mod repeats;
 pub(crate) mod replay;
 pub mod replay_plan;
 pub(crate) mod routes;
