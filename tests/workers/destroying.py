@@ -29,7 +29,7 @@ REQUESTS = [
     "DELETE /v1/inboxes/gallery/history/1?inbox=$gallery",
     "DELETE /v1/inboxes/gallery/history?inbox=$gallery&upto=1",
     "POST /v1/inboxes/gallery/drop?inbox=$gallery&upto=2",
-    "POST /v1/erase?path=png&at_most=3",
+    "POST /v1/erase?path=*png&at_most=3",
     "PUT /v1/inboxes/gallery/retention?for_ms=0",
     "DELETE /v1/inboxes/gallery/retention?inbox=$gallery",
     "PUT /v1/retention?for_ms=0",
@@ -88,11 +88,11 @@ TABLE: dict[str, list[Row]] = {
             for wrong, why in (("", "reviewer"), ("anna&result=", "result"), ("anna&result=7", "result"))
         ),
         ("POST /v1/erase?derived=true", "needs a filter"),
-        ("POST /v1/erase?path=png&dry_run", "dry_run"),
+        ("POST /v1/erase?path=*png&dry_run", "dry_run"),
         ("POST /v1/erase?label=day=2&label=day=1", "day"),
         ("POST /v1/erase?since=2026", "zone"),
         ("POST /v1/erase?until=6m", "zone"),
-        ("POST /v1/erase?path=png&at_most=2", "namely 3"),
+        ("POST /v1/erase?path=*png&at_most=2", "namely 3"),
         ("POST /v1/erase?state=waiting&at_most=0", "namely 2"),
     ],
     "s3": [
@@ -109,17 +109,17 @@ TABLE: dict[str, list[Row]] = {
     ],
     "command": [  # Each gets --yes.
         *((f"erase gallery --label day=1 --{name} ''", name) for name in (*FILTERS, "place", "at-most")),
-        *((f"erase gallery --path png --at-most={wrong}", "at-most") for wrong in (-1, 3.5, "true")),
-        ("erase --everywhere --path png --at-most 2", "namely 3"),
+        *((f"erase gallery --path *png --at-most={wrong}", "at-most") for wrong in (-1, 3.5, "true")),
+        ("erase --everywhere --path *png --at-most 2", "namely 3"),
         ("erase 2.png --at-most 0", "namely 1"),
         ("erase --everywhere", "needs a filter"),
         ("erase gallery --until 6M", "months"),
         ("erase gallery --modified-until '6M ago'", "months"),
         ("erase gallery --until 2026010100", "date with an hour"),
         ("erase gallery --since 2026", "plain number"),
-        ("erase gallery --path 1.png --path png", "multiple times"),
+        ("erase gallery --path 1.png --path *png", "multiple times"),
         ("erase gallery --label day=2 --label day=1", "day"),
-        ("erase gallery 2 --path png", "--place"),
+        ("erase gallery 2 --path *png", "--place"),
         ("erase 2", "plain number"),
         ("erase /v1/inboxes/gallery/2?inbox=$detect", "another inbox"),
         *(
@@ -150,17 +150,17 @@ TABLE: dict[str, list[Row]] = {
             for wrong in (2026, 20261226, -3600, True, False, "float('nan')", "'6m'")
         ),
         *(
-            (f"erase_matching(path='png', at_most={wrong})", "whole number")
+            (f"erase_matching(path='*png', at_most={wrong})", "whole number")
             for wrong in (True, 3.5, -1, "float('nan')", "''")
         ),
         *(
-            (f"erase_matching(path='png', {name}='')", f'{name}|""')
+            (f"erase_matching(path='*png', {name}='')", f'{name}|""')
             for name in ("labels", "label", "sent_by", "receiver", "dry_run")
         ),
-        ("erase_matching(path='png', sent_by=None, at_most=2)", "namely 3"),
-        ("erase_matching(path='png', at_most=0)", "namely 3"),
-        ("erase_matching(path='png', derived='false')", "derived"),
-        ("erase_matching(path='png', state=[])", "state"),
+        ("erase_matching(path='*png', sent_by=None, at_most=2)", "namely 3"),
+        ("erase_matching(path='*png', at_most=0)", "namely 3"),
+        ("erase_matching(path='*png', derived='false')", "derived"),
+        ("erase_matching(path='*png', state=[])", "state"),
         ("erase_matching(until=1_700_000_000_000)", "milliseconds"),
         ("erase_matching(labels=None)", "needs a filter"),
         *((f"{call}(image, dry_run=True)", "dry_run") for call in ("erase", "delete", "acknowledge")),
@@ -182,18 +182,18 @@ TABLE: dict[str, list[Row]] = {
             for wrong in (2026, "null", "new Date(1.8e9)", "new Date(NaN)")
         ),
         *(
-            (f"eraseMatching({{ path: 'png', atMost: {wrong} }})", "whole number")
+            (f"eraseMatching({{ path: '*png', atMost: {wrong} }})", "whole number")
             for wrong in ("true", 3.5, -1, "NaN", "null")
         ),
         *(
-            (f"eraseMatching({{ path: 'png', labels: {wrong} }})", "labels")
+            (f"eraseMatching({{ path: '*png', labels: {wrong} }})", "labels")
             for wrong in ("''", 7, "new URLSearchParams('day=2')")
         ),
-        ("eraseMatching({ path: 'png', sentBy: undefined, atMost: 2 })", "namely 3"),
-        ("eraseMatching({ path: 'png', atMost: 0 })", "namely 3"),
-        ("eraseMatching({ path: 'png', dry_run: true })", "dry_run"),
-        ("eraseMatching({ path: 'png', dryRun: 1 })", "dry_run"),
-        ("eraseMatching({ path: 'png' }, { dryRun: true })", "dryRun"),
+        ("eraseMatching({ path: '*png', sentBy: undefined, atMost: 2 })", "namely 3"),
+        ("eraseMatching({ path: '*png', atMost: 0 })", "namely 3"),
+        ("eraseMatching({ path: '*png', dry_run: true })", "dry_run"),
+        ("eraseMatching({ path: '*png', dryRun: 1 })", "dry_run"),
+        ("eraseMatching({ path: '*png' }, { dryRun: true })", "dryRun"),
         *((f"{call}(image, {{ dryRun: true }})", "dryRun") for call in ("erase", "delete", "acknowledge")),
         *((f"{call}({{ upto: image, dryRun: true }})", "dryRun") for call in ("deleteWaiting", "deleteRetained")),
         *(
@@ -267,7 +267,8 @@ def check_routes(cluster: Cluster) -> None:
 
 def check_plain_calls(cluster: Cluster, names: dict[str, object]) -> None:
     erase = f"erase /v1/inboxes/gallery/2?inbox={names['gallery']} --at-most 1 --dry-run"
-    equal(refusal_of(cluster, "command", erase), "")
+    assert "still wait in 'detect'" in refusal_of(cluster, "command", erase)
+    equal(refusal_of(cluster, "command", "erase 2.png --at-most 1 --dry-run"), "")
     document = '<Delete xmlns="urn:s3">\n <Object xmlns="urn:s3"><Key>2.png</Key></Object><Quiet>true</Quiet>\n</Delete>'
     equal(refusal_of(cluster, "s3", f"POST /detect?delete | {document}"), "")
     for request in REQUESTS:

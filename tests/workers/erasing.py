@@ -61,8 +61,12 @@ def check_search(stage):
     equal(sorted(hits[:2]), [["archive", name, "waiting", None, name], [stage.pool, name, "received", None, name]])
     equal([(hit[0], hit[-1]) for hit in hits[2:]], [(stage.receiver, f"crop {number}") for number in (1, 2)])
     equal([hit[0] for hit in call(stage, "find", stage.key, labels=GLOBEX)], [stage.pool])
-    hits = call(stage, "find", path="bulk", newest_first=True)
+    hits = call(stage, "find", path="bulk*", newest_first=True)
     equal([hit[-1] for hit in hits], [f"bulk{number}" for number in reversed(range(BULK))])
+    equal([hit[-1] for hit in call(stage, "find", path="bulk1")], ["bulk1"])
+    equal(call(stage, "erase", path="bulk1", dry_run=True)["pictures"], 1)
+    for name in ("find", "erase"):
+        matches(call(stage, name, path="bulk")["error"], r"'\*bulk\*'")
 
 
 def check_reviewer(stage):
@@ -78,7 +82,7 @@ def check_reviewer(stage):
 def check_trail(stage):
     equal(as_worker(stage).exchange("GET", "/v1/audit")[0], 403)
     events = json.loads(stage.cluster.request("GET", "audit", action="erase"))["events"]
-    orders = [("--everywhere --label line=acme", BULK + 3), ("--derived archive --label line=globex", 4)]
+    orders = [("--everywhere --label line=acme", BULK + 3), ("--derived --everywhere --label line=globex", 4)]
     equal([(event["detail"], event["images"]) for event in events], orders)
     equal({event["by"] for event in events}, {"tester"})
 
@@ -105,12 +109,16 @@ def customer_is_found_and_erased_everywhere(stage):
         steps = erasure.pop("steps")
         assert steps[0] < steps[-1] == BULK + 3, steps
         equal(erasure.pop("other_spelling", 0), 0)  # TypeScript leaves out a zero.
+        equal(erasure.pop("overturned", []), [])
         equal(erasure, whole)
     equal(call(stage, "erase", labels=ACME)["pictures"], 0)
     equal(list(left(stage, "archive").values()), ["globex.crops.unlabel"])
     equal(len(left(stage, stage.receiver)), 4)
 
-    erasure = call(stage, "erase", receiver="archive", labels=GLOBEX, derived=True)
+    named = {"receiver": "archive", "labels": GLOBEX, "derived": True}
+    equal({at["name"] for at in call(stage, "erase", **named, dry_run=True)["kept"]}, {stage.receiver})
+    matches(call(stage, "erase", **named)["error"], f"still wait in '{stage.receiver}'")
+    erasure = call(stage, "erase", labels=GLOBEX, derived=True)
     equal((erasure["pictures"], erasure["remaining"]), (4, []))
     equal(call(stage, "find", labels=GLOBEX), [])
     equal(list(left(stage, stage.receiver)), [result])
@@ -127,6 +135,18 @@ def result_behind_that_of_a_later_step_is_erased(stage):
     for place in (BULK, 1):
         stage.cluster.request("PUT", f"pools/{stage.pool}/leases/{place:016x}", place=place)
         stage.cluster.request("POST", f"pools/{stage.pool}/images/{place}/result", b"box", **address)
-    erasure = call(stage, "erase", stage.key, receiver=stage.pool, labels=ACME, derived=True)
+    erasure = call(stage, "erase", stage.key, sent_by="camera", labels=ACME, derived=True)
     equal((erasure["pictures"], erasure["kept"]), (BULK + 2, []))
     equal(call(stage, "find", labels=ACME), [])
+
+
+@scenario(MODULES, has_own_cluster=True, needs_keys=True)
+def picture_that_a_reviewer_has_reassigned_stays(stage):
+    stage.cluster.request("PUT", "retention", for_ms=3_600_000)
+    send(stage, "misread", "acme", stage.pool)
+    stage.cluster.run("work", stage.pool, "--pass-on", "--result-to", stage.receiver, "--", "echo", "line=globex")
+    [corrected] = left(stage, stage.receiver)
+    send(stage, "own", "acme", stage.pool)
+    erasure = call(stage, "erase", labels=ACME)
+    equal((erasure["pictures"], erasure["overturned"]), (1, [corrected]))
+    equal([hit[-1] for hit in call(stage, "find", path="*")], ["misread", "misread"])

@@ -78,6 +78,7 @@ fn acknowledged_images_are_found_and_read_only_as_history() {
         ("until=2000-01-01T00:00:00Z", json!([])),
         ("modified_since=2026-03-02T09:00:00%2B09:00&modified_until=2026-03-04T00:00:00Z", json!([2, 3])),
         ("path=*2.PNG", json!([2])),
+        ("path=2.PNG&limit=1", json!([2])),
     ] {
         assert_eq!(site.places("gallery", query), places, "{query}");
     }
@@ -87,8 +88,12 @@ fn acknowledged_images_are_found_and_read_only_as_history() {
         ("since=2026-03-02T00:00:00Z&until=2026-03-01T00:00:00Z", "swap"),
         ("state=gone", "received"),
         ("sender=", "sender"),
+        ("path=trip", "'*trip*'"),
     ] {
         site.call(&format!("GET {GALLERY}/history?{query}")).fails(400, remedy);
+    }
+    for route in ["GET /v1/history?", "POST /v1/erase?", "POST /v1/inboxes/gallery/replay?from=a&to=gallery&dry_run=true&"] {
+        site.call(&format!("{route}path=trip/")).fails(400, "'trip/*'");
     }
     let counted = site.ok(&format!("GET {GALLERY}/history?count=true"));
     assert_eq!(fields(&counted, ["count", "images", "retained/images"]), json!([4, [], 3]));
