@@ -4,6 +4,7 @@ import copy
 import json
 import re
 import secrets
+import tempfile
 
 from harness.checks import equal
 from scenarios import MODULES, matches, scenario
@@ -109,7 +110,7 @@ def customer_is_found_and_erased_everywhere(stage):
         steps = erasure.pop("steps")
         assert steps[0] < steps[-1] == BULK + 3, steps
         equal(erasure.pop("other_spelling", 0), 0)  # TypeScript leaves out a zero.
-        equal(erasure.pop("overturned", []), [])
+        equal((erasure.pop("overturned", []), erasure.pop("archives_left", [])), ([], []))
         equal(erasure, whole)
     equal(call(stage, "erase", labels=ACME)["pictures"], 0)
     equal(list(left(stage, "archive").values()), ["globex.crops.unlabel"])
@@ -150,3 +151,12 @@ def picture_that_a_reviewer_has_reassigned_stays(stage):
     erasure = call(stage, "erase", labels=ACME)
     equal((erasure["pictures"], erasure["overturned"]), (1, [corrected]))
     equal([hit[-1] for hit in call(stage, "find", path="*")], ["misread", "misread"])
+
+
+@scenario(MODULES, has_own_cluster=True, needs_keys=True)
+def erasure_names_the_archives_that_are_left(stage):
+    send(stage, "own", "acme", stage.pool)
+    with tempfile.TemporaryDirectory() as folder:
+        stage.cluster.run("archive", "--create", folder)
+        stage.cluster.run("archive", stage.pool, "--to", folder)
+        equal(call(stage, "erase", labels=ACME)["archives_left"], [folder])

@@ -50,6 +50,8 @@ export interface Erasure {
   otherSpelling?: number;
   /** If any, the pictures that stay since a later stage contradicts a label of the filter: the ids of those stages. */
   overturned?: string[];
+  /** Once it is done, if any: the archives that the cluster knows. `helio erase --archive` erases their copies. */
+  archivesLeft?: string[];
 }
 
 /** One answer of the gateway. */
@@ -59,6 +61,7 @@ interface Step extends Pick<Erasure, "remaining" | "kept" | "linked" | "sealed" 
   next_past: number | null;
   before: number;
   other_spelling?: number;
+  archives_left?: string[];
 }
 
 export async function eraseMatching(door: Door, erasing: Erasing): Promise<Erasure> {
@@ -123,6 +126,7 @@ class Tally {
       sealed: [...this.#sealed],
       isEverywhere: step.everywhere,
       isDone: step.next_past === null,
+      ...(step.archives_left?.length ? { archivesLeft: step.archives_left } : {}),
       ...(step.other_spelling ? { otherSpelling: step.other_spelling } : {}),
       ...(this.#overturned.size > 0 ? { overturned: [...this.#overturned] } : {}),
     };

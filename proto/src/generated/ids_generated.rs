@@ -124,10 +124,10 @@ pub struct InboxActionUnionTableOffset {}
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 pub const ENUM_MIN_HISTORY_ACTION: u8 = 0;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
-pub const ENUM_MAX_HISTORY_ACTION: u8 = 9;
+pub const ENUM_MAX_HISTORY_ACTION: u8 = 11;
 #[deprecated(since = "2.0.0", note = "Use associated constants instead. This will no longer be generated in 2021.")]
 #[allow(non_camel_case_types)]
-pub const ENUM_VALUES_HISTORY_ACTION: [HistoryAction; 10] = [
+pub const ENUM_VALUES_HISTORY_ACTION: [HistoryAction; 12] = [
   HistoryAction::NONE,
   HistoryAction::Retain,
   HistoryAction::RetainByDefault,
@@ -138,6 +138,8 @@ pub const ENUM_VALUES_HISTORY_ACTION: [HistoryAction; 10] = [
   HistoryAction::EraseAll,
   HistoryAction::Undo,
   HistoryAction::NoteErasure,
+  HistoryAction::NoteArchive,
+  HistoryAction::ForgetArchive,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -155,9 +157,11 @@ impl HistoryAction {
   pub const EraseAll: Self = Self(7);
   pub const Undo: Self = Self(8);
   pub const NoteErasure: Self = Self(9);
+  pub const NoteArchive: Self = Self(10);
+  pub const ForgetArchive: Self = Self(11);
 
   pub const ENUM_MIN: u8 = 0;
-  pub const ENUM_MAX: u8 = 9;
+  pub const ENUM_MAX: u8 = 11;
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::NONE,
     Self::Retain,
@@ -169,6 +173,8 @@ impl HistoryAction {
     Self::EraseAll,
     Self::Undo,
     Self::NoteErasure,
+    Self::NoteArchive,
+    Self::ForgetArchive,
   ];
   /// Returns the variant's name or "" if unknown.
   pub fn variant_name(self) -> Option<&'static str> {
@@ -183,6 +189,8 @@ impl HistoryAction {
       Self::EraseAll => Some("EraseAll"),
       Self::Undo => Some("Undo"),
       Self::NoteErasure => Some("NoteErasure"),
+      Self::NoteArchive => Some("NoteArchive"),
+      Self::ForgetArchive => Some("ForgetArchive"),
       _ => None,
     }
   }
@@ -8603,6 +8611,138 @@ impl ::core::fmt::Debug for InboxHistory<'_> {
       ds.finish()
   }
 }
+pub enum KnownArchiveOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct KnownArchive<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for KnownArchive<'a> {
+  type Inner = KnownArchive<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> KnownArchive<'a> {
+  pub const VT_POOL: ::flatbuffers::VOffsetT = 4;
+  pub const VT_ADDRESS: ::flatbuffers::VOffsetT = 6;
+  pub const VT_ID: ::flatbuffers::VOffsetT = 8;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    KnownArchive { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args KnownArchiveArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<KnownArchive<'bldr>> {
+    let mut builder = KnownArchiveBuilder::new(_fbb);
+    builder.add_id(args.id);
+    if let Some(x) = args.address { builder.add_address(x); }
+    if let Some(x) = args.pool { builder.add_pool(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn pool(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(KnownArchive::VT_POOL, None).unwrap()}
+  }
+  #[inline]
+  pub fn address(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(KnownArchive::VT_ADDRESS, None).unwrap()}
+  }
+  #[inline]
+  pub fn id(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(KnownArchive::VT_ID, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for KnownArchive<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("pool", Self::VT_POOL, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("address", Self::VT_ADDRESS, true)?
+     .visit_field::<u64>("id", Self::VT_ID, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct KnownArchiveArgs<'a> {
+    pub pool: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub address: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub id: u64,
+}
+impl<'a> Default for KnownArchiveArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    KnownArchiveArgs {
+      pool: None, // required field
+      address: None, // required field
+      id: 0,
+    }
+  }
+}
+
+pub struct KnownArchiveBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> KnownArchiveBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_pool(&mut self, pool: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(KnownArchive::VT_POOL, pool);
+  }
+  #[inline]
+  pub fn add_address(&mut self, address: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(KnownArchive::VT_ADDRESS, address);
+  }
+  #[inline]
+  pub fn add_id(&mut self, id: u64) {
+    self.fbb_.push_slot::<u64>(KnownArchive::VT_ID, id, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> KnownArchiveBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    KnownArchiveBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<KnownArchive<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, KnownArchive::VT_POOL,"pool");
+    self.fbb_.required(o, KnownArchive::VT_ADDRESS,"address");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for KnownArchive<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("KnownArchive");
+      ds.field("pool", &self.pool());
+      ds.field("address", &self.address());
+      ds.field("id", &self.id());
+      ds.finish()
+  }
+}
 pub enum HistoriesOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -8624,6 +8764,7 @@ impl<'a> Histories<'a> {
   pub const VT_DEFAULT_BYTES_MAX: ::flatbuffers::VOffsetT = 8;
   pub const VT_DAMAGED: ::flatbuffers::VOffsetT = 10;
   pub const VT_INBOXES: ::flatbuffers::VOffsetT = 12;
+  pub const VT_ARCHIVES: ::flatbuffers::VOffsetT = 14;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -8639,6 +8780,7 @@ impl<'a> Histories<'a> {
     builder.add_default_bytes_max(args.default_bytes_max);
     builder.add_default_images_max(args.default_images_max);
     builder.add_default_ms(args.default_ms);
+    if let Some(x) = args.archives { builder.add_archives(x); }
     if let Some(x) = args.inboxes { builder.add_inboxes(x); }
     builder.finish()
   }
@@ -8679,6 +8821,13 @@ impl<'a> Histories<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<InboxHistory>>>>(Histories::VT_INBOXES, None).unwrap()}
   }
+  #[inline]
+  pub fn archives(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<KnownArchive<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<KnownArchive>>>>(Histories::VT_ARCHIVES, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Histories<'_> {
@@ -8692,6 +8841,7 @@ impl ::flatbuffers::Verifiable for Histories<'_> {
      .visit_field::<u64>("default_bytes_max", Self::VT_DEFAULT_BYTES_MAX, false)?
      .visit_field::<u64>("damaged", Self::VT_DAMAGED, false)?
      .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<InboxHistory>>>>("inboxes", Self::VT_INBOXES, true)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<KnownArchive>>>>("archives", Self::VT_ARCHIVES, false)?
      .finish();
     Ok(())
   }
@@ -8702,6 +8852,7 @@ pub struct HistoriesArgs<'a> {
     pub default_bytes_max: u64,
     pub damaged: u64,
     pub inboxes: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<InboxHistory<'a>>>>>,
+    pub archives: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<KnownArchive<'a>>>>>,
 }
 impl<'a> Default for HistoriesArgs<'a> {
   #[inline]
@@ -8712,6 +8863,7 @@ impl<'a> Default for HistoriesArgs<'a> {
       default_bytes_max: 0,
       damaged: 0,
       inboxes: None, // required field
+      archives: None,
     }
   }
 }
@@ -8742,6 +8894,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HistoriesBuilder<'a, 'b, A> {
     self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Histories::VT_INBOXES, inboxes);
   }
   #[inline]
+  pub fn add_archives(&mut self, archives: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<KnownArchive<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Histories::VT_ARCHIVES, archives);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HistoriesBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HistoriesBuilder {
@@ -8765,6 +8921,7 @@ impl ::core::fmt::Debug for Histories<'_> {
       ds.field("default_bytes_max", &self.default_bytes_max());
       ds.field("damaged", &self.damaged());
       ds.field("inboxes", &self.inboxes());
+      ds.field("archives", &self.archives());
       ds.finish()
   }
 }
@@ -9870,6 +10027,217 @@ impl ::core::fmt::Debug for NoteErasure<'_> {
       ds.finish()
   }
 }
+pub enum NoteArchiveOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct NoteArchive<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for NoteArchive<'a> {
+  type Inner = NoteArchive<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> NoteArchive<'a> {
+  pub const VT_ADDRESS: ::flatbuffers::VOffsetT = 4;
+  pub const VT_ID: ::flatbuffers::VOffsetT = 6;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    NoteArchive { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args NoteArchiveArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<NoteArchive<'bldr>> {
+    let mut builder = NoteArchiveBuilder::new(_fbb);
+    builder.add_id(args.id);
+    if let Some(x) = args.address { builder.add_address(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn address(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(NoteArchive::VT_ADDRESS, None).unwrap()}
+  }
+  #[inline]
+  pub fn id(&self) -> u64 {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<u64>(NoteArchive::VT_ID, Some(0)).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for NoteArchive<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("address", Self::VT_ADDRESS, true)?
+     .visit_field::<u64>("id", Self::VT_ID, false)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct NoteArchiveArgs<'a> {
+    pub address: Option<::flatbuffers::WIPOffset<&'a str>>,
+    pub id: u64,
+}
+impl<'a> Default for NoteArchiveArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    NoteArchiveArgs {
+      address: None, // required field
+      id: 0,
+    }
+  }
+}
+
+pub struct NoteArchiveBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> NoteArchiveBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_address(&mut self, address: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(NoteArchive::VT_ADDRESS, address);
+  }
+  #[inline]
+  pub fn add_id(&mut self, id: u64) {
+    self.fbb_.push_slot::<u64>(NoteArchive::VT_ID, id, 0);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> NoteArchiveBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    NoteArchiveBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<NoteArchive<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, NoteArchive::VT_ADDRESS,"address");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for NoteArchive<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("NoteArchive");
+      ds.field("address", &self.address());
+      ds.field("id", &self.id());
+      ds.finish()
+  }
+}
+pub enum ForgetArchiveOffset {}
+#[derive(Copy, Clone, PartialEq)]
+
+pub struct ForgetArchive<'a> {
+  pub _tab: ::flatbuffers::Table<'a>,
+}
+
+impl<'a> ::flatbuffers::Follow<'a> for ForgetArchive<'a> {
+  type Inner = ForgetArchive<'a>;
+  #[inline]
+  unsafe fn follow(buf: &'a [u8], loc: usize) -> Self::Inner {
+    Self { _tab: unsafe { ::flatbuffers::Table::new(buf, loc) } }
+  }
+}
+
+impl<'a> ForgetArchive<'a> {
+  pub const VT_ADDRESS: ::flatbuffers::VOffsetT = 4;
+
+  #[inline]
+  pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
+    ForgetArchive { _tab: table }
+  }
+  #[allow(unused_mut)]
+  pub fn create<'bldr: 'args, 'args: 'mut_bldr, 'mut_bldr, A: ::flatbuffers::Allocator + 'bldr>(
+    _fbb: &'mut_bldr mut ::flatbuffers::FlatBufferBuilder<'bldr, A>,
+    args: &'args ForgetArchiveArgs<'args>
+  ) -> ::flatbuffers::WIPOffset<ForgetArchive<'bldr>> {
+    let mut builder = ForgetArchiveBuilder::new(_fbb);
+    if let Some(x) = args.address { builder.add_address(x); }
+    builder.finish()
+  }
+
+
+  #[inline]
+  pub fn address(&self) -> &'a str {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(ForgetArchive::VT_ADDRESS, None).unwrap()}
+  }
+}
+
+impl ::flatbuffers::Verifiable for ForgetArchive<'_> {
+  #[inline]
+  fn run_verifier(
+    v: &mut ::flatbuffers::Verifier, pos: usize
+  ) -> Result<(), ::flatbuffers::InvalidFlatbuffer> {
+    v.visit_table(pos)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<&str>>("address", Self::VT_ADDRESS, true)?
+     .finish();
+    Ok(())
+  }
+}
+pub struct ForgetArchiveArgs<'a> {
+    pub address: Option<::flatbuffers::WIPOffset<&'a str>>,
+}
+impl<'a> Default for ForgetArchiveArgs<'a> {
+  #[inline]
+  fn default() -> Self {
+    ForgetArchiveArgs {
+      address: None, // required field
+    }
+  }
+}
+
+pub struct ForgetArchiveBuilder<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> {
+  fbb_: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>,
+  start_: ::flatbuffers::WIPOffset<::flatbuffers::TableUnfinishedWIPOffset>,
+}
+impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ForgetArchiveBuilder<'a, 'b, A> {
+  #[inline]
+  pub fn add_address(&mut self, address: ::flatbuffers::WIPOffset<&'b  str>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(ForgetArchive::VT_ADDRESS, address);
+  }
+  #[inline]
+  pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> ForgetArchiveBuilder<'a, 'b, A> {
+    let start = _fbb.start_table();
+    ForgetArchiveBuilder {
+      fbb_: _fbb,
+      start_: start,
+    }
+  }
+  #[inline]
+  pub fn finish(self) -> ::flatbuffers::WIPOffset<ForgetArchive<'a>> {
+    let o = self.fbb_.end_table(self.start_);
+    self.fbb_.required(o, ForgetArchive::VT_ADDRESS,"address");
+    ::flatbuffers::WIPOffset::new(o.value())
+  }
+}
+
+impl ::core::fmt::Debug for ForgetArchive<'_> {
+  fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+    let mut ds = f.debug_struct("ForgetArchive");
+      ds.field("address", &self.address());
+      ds.finish()
+  }
+}
 pub enum HistoryChangeOffset {}
 #[derive(Copy, Clone, PartialEq)]
 
@@ -10063,6 +10431,34 @@ impl<'a> HistoryChange<'a> {
     }
   }
 
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_note_archive(&self) -> Option<NoteArchive<'a>> {
+    if self.body_type() == HistoryAction::NoteArchive {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { NoteArchive::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
+  #[inline]
+  #[allow(non_snake_case)]
+  pub fn body_as_forget_archive(&self) -> Option<ForgetArchive<'a>> {
+    if self.body_type() == HistoryAction::ForgetArchive {
+      let u = self.body();
+      // Safety:
+      // Created from a valid Table for this object
+      // Which contains a valid union in this slot
+      Some(unsafe { ForgetArchive::init_from_table(u) })
+    } else {
+      None
+    }
+  }
+
 }
 
 impl ::flatbuffers::Verifiable for HistoryChange<'_> {
@@ -10084,6 +10480,8 @@ impl ::flatbuffers::Verifiable for HistoryChange<'_> {
           HistoryAction::EraseAll => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<EraseAll>>("HistoryAction::EraseAll", pos),
           HistoryAction::Undo => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<Undo>>("HistoryAction::Undo", pos),
           HistoryAction::NoteErasure => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<NoteErasure>>("HistoryAction::NoteErasure", pos),
+          HistoryAction::NoteArchive => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<NoteArchive>>("HistoryAction::NoteArchive", pos),
+          HistoryAction::ForgetArchive => v.verify_union_variant::<::flatbuffers::ForwardsUOffset<ForgetArchive>>("HistoryAction::ForgetArchive", pos),
           _ => Ok(()),
         }
      })?
@@ -10212,6 +10610,20 @@ impl ::core::fmt::Debug for HistoryChange<'_> {
         },
         HistoryAction::NoteErasure => {
           if let Some(x) = self.body_as_note_erasure() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        HistoryAction::NoteArchive => {
+          if let Some(x) = self.body_as_note_archive() {
+            ds.field("body", &x)
+          } else {
+            ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")
+          }
+        },
+        HistoryAction::ForgetArchive => {
+          if let Some(x) = self.body_as_forget_archive() {
             ds.field("body", &x)
           } else {
             ds.field("body", &"InvalidFlatbuffer: Union discriminant does not match value.")

@@ -648,6 +648,7 @@ impl<'a> Head<'a> {
   pub const VT_FORGOTTEN: ::flatbuffers::VOffsetT = 62;
   pub const VT_FORGOTTEN_MS: ::flatbuffers::VOffsetT = 64;
   pub const VT_REPAIR_RATE_MIN: ::flatbuffers::VOffsetT = 66;
+  pub const VT_ARCHIVES: ::flatbuffers::VOffsetT = 68;
 
   #[inline]
   pub unsafe fn init_from_table(table: ::flatbuffers::Table<'a>) -> Self {
@@ -672,6 +673,7 @@ impl<'a> Head<'a> {
     builder.add_inbox_images_max(args.inbox_images_max);
     builder.add_log_time_ms(args.log_time_ms);
     builder.add_image_bytes_max(args.image_bytes_max);
+    if let Some(x) = args.archives { builder.add_archives(x); }
     if let Some(x) = args.timelines { builder.add_timelines(x); }
     if let Some(x) = args.capacities { builder.add_capacities(x); }
     if let Some(x) = args.checkpoints { builder.add_checkpoints(x); }
@@ -919,6 +921,13 @@ impl<'a> Head<'a> {
     // which contains a valid value in this slot
     unsafe { self._tab.get::<u64>(Head::VT_REPAIR_RATE_MIN, Some(0)).unwrap()}
   }
+  #[inline]
+  pub fn archives(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::KnownArchive<'a>>>> {
+    // Safety:
+    // Created from valid Table for this object
+    // which contains a valid value in this slot
+    unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::KnownArchive>>>>(Head::VT_ARCHIVES, None)}
+  }
 }
 
 impl ::flatbuffers::Verifiable for Head<'_> {
@@ -959,6 +968,7 @@ impl ::flatbuffers::Verifiable for Head<'_> {
      .visit_field::<u64>("forgotten", Self::VT_FORGOTTEN, false)?
      .visit_field::<u64>("forgotten_ms", Self::VT_FORGOTTEN_MS, false)?
      .visit_field::<u64>("repair_rate_min", Self::VT_REPAIR_RATE_MIN, false)?
+     .visit_field::<::flatbuffers::ForwardsUOffset<::flatbuffers::Vector<'_, ::flatbuffers::ForwardsUOffset<super::ids::KnownArchive>>>>("archives", Self::VT_ARCHIVES, false)?
      .finish();
     Ok(())
   }
@@ -996,6 +1006,7 @@ pub struct HeadArgs<'a> {
     pub forgotten: u64,
     pub forgotten_ms: u64,
     pub repair_rate_min: u64,
+    pub archives: Option<::flatbuffers::WIPOffset<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<super::ids::KnownArchive<'a>>>>>,
 }
 impl<'a> Default for HeadArgs<'a> {
   #[inline]
@@ -1033,6 +1044,7 @@ impl<'a> Default for HeadArgs<'a> {
       forgotten: 0,
       forgotten_ms: 0,
       repair_rate_min: 0,
+      archives: None,
     }
   }
 }
@@ -1171,6 +1183,10 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HeadBuilder<'a, 'b, A> {
     self.fbb_.push_slot::<u64>(Head::VT_REPAIR_RATE_MIN, repair_rate_min, 0);
   }
   #[inline]
+  pub fn add_archives(&mut self, archives: ::flatbuffers::WIPOffset<::flatbuffers::Vector<'b , ::flatbuffers::ForwardsUOffset<super::ids::KnownArchive<'b >>>>) {
+    self.fbb_.push_slot_always::<::flatbuffers::WIPOffset<_>>(Head::VT_ARCHIVES, archives);
+  }
+  #[inline]
   pub fn new(_fbb: &'b mut ::flatbuffers::FlatBufferBuilder<'a, A>) -> HeadBuilder<'a, 'b, A> {
     let start = _fbb.start_table();
     HeadBuilder {
@@ -1222,6 +1238,7 @@ impl ::core::fmt::Debug for Head<'_> {
       ds.field("forgotten", &self.forgotten());
       ds.field("forgotten_ms", &self.forgotten_ms());
       ds.field("repair_rate_min", &self.repair_rate_min());
+      ds.field("archives", &self.archives());
       ds.finish()
   }
 }

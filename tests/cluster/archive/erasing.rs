@@ -13,11 +13,39 @@ use crate::archive::store::Kind;
 const ERASE: &str = "helio erase --everywhere --archive $A --label customer=acme";
 
 #[test]
+fn erasing_everywhere_fails_while_a_known_archive_is_left_out() {
+    let mut site = Site::with(Kind::Any, Setup { makes_keys: true, ..single() });
+    site.ok("helio register second --pool; helio keys client worker --receive second; helio archive --create other");
+    site.ok("send a --to records,second --label customer=acme; archive");
+    site.ok("helio archive second --to other --key worker.pem");
+    site.restart_after("true");
+    let pools = |key: &str| Vec::from_iter(site.json(&format!("helio archive --list {key}")).iter().map(|line| line["pool"].clone()));
+    assert_eq!(pools(""), ["records", "second"]);
+    assert_eq!(pools("--key worker.pem"), ["second"]);
+    site.ok("helio unregister second --yes");
+    let left = &site.json(&format!("{ERASE} --dry-run"))[0]["archives_left"];
+    assert!(left.as_array().unwrap().len() == 1 && left[0].as_str().unwrap().ends_with("/other"), "{left}");
+    site.says(&format!("{ERASE} --yes"), 3, "/other: run it again with --archive");
+    assert_eq!((site.finds("--archive $A"), site.finds("--archive other")), (String::new(), "a".to_owned()));
+
+    // It is known at any path, and another archive at its path does not stand in for it.
+    site.ok("mv other moved; helio archive --create other");
+    site.says(&format!("{ERASE} --archive other --yes"), 3, "copies may be left in");
+    site.ok(&format!("{ERASE} --archive moved --yes"));
+    assert_eq!(site.finds("--archive moved"), "");
+
+    site.says("helio archive --forget other --key worker.pem", 3, "administrator");
+    site.says("helio archive --forget moved", 3, "--list");
+    site.ok(&format!("helio archive --forget other; {ERASE} --yes"));
+    assert!(site.ok("helio audit").contains("forgot the archive"));
+}
+
+#[test]
 fn nothing_is_written_without_rights_consent_and_the_expected_count() {
     let site = Site::with(Kind::Any, Setup { makes_keys: true, ..single() });
     site.ok("helio keys client worker --receive '*'; helio keys client reader --read '*'");
     site.ok("send 'archived both' --to records --label customer=acme; send other --to records; archive");
-    site.says("helio erase --everywhere --path archived --yes", 0, "every copy in an archive");
+    site.says("helio erase --everywhere --path archived --yes", 3, "copies may be left in");
     site.ok("send waiting --to records --label customer=acme");
     let before = site.store.names("");
     for (flags, code, part) in [

@@ -14,8 +14,8 @@ async function find(options) {
 
 async function erase(options) {
   const steps = [];
-  const { isEverywhere, isDone, ...erasure } = await helio.eraseMatching({ ...options, onProgress: (step) => steps.push(step.pictures) });
-  return { ...erasure, is_everywhere: isEverywhere, is_done: isDone, steps };
+  const { isEverywhere, isDone, archivesLeft, ...erasure } = await helio.eraseMatching({ ...options, onProgress: (step) => steps.push(step.pictures) });
+  return { ...erasure, is_everywhere: isEverywhere, is_done: isDone, archives_left: archivesLeft, steps };
 }
 
 const options = JSON.parse(process.argv[3].replace(/_(.)/g, (_, letter) => letter.toUpperCase()));

@@ -39,5 +39,5 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
         cluster.carry_out()?;
     }
     let overturned = std::mem::take(&mut cluster.overturned);
-    report::print(&cluster.finish()?, &[], &overturned, arguments.dry_run, arguments.json)
+    report::print(&cluster.finish()?, &[], &overturned, arguments)
 }

@@ -48,6 +48,8 @@ class Erasure:
     other_spelling: int = 0
     #: The pictures that stay since a later stage has another value for a label of the filter: the ids of those stages.
     overturned: tuple[str, ...] = ()
+    #: Once it is done: the archives that the cluster knows. Their copies stay, until `helio erase --archive` erases them.
+    archives_left: tuple[str, ...] = ()
 
 
 class Eraser:
@@ -100,6 +102,7 @@ class Eraser:
             sealed=(*self.progress.sealed, *answer["sealed"]),
             is_everywhere=answer["everywhere"],
             is_done=answer["next_past"] is None,
+            archives_left=tuple(answer.get("archives_left", ())),
             other_spelling=answer.get("other_spelling", 0),
             overturned=tuple(dict.fromkeys([*self.progress.overturned, *answer.get("overturned", ())])),
         )

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Client, Erasure, FoundImage, Overturned, Query};
+use proto::archives::KnownArchive;
 use proto::ids::ImageId;
 use terminal::exit::Failure;
 use terminal::steps::Steps;
@@ -41,6 +42,8 @@ pub struct Outcome {
     /// The images that stay since they spell a truth value differently.
     pub other_spelling: u64,
     pub separated: Separated,
+    /// The archives that the cluster knows.
+    pub archives: Vec<KnownArchive>,
 }
 
 impl InCluster {
@@ -139,7 +142,7 @@ impl InCluster {
         results.extend(orphans.results.into_iter().filter(|image| named.insert(*image)));
         separated.images.extend(orphans.suspects);
         separated.images.retain(|image| named.insert(*image));
-        Ok(Outcome { erasure, results, sealed, other_spelling, separated })
+        Ok(Outcome { erasure, results, sealed, other_spelling, separated, archives: client.archives()? })
     }
 }
 

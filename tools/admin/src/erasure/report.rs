@@ -5,6 +5,8 @@ use serde::Serialize;
 #[derive(Default, Serialize)]
 pub struct ArchiveReport {
     pub name: String,
+    #[serde(skip)]
+    pub id: u64,
     pub images: u64,
     /// Those of them that do not fit the filters: other stages, and results.
     pub relatives: u64,

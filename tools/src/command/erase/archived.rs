@@ -14,7 +14,7 @@ pub fn run(arguments: &EraseArguments) -> Result<(), Failure> {
     let Erased { cluster, reports, overturned, damage } =
         erasure::with_archives(&arguments.request(), query, |images, overturned| ask(arguments, images, overturned))?;
     match cluster {
-        Some(cluster) => report::print(&cluster.finish()?, &reports, &overturned, arguments.dry_run, arguments.json)?,
+        Some(cluster) => report::print(&cluster.finish()?, &reports, &overturned, arguments)?,
         None => report::print_without_cluster(&reports, &overturned, arguments.dry_run, arguments.json),
     }
     archives::check_damage(&damage)?;

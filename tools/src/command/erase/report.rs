@@ -1,34 +1,47 @@
 //! What an erasure has removed, or would remove, and what remains.
 
+use std::collections::BTreeSet;
+
 use admin::erasure::{ArchiveReport, Outcome};
 use admin::inboxes::history;
 use admin::inboxes::relatives::Separated;
 use client::{Overturned, Whereabouts};
+use proto::archives::KnownArchive;
 use serde_json::{Value, json};
 use terminal::exit::{Cause, Failure};
 use terminal::table::counted;
 
+use super::arguments::EraseArguments;
+
 /// Images that a line of text names.
 const NAMED_MAX: usize = 10;
 
-/// Fails if a place stays.
+/// Fails if a place stays, or if --everywhere has left out an archive that the cluster knows.
 pub fn print(
     cluster: &Outcome,
     archives: &[ArchiveReport],
     overturned: &[Overturned],
-    is_dry: bool,
-    is_json: bool,
+    arguments: &EraseArguments,
 ) -> Result<(), Failure> {
-    Report { cluster, archives, overturned, is_dry }.print(is_json);
-    match cluster.erasure.kept().len() as u64 {
-        0 => Ok(()),
-        kept => Err(Failure::new(Cause::Refused, format!("the image stays in {}", counted(kept, "place")))),
-    }
+    let is_left = |known: &&KnownArchive| !archives.iter().any(|named| known.is(&named.name, named.id));
+    let left = BTreeSet::from_iter(cluster.archives.iter().filter(is_left).map(|known| known.address.as_str()));
+    Report { cluster, archives, left: &left, overturned, is_dry: arguments.dry_run }.print(arguments.json);
+    let text = match cluster.erasure.kept().len() as u64 {
+        0 if left.is_empty() || !arguments.everywhere || arguments.dry_run => return Ok(()),
+        0 => format!(
+            "copies may be left in {}: run it again with --archive for each. `helio archive --forget` removes an archive \
+             that is gone",
+            Vec::from_iter(left).join(", ")
+        ),
+        kept => format!("the image stays in {}", counted(kept, "place")),
+    };
+    Err(Failure::new(Cause::Refused, text))
 }
 
 struct Report<'a> {
     cluster: &'a Outcome,
     archives: &'a [ArchiveReport],
+    left: &'a BTreeSet<&'a str>, // known archives that were not named
     overturned: &'a [Overturned],
     is_dry: bool,
 }
@@ -62,6 +75,7 @@ impl Report<'_> {
                 "separated_incomplete": self.cluster.separated.is_incomplete,
                 "overturned": json_of_overturned(self.overturned),
                 "archives": self.archives,
+                "archives_left": self.left,
             });
             return say!("{line}");
         }
@@ -95,6 +109,9 @@ impl Report<'_> {
         }
         for name in erasure.linked() {
             say!("  the copy for {name}, if it has crossed the link: erase it in that cluster");
+        }
+        for archive in self.left {
+            say!("  every copy in the archive {archive}: erase there with --everywhere --archive");
         }
         print_remains_in(self.archives);
         say!("  whatever senders, receivers, workers and linked clusters have got");
@@ -174,7 +191,7 @@ pub fn print_without_cluster(archives: &[ArchiveReport], overturned: &[Overturne
 
 fn print_remains_in(archives: &[ArchiveReport]) {
     if archives.is_empty() {
-        return say!("  every copy in an archive: erase there with --everywhere --archive ARCHIVE");
+        return say!("  every copy in an archive that the cluster does not know, in replicas and in backups");
     }
     archives.iter().for_each(print_remains_of);
     say!("  archived results whose input is not archived, unless they fit the filters or the cluster knows them");

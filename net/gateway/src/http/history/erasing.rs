@@ -73,6 +73,8 @@ struct ErasureStep {
     linked: Vec<String>,
     /// In the first answer: the inboxes whose images the filter cannot see, since they are sealed.
     sealed: Vec<String>,
+    /// In the last answer: the archives that the cluster knows. Their copies stay.
+    archives_left: BTreeSet<String>,
     /// In the last answer: the images that stay since they have `True` for `true` or `False` for `false`, or the
     /// reverse.
     other_spelling: u64,
@@ -151,6 +153,7 @@ async fn erase_all(
     if page.next.is_none() {
         query.first = 0;
         step.other_spelling = client.count_other_spelling(&query).await?;
+        step.archives_left = client.archives().await?.into_iter().map(|known| known.address).collect();
     }
     Ok(Json(ErasureStep { sealed, next_past: page.next.map(|next| next - 1), before, ..step }))
 }
@@ -199,6 +202,7 @@ impl ErasureStep {
             overturned: erasure.overturned().iter().map(|stage| stage.image.to_string()).collect(),
             linked: erasure.linked().into_iter().map(str::to_owned).collect(),
             sealed: Vec::new(),
+            archives_left: BTreeSet::new(),
             other_spelling: 0,
             next_past: None,
             before: 0,
