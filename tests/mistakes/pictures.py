@@ -25,7 +25,9 @@ class Pictures:
 
     def new(self, size, place):
         number = len(self.written) + 1
-        picture = b"\xff\xd8\xff\xe0" + random.Random(number).randbytes(size - 4)
+        # A watcher takes it for a whole JPEG.
+        pixels = random.Random(number).randbytes(size - 8).replace(b"\xff", b"\0")
+        picture = b"\xff\xd8\xff\xda\0\x02" + pixels + b"\xff\xd9"
         self.written[picture] = f"picture {number} ({place}, {size} bytes)"
         note(self.written[picture])
         return picture

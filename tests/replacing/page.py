@@ -104,7 +104,7 @@ class Load:
 
     def start(self, role, language, *names):
         commands = {
-            "camera": f"helio send watched --watch --remove --to {names[0]}",
+            "camera": f"helio send watched --watch --allow-truncated --remove --to {names[0]}",
             "worker": f"helio work {names[0]} --follow --result-to {names[-1]} -- cat",
             "receiver": f"helio inbox {names[0]} --follow --out {names[-1]}",
         }

@@ -24,7 +24,7 @@ use crate::opened::{Opened, Verified};
 use crate::settings::Settings;
 use crate::sidecar::{self, Reading};
 use crate::stamp::{Name, Version};
-use crate::writers;
+use crate::{truncation, writers};
 
 /// If the kernel does not tell who writes, a file that events left open is waited for this long. Its last event may be lost.
 const OPEN_BY_EVENTS: Duration = Duration::from_secs(120);
@@ -238,6 +238,7 @@ impl<'a> Examiner<'a> {
         if is_share && let Some(rest) = (self.settings.settle + cache_time).checked_sub(steady) {
             return Ok(Verdict::Wait(rest));
         }
+        self.check_whole(name, &opened)?;
         // It may be early for this picture, or a late correction for the last one. Holding the picture back could lose it.
         let lead_ns =
             present.map_or(0, |(reading, _)| stamp.modified_ns.saturating_sub(reading.version.stamp.modified_ns));
@@ -246,6 +247,17 @@ impl<'a> Examiner<'a> {
             self.shared.events.note_on(&self.shared.path(name), text);
         }
         self.parcel_of(file, opened, sidecar?.map(|(reading, _)| reading)).map(Box::new).map(Verdict::Send)
+    }
+
+    /// An upload that broke off leaves a file that is closed, and has settled.
+    fn check_whole(&self, name: &Name, opened: &Opened) -> Result<(), Verdict> {
+        if !self.settings.allow_truncated
+            && let Some(flaw) = truncation::find(opened, Path::new(name))?
+        {
+            let remedy = "it waits for the rest. If the camera writes such files, add --allow-truncated";
+            return Err(Verdict::Unfit(format!("{flaw}; {remedy}")));
+        }
+        Ok(())
     }
 
     fn is_sent(&self, entry: &Entry, sidecar: Option<Version>) -> bool {

@@ -22,8 +22,8 @@
 //! The library prints nothing and installs no signal handler. The kernel may send `SIGURG`, which is ignored by default, while the
 //! watcher checks a file for writers. Messages name each setting by its flag in `helio send`. See docs/design/watching.md.
 //!
-//! [`Patterns`], [`PathLabels`], [`describe`], [`add_sidecar`] and [`may_hide_growth`] let a program that sends files once
-//! treat them as the watcher does.
+//! [`Patterns`], [`PathLabels`], [`describe`], [`add_sidecar`], [`is_open_for_writing`] and [`may_hide_growth`] let a
+//! program that sends files once treat them as the watcher does.
 
 #![warn(missing_docs)]
 
@@ -58,6 +58,7 @@ mod siblings;
 mod sidecar;
 mod stamp;
 mod tracks;
+mod truncation;
 mod watcher;
 mod writers;
 
@@ -74,3 +75,4 @@ pub use patterns::Patterns;
 pub use settings::{AfterSending, JournalPlace, Settings};
 pub use sidecar::{add_sidecar, add_sidecar_fields};
 pub use watcher::run;
+pub use writers::is_open_for_writing;

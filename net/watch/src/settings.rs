@@ -52,6 +52,8 @@ pub struct Settings {
     pub cache_time: Option<Duration>,
     /// Send files again for which the journal does not prove that these receivers got them.
     pub resend_unproven: bool,
+    /// Also send a JPEG, PNG, BMP or TIFF that is cut short, for a camera that writes faulty files.
+    pub allow_truncated: bool,
     /// The file for a monitor. By default `metrics.prom` beside the journal.
     pub metrics_file: Option<PathBuf>,
 }
@@ -109,6 +111,7 @@ impl Settings {
             remove_after: None,
             cache_time: None,
             resend_unproven: false,
+            allow_truncated: false,
             metrics_file: None,
         }
     }

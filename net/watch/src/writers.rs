@@ -13,7 +13,7 @@ const NETWORK_FILESYSTEMS: [u32; 4] = [0x6969, 0x517b, 0xff53_4d42, 0xfe53_4d42]
 /// Whether any process of this machine has the file open or mapped for writing. `file` must be open for reading only.
 ///
 /// `None` if the kernel does not say: on a network filesystem, or for another user's file without `CAP_LEASE`. On a
-/// `Filesystem::Share`, `Some(false)` speaks only of descriptors that were opened through this filesystem.
+/// share or a stacked filesystem, `Some(false)` speaks only of descriptors that were opened through that filesystem.
 #[allow(unsafe_code)]
 pub fn is_open_for_writing(file: &File) -> Option<bool> {
     // SAFETY: these commands take an integer, and `file` keeps the descriptor open.

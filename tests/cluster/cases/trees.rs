@@ -313,13 +313,19 @@ fn file_that_is_being_written_is_never_cut_silently() {
                 file.write_all(b" more").unwrap();
             }
         });
-        desk.helio("send scan.tif --to gallery --json").ok()
+        desk.helio("send scan.tif --to gallery --json")
     });
-    assert!(lines(&ran)[0]["bytes"] == 15 || ran.stderr.contains("open for writing"), "{ran:?}");
+    assert!(if ran.code == 0 { lines(&ran)[0]["bytes"] == 15 } else { ran.stdout.is_empty() }, "{ran:?}");
 
-    // A program may keep a finished file open.
-    let file = desk.write("open.tif", "whole");
-    file.set_modified(SystemTime::now() - Duration::from_secs(5)).unwrap();
-    let ran = desk.helio("send open.tif --to gallery").ok();
-    assert!(ran.stderr.contains("open.tif: a program has it open for writing"), "{ran:?}");
+    // However long ago its writer has paused.
+    let file = desk.write("card/open.tif", "half");
+    desk.write("card/shut.tif", "whole");
+    let ran = desk.helio("send card --to gallery");
+    assert!(ran.stdout.contains("shut.tif") && !ran.stdout.contains("open.tif"), "{ran:?}");
+    assert!(ran.code == 10 && ran.stderr.contains("open.tif: a program has it open for writing"), "{ran:?}");
+    drop(file);
+    let sidecar = desk.write("card/open.json", "{}");
+    desk.helio("send card/open.tif --sidecar json --to gallery").fails(10, "its sidecar open for writing");
+    drop(sidecar);
+    desk.helio("send card/open.tif --sidecar json --to gallery").ok();
 }

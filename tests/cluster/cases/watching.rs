@@ -192,6 +192,34 @@ fn half_of_a_file_never_arrives() {
 }
 
 #[test]
+fn truncated_image_waits_for_its_rest_unless_the_camera_is_faulty() {
+    let mut ground = Ground::new(&[]);
+    let whole = include_bytes!("../../../tools/images/grace_hopper.jpg");
+    let (half, rest) = whole.split_at(whole.len() / 2);
+    fs::write(ground.path("in/resumed.jpg"), half).unwrap();
+    fs::write(ground.path("in/faulty"), half).unwrap();
+    fs::write(ground.path("in/padded.jpg"), [&whole[..], &[0; 99]].concat()).unwrap();
+    let watcher = ground.watch("--remove");
+    ground.until_said("resumed.jpg: passed over: the JPEG is truncated");
+    ground.until_metric("passed_over_files", 2);
+    File::options().append(true).open(ground.path("in/resumed.jpg")).unwrap().write_all(rest).unwrap();
+    ground.until("the whole ones are removed", |ground| ground.left("in") == ["faulty"]);
+    end(watcher);
+
+    let mut command = ground.command("send in --watch --remove --to archive --journal journal --settle 100ms");
+    let watcher = Process::start(command.env("HELIO_ALLOW_TRUNCATED", "1"), &ground.path("watcher.txt")).unwrap();
+    ground.until("the faulty one is removed", |ground| ground.left("in").is_empty());
+    end(watcher);
+    ground.helio("inbox archive --out out --keep-paths").ok();
+    assert_eq!(ground.left("out"), [".heliograph-inbox", "faulty", "padded.jpg", "resumed.jpg"]);
+    assert_eq!(fs::read(ground.path("out/resumed.jpg")).unwrap(), whole);
+
+    let mut plain = ground.command("send out/faulty --to archive");
+    plain.env("HELIO_ALLOW_TRUNCATED", "1");
+    run(plain).ok();
+}
+
+#[test]
 fn limited_rate_is_kept() {
     let ground = Ground::new(&[]);
     ground.write("a.jpg", &"x".repeat(300 << 10), 1);

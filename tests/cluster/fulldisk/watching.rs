@@ -189,6 +189,6 @@ pub fn bound(folder: &Path) {
 pub fn other_path(folder: &Path) {
     let site = Site::new(folder);
     site.shell("mkdir in camera; mount --bind camera in").ok();
-    let ran = site.shell("exec 3>camera/a.jpg; printf half >&3; helio send in --to gallery 3>&-; true").ok();
-    assert!(ran.stderr.contains("open for writing"), "{ran:?}");
+    let ran = site.shell("exec 3>camera/a.jpg; printf half >&3; helio send in --to gallery 3>&-");
+    assert!(ran.code == 10 && ran.stderr.contains("open for writing") && ran.stdout.is_empty(), "{ran:?}");
 }

@@ -15,7 +15,7 @@ from harness.process import Process
 from shape import Shape
 from timeline import Scrape
 
-PICTURE = b"\xff\xd8\xff\xe0" + bytes(5000)
+PICTURE = b"\xff\xd8\xff\xda" + bytes(4998) + b"\xff\xd9"
 
 
 def samples(page: str, labels: str) -> dict[str, float]:

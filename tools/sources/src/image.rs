@@ -83,12 +83,10 @@ impl Image {
         let failed = |error| Failure::new(Cause::File, error);
         *stamp = match writers.wait_for(path, *stamp).map_err(failed)? {
             Written::Closed(stamp) => stamp,
-            Written::Open(stamp) => {
-                warn(
-                    &self.subject,
-                    "a program has it open for writing, so it may be incomplete; it is sent as it is now",
-                );
-                stamp
+            Written::Open => {
+                let text =
+                    "a program has it open for writing, so it may be incomplete; send it when that has closed it";
+                return Err(Failure::new(Cause::File, text));
             }
             Written::Changing => {
                 return Err(send_failure(&SendError::SourceChanged { name: self.subject.name.clone() }));
@@ -107,7 +105,11 @@ impl Image {
             Ok(Written::Changing) => {
                 Err(Failure::new(Cause::File, "its sidecar keeps changing; send it when that is complete"))
             }
-            _ => Ok(()),
+            Ok(Written::Open) => Err(Failure::new(
+                Cause::File,
+                "a program has its sidecar open for writing; send it when that is closed",
+            )),
+            Ok(Written::Closed(_)) | Err(_) => Ok(()),
         }
     }
 

@@ -1,21 +1,21 @@
 //! Files that somebody is still writing. Nothing tells for sure that a file is complete, so a file is sent once it has not changed
-//! for a moment, and for longer if a process of this machine has it open for writing.
+//! for a moment, and no process of this machine has it open for writing.
 
 use std::collections::HashMap;
 use std::ffi::OsString;
-use std::fs::{self, Metadata};
+use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
+use rustix::fs::{Mode, OFlags};
+
 /// A file is sent when it has been unchanged for this long.
 const QUIET: Duration = Duration::from_millis(250);
-/// The same for a file that is open for writing. Programs also keep finished files open.
-const QUIET_OPEN: Duration = Duration::from_secs(2);
-/// Nobody looks for the writer of a file that has been unchanged for this long.
-const RECENT: Duration = Duration::from_secs(60);
+/// A file that is open for writing is not sent if it stays open and unchanged for this long.
+const OPEN_MAX: Duration = Duration::from_secs(2);
 /// A file that still changes after this time is not sent.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
@@ -51,7 +51,7 @@ pub enum Written {
     /// Nobody seems to write to it.
     Closed(Stamp),
     /// It does not change, but is open for writing.
-    Open(Stamp),
+    Open,
     Changing,
 }
 
@@ -61,7 +61,8 @@ type Descriptors = HashMap<OsString, Vec<PathBuf>>;
 /// The files that processes have open for writing, as far as this user may see them.
 #[derive(Default)]
 pub struct Writers {
-    files: Option<Descriptors>, // none until they are needed
+    /// With the time at which they were listed. None until they are needed.
+    files: Option<(Descriptors, Instant)>,
 }
 
 impl Writers {
@@ -77,26 +78,36 @@ impl Writers {
             }
             let quiet = stamp.quiet();
             if quiet >= QUIET {
-                if quiet >= RECENT || !self.have(&fs::canonicalize(path)?) {
+                if !self.have(path, quiet)? {
                     // Looking for the writer takes time, in which it may have written its last bytes.
                     if stamp.newer(path)?.is_none() {
                         return Ok(Written::Closed(stamp));
                     }
-                } else if quiet >= QUIET_OPEN {
-                    return Ok(Written::Open(stamp));
+                } else if stamp.seen_at.elapsed() >= OPEN_MAX {
+                    return Ok(Written::Open);
                 }
             }
             thread::sleep(LOOK_AGAIN);
         }
     }
 
-    /// Looks at all processes once, and again only for a name that was open then. A writer may reach the file through
-    /// another mount, so its path does not count.
-    fn have(&mut self, file: &Path) -> bool {
+    /// Asks the kernel about a file that has been `quiet` for so long. It does not answer for another user's file.
+    fn have(&mut self, path: &Path, quiet: Duration) -> io::Result<bool> {
+        // A pipe may have taken the place of the file.
+        let file = File::from(rustix::fs::open(path, OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?);
+        match watch::is_open_for_writing(&file) {
+            Some(is_open) => Ok(is_open),
+            None => Ok(self.find_in_processes(&fs::canonicalize(path)?, quiet)),
+        }
+    }
+
+    /// Looks at all processes once, and again only for a file that was open then, or has changed since. A writer may
+    /// reach the file through another mount, so its path does not count.
+    fn find_in_processes(&mut self, file: &Path, quiet: Duration) -> bool {
         let name = file.file_name().unwrap_or_default();
         let identity = |path: &Path| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
-        self.files.take_if(|files| files.contains_key(name));
-        let links = self.files.get_or_insert_with(open_for_writing).get(name);
+        self.files.take_if(|(files, listed_at)| files.contains_key(name) || listed_at.elapsed() > quiet);
+        let links = self.files.get_or_insert_with(|| (open_for_writing(), Instant::now())).0.get(name);
         links.into_iter().flatten().filter_map(|link| identity(link)).any(|open| Some(open) == identity(file))
     }
 }

@@ -30,7 +30,8 @@ so that some may arrive twice. To prevent that, give both runs the same --idempo
 
 Each file is sent with its path, modification time and content type. For example, day1/a.jpg gets the path a.jpg if \
 you name that file or only day1, and day1/a.jpg if you name day1 and day2. `helio inbox --keep-paths` restores them. \
-Whatever is left out or renamed is reported. A file that is being written is waited for briefly.
+Whatever is left out or renamed is reported. A file that is being written is waited for briefly, and is not sent \
+if a program still has it open for writing.
 
 With --wait received the command waits until every receiver has acknowledged the images. If that takes longer than --timeout \
 after they were accepted, the exit code is 17: they are accepted, and not yet received by all. It is 17, too, if an image \
@@ -39,7 +40,8 @@ is deleted or its receiver is unregistered before that.
 With --watch the command sends the files of one directory, now and as they appear, until it is interrupted. Each is sent \
 exactly once, when it has been unchanged for --settle and no program has it open for writing. A journal remembers what was \
 sent, and where to: a file is removed only if this cluster accepted its bytes for these receivers. While the cluster is away \
-or full, files wait in the directory. Temporary files and symbolic links are left out.
+or full, files wait in the directory. Temporary files and symbolic links are left out. A truncated JPEG, PNG, BMP or \
+TIFF is reported, and waits for its rest.
 
 With --frames standard input is a stream of JPEG or PNG images, or multipart MJPEG. Each frame is sent as soon as it is whole. A frame that is \
 damaged or finds no free space is reported and skipped. An outage of more than --timeout ends the command, so give \
@@ -146,6 +148,10 @@ pub struct WatchArguments {
     /// Send files again for which the journal does not prove that these receivers got them. Then they can be removed.
     #[arg(long, requires = "watch")]
     pub resend_unproven: bool,
+    /// Also send a JPEG, PNG, BMP or TIFF that is cut short, for a camera that writes faulty files.
+    // It does not require --watch, or the variable would break every other `send`.
+    #[arg(long, env = "HELIO_ALLOW_TRUNCATED", value_parser = parse_switch)]
+    pub allow_truncated: bool,
     /// Treat the directory as a share that may show a file's old length for this long. Files wait that much longer [default: 5m
     /// on an rclone mount, 20s on sshfs, else 0]
     #[arg(long, requires = "watch", value_name = "DURATION", value_parser = parse_wait)]
@@ -203,6 +209,14 @@ fn parse_rate(text: &str) -> Result<u64, String> {
         Err(format!("at least {}K are needed; a plain number counts bytes", RATE_MIN >> 10))
     } else {
         Ok(rate)
+    }
+}
+
+fn parse_switch(text: &str) -> Result<bool, &'static str> {
+    match text {
+        "1" | "true" => Ok(true),
+        "" | "0" | "false" => Ok(false),
+        _ => Err("set HELIO_ALLOW_TRUNCATED to 1 or 0"),
     }
 }
 

@@ -77,6 +77,7 @@ fn settings_of(arguments: &SendArguments, given: Details) -> Result<Settings, Fa
     settings.remove_after = options.remove_after;
     settings.cache_time = options.cache_time;
     settings.resend_unproven = options.resend_unproven;
+    settings.allow_truncated = options.allow_truncated;
     settings.metrics_file = options.metrics_file.clone();
     Ok(settings)
 }

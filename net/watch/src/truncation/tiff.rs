@@ -1,0 +1,124 @@
+//! Follows the directories of a TIFF or BigTIFF to all that they point to.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::reader::{Order, Reader, Stop};
+
+/// Tags with offsets of data, and those with its lengths: strips, tiles and a JPEG.
+const DATA_TAGS: [(u64, u64); 3] = [(273, 279), (324, 325), (513, 514)];
+/// Tags with offsets of further directories: pages, Exif and GPS.
+const DIRECTORY_TAGS: [u64; 3] = [330, 34665, 34853];
+const DIRECTORIES_MAX: usize = 100_000;
+const VALUES_MAX: u64 = 1 << 20;
+const BIG_TIFF: u64 = 43;
+
+/// The header of a TIFF, or of an index in the Multi-Picture Format.
+pub struct Tiff {
+    pub order: Order,
+    /// The offset of the first directory.
+    pub first: u64,
+    /// Offsets count from here.
+    base: u64,
+    word_bytes: u64,
+}
+
+pub struct Directory {
+    /// By their tags.
+    pub fields: BTreeMap<u64, Field>,
+    next: u64,
+}
+
+/// Where the values of a tag are in the file.
+#[derive(Clone, Copy)]
+pub struct Field {
+    pub at: u64,
+    pub count: u64,
+    value_bytes: u64,
+}
+
+pub fn follow(reader: &mut Reader<'_>) -> Result<(), Stop> {
+    let tiff = Tiff::new(reader, 0)?;
+    // A writer may leave this offset for last.
+    if tiff.first == 0 || tiff.directory(reader, tiff.first)?.fields.is_empty() {
+        return Err(Stop::Missing("first page"));
+    }
+    let mut waiting = vec![tiff.first];
+    let mut seen = BTreeSet::from([0]);
+    while let Some(offset) = waiting.pop() {
+        if !seen.insert(offset) {
+            continue;
+        }
+        let directory = tiff.directory(reader, offset)?;
+        for field in directory.fields.values() {
+            reader.need(field.at.saturating_add(field.count.saturating_mul(field.value_bytes)))?;
+        }
+        for (offsets, lengths) in DATA_TAGS {
+            let offsets = tiff.values(reader, &directory, offsets)?;
+            let lengths = tiff.values(reader, &directory, lengths)?;
+            for (offset, length) in offsets.into_iter().zip(lengths).filter(|(_, length)| *length > 0) {
+                reader.need(offset.saturating_add(length))?;
+            }
+        }
+        waiting.push(directory.next);
+        for tag in DIRECTORY_TAGS {
+            waiting.extend(tiff.values(reader, &directory, tag)?);
+        }
+        if seen.len() + waiting.len() > DIRECTORIES_MAX {
+            return Err(Stop::TooComplex);
+        }
+    }
+    Ok(())
+}
+
+impl Tiff {
+    pub fn new(reader: &mut Reader<'_>, base: u64) -> Result<Tiff, Stop> {
+        let order = if reader.has(base, b"I")? { Order::Little } else { Order::Big };
+        let word_bytes = if reader.number(order, base + 2, 2)? == BIG_TIFF { 8 } else { 4 };
+        let first = reader.number(order, base + word_bytes, word_bytes)?;
+        Ok(Tiff { order, first, base, word_bytes })
+    }
+
+    /// It has a count, entries, and the next offset. An entry has tag, type, count, and values or their offset.
+    pub fn directory(&self, reader: &mut Reader<'_>, offset: u64) -> Result<Directory, Stop> {
+        let Tiff { order, base, word_bytes, .. } = *self;
+        let count_bytes = if word_bytes == 8 { 8 } else { 2 };
+        let entry_bytes = 4 + 2 * word_bytes;
+        let mut at = base.saturating_add(offset);
+        let entries = reader.number(order, at, count_bytes)?;
+        at += count_bytes;
+        reader.need(at.saturating_add(entries.saturating_mul(entry_bytes)))?;
+        let mut fields = BTreeMap::new();
+        for _ in 0..entries {
+            let tag = reader.number(order, at, 2)?;
+            if let Some(value_bytes) = bytes_of_type(reader.number(order, at + 2, 2)?) {
+                let count = reader.number(order, at + 4, word_bytes)?;
+                let mut place = at + 4 + word_bytes;
+                if count.saturating_mul(value_bytes) > word_bytes {
+                    place = base.saturating_add(reader.number(order, place, word_bytes)?);
+                }
+                fields.insert(tag, Field { at: place, count, value_bytes });
+            }
+            at += entry_bytes;
+        }
+        Ok(Directory { fields, next: reader.number(order, at, word_bytes)? })
+    }
+
+    fn values(&self, reader: &mut Reader<'_>, directory: &Directory, tag: u64) -> Result<Vec<u64>, Stop> {
+        let Some(&Field { at, count, value_bytes }) = directory.fields.get(&tag) else { return Ok(Vec::new()) };
+        if count > VALUES_MAX {
+            return Err(Stop::TooComplex);
+        }
+        (0..count).map(|number| reader.number(self.order, at + number * value_bytes, value_bytes)).collect()
+    }
+}
+
+/// Readers pass over a type that they do not know.
+fn bytes_of_type(kind: u64) -> Option<u64> {
+    match kind {
+        1 | 2 | 6 | 7 => Some(1),
+        3 | 8 => Some(2),
+        4 | 9 | 11 | 13 => Some(4),
+        5 | 10 | 12 | 16..=18 => Some(8),
+        _ => None,
+    }
+}
