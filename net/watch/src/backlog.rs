@@ -143,6 +143,25 @@ impl Backlog {
         });
     }
 
+    /// Ends a file's pause; one that is unknown gets `stamp`. Returns false if it is taken.
+    pub fn hasten(&mut self, name: &OsStr, stamp: Stamp) -> bool {
+        if self.is_taken(name) {
+            return false;
+        }
+        if !self.files.contains_key(name) {
+            self.see(name, stamp, 0, Instant::now);
+        }
+        self.change(name, |known| {
+            known.stage = Stage::Ready;
+            known.is_sent = false;
+        });
+        true
+    }
+
+    pub fn stamp_of(&self, name: &OsStr) -> Option<Stamp> {
+        self.files.get(name).map(|known| known.stamp)
+    }
+
     /// An event says that a file was written to, or closed.
     pub fn on_written(&mut self, name: &OsStr, at: Option<Instant>) {
         self.files.get_mut(name).into_iter().for_each(|known| known.written_at = at);

@@ -32,7 +32,7 @@ use crate::files::Shared;
 use crate::inboxes::{Inboxes, Proof};
 use crate::journal::{Doubt, Journal, Record};
 use crate::removal::Removal;
-use crate::returning::{Removers, UNFIT_AGAIN, look_again, put_back, start_removers};
+use crate::returning::{Removers, UNFIT_AGAIN, look_again, pass_over, put_back, start_removers};
 use crate::settings::Settings;
 use crate::stamp::Name;
 use crate::tracks::{Tracks, Way};
@@ -208,7 +208,7 @@ impl<'a> Courier<'a> {
 
     /// Whether files can be taken now. They are judged only by a destination that the cluster has just confirmed.
     fn may_take_files(&mut self, sender: &Sender, lookup: &mut Lookup<'_>) -> bool {
-        self.shared.lock().backlog.advance(Instant::now());
+        self.shared.lock().advance(Instant::now());
         let counts = self.shared.lock().backlog.counts();
         self.has_unrouted &= counts.passed_over > 0;
         // It may have reached a cluster that was restored.
@@ -344,12 +344,14 @@ impl<'a> Courier<'a> {
                         .events
                         .note_on(&path, "left out: images are received there, and could be sent in circles");
                 }
+                self.shared.release(name);
                 look_again(self.shared, name);
             }
             Verdict::Sidecar => self.shared.lock().backlog.keep_as_sidecar(name),
             Verdict::Changed => look_again(self.shared, name),
-            Verdict::Open(fault) => put_back(self.shared, name, OPEN_AGAIN, fault),
-            Verdict::Unfit(fault) => put_back(self.shared, name, UNFIT_AGAIN, Some(format!("passed over: {fault}"))),
+            Verdict::Open(None) => put_back(self.shared, name, OPEN_AGAIN, None),
+            Verdict::Open(Some(fault)) => pass_over(self.shared, name, OPEN_AGAIN, fault),
+            Verdict::Unfit(fault) => pass_over(self.shared, name, UNFIT_AGAIN, format!("passed over: {fault}")),
         }
     }
 
@@ -416,7 +418,7 @@ impl<'a> Courier<'a> {
         self.go_on();
         self.has_unrouted = true;
         let pause = if *self.shared.lock().destination.revisions == *revisions { UNFIT_AGAIN } else { Duration::ZERO };
-        put_back(self.shared, name, pause, Some(format!("passed over: {reason}")));
+        pass_over(self.shared, name, pause, format!("passed over: {reason}"));
     }
 
     /// Without a receipt, an earlier attempt was accepted.
@@ -495,6 +497,9 @@ impl<'a> Courier<'a> {
         if let Some((description, receipt)) = news {
             let path = &self.shared.path(&file.name);
             self.shared.events.emit(Event::Accepted { path, description: &description, receipt });
+        }
+        if self.shared.release(&file.name) {
+            return look_again(self.shared, &file.name);
         }
         let Some(removers) = &self.removers else { return look_again(self.shared, &file.name) };
         let proof = self.shared.lock().proof(&file.entry);

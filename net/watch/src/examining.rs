@@ -16,6 +16,7 @@ use crate::description::describe;
 use crate::error::LabelError;
 use crate::files::{Shared, TICK, unchanged_for};
 use crate::filesystem::{self, Filesystem};
+use crate::held::Held;
 use crate::inboxes::Proof;
 use crate::journal::Entry;
 use crate::mappings::Mappings;
@@ -23,7 +24,7 @@ use crate::mount::Mount;
 use crate::opened::{Opened, Verified};
 use crate::settings::Settings;
 use crate::sidecar::{self, Reading};
-use crate::stamp::{Name, Version};
+use crate::stamp::{Name, Version, changed_apart};
 use crate::{truncation, writers};
 
 /// If the kernel does not tell who writes, a file that events left open is waited for this long. Its last event may be lost.
@@ -121,8 +122,18 @@ impl<'a> Examiner<'a> {
     /// Judges a file that was taken from the backlog.
     pub fn examine(&self, name: &Name, mut waiting: Waiting, bytes_max: u64) -> Verdict {
         let was_claimed = waiting.findings.claim.is_some();
+        let held = self.shared.take_held(name);
         let verdict = self.find_circle(name).or_else(|| self.judge_as_sidecar(name));
-        let (Ok(verdict) | Err(verdict)) = verdict.map_or_else(|| self.claim(name, &mut waiting, bytes_max), Ok);
+        let (Ok(mut verdict) | Err(mut verdict)) =
+            verdict.map_or_else(|| self.claim(name, &mut waiting, held.as_ref(), bytes_max), Ok);
+        // Its sidecar gets the usual time to come before anything is reported.
+        if self.settings.sidecars
+            && matches!(verdict, Verdict::Unfit(_))
+            && let Some(held) = held.filter(|held| !held.is_replaced)
+            && let Some(rest) = self.settings.settle.checked_sub(held.opened.at.elapsed())
+        {
+            verdict = Verdict::Wait(rest);
+        }
         let is_surplus = !was_claimed && self.claims.as_ref().is_some_and(Claims::are_too_many);
         // Another watcher may be able to send what this one cannot.
         if is_surplus || matches!(verdict, Verdict::Unfit(_)) {
@@ -163,8 +174,16 @@ impl<'a> Examiner<'a> {
     }
 
     /// The claim comes before the file is opened: whoever had it before has removed the file by then.
-    fn claim(&self, name: &Name, waiting: &mut Waiting, bytes_max: u64) -> Result<Verdict, Verdict> {
-        let Some(claims) = &self.claims else { return self.judge(name, waiting, None, bytes_max) };
+    fn claim(
+        &self,
+        name: &Name,
+        waiting: &mut Waiting,
+        held: Option<&Held>,
+        bytes_max: u64,
+    ) -> Result<Verdict, Verdict> {
+        // A replaced file is not removed, and its folder may be gone.
+        let claims = self.claims.as_ref().filter(|_| held.is_none_or(|held| !held.is_replaced));
+        let Some(claims) = claims else { return self.judge(name, waiting, held, None, bytes_max) };
         let path = self.shared.path(name);
         let folder = path.parent().unwrap_or(&path);
         let own = path.file_name().unwrap_or_default().as_encoded_bytes();
@@ -174,7 +193,7 @@ impl<'a> Examiner<'a> {
         if waiting.findings.claim.is_some()
             && let Some(claim) = Claim::in_folder(folder, own)?
         {
-            return self.judge(name, waiting, Some(claim), bytes_max);
+            return self.judge(name, waiting, held, Some(claim), bytes_max);
         }
         Ok(Verdict::Wait(CLAIMED_AGAIN))
     }
@@ -184,22 +203,19 @@ impl<'a> Examiner<'a> {
         &self,
         name: &Name,
         waiting: &mut Waiting,
+        held: Option<&Held>,
         claim: Option<Claim>,
         bytes_max: u64,
     ) -> Result<Verdict, Verdict> {
-        let (opened, mount) = self.shared.on_mount(name, |path| Opened::new(&path));
-        let mut opened = opened?;
+        let replaced = held.filter(|held| held.is_replaced);
+        let (opened, mount) = self.open(name, waiting, held)?;
         let stamp = opened.stamp();
-        if stamp != waiting.stamp {
-            return Ok(Verdict::Changed);
-        }
-        let has_writer = self.find_writer(&self.shared.path(name), &mut opened);
-        if has_writer.unwrap_or_else(|| waiting.written_at.is_some_and(|at| at.elapsed() < OPEN_BY_EVENTS)) {
-            let text = "a program keeps it open for writing; it is sent once that closes it";
-            return Ok(Verdict::Open((unchanged_for(&opened.metadata) >= OPEN_REPORTED).then(|| text.to_owned())));
-        }
         let known = self.shared.lock().entries.get(name).cloned();
-        let sidecar = match self.read_sidecar(name, &mut waiting.findings.sidecar) {
+        let sidecar = match replaced {
+            Some(held) => self.kept_sidecar(held),
+            None => self.read_sidecar(name, &mut waiting.findings.sidecar),
+        };
+        let sidecar = match sidecar {
             Err(verdict @ Verdict::Unfit(_)) if known.is_none() => return Ok(verdict),
             // A file that was sent needs none any more.
             sidecar => sidecar,
@@ -223,7 +239,11 @@ impl<'a> Examiner<'a> {
         let cache_time = self.cache_time(&opened);
         let is_share = opened.filesystem == Filesystem::Share;
         let hides_writers = opened.hides_writers || present.is_some_and(|(reading, _)| reading.opened.hides_writers);
-        let wait = self.removal_wait(hides_writers) + cache_time;
+        let mut wait = self.removal_wait(hides_writers) + cache_time;
+        if present.is_some() {
+            // Further pictures of this shot may need the sidecar.
+            wait = wait.max(self.settings.settle);
+        }
         if let Some((known, (reading, _))) = known.as_ref().zip(present) {
             check_unspent(known, version, reading)?;
         }
@@ -238,6 +258,14 @@ impl<'a> Examiner<'a> {
         if is_share && let Some(rest) = (self.settings.settle + cache_time).checked_sub(steady) {
             return Ok(Verdict::Wait(rest));
         }
+        if replaced.is_none() {
+            let sidecar = present.map(|(reading, _)| &**reading);
+            if let Some(rest) = self.wait_after_rename(held, &opened, sidecar).checked_sub(both_steady)
+                && !rest.is_zero()
+            {
+                return Ok(Verdict::Wait(rest));
+            }
+        }
         self.check_whole(name, &opened)?;
         // It may be early for this picture, or a late correction for the last one. Holding the picture back could lose it.
         let lead_ns =
@@ -247,6 +275,43 @@ impl<'a> Examiner<'a> {
             self.shared.events.note_on(&self.shared.path(name), text);
         }
         self.parcel_of(file, opened, sidecar?.map(|(reading, _)| reading)).map(Box::new).map(Verdict::Send)
+    }
+
+    /// The file that is to be judged, if nobody writes to it.
+    fn open(&self, name: &Name, waiting: &Waiting, held: Option<&Held>) -> Result<(Opened, Option<Mount>), Verdict> {
+        let replaced = held.filter(|held| held.is_replaced);
+        let (opened, mount) =
+            self.shared.on_mount(name, |path| replaced.map_or_else(|| Opened::new(&path), |held| held.opened.reopen()));
+        let mut opened = opened?;
+        if !held.map_or_else(|| opened.stamp() == waiting.stamp, |held| held.is(&opened.metadata)) {
+            return Err(Verdict::Changed);
+        }
+        // Events speak of the file that has the name.
+        let is_open_by_events =
+            replaced.is_none() && waiting.written_at.is_some_and(|at| at.elapsed() < OPEN_BY_EVENTS);
+        if self.find_writer(&self.shared.path(name), &mut opened).unwrap_or(is_open_by_events) {
+            let text = "a program keeps it open for writing; it is sent once that closes it";
+            return Err(Verdict::Open((unchanged_for(&opened.metadata) >= OPEN_REPORTED).then(|| text.to_owned())));
+        }
+        Ok((opened, mount))
+    }
+
+    /// How long a file and its sidecar must have been the same, although a rename may have spared them the settling.
+    fn wait_after_rename(&self, held: Option<&Held>, opened: &Opened, sidecar: Option<&Reading>) -> Duration {
+        if held.is_some_and(|held| held.differs_from(opened.stamp())) {
+            return self.settings.settle;
+        }
+        // Until then, either may get a partner that is closer in time.
+        let apart = sidecar.map_or(Duration::ZERO, |sidecar| changed_apart(&opened.metadata, &sidecar.opened.metadata));
+        apart.min(self.settings.settle)
+    }
+
+    /// As `read_sidecar`, for a file that has lost its name.
+    fn kept_sidecar(&self, held: &Held) -> Result<Option<(Arc<Reading>, Duration)>, Verdict> {
+        if self.settings.sidecars && held.sidecar.is_none() {
+            return Err(Verdict::Unfit("it had no sidecar of its own".to_owned()));
+        }
+        Ok(held.sidecar.clone().map(|reading| (reading, self.settings.settle)))
     }
 
     /// An upload that broke off leaves a file that is closed, and has settled.
@@ -269,7 +334,7 @@ impl<'a> Examiner<'a> {
     }
 
     /// A file's sidecar once that has settled, and how long it has been the same. `None` if files have none.
-    fn read_sidecar(&self, name: &Name, steady: &mut Steady) -> Result<Option<(Reading, Duration)>, Verdict> {
+    fn read_sidecar(&self, name: &Name, steady: &mut Steady) -> Result<Option<(Arc<Reading>, Duration)>, Verdict> {
         if !self.settings.sidecars {
             return Ok(None);
         }
@@ -284,15 +349,17 @@ impl<'a> Examiner<'a> {
             return Err(Verdict::Open((unchanged_for(&opened.metadata) >= OPEN_REPORTED).then(|| text.to_owned())));
         }
         let steady = steady_for(steady, opened, reading.version);
-        if let Some(rest) = (self.settings.settle + self.cache_time(opened)).checked_sub(steady) {
+        if let Some(rest) = (self.settings.settle + self.cache_time(opened)).checked_sub(steady)
+            && !self.shared.lock().held.is_sidecar_renamed(opened.stamp())
+        {
             return Err(Verdict::Wait(rest));
         }
         // It may have been passed over for having no picture.
         self.shared.lock().backlog.wake(path.strip_prefix(&self.shared.root).unwrap_or(&path).as_os_str());
-        Ok(Some((reading, steady)))
+        Ok(Some((Arc::new(reading), steady)))
     }
 
-    fn parcel_of(&self, file: Examined, opened: Opened, sidecar: Option<Reading>) -> Result<Parcel, Verdict> {
+    fn parcel_of(&self, file: Examined, opened: Opened, sidecar: Option<Arc<Reading>>) -> Result<Parcel, Verdict> {
         let name = Path::new(&file.name);
         let path = name.iter().map(name_as_text).collect::<Vec<_>>().join("/");
         let mut given = self.settings.details.clone();

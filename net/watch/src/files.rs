@@ -16,12 +16,16 @@ use crate::backlog::Backlog;
 use crate::destination::Destination;
 use crate::event::Events;
 use crate::filesystem::Filesystem;
+use crate::held::{Held, HeldFiles};
 use crate::inboxes::Proof;
 use crate::journal::{Entries, Entry};
 use crate::mount::{Mount, is_absence};
+use crate::opened::Opened;
 use crate::settings::Settings;
 use crate::siblings::Siblings;
+use crate::sidecar::Reading;
 use crate::stamp::{Name, Stamp};
+use crate::writers;
 
 /// The kernel's time stamps lag behind the clock by up to one tick.
 pub const TICK: Duration = Duration::from_millis(10);
@@ -48,6 +52,7 @@ pub struct Files {
     /// Subfolders that are left out, because what is sent comes back there.
     pub receiving: BTreeSet<PathBuf>,
     pub backlog: Backlog,
+    pub held: HeldFiles,
     /// The folder that is watched, unless it is missing.
     pub place: Option<Place>,
     /// Files may be taken from then on. Until the first scan is over, nobody knows the oldest.
@@ -97,6 +102,7 @@ impl<'a> Shared<'a> {
             destination: Destination::default(),
             receiving: BTreeSet::new(),
             backlog: Backlog::default(),
+            held: HeldFiles::new(settings.sidecars),
             place: None,
             opens_at: None,
             synced_at: None,
@@ -144,6 +150,59 @@ impl<'a> Shared<'a> {
         }
     }
 
+    /// A file that is to be sent was renamed into the folder. Returns false if too many are held already.
+    pub fn hold(&self, name: &OsStr, opened: Opened) -> bool {
+        let is_held = {
+            let files = &mut *self.lock();
+            files.see(name, &opened.metadata);
+            files.held.add(name, opened, &mut files.backlog)
+        };
+        self.keep_sidecar(name);
+        is_held
+    }
+
+    /// Reads the sidecar of a held file, since the next shot may replace both before they are sent.
+    pub fn keep_sidecar(&self, name: &OsStr) {
+        if self.siblings.is_none() {
+            return;
+        }
+        let Some(held) = self.lock().held.present(name) else { return };
+        let path = self.path(name);
+        let Some(mut reading) = sidecar::find(&path).and_then(|found| Reading::new(&found).ok()) else { return };
+        let has_writer = writers::is_open_for_writing(&reading.opened.file);
+        reading.opened.hides_writers |= has_writer.is_none();
+        // Beside a later picture, it may be that one's.
+        if has_writer == Some(true) || !path.symlink_metadata().is_ok_and(|found| held.is(&found)) {
+            return;
+        }
+        let mut files = self.lock();
+        let is_spent =
+            |entry: &Entry| entry.has_sidecar(Some(reading.version)) && held.differs_from(entry.version.stamp);
+        if !files.entries.get(name).is_some_and(is_spent) {
+            files.held.offer(name, reading);
+        }
+    }
+
+    /// The held file that is next under this name. One that was deleted or moved away is let go.
+    pub fn take_held(&self, name: &OsStr) -> Option<Held> {
+        let held = self.lock().held.take(name)?;
+        if held.is_replaced {
+            return Some(held);
+        }
+        match self.path(name).symlink_metadata() {
+            Ok(found) if held.is(&found) => return Some(held),
+            Ok(found) => self.lock().held.on_seen(name, &found),
+            Err(_) => self.lock().held.withdraw(name, &held),
+        }
+        self.lock().held.take(name)
+    }
+
+    /// Lets go of the held file that was examined last. Returns whether there was one, and it has lost its name.
+    pub fn release(&self, name: &OsStr) -> bool {
+        let released = self.lock().held.release(name);
+        released.is_some_and(|held| !self.path(name).symlink_metadata().is_ok_and(|found| held.is(&found)))
+    }
+
     /// Whether the sidecar that went with a file is still there. Until it goes, the entry keeps the next file from taking it.
     pub fn has_spent_sidecar(&self, name: &OsStr) -> bool {
         let spent = self.lock().entries.get(name).and_then(|entry| Some(entry.sidecar.as_ref()?.stamp));
@@ -157,12 +216,21 @@ impl<'a> Shared<'a> {
     /// back.
     fn on_absent(&self, name: &OsStr) {
         let is_needed = self.has_spent_sidecar(name);
+        // It may have come since the name was missed.
+        let held = self.lock().held.present(name);
+        let gone = held.filter(|_| self.path(name).symlink_metadata().is_err());
         let seen = {
             let mut files = self.lock();
             if files.backlog.is_taken(name) {
                 return;
             }
+            if let Some(gone) = &gone {
+                files.held.withdraw(name, gone);
+            }
+            files.held.wake(name);
             files.backlog.remove(name);
+            // The entry may have the id of a held file.
+            let is_needed = is_needed || files.held.has(name);
             files.entries.get_mut(name).and_then(|entry| entry.seen.take_if(|_| !is_needed))
         };
         let Some((Some(former), _)) = seen else { return };
@@ -187,6 +255,9 @@ impl Files {
     /// The same, on this mount. Without one, the mount on which it was seen earlier still counts.
     pub fn see_on(&mut self, mount: Option<Mount>, name: &OsStr, metadata: &Metadata) {
         let stamp = Stamp::of(metadata);
+        if self.backlog.stamp_of(name) != Some(stamp) {
+            self.held.on_seen(name, metadata);
+        }
         if let Some(entry) = self.entries.get_mut(name) {
             entry.seen = Some((mount.or(entry.seen.and_then(|(former, _)| former)), self.scan));
             let entry = entry.clone();
@@ -202,6 +273,12 @@ impl Files {
             let quiet = if has_own_clock { unchanged_for(metadata).saturating_sub(TICK) } else { Duration::ZERO };
             Instant::now() + self.settle.saturating_sub(quiet)
         });
+    }
+
+    /// Lets files be taken whose time has come.
+    pub fn advance(&mut self, now: Instant) {
+        self.held.advance(&mut self.backlog);
+        self.backlog.advance(now);
     }
 
     /// What an entry proves for the present destination.

@@ -9,13 +9,16 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::file_name::printable_path;
+use client::sidecar::is_json;
 use notify::event::{AccessKind, ModifyKind};
 use notify::{Config, Event, EventKind, EventKindMask, RecommendedWatcher, RecursiveMode, Watcher};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::files::{Place, Shared};
 use crate::places::{Source, Target};
+use crate::renames::{Renamed, Renames};
 use crate::scan::{Rules, Walk};
+use crate::settings::Settings;
 use crate::stamp::Name;
 
 /// More events than this are dropped, and a scan follows.
@@ -29,6 +32,9 @@ const NEW_FOLDER_AFTER: Duration = Duration::from_millis(40);
 const SCAN_PAUSE: Duration = Duration::from_secs(5);
 /// The pause after a scan is at least this many times the processor time that it took.
 const SCAN_PAUSE_FACTOR: u32 = 100;
+
+/// An event, and the file that it has brought into the folder.
+type Change = (Event, Option<Renamed>);
 
 /// For a monitor.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -50,9 +56,11 @@ pub struct Folder<'a> {
     target: Option<Target>,
     has_moved: bool,
     rules: Rules,
-    scan_every: Option<Duration>,
+    settings: &'a Settings,
+    /// Whether the last renamed file could not be held.
+    is_hold_full: bool,
     watcher: Option<RecommendedWatcher>,
-    events: (SyncSender<Event>, Receiver<Event>),
+    events: (SyncSender<Change>, Receiver<Change>),
     has_missed: Arc<AtomicBool>,
     new_folders: VecDeque<(Instant, PathBuf)>,
     walk: Walk,
@@ -75,7 +83,7 @@ impl<'a> Folder<'a> {
         source: Source,
         target: Option<Target>,
         rules: Rules,
-        scan_every: Option<Duration>,
+        settings: &'a Settings,
         changes: u64,
     ) -> Folder<'a> {
         let mut folder = Folder {
@@ -84,7 +92,8 @@ impl<'a> Folder<'a> {
             target,
             has_moved: false,
             rules,
-            scan_every,
+            settings,
+            is_hold_full: false,
             watcher: None,
             events: sync_channel(EVENTS_MAX),
             has_missed: Arc::default(),
@@ -130,7 +139,10 @@ impl<'a> Folder<'a> {
             let Ok(first) = self.events.1.recv_timeout(until.saturating_duration_since(now).min(STEP_MAX)) else {
                 return false;
             };
-            thread::sleep(GATHER);
+            // The next shot may replace the sidecar of a renamed file.
+            if first.1.is_none() {
+                thread::sleep(GATHER);
+            }
             return self.take_events(Some(first));
         }
         self.walk.step(self.shared, &self.rules);
@@ -140,10 +152,14 @@ impl<'a> Folder<'a> {
         self.take_events(None) || self.walk.is_over() || self.shared.lock().backlog.next_due().is_some()
     }
 
-    fn take_events(&mut self, first: Option<Event>) -> bool {
+    fn take_events(&mut self, first: Option<Change>) -> bool {
         // With each path: whether it was left open for writing, if an event says so.
         let mut paths: HashMap<PathBuf, Option<bool>> = HashMap::new();
-        for event in first.into_iter().chain(self.events.1.try_iter().take(EVENTS_MAX)) {
+        let changes: Vec<Change> = first.into_iter().chain(self.events.1.try_iter().take(EVENTS_MAX)).collect();
+        for (event, renamed) in changes {
+            if let Some(renamed) = renamed {
+                self.on_renamed(&event.paths[0], renamed);
+            }
             let is_open = match event.kind {
                 EventKind::Modify(ModifyKind::Data(_)) => Some(true),
                 EventKind::Access(AccessKind::Close(_)) | EventKind::Modify(ModifyKind::Name(_)) => Some(false),
@@ -163,6 +179,25 @@ impl<'a> Folder<'a> {
         !paths.is_empty()
     }
 
+    fn on_renamed(&mut self, path: &Path, renamed: Renamed) {
+        let Ok(name) = path.strip_prefix(&self.shared.root) else { return };
+        let is_sidecar = self.settings.sidecars && is_json(name);
+        if !is_sidecar && !self.rules.reach(name, false) {
+            return;
+        }
+        let Some(opened) = renamed.into_opened(path) else { return };
+        if is_sidecar {
+            return self.shared.lock().held.on_sidecar_renamed(opened.stamp());
+        }
+        let was_full = self.is_hold_full;
+        self.is_hold_full = !self.shared.hold(name.as_os_str(), opened);
+        if self.is_hold_full && !was_full {
+            let text = "too many replaced files wait to be sent, so the next ones are lost if they are replaced, too; \
+                        let the camera use unique names";
+            self.shared.events.note_on(path, text);
+        }
+    }
+
     fn on_event(&mut self, path: &Path, is_open: Option<bool>) {
         let found = if self.rules.reach(path, false) {
             self.shared.look(path.as_os_str())
@@ -172,6 +207,10 @@ impl<'a> Folder<'a> {
         let is_folder = found.as_ref().is_some_and(|metadata| metadata.is_dir());
         if let Some(metadata) = found.filter(|found| found.is_file() && !self.rules.hide(path)) {
             self.shared.see_sibling(path, &metadata);
+        }
+        if self.settings.sidecars && is_json(path) {
+            let names = self.shared.lock().held.names_for(path);
+            names.iter().for_each(|name| self.shared.keep_sidecar(name));
         }
         if let Some(is_open) = is_open {
             self.shared.lock().backlog.on_written(path.as_os_str(), is_open.then(Instant::now));
@@ -206,7 +245,7 @@ impl<'a> Folder<'a> {
             files.opens_at = Some(if has_own_clock { now } else { now + files.settle });
         }
         let taken = processor_time().saturating_sub(scan.processor_time);
-        self.scan_at = now + self.scan_every.unwrap_or(SCAN_PAUSE.max(taken * SCAN_PAUSE_FACTOR));
+        self.scan_at = now + self.settings.scan_every.unwrap_or(SCAN_PAUSE.max(taken * SCAN_PAUSE_FACTOR));
         (self.standing.scans, self.standing.scan_time) = (self.standing.scans + 1, now - scan.began);
     }
 
@@ -262,9 +301,13 @@ impl<'a> Folder<'a> {
 
     fn listen(&mut self) -> notify::Result<()> {
         let (events, has_missed) = (self.events.0.clone(), self.has_missed.clone());
+        let is_local = self.settings.cache_time.is_none();
+        let mut renames = Renames::default();
         let on_event = move |event: notify::Result<Event>| {
-            // After any other error, the next scan is early enough.
-            if event.is_ok_and(|event| event.need_rescan() || events.try_send(event).is_err()) {
+            // After an error, the next scan is early enough.
+            let Ok(event) = event else { return };
+            let renamed = if is_local { renames.on_event(&event) } else { None };
+            if event.need_rescan() || events.try_send((event, renamed)).is_err() {
                 has_missed.store(true, Ordering::Relaxed);
             }
         };

@@ -32,6 +32,15 @@ impl Opened {
     /// Follows no link, and does not wait for a pipe that has taken the place of the file.
     pub fn new(path: &Path) -> io::Result<Opened> {
         let file = OpenOptions::new().read(true).custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path)?;
+        Opened::from_file(file)
+    }
+
+    /// The same file as it is now, even if it has no name any more.
+    pub fn reopen(&self) -> io::Result<Opened> {
+        Opened::from_file(self.file.try_clone()?)
+    }
+
+    fn from_file(file: File) -> io::Result<Opened> {
         let filesystem = Filesystem::of(fstatfs(&file));
         if filesystem == Filesystem::Share {
             // Attributes and bytes are to come from the server. Not every filesystem takes these hints.

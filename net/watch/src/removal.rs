@@ -152,8 +152,14 @@ pub fn recover(root: &Path, path: &Path) -> io::Result<Option<(PathBuf, PathBuf)
     Ok(Some((path.with_file_name(name), path.with_file_name(restored.file_name().unwrap_or_default()))))
 }
 
+/// The tag of the file for which this temporary name was made, if it is one.
+pub fn tag_in(path: &Path) -> Option<String> {
+    let tag = path.file_name()?.as_bytes().strip_prefix(ASIDE.as_bytes())?.get(..TAG_BYTES)?;
+    Some(String::from_utf8_lossy(tag).into_owned())
+}
+
 /// Renaming keeps it.
-fn tag_of(metadata: &Metadata) -> String {
+pub fn tag_of(metadata: &Metadata) -> String {
     let parts = [metadata.ino(), metadata.len(), Stamp::of(metadata).modified_ns.cast_unsigned()];
     format!("{:016x}-", crc64(parts.map(u64::to_le_bytes).as_flattened()))
 }

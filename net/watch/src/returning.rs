@@ -4,7 +4,7 @@ use std::fs::Metadata;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::Scope;
+use std::thread::{self, Scope};
 use std::time::{Duration, Instant};
 
 use crate::event::Event;
@@ -23,14 +23,22 @@ const QUEUE_FILES: usize = 64;
 /// Takes the files whose acceptance the journal proves.
 pub type Removers = SyncSender<Examined>;
 
-/// The threads end when the result is dropped.
+/// The threads end when the result is dropped. They unpark the caller when a held file has waited for a removal.
 pub fn start_removers<'s>(scope: &'s Scope<'s, '_>, shared: &'s Shared<'s>, removal: &'s Removal) -> Removers {
     let (removers, queue) = sync_channel(QUEUE_FILES);
     let queue: Arc<Mutex<Receiver<Examined>>> = Arc::new(Mutex::new(queue));
+    let courier = thread::current();
     for queue in std::iter::repeat_n(queue, REMOVERS) {
+        let courier = courier.clone();
         scope.spawn(move || {
             for file in std::iter::from_fn(|| queue.lock().unwrap_or_else(PoisonError::into_inner).recv().ok()) {
                 remove(shared, removal, &file);
+                let has_next = shared.lock().held.has(&file.name);
+                // Its claim must end first.
+                drop(file);
+                if has_next {
+                    courier.unpark();
+                }
             }
         });
     }
@@ -66,6 +74,7 @@ fn remove(shared: &Shared<'_>, removal: &Removal, Examined { name, entry, .. }: 
 pub fn look_again(shared: &Shared<'_>, name: &Name) {
     let found = shared.path(name).symlink_metadata().ok().filter(Metadata::is_file);
     let mut files = shared.lock();
+    files.held.wake(name);
     let claim = files.backlog.remove(name).and_then(|(_, known)| known.findings.claim);
     if let Some((claim, metadata)) = claim.zip(found) {
         files.see(name, &metadata);
@@ -75,6 +84,23 @@ pub fn look_again(shared: &Shared<'_>, name: &Name) {
     }
     drop(files);
     shared.look(name);
+}
+
+/// A file cannot be sent. If it is held and has lost its name, it must not block the next ones, and is given up.
+pub fn pass_over(shared: &Shared<'_>, name: &Name, pause: Duration, fault: String) {
+    let held = shared.lock().held.taken(name);
+    match held {
+        Some(held) if held.is_replaced && !pause.is_zero() => {
+            shared.release(name);
+            let text = format!("a file was replaced by the next of this name, and is lost ({fault})");
+            shared.events.note_on(&shared.path(name), &text);
+            return look_again(shared, name);
+        }
+        // An open file keeps its drive from being unmounted.
+        Some(held) if held.opened.at.elapsed() >= UNFIT_AGAIN && !held.is_replaced => _ = shared.release(name),
+        Some(_) | None => {}
+    }
+    put_back(shared, name, pause, Some(fault));
 }
 
 /// The file waits again. A fault is told once.

@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A path below the watched folder.
 pub type Name = Arc<OsStr>;
@@ -20,11 +21,10 @@ pub struct Stamp {
 
 impl Stamp {
     pub fn of(metadata: &Metadata) -> Stamp {
-        let changed_ns = metadata.ctime().wrapping_mul(1_000_000_000).wrapping_add(metadata.ctime_nsec());
         Stamp {
             bytes: metadata.len(),
             modified_ns: metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec()),
-            mark: metadata.ino().wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ changed_ns.cast_unsigned(),
+            mark: metadata.ino().wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ changed_ns(metadata).cast_unsigned(),
         }
     }
 }
@@ -42,4 +42,13 @@ impl Version {
         let parts = |version: &Version| (version.stamp.bytes, version.stamp.modified_ns, version.checksum);
         parts(self) == parts(other)
     }
+}
+
+/// The time between the last changes of two files. A rename is a change.
+pub fn changed_apart(one: &Metadata, other: &Metadata) -> Duration {
+    Duration::from_nanos(changed_ns(one).abs_diff(changed_ns(other)))
+}
+
+fn changed_ns(metadata: &Metadata) -> i64 {
+    metadata.ctime().wrapping_mul(1_000_000_000).wrapping_add(metadata.ctime_nsec())
 }

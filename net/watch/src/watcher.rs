@@ -91,7 +91,7 @@ fn watch(
     let deletion = (settings.after_sending == AfterSending::Delete).then_some(Removal::Delete);
     let removal = target.clone().map(Removal::MoveTo).or(deletion);
     let is_ending = AtomicBool::new(false);
-    let mut folder = Folder::new(&shared, source, target, rules, settings.scan_every, changes);
+    let mut folder = Folder::new(&shared, source, target, rules, settings, changes);
     events.emit(Event::Ready);
     let outcome = thread::scope(|scope| {
         let courier = scope.spawn(|| {
@@ -105,6 +105,11 @@ fn watch(
                 metrics.update(&shared, folder.standing());
             }
         }));
+        let replaced = shared.lock().held.count_replaced();
+        if replaced > 0 {
+            let text = format!("files that were replaced before they could be sent may be lost now: {replaced}");
+            events.note_on(&shared.root, &text);
+        }
         // Also after a panic, or the scope would wait for ever.
         is_ending.store(true, Ordering::Relaxed);
         courier.thread().unpark();

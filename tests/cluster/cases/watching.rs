@@ -2,6 +2,7 @@
 
 mod evidence;
 mod library;
+mod renames;
 
 use std::fs::{self, File};
 use std::io::Write;

@@ -38,7 +38,8 @@ after they were accepted, the exit code is 17: they are accepted, and not yet re
 is deleted or its receiver is unregistered before that.
 
 With --watch the command sends the files of one directory, now and as they appear, until it is interrupted. Each is sent \
-exactly once, when it has been unchanged for --settle and no program has it open for writing. A journal remembers what was \
+exactly once, when it has been unchanged for --settle and no program has it open for writing. A file that is renamed \
+into a local directory need not settle. A journal remembers what was \
 sent, and where to: a file is removed only if this cluster accepted its bytes for these receivers. While the cluster is away \
 or full, files wait in the directory. Temporary files and symbolic links are left out. A truncated JPEG, PNG, BMP or \
 TIFF is reported, and waits for its rest.

@@ -11,6 +11,7 @@ use admin::access::connect;
 use admin::status::survey;
 use client::file_name::{name_as_text, printable, printable_path};
 use client::{ClientError, Details, KeySource, Options, Sender};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use sd_notify::NotifyState;
 use sources::image::Subject;
 use terminal::exit::{Cause, Failure, watch_failure};
@@ -31,6 +32,9 @@ pub fn run(arguments: &SendArguments, given: Details) -> Result<(), Failure> {
     let stop = signals::on_stop(Arc::default(), Second::Exits)?;
     let settings = settings_of(arguments, given)?;
     let cluster = Cluster { arguments: arguments.clone(), options: connect::options(&arguments.nodes)? };
+    // The watcher holds renamed files open. If this fails, it holds fewer.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     let (alive, ended) = channel::<()>();
     let watcher = thread::spawn({
         let stop = stop.clone();

@@ -1,0 +1,71 @@
+//! Opens a file in the very thread that hears of its rename. The next rename to that name would destroy it.
+
+use std::collections::VecDeque;
+use std::path::Path;
+use std::sync::Arc;
+
+use notify::event::{ModifyKind, RenameMode};
+use notify::{Event, EventKind};
+
+use crate::filesystem::Filesystem;
+use crate::opened::Opened;
+use crate::removal;
+
+/// So many open files may wait in the queue of events. Further ones are opened when their event is taken.
+const QUEUED_MAX: usize = 64;
+/// More than are ever being removed at once.
+const TAGS_MAX: usize = 64;
+
+/// A file has got a new name.
+pub struct Renamed {
+    /// With its place among the `QUEUED_MAX`.
+    opened: Option<(Opened, Arc<()>)>,
+}
+
+impl Renamed {
+    /// `None` unless it is a regular file of a local filesystem.
+    pub fn into_opened(self, path: &Path) -> Option<Opened> {
+        self.opened.map(|(opened, _)| opened).or_else(|| open(path))
+    }
+}
+
+/// See the top of this file.
+#[derive(Default)]
+pub struct Renames {
+    queued: Arc<()>,
+    /// Of the files that were last set aside for their removal.
+    tags: VecDeque<String>,
+}
+
+impl Renames {
+    pub fn on_event(&mut self, event: &Event) -> Option<Renamed> {
+        let EventKind::Modify(ModifyKind::Name(mode)) = event.kind else { return None };
+        let path = event.paths.first()?;
+        if let Some(tag) = removal::tag_in(path) {
+            if mode == RenameMode::From {
+                self.tags.truncate(TAGS_MAX - 1);
+                self.tags.push_front(tag);
+            }
+            return None;
+        }
+        if mode != RenameMode::To {
+            return None;
+        }
+        // A removal that fails gives the file its name back. That is no reason to try again.
+        if self.tags.contains(&removal::tag_of(&path.symlink_metadata().ok()?)) {
+            return None;
+        }
+        if Arc::strong_count(&self.queued) > QUEUED_MAX {
+            return Some(Renamed { opened: None });
+        }
+        Some(Renamed { opened: Some((open(path)?, self.queued.clone())) })
+    }
+}
+
+fn open(path: &Path) -> Option<Opened> {
+    // Opening a device may have effects, and a share would keep an open file under another name.
+    if !path.symlink_metadata().ok()?.is_file() || Filesystem::of(rustix::fs::statfs(path)) == Filesystem::Share {
+        return None;
+    }
+    Opened::new(path).ok().filter(|opened| opened.metadata.is_file())
+}
