@@ -255,6 +255,12 @@ impl<'a> Examiner<'a> {
             let pause = sidecar.err().filter(|verdict| !matches!(verdict, Verdict::Unfit(_)));
             return Ok(pause.unwrap_or_else(|| Verdict::Sent(Box::new(file))));
         }
+        if let Some((reading, _)) = present
+            && self.shared.is_left_over(reading, stamp)
+        {
+            let why = "it was there alone, long before this picture; write it anew, or touch it";
+            return Err(sidecar::unusable(&reading.path, why).into());
+        }
         if is_share && let Some(rest) = (self.settings.settle + cache_time).checked_sub(steady) {
             return Ok(Verdict::Wait(rest));
         }
@@ -268,9 +274,8 @@ impl<'a> Examiner<'a> {
         }
         self.check_whole(name, &opened)?;
         // It may be early for this picture, or a late correction for the last one. Holding the picture back could lose it.
-        let lead_ns =
-            present.map_or(0, |(reading, _)| stamp.modified_ns.saturating_sub(reading.version.stamp.modified_ns));
-        if replaces && Duration::from_nanos(lead_ns.try_into().unwrap_or(0)) > self.settings.settle {
+        if replaces && present.is_some_and(|(reading, _)| reading.version.stamp.lead_over(stamp) > self.settings.settle)
+        {
             let text = "its sidecar was written while the previous picture had this name, and may describe that; use unique names, or a longer --settle";
             self.shared.events.note_on(&self.shared.path(name), text);
         }

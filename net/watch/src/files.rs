@@ -19,6 +19,7 @@ use crate::filesystem::Filesystem;
 use crate::held::{Held, HeldFiles};
 use crate::inboxes::Proof;
 use crate::journal::{Entries, Entry};
+use crate::lone_sidecars::LoneSidecars;
 use crate::mount::{Mount, is_absence};
 use crate::opened::Opened;
 use crate::settings::Settings;
@@ -53,6 +54,7 @@ pub struct Files {
     pub receiving: BTreeSet<PathBuf>,
     pub backlog: Backlog,
     pub held: HeldFiles,
+    pub lone_sidecars: LoneSidecars,
     /// The folder that is watched, unless it is missing.
     pub place: Option<Place>,
     /// Files may be taken from then on. Until the first scan is over, nobody knows the oldest.
@@ -103,6 +105,7 @@ impl<'a> Shared<'a> {
             receiving: BTreeSet::new(),
             backlog: Backlog::default(),
             held: HeldFiles::new(settings.sidecars),
+            lone_sidecars: LoneSidecars::default(),
             place: None,
             opens_at: None,
             synced_at: None,
@@ -144,10 +147,29 @@ impl<'a> Shared<'a> {
     /// A regular file was seen, which may be a sidecar or share one, whether or not it is to be sent.
     pub fn see_sibling(&self, path: &Path, metadata: &Metadata) {
         match &self.siblings {
-            Some(_) if sidecar::is_json(path) => self.lock().backlog.see_sidecar(path, Stamp::of(metadata)),
+            Some(siblings) if sidecar::is_json(path) => self.lock().see_sidecar(path, Stamp::of(metadata), siblings),
             Some(siblings) => siblings.see(path),
             None => {}
         }
+    }
+
+    /// Searches for the pictures of the sidecars that seemed to be alone. `siblings` must know a whole scan.
+    pub fn find_lone_sidecars(&self) {
+        let Some(siblings) = &self.siblings else { return };
+        let suspects = self.lock().lone_sidecars.take_suspects();
+        for (path, stamp) in suspects {
+            if siblings.pictures_of(&self.root.join(&path)).is_ok_and(|pictures| pictures.is_empty()) {
+                let files = &mut *self.lock();
+                files.lone_sidecars.add(&path, stamp, files.scan);
+            }
+        }
+    }
+
+    /// Whether this sidecar was seen alone, and is too old for this picture.
+    pub fn is_left_over(&self, sidecar: &Reading, picture: Stamp) -> bool {
+        let path = sidecar.path.strip_prefix(&self.root).unwrap_or(&sidecar.path);
+        let files = self.lock();
+        files.lone_sidecars.is_left_over(path, sidecar.version.stamp, picture, files.settle)
     }
 
     /// A file that is to be sent was renamed into the folder. Returns false if too many are held already.
@@ -173,6 +195,9 @@ impl<'a> Shared<'a> {
         reading.opened.hides_writers |= has_writer.is_none();
         // Beside a later picture, it may be that one's.
         if has_writer == Some(true) || !path.symlink_metadata().is_ok_and(|found| held.is(&found)) {
+            return;
+        }
+        if self.is_left_over(&reading, held.opened.stamp()) {
             return;
         }
         let mut files = self.lock();
@@ -273,6 +298,17 @@ impl Files {
             let quiet = if has_own_clock { unchanged_for(metadata).saturating_sub(TICK) } else { Duration::ZERO };
             Instant::now() + self.settle.saturating_sub(quiet)
         });
+    }
+
+    fn see_sidecar(&mut self, path: &Path, stamp: Stamp, siblings: &Siblings) {
+        self.backlog.see_sidecar(path, stamp);
+        // This spares most sidecars a search on the disk at each scan.
+        let is_picture = |name: &PathBuf| {
+            let name = name.as_os_str();
+            self.backlog.stamp_of(name).is_some() || self.entries.get(name).is_some_and(|entry| entry.seen.is_some())
+        };
+        let has_picture = || is_picture(&path.with_extension("")) || siblings.names_beside(path).iter().any(is_picture);
+        self.lone_sidecars.see(path, stamp, self.scan, has_picture);
     }
 
     /// Lets files be taken whose time has come.

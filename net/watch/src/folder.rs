@@ -176,6 +176,9 @@ impl<'a> Folder<'a> {
                 _ => self.place_at = Instant::now(),
             }
         }
+        if self.standing.scans > 0 {
+            self.shared.find_lone_sidecars();
+        }
         !paths.is_empty()
     }
 
@@ -229,6 +232,7 @@ impl<'a> Folder<'a> {
             known.map(|(name, _)| name).chain(files.backlog.missed_by(files.scan)).cloned().collect()
         };
         missed.iter().for_each(|name| _ = self.shared.look(name));
+        self.shared.find_lone_sidecars();
         let unmatched = self.rules.patterns.unmatched();
         self.standing.unmatched_patterns = unmatched.len();
         if self.standing.scans == 0 {
@@ -239,6 +243,10 @@ impl<'a> Folder<'a> {
             }
         }
         let (now, mut files) = (Instant::now(), self.shared.lock());
+        if files.place.is_some() {
+            let scan = files.scan;
+            files.lone_sidecars.end_scan(scan);
+        }
         if files.opens_at.is_none() {
             // By then all files of this scan have settled, so that the oldest goes first.
             let has_own_clock = files.place.is_some_and(|place| place.has_own_clock);

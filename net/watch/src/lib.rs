@@ -42,6 +42,7 @@ mod folder;
 mod held;
 mod inboxes;
 mod journal;
+mod lone_sidecars;
 mod mappings;
 mod metrics;
 mod metrics_file;

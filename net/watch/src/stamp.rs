@@ -27,6 +27,11 @@ impl Stamp {
             mark: metadata.ino().wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ changed_ns(metadata).cast_unsigned(),
         }
     }
+
+    /// How much earlier its time is than that of `later`, or zero.
+    pub fn lead_over(self, later: Stamp) -> Duration {
+        Duration::from_nanos(later.modified_ns.saturating_sub(self.modified_ns).try_into().unwrap_or(0))
+    }
 }
 
 /// A file as it was sent.

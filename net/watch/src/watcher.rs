@@ -21,7 +21,8 @@ use crate::error::Error;
 use crate::event::{Event, Events};
 use crate::files::Shared;
 use crate::folder::Folder;
-use crate::journal::{Journal, Record};
+use crate::journal::{Journal, JournalError, Record};
+use crate::lone_sidecars::{self, LoneSidecars};
 use crate::metrics::Metrics;
 use crate::patterns::Patterns;
 use crate::places::{Source, Target, is_same_folder, make_folder};
@@ -88,6 +89,7 @@ fn watch(
     let rules = Rules { is_recursive: settings.recursive, has_hidden: settings.hidden, patterns, ignored };
     let shared = Shared::new(root, settings, entries, events);
     shared.lock().success_s = journal.success_s();
+    shared.lock().lone_sidecars = LoneSidecars::load(&own).map_err(|error| JournalError::Io(own.clone(), error))?;
     let deletion = (settings.after_sending == AfterSending::Delete).then_some(Removal::Delete);
     let removal = target.clone().map(Removal::MoveTo).or(deletion);
     let is_ending = AtomicBool::new(false);
@@ -99,12 +101,17 @@ fn watch(
         });
         let scanned = catch_unwind(AssertUnwindSafe(|| {
             while !stop.load(Ordering::Relaxed) && !courier.is_finished() && !folder.has_moved() {
+                let scans = folder.standing().scans;
                 if folder.step() {
                     courier.thread().unpark();
+                }
+                if folder.standing().scans > scans {
+                    save_lone_sidecars(&shared, &own);
                 }
                 metrics.update(&shared, folder.standing());
             }
         }));
+        save_lone_sidecars(&shared, &own);
         let replaced = shared.lock().held.count_replaced();
         if replaced > 0 {
             let text = format!("files that were replaced before they could be sent may be lost now: {replaced}");
@@ -117,6 +124,13 @@ fn watch(
     });
     metrics.write(&shared, folder.standing());
     outcome.map(|()| folder.standing().changes)
+}
+
+fn save_lone_sidecars(shared: &Shared<'_>, journal: &Path) {
+    let Some(bytes) = shared.lock().lone_sidecars.take_unsaved() else { return };
+    if let Err(error) = lone_sidecars::save(journal, &bytes) {
+        shared.events.note_on(journal, &format!("sidecars without a picture cannot be remembered: {error}"));
+    }
 }
 
 /// Refuses a second watcher that would remove the very same files. Those that only overlap claim each file.

@@ -221,6 +221,31 @@ fn truncated_image_waits_for_its_rest_unless_the_camera_is_faulty() {
 }
 
 #[test]
+fn sidecar_that_was_alone_long_before_its_image_must_change_even_after_a_restart() {
+    let mut ground = Ground::new(&[]);
+    for name in ["stale.json", "early.json", "pair.json"] {
+        ground.write(name, r#"{"n":1}"#, 1);
+    }
+    ground.write("pair.jpg", "x", 5000);
+    let flags = "--sidecar json --include *.jpg --remove";
+    let watcher = ground.watch(flags);
+    ground.until_idle();
+    ground.write("early.jpg", "x", 601);
+    ground.write("stale.jpg", "x", 602);
+    ground.until_said("stale.json cannot be used: it was there alone");
+    ground.until("the others are sent", |ground| ground.left("in") == ["stale.jpg", "stale.json"]);
+    watcher.kill().unwrap();
+    assert_eq!(ground.arrived(), ["pair.jpg=x", "early.jpg=x"]);
+
+    let watcher = ground.watch(flags);
+    ground.until_metric("passed_over_files", 1);
+    ground.write("stale.json", r#"{"n":2}"#, 603);
+    ground.until("it is sent", |ground| ground.left("in").is_empty());
+    end(watcher);
+    assert!(ground.helio("peek archive --json").ok().stdout.contains(r#""n":"2""#));
+}
+
+#[test]
 fn limited_rate_is_kept() {
     let ground = Ground::new(&[]);
     ground.write("a.jpg", &"x".repeat(300 << 10), 1);
