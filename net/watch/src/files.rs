@@ -16,12 +16,17 @@ use crate::backlog::Backlog;
 use crate::destination::Destination;
 use crate::event::Events;
 use crate::filesystem::Filesystem;
+use crate::held::{Held, HeldFiles};
 use crate::inboxes::Proof;
 use crate::journal::{Entries, Entry};
+use crate::lone_sidecars::LoneSidecars;
 use crate::mount::{Mount, is_absence};
+use crate::opened::Opened;
 use crate::settings::Settings;
 use crate::siblings::Siblings;
+use crate::sidecar::Reading;
 use crate::stamp::{Name, Stamp};
+use crate::writers;
 
 /// The kernel's time stamps lag behind the clock by up to one tick.
 pub const TICK: Duration = Duration::from_millis(10);
@@ -48,6 +53,8 @@ pub struct Files {
     /// Subfolders that are left out, because what is sent comes back there.
     pub receiving: BTreeSet<PathBuf>,
     pub backlog: Backlog,
+    pub held: HeldFiles,
+    pub lone_sidecars: LoneSidecars,
     /// The folder that is watched, unless it is missing.
     pub place: Option<Place>,
     /// Files may be taken from then on. Until the first scan is over, nobody knows the oldest.
@@ -97,6 +104,8 @@ impl<'a> Shared<'a> {
             destination: Destination::default(),
             receiving: BTreeSet::new(),
             backlog: Backlog::default(),
+            held: HeldFiles::new(settings.sidecars),
+            lone_sidecars: LoneSidecars::default(),
             place: None,
             opens_at: None,
             synced_at: None,
@@ -138,10 +147,85 @@ impl<'a> Shared<'a> {
     /// A regular file was seen, which may be a sidecar or share one, whether or not it is to be sent.
     pub fn see_sibling(&self, path: &Path, metadata: &Metadata) {
         match &self.siblings {
-            Some(_) if sidecar::is_json(path) => self.lock().backlog.see_sidecar(path, Stamp::of(metadata)),
+            Some(siblings) if sidecar::is_json(path) => self.lock().see_sidecar(path, Stamp::of(metadata), siblings),
             Some(siblings) => siblings.see(path),
             None => {}
         }
+    }
+
+    /// Searches for the pictures of the sidecars that seemed to be alone. `siblings` must know a whole scan.
+    pub fn find_lone_sidecars(&self) {
+        let Some(siblings) = &self.siblings else { return };
+        let suspects = self.lock().lone_sidecars.take_suspects();
+        for (path, stamp) in suspects {
+            if siblings.pictures_of(&self.root.join(&path)).is_ok_and(|pictures| pictures.is_empty()) {
+                let files = &mut *self.lock();
+                files.lone_sidecars.add(&path, stamp, files.scan);
+            }
+        }
+    }
+
+    /// Whether this sidecar was seen alone, and is too old for this picture.
+    pub fn is_left_over(&self, sidecar: &Reading, picture: Stamp) -> bool {
+        let path = sidecar.path.strip_prefix(&self.root).unwrap_or(&sidecar.path);
+        let files = self.lock();
+        files.lone_sidecars.is_left_over(path, sidecar.version.stamp, picture, files.settle)
+    }
+
+    /// A file that is to be sent was renamed into the folder. Returns false if too many are held already.
+    pub fn hold(&self, name: &OsStr, opened: Opened) -> bool {
+        let is_held = {
+            let files = &mut *self.lock();
+            files.see(name, &opened.metadata);
+            files.held.add(name, opened, &mut files.backlog)
+        };
+        self.keep_sidecar(name);
+        is_held
+    }
+
+    /// Reads the sidecar of a held file, since the next shot may replace both before they are sent.
+    pub fn keep_sidecar(&self, name: &OsStr) {
+        if self.siblings.is_none() {
+            return;
+        }
+        let Some(held) = self.lock().held.present(name) else { return };
+        let path = self.path(name);
+        let Some(mut reading) = sidecar::find(&path).and_then(|found| Reading::new(&found).ok()) else { return };
+        let has_writer = writers::is_open_for_writing(&reading.opened.file);
+        reading.opened.hides_writers |= has_writer.is_none();
+        // Beside a later picture, it may be that one's.
+        if has_writer == Some(true) || !path.symlink_metadata().is_ok_and(|found| held.is(&found)) {
+            return;
+        }
+        if self.is_left_over(&reading, held.opened.stamp()) {
+            return;
+        }
+        let mut files = self.lock();
+        let is_spent =
+            |entry: &Entry| entry.has_sidecar(Some(reading.version)) && held.differs_from(entry.version.stamp);
+        if !files.entries.get(name).is_some_and(is_spent) {
+            files.held.offer(name, reading);
+        }
+    }
+
+    /// The held file that is next under this name. One that was deleted or moved away is let go.
+    pub fn take_held(&self, name: &OsStr) -> Option<Held> {
+        let held = self.lock().held.take(name)?;
+        if held.is_replaced {
+            return Some(held);
+        }
+        match self.path(name).symlink_metadata() {
+            Ok(found) if held.is(&found) => return Some(held),
+            Ok(found) => self.lock().held.on_seen(name, &found),
+            Err(_) => self.lock().held.withdraw(name, &held),
+        }
+        self.lock().held.take(name)
+    }
+
+    /// Lets go of the held file that was examined last. Returns whether there was one, and it has lost its name.
+    pub fn release(&self, name: &OsStr) -> bool {
+        let released = self.lock().held.release(name);
+        released.is_some_and(|held| !self.path(name).symlink_metadata().is_ok_and(|found| held.is(&found)))
     }
 
     /// Whether the sidecar that went with a file is still there. Until it goes, the entry keeps the next file from taking it.
@@ -157,12 +241,21 @@ impl<'a> Shared<'a> {
     /// back.
     fn on_absent(&self, name: &OsStr) {
         let is_needed = self.has_spent_sidecar(name);
+        // It may have come since the name was missed.
+        let held = self.lock().held.present(name);
+        let gone = held.filter(|_| self.path(name).symlink_metadata().is_err());
         let seen = {
             let mut files = self.lock();
             if files.backlog.is_taken(name) {
                 return;
             }
+            if let Some(gone) = &gone {
+                files.held.withdraw(name, gone);
+            }
+            files.held.wake(name);
             files.backlog.remove(name);
+            // The entry may have the id of a held file.
+            let is_needed = is_needed || files.held.has(name);
             files.entries.get_mut(name).and_then(|entry| entry.seen.take_if(|_| !is_needed))
         };
         let Some((Some(former), _)) = seen else { return };
@@ -187,6 +280,9 @@ impl Files {
     /// The same, on this mount. Without one, the mount on which it was seen earlier still counts.
     pub fn see_on(&mut self, mount: Option<Mount>, name: &OsStr, metadata: &Metadata) {
         let stamp = Stamp::of(metadata);
+        if self.backlog.stamp_of(name) != Some(stamp) {
+            self.held.on_seen(name, metadata);
+        }
         if let Some(entry) = self.entries.get_mut(name) {
             entry.seen = Some((mount.or(entry.seen.and_then(|(former, _)| former)), self.scan));
             let entry = entry.clone();
@@ -202,6 +298,23 @@ impl Files {
             let quiet = if has_own_clock { unchanged_for(metadata).saturating_sub(TICK) } else { Duration::ZERO };
             Instant::now() + self.settle.saturating_sub(quiet)
         });
+    }
+
+    fn see_sidecar(&mut self, path: &Path, stamp: Stamp, siblings: &Siblings) {
+        self.backlog.see_sidecar(path, stamp);
+        // This spares most sidecars a search on the disk at each scan.
+        let is_picture = |name: &PathBuf| {
+            let name = name.as_os_str();
+            self.backlog.stamp_of(name).is_some() || self.entries.get(name).is_some_and(|entry| entry.seen.is_some())
+        };
+        let has_picture = || is_picture(&path.with_extension("")) || siblings.names_beside(path).iter().any(is_picture);
+        self.lone_sidecars.see(path, stamp, self.scan, has_picture);
+    }
+
+    /// Lets files be taken whose time has come.
+    pub fn advance(&mut self, now: Instant) {
+        self.held.advance(&mut self.backlog);
+        self.backlog.advance(now);
     }
 
     /// What an entry proves for the present destination.

@@ -22,8 +22,8 @@
 //! The library prints nothing and installs no signal handler. The kernel may send `SIGURG`, which is ignored by default, while the
 //! watcher checks a file for writers. Messages name each setting by its flag in `helio send`. See docs/design/watching.md.
 //!
-//! [`Patterns`], [`PathLabels`], [`describe`], [`add_sidecar`] and [`may_hide_growth`] let a program that sends files once
-//! treat them as the watcher does.
+//! [`Patterns`], [`PathLabels`], [`describe`], [`add_sidecar`], [`is_open_for_writing`] and [`may_hide_growth`] let a
+//! program that sends files once treat them as the watcher does.
 
 #![warn(missing_docs)]
 
@@ -39,8 +39,10 @@ mod examining;
 mod files;
 mod filesystem;
 mod folder;
+mod held;
 mod inboxes;
 mod journal;
+mod lone_sidecars;
 mod mappings;
 mod metrics;
 mod metrics_file;
@@ -51,6 +53,7 @@ mod path_labels;
 mod patterns;
 mod places;
 mod removal;
+mod renames;
 mod returning;
 mod scan;
 mod settings;
@@ -58,6 +61,7 @@ mod siblings;
 mod sidecar;
 mod stamp;
 mod tracks;
+mod truncation;
 mod watcher;
 mod writers;
 
@@ -74,3 +78,4 @@ pub use patterns::Patterns;
 pub use settings::{AfterSending, JournalPlace, Settings};
 pub use sidecar::{add_sidecar, add_sidecar_fields};
 pub use watcher::run;
+pub use writers::is_open_for_writing;

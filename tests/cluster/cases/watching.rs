@@ -2,6 +2,7 @@
 
 mod evidence;
 mod library;
+mod renames;
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -189,6 +190,59 @@ fn half_of_a_file_never_arrives() {
     ground.until_idle();
     assert_eq!((ground.arrived(), ground.left("in")), (vec!["large.jpg=small".to_owned()], vec![]));
     end(watcher);
+}
+
+#[test]
+fn truncated_image_waits_for_its_rest_unless_the_camera_is_faulty() {
+    let mut ground = Ground::new(&[]);
+    let whole = include_bytes!("../../../tools/images/grace_hopper.jpg");
+    let (half, rest) = whole.split_at(whole.len() / 2);
+    fs::write(ground.path("in/resumed.jpg"), half).unwrap();
+    fs::write(ground.path("in/faulty"), half).unwrap();
+    fs::write(ground.path("in/padded.jpg"), [&whole[..], &[0; 99]].concat()).unwrap();
+    let watcher = ground.watch("--remove");
+    ground.until_said("resumed.jpg: passed over: the JPEG is truncated");
+    ground.until_metric("passed_over_files", 2);
+    File::options().append(true).open(ground.path("in/resumed.jpg")).unwrap().write_all(rest).unwrap();
+    ground.until("the whole ones are removed", |ground| ground.left("in") == ["faulty"]);
+    end(watcher);
+
+    let mut command = ground.command("send in --watch --remove --to archive --journal journal --settle 100ms");
+    let watcher = Process::start(command.env("HELIO_ALLOW_TRUNCATED", "1"), &ground.path("watcher.txt")).unwrap();
+    ground.until("the faulty one is removed", |ground| ground.left("in").is_empty());
+    end(watcher);
+    ground.helio("inbox archive --out out --keep-paths").ok();
+    assert_eq!(ground.left("out"), [".heliograph-inbox", "faulty", "padded.jpg", "resumed.jpg"]);
+    assert_eq!(fs::read(ground.path("out/resumed.jpg")).unwrap(), whole);
+
+    let mut plain = ground.command("send out/faulty --to archive");
+    plain.env("HELIO_ALLOW_TRUNCATED", "1");
+    run(plain).ok();
+}
+
+#[test]
+fn sidecar_that_was_alone_long_before_its_image_must_change_even_after_a_restart() {
+    let mut ground = Ground::new(&[]);
+    for name in ["stale.json", "early.json", "pair.json"] {
+        ground.write(name, r#"{"n":1}"#, 1);
+    }
+    ground.write("pair.jpg", "x", 5000);
+    let flags = "--sidecar json --include *.jpg --remove";
+    let watcher = ground.watch(flags);
+    ground.until_idle();
+    ground.write("early.jpg", "x", 601);
+    ground.write("stale.jpg", "x", 602);
+    ground.until_said("stale.json cannot be used: it was there alone");
+    ground.until("the others are sent", |ground| ground.left("in") == ["stale.jpg", "stale.json"]);
+    watcher.kill().unwrap();
+    assert_eq!(ground.arrived(), ["pair.jpg=x", "early.jpg=x"]);
+
+    let watcher = ground.watch(flags);
+    ground.until_metric("passed_over_files", 1);
+    ground.write("stale.json", r#"{"n":2}"#, 603);
+    ground.until("it is sent", |ground| ground.left("in").is_empty());
+    end(watcher);
+    assert!(ground.helio("peek archive --json").ok().stdout.contains(r#""n":"2""#));
 }
 
 #[test]
