@@ -18,6 +18,7 @@ mod history;
 mod hosts;
 mod list;
 mod multipart;
+mod non_buckets;
 mod object;
 mod operation;
 mod payload;
@@ -72,7 +73,7 @@ pub fn routes(
         domains,
         folders: Default::default(),
         histories: history::Histories::default(),
-        hosts: hosts::Hosts::default(),
+        non_buckets: non_buckets::NonBuckets::default(),
         shelves: shelf::Shelves::default(),
         uploads,
     });
@@ -113,7 +114,7 @@ async fn answer(call: Call, body: Body) -> Result<Response, Fault> {
         let (caller, request) = (call.caller.clone(), Request::from_parts(call.head, body));
         return relay::pass_s3(caller, node, request).await.map_err(|problem| Fault::unavailable(problem.detail()));
     }
-    call.s3.hosts.check(&call).await?;
+    hosts::check(&call).await?;
     let Some(operation) = Operation::of(&call)? else {
         if call.head.method != Method::POST || call.parameter("uploads").is_some() {
             payload::expect_none(&call, body).await?;

@@ -13,7 +13,7 @@ use proto::slips::Slip;
 
 use super::fault::Fault;
 use super::history::Histories;
-use super::hosts::Hosts;
+use super::non_buckets::NonBuckets;
 use super::secret::S3Secret;
 use super::secret_file::SecretFile;
 use super::shelf::{Shelf, Shelves};
@@ -41,7 +41,7 @@ pub struct S3 {
     /// The latest folder markers: a hash of client, bucket and key, and the time.
     pub folders: Mutex<VecDeque<(u128, u64)>>,
     pub histories: Histories,
-    pub hosts: Hosts,
+    pub non_buckets: NonBuckets,
     pub shelves: Shelves,
     pub uploads: Uploads,
 }
