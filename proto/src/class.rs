@@ -137,7 +137,9 @@ impl ClientRequest {
                 HistoryAction::Undo { ref reviewer, .. } => {
                     (Some(request), Leader, Right::Undo { pool: &change.name, reviewer })
                 }
-                HistoryAction::DeleteWaiting { .. } | HistoryAction::NoteArchive { .. } => (Some(request), Leader, Right::Receive(&change.name)),
+                HistoryAction::DeleteWaiting { .. } | HistoryAction::NoteArchive { .. } => {
+                    (Some(request), Leader, Right::Receive(&change.name))
+                }
                 _ => (Some(request), Leader, Right::Manage(&change.name)),
             },
             Self::Seals { request, names } => (Some(request), Query(Committed), Right::SendToOrReceive(names)),

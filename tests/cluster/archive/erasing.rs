@@ -19,7 +19,9 @@ fn erasing_everywhere_fails_while_a_known_archive_is_left_out() {
     site.ok("send a --to records,second --label customer=acme; archive");
     site.ok("helio archive second --to other --key worker.pem");
     site.restart_after("true");
-    let pools = |key: &str| Vec::from_iter(site.json(&format!("helio archive --list {key}")).iter().map(|line| line["pool"].clone()));
+    let pools = |key: &str| {
+        Vec::from_iter(site.json(&format!("helio archive --list {key}")).iter().map(|line| line["pool"].clone()))
+    };
     assert_eq!(pools(""), ["records", "second"]);
     assert_eq!(pools("--key worker.pem"), ["second"]);
     site.ok("helio unregister second --yes");

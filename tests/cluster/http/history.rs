@@ -92,7 +92,9 @@ fn acknowledged_images_are_found_and_read_only_as_history() {
     ] {
         site.call(&format!("GET {GALLERY}/history?{query}")).fails(400, remedy);
     }
-    for route in ["GET /v1/history?", "POST /v1/erase?", "POST /v1/inboxes/gallery/replay?from=a&to=gallery&dry_run=true&"] {
+    for route in
+        ["GET /v1/history?", "POST /v1/erase?", "POST /v1/inboxes/gallery/replay?from=a&to=gallery&dry_run=true&"]
+    {
         site.call(&format!("{route}path=trip/")).fails(400, "'trip/*'");
     }
     let counted = site.ok(&format!("GET {GALLERY}/history?count=true"));

@@ -219,7 +219,8 @@ impl<'a> Plan<'a> {
         spared: &BTreeSet<ObjectName>,
         family: &mut Family<'_>,
     ) -> Result<Plan<'a>, Error> {
-        let mut report = ArchiveReport { name: archive.name().to_owned(), id: archive.id(), ..ArchiveReport::default() };
+        let mut report =
+            ArchiveReport { name: archive.name().to_owned(), id: archive.id(), ..ArchiveReport::default() };
         let mut search = archive.search(query)?.with_erased();
         while let Some(row) = search.next_row()? {
             if spared.contains(&row.object) {

@@ -13,8 +13,8 @@
 //! | `taking_back` | gives one core the bytes of images that the cluster misses |
 //! | `probe` | the load of commit measurements |
 
-pub(crate) mod choice;
 mod archives;
+pub(crate) mod choice;
 pub mod client;
 pub(crate) mod erasure;
 mod erasure_steps;

@@ -14,10 +14,10 @@ use proto::snapshot::{
 use proto::terms::Terms;
 
 use super::frozen::PageId;
-use crate::group::state::history::Archives;
 use super::rebuild_pages::PagedRebuild;
 use crate::group::state::State;
 use crate::group::state::cluster::{Chain, Cluster, Config, Members, Timelines, Versions};
+use crate::group::state::history::Archives;
 use crate::group::state::images::{Descriptions, Image, Receivers};
 use crate::group::state::routing::Links;
 use crate::group::state::shared::{Amount, Holders};

@@ -149,7 +149,8 @@ impl State {
         histories.damaged = self.images.damaged_retained();
         if first == proto::archives::ARCHIVES_PAGE {
             let all = self.history.archives().iter();
-            histories.archives = all.filter(|known| grant.is_none_or(|grant| grant.may_read(&known.pool))).cloned().collect();
+            histories.archives =
+                all.filter(|known| grant.is_none_or(|grant| grant.may_read(&known.pool))).cloned().collect();
         }
         let mut inboxes = self.inboxes.from(first).map(|(inbox, _)| inbox);
         let has_any = |inbox: &InboxId| {
