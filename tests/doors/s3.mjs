@@ -41,9 +41,9 @@ const expected = { "cat.jpg": small, "day 1/grün.jpg": small, "form/phone.jpg":
 const { Contents } = await client.listObjectsV2({ Bucket });
 assert.deepEqual(Contents.map(({ Key }) => Key), Object.keys(expected));
 for (const [Key, bytes] of Object.entries(expected)) {
-    const { Body } = await client.getObject({ Bucket, Key });
+    const { Body, ETag } = await client.getObject({ Bucket, Key });
     assert.ok(bytes.equals(await Body.transformToByteArray()), Key);
-    await client.deleteObject({ Bucket, Key });
+    await client.deleteObject({ Bucket, Key, IfMatch: ETag });
     await assert.rejects(client.getObject({ Bucket, Key }), { name: "NoSuchKey" });
 }
 assert.deepEqual([...hosts], ["javascript.s3.test"]);

@@ -573,6 +573,9 @@ HAPROXY = f"""defaults
 listen door
     bind {NET}.4:9000
     balance roundrobin
+    # A consumer deletes at the server that it has downloaded from.
+    stick-table type ip size 16
+    stick on src if {{ hdr_beg(user-agent) rclone }} {{ method GET DELETE }}
     option httpchk
     http-after-response set-status 503 if {{ status 502 }}
     default-server check inter 200ms fall 2 rise 1

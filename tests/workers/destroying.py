@@ -20,7 +20,7 @@ Row = tuple[str, str]
 
 #: These succeed, in this order. `spoiled` makes rows of them.
 REQUESTS = [
-    'POST /v1/inboxes/gallery/ack?inbox=$gallery | {"upto": 2}',
+    'POST /v1/inboxes/gallery/ack?proof=$proof&inbox=$gallery | {"upto": 2}',
     "POST /v1/pools/detect/images/1/done?inbox=$detect",
     "POST /v1/pools/detect/batch/done?inbox=$detect&places=1",
     "POST /v1/pools/detect/images/1/undo?reviewer=anonymous&inbox=$detect",
@@ -72,7 +72,7 @@ def spoiled(request: str) -> Iterator[Row]:
     for wrong in ("", "-1", "1.5", "true", "NaN", "6m"):
         yield f"{head}={wrong} | {body}", name
     if "inbox=" in line and not re.search("batch|retention", line):
-        yield f"{line}&{OTHER_PROOF} | {body}", "not for place"
+        yield f"{line.replace('proof=$proof&', '')}&{OTHER_PROOF} | {body}", "not for place"
 
 
 TABLE: dict[str, list[Row]] = {
@@ -87,6 +87,7 @@ TABLE: dict[str, list[Row]] = {
             (f"POST /v1/pools/detect/images/1/undo?inbox=$detect&reviewer={wrong}", why)
             for wrong, why in (("", "reviewer"), ("anna&result=", "result"), ("anna&result=7", "result"))
         ),
+        ('POST /v1/inboxes/gallery/ack?inbox=$gallery | {"upto": 2}', "`ack` link"),
         ("POST /v1/erase?derived=true", "needs a filter"),
         ("POST /v1/erase?path=png&dry_run", "dry_run"),
         ("POST /v1/erase?label=day=2&label=day=1", "day"),
@@ -219,9 +220,11 @@ def fill(cluster: Cluster) -> dict[str, object]:
         receipt = cluster.request(
             "POST", "images", b"cat", **{"from": "camera"}, to="gallery,detect", name=f"{place}.png", label="day=1"
         )
-    cluster.request("POST", "inboxes/gallery/ack", b'{"upto": 1}')
+    first, second, _ = (image["proof"] for image in cluster.page("gallery")["images"])
+    cluster.request("POST", "inboxes/gallery/ack", proof=first)
     cluster.request("PUT", f"pools/detect/leases/{1:016x}", place=1)
-    return {**json.loads(receipt), **{name: cluster.page(name)["inbox"] for name in ("gallery", "detect")}}
+    inboxes = {name: cluster.page(name)["inbox"] for name in ("gallery", "detect")}
+    return {**json.loads(receipt), **inboxes, "proof": second}
 
 
 def state_of(cluster: Cluster) -> object:
@@ -268,6 +271,7 @@ def check_routes(cluster: Cluster) -> None:
 def check_plain_calls(cluster: Cluster, names: dict[str, object]) -> None:
     erase = f"erase /v1/inboxes/gallery/2?inbox={names['gallery']} --at-most 1 --dry-run"
     equal(refusal_of(cluster, "command", erase), "")
+    equal(refusal_of(cluster, "s3", "GET /detect/2.png"), "")
     document = '<Delete xmlns="urn:s3">\n <Object xmlns="urn:s3"><Key>2.png</Key></Object><Quiet>true</Quiet>\n</Delete>'
     equal(refusal_of(cluster, "s3", f"POST /detect?delete | {document}"), "")
     for request in REQUESTS:

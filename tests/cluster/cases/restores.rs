@@ -14,10 +14,10 @@ use crate::remedies::wait_status;
 use crate::salvage::site::{Site, files, shell, text};
 use crate::setup::PATIENCE;
 
-const BACK_UP: &str = "tar --create --sparse --file backup.tar node1";
+pub const BACK_UP: &str = "tar --create --sparse --file backup.tar node1";
 const RESTORE: &str = "rm -r node1; tar --extract --file backup.tar";
 /// As from a snapshot of the volume: the node cannot tell that its files are copies.
-const ROLL_BACK: &str = "mv node1/inventory/stamp .; find node1 -mindepth 1 ! -name LOCK -delete
+pub const ROLL_BACK: &str = "mv node1/inventory/stamp .; find node1 -mindepth 1 ! -name LOCK -delete
     tar --extract --file backup.tar --exclude LOCK
     read file created votes <stamp; echo $file $created 0 >stamp; mv stamp node1/inventory";
 
@@ -84,6 +84,10 @@ fn place_from_a_lost_past_skips_acknowledges_and_deletes_nothing_over_http() {
     assert_eq!(web.ask(&format!("POST /v1/inboxes/gallery/ack?inbox={inbox}"), &upto).0, 409);
 
     site.send("new", &["gallery", "detect"], &[5000; 5]);
+    assert_eq!(web.ask(&format!("POST /v1/inboxes/gallery/ack?inbox={inbox}"), &upto).0, 400);
+    // The images after that place are new to the client, but so are those before.
+    let (_, rest) = web.ask(&format!("GET /v1/inboxes/gallery?inbox={inbox}&after={place}"), "");
+    assert_eq!(web.ask(&format!("POST {}", rest["images"][0]["ack"].as_str().unwrap()), "").0, 409);
     let known = format!("inbox={inbox}&proof={proof}");
     for (line, body) in [
         (format!("GET /v1/inboxes/gallery?{known}&after={place}"), ""),

@@ -13,7 +13,7 @@ use gateway::Running;
 use ring::digest::{SHA256, SHA512, digest};
 use serde_json::json;
 
-use crate::http::ground::{Judge, alone, ask, gateway};
+use crate::http::ground::{Judge, acknowledge, alone, ask, gateway};
 use crate::setup::{PATIENCE, shaped, start};
 
 pub const SEND: &str = "POST /v1/images?from=camera&to=gallery";
@@ -61,7 +61,7 @@ impl Gallery {
             let found = self.ask(&format!("GET {}", image["href"].as_str().unwrap()), &[], b"").body;
             assert!(found == *bytes, "{name}: {} bytes for {}", found.len(), bytes.len());
         }
-        assert_eq!(self.ask("POST /v1/inboxes/gallery/ack", &[], br#"{"upto": 9999}"#).status, 200);
+        acknowledge(&self.door, u64::MAX);
     }
 
     /// Sends the start of a request. Each line of `headers` ends with a line break.
@@ -297,7 +297,9 @@ fn stall_bodies() {
 fn place_is_any_whole_number_of_json() {
     let gallery = Gallery::new();
     gallery.ask(SEND, &[], b"abc");
-    let ack = |upto: &str| gallery.ask("POST /v1/inboxes/gallery/ack", &[], format!("{{\"upto\": {upto}}}").as_bytes());
+    let list = gallery.ask("GET /v1/inboxes/gallery", &[], b"").json();
+    let line = format!("POST {}", list["images"][0]["ack"].as_str().unwrap());
+    let ack = |upto: &str| gallery.ask(&line, &[], format!("{{\"upto\": {upto}}}").as_bytes());
     for upto in ["1.5", "-1", "1e20", "\"1\""] {
         ack(upto).fails(400, "upto");
     }

@@ -9,7 +9,7 @@ use client::{ClientError, Inbox, Routing};
 use gateway::Running;
 use serde_json::Value;
 
-use crate::http::ground::{Judge, ask, gateway};
+use crate::http::ground::{Judge, acknowledge, ask, gateway};
 use crate::setup::{PATIENCE, cluster, helio, register, three_nodes};
 
 /// The stream of a claim on the inbox of `gallery`.
@@ -81,7 +81,7 @@ fn newest_receiver_ends_the_one_before_it_at_any_gateway_or_node() {
     send(&doors[0]);
     while second.held()["last"] != 1 {}
     assert_eq!(ask(&doors[0], "GET /v1/inboxes/gallery/1", &[], b"").body, b"picture");
-    assert_eq!(ask(&doors[0], "POST /v1/inboxes/gallery/ack", &[], br#"{"upto": 1}"#).status, 200);
+    assert_eq!(acknowledge(&doors[0], 1)["received_upto"], 1);
     send(&doors[0]);
     while second.held()["last"] != 2 {}
 

@@ -8,7 +8,7 @@ use cluster::{Cluster, Setup};
 use gateway::{Decoder, Gateway, Running, Settings, serve_with};
 use serde_json::{Value, json};
 
-use crate::http::ground::{Judge, ask, gateway, header};
+use crate::http::ground::{Judge, acknowledge, ask, gateway, header};
 use crate::setup::{PATIENCE, cluster, shaped, start};
 
 const CAT: &[u8] = include_bytes!("../../../tools/images/chelsea.png");
@@ -58,7 +58,7 @@ fn thumbnail_is_made_by_a_process_whose_fate_the_gateway_survives() {
         assert_eq!([0; 2].map(|_| get(&gateway, "1/thumbnail").status), statuses, "{signal}");
     }
     get(&decoding_with(&cluster, "/missing", &[]), "1/thumbnail").fails(503, "decoder");
-    ask(&real, "POST /v1/inboxes/gallery/ack", &[], br#"{"upto": 1}"#);
+    acknowledge(&real, 1);
     // Reading asks no leader, so this lets the node catch up first.
     ask(&real, "GET /v1/inboxes/gallery", &[], b"");
     get(&real, "1/thumbnail").fails(404, "no image waits");

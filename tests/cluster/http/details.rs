@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::http::bodies::{Gallery, SEND, gzip};
 use crate::http::forms::{FORM, file, form, part};
-use crate::http::ground::{Judge, header};
+use crate::http::ground::{Judge, acknowledge, header};
 
 const LIST: &str = "GET /v1/inboxes/gallery";
 
@@ -19,7 +19,7 @@ fn sent(gallery: &Gallery, line: &str, headers: &[(&str, &str)], body: &[u8]) ->
     let answer = gallery.ask(line, headers, body);
     assert_eq!(answer.status, 201, "{}", answer.json());
     let images = gallery.ask(LIST, &[], b"").json()["images"].as_array().unwrap().iter().map(told).collect();
-    gallery.ask("POST /v1/inboxes/gallery/ack", &[], br#"{"upto": 9999}"#);
+    acknowledge(&gallery.door, u64::MAX);
     (header(&answer, "heliograph-note"), images)
 }
 

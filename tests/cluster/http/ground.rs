@@ -41,6 +41,20 @@ pub fn ask(gateway: &Running, line: &str, headers: &[(&str, &str)], body: &[u8])
     cluster::http::ask(gateway.address(), line, headers, body).unwrap()
 }
 
+/// Lists `gallery` page by page, and acknowledges its images up to this place.
+pub fn acknowledge(gateway: &Running, upto: u64) -> Value {
+    loop {
+        let list = ask(gateway, "GET /v1/inboxes/gallery", &[], b"").json();
+        let last = list["images"].as_array().unwrap().iter().rfind(|image| image["place"].as_u64().unwrap() <= upto);
+        let Some(last) = last else { return list };
+        let answer = ask(gateway, &format!("POST {}", last["ack"].as_str().unwrap()), &[], b"");
+        assert_eq!(answer.status, 200, "{}", answer.json());
+        if last["place"] == upto || list["next_after"].is_null() {
+            return answer.json();
+        }
+    }
+}
+
 /// Options that begin at this node, or at the only one.
 pub fn options_at(cluster: &Cluster, number: u64) -> Options {
     let address = cluster.address(number.min(cluster.numbers().len() as u64));

@@ -5,7 +5,7 @@ use cluster::http::Answer;
 use serde_json::{Value, json};
 
 use crate::http::bodies::{Gallery, SEND};
-use crate::http::ground::{Judge, ask, gateway, header};
+use crate::http::ground::{Judge, acknowledge, ask, gateway, header};
 
 const GALLERY: &str = "/v1/inboxes/gallery";
 
@@ -25,7 +25,7 @@ impl Gallery {
     }
 
     fn acknowledge(&self, upto: u64) {
-        succeeded(&self.ask(&format!("POST {GALLERY}/ack"), &[], json!({ "upto": upto }).to_string().as_bytes()));
+        acknowledge(&self.door, upto);
     }
 
     /// One field of each image, from all pages.

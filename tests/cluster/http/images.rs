@@ -7,7 +7,7 @@ use gateway::Running;
 use serde_json::{Value, json};
 
 use crate::http::bodies::Gallery;
-use crate::http::ground::{Judge, ask, gateway};
+use crate::http::ground::{Judge, acknowledge, ask, gateway};
 use crate::setup::{PATIENCE, cluster, helio};
 
 #[test]
@@ -50,7 +50,7 @@ fn image_sent_by_http_is_seen_and_acknowledged_at_every_node() {
     let program = ask(&doors[0], "GET /v1/inboxes/gallery/2", &[], b"").head;
     assert!(program.contains("application/octet-stream") && program.contains("attachment"), "{program}");
 
-    let left = ask(&doors[2], "POST /v1/inboxes/gallery/ack", &[], br#"{"upto": 1}"#).json();
+    let left = acknowledge(&doors[2], 1);
     assert_eq!(left, json!({ "received_upto": 1, "waiting": 1 }));
     // A list waits until its node has applied the acknowledgement.
     assert_eq!(ask(&doors[0], "GET /v1/inboxes/gallery", &[], b"").json()["received_upto"], 1);
@@ -107,8 +107,10 @@ fn places_of_a_former_inbox_do_not_touch_the_new_one() {
     for path in ["", "/1", "/events"] {
         ask(&door, &format!("GET /v1/inboxes/gallery{path}?inbox={former}"), &[], b"").fails(409, "registered anew");
     }
+    let list = ask(&door, "GET /v1/inboxes/gallery", &[], b"").json();
+    let proof = list["images"][0]["proof"].as_str().unwrap();
     let acknowledge =
-        |inbox| ask(&door, &format!("POST /v1/inboxes/gallery/ack?inbox={inbox}"), &[], br#"{"upto": 1}"#);
+        |inbox| ask(&door, &format!("POST /v1/inboxes/gallery/ack?inbox={inbox}&proof={proof}"), &[], b"");
     acknowledge(&former).fails(409, "registered anew");
     assert_eq!(ask(&door, "GET /v1/inboxes/gallery/1", &[], b"").body, b"picture");
     assert_eq!(acknowledge(&present).json()["waiting"], 0);

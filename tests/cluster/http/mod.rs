@@ -1,5 +1,6 @@
 //! HTTP as clients and proxies speak it, against real nodes.
 
+mod acknowledging;
 mod bodies;
 mod claims;
 mod console;

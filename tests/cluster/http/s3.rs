@@ -12,6 +12,8 @@ use gateway::{Gateway, Running, S3Door, Settings, serve_s3};
 use crate::http::bodies::Gallery;
 use crate::http::ground::{Judge, header, options_at};
 use crate::http::routes::add_rule;
+use crate::restores::{BACK_UP, ROLL_BACK};
+use crate::salvage::site::shell;
 use crate::setup::{helio, shaped, start};
 
 /// Of "cat".
@@ -201,6 +203,9 @@ fn consumer_deletes_nothing_but_the_image_that_it_downloaded() {
     for (key, steps, left) in [
         ("viewed", "viewer GET bird 200; c DELETE - 204", "bird"),
         ("restarted", "restart; c DELETE - 409; c DELETE - 409", "bird cat"),
+        ("forgotten", "c DELETE - 204; restart; c DELETE - 409; c DELETE - 409", "bird"),
+        ("unseen", "c DELETE - 204; d DELETE - 409; e DELETE - 409 if-match:*", "bird"),
+        ("replaced", "d HEAD bird 200; e GET bird 200; e DELETE - 204; d DELETE - 204", "cat"),
         ("repeated", "c DELETE - 204; c DELETE - 204", "bird"),
         ("looked", "c DELETE - 204; c HEAD bird 200; c DELETE - 204", ""),
         ("both", "c GET bird 200; c DELETE - 409; c GET bird 200; c DELETE - 204", "cat"),
@@ -229,6 +234,32 @@ fn consumer_deletes_nothing_but_the_image_that_it_downloaded() {
 }
 
 #[test]
+fn delete_after_a_list_takes_only_the_image_that_was_listed() {
+    let mut pool = Pool::new();
+    pool.check("kept", "a PUT cat 200");
+    pool.check("replaced", "a PUT cat 200");
+    assert_eq!(all(&s3(pool.door.address(), "GET /pool?AWSAccessKeyId=c", ""), "Key"), ["kept", "replaced"]);
+    assert_eq!(pool.left_after("kept", "c DELETE - 204"), "");
+    assert_eq!(pool.left_after("replaced", "d GET cat 200; d DELETE - 204; a PUT bird 200; c DELETE - 204"), "bird");
+}
+
+#[test]
+fn delete_after_a_restore_leaves_the_new_image_at_that_place() {
+    let cluster = start(Setup { nodes: 1, drives: 1, ..without_keys() }, &[]);
+    let mut pool = Pool { door: door(&cluster, 1), cluster };
+    let restart_after = |pool: &mut Pool, script| {
+        pool.cluster.stop(1).unwrap();
+        shell(pool.cluster.folder(), script);
+        pool.cluster.bring_up(1, &[]);
+    };
+    s3(pool.door.address(), "PUT /pool", "");
+    restart_after(&mut pool, BACK_UP);
+    pool.check("k", "a PUT cat 200; c GET cat 200");
+    restart_after(&mut pool, ROLL_BACK);
+    assert_eq!(pool.left_after("k", "b PUT bird 200; c DELETE - 204"), "bird");
+}
+
+#[test]
 fn sender_finds_and_deletes_only_its_own_image() {
     let mut pool = Pool::new();
     let copy = "x-amz-copy-source:pool/compared x-amz-metadata-directive:REPLACE";
@@ -236,7 +267,11 @@ fn sender_finds_and_deletes_only_its_own_image() {
         ("own", "b PUT bird 200; restart; a HEAD cat 200; a DELETE - 204; restart; a DELETE - 204", "bird"),
         ("received", "c GET cat 200; c DELETE - 204; b PUT bird 200; a HEAD cat 200; a DELETE - 204", "bird"),
         ("twice", "a PUT bird 200; a DELETE - 409", "bird cat"),
-        ("shared", "c DELETE - 204; a PUT bird 200; restart; a DELETE - 409 user-agent:rclone/v1", "bird"),
+        (
+            "shared",
+            "c HEAD cat 200; c DELETE - 204; a PUT bird 200; restart; a DELETE - 409 user-agent:rclone/v1",
+            "bird",
+        ),
         ("in-turn", "a DELETE - 204; a PUT bird 200; a DELETE - 204 user-agent:rclone/v1", ""),
         ("two-runs", "a PUT cat 200; restart; a DELETE - 409 user-agent:rclone/v1", "cat"),
         ("compared", &format!("a PUT - 200 {copy}; restart; a DELETE - 409 user-agent:rclone/v1"), "cat"),

@@ -27,10 +27,14 @@ pub fn run(_: bool) -> Result<String, Problem> {
     let derived = SignInKey::random();
     Client::new(options.clone()).and_then(|mut client| client.sign_in(&derived)).map_err(problem("sign in"))?;
     let gateway = ground.gateway(options)?;
-    let listed =
-        http::ask(gateway.address(), "GET /v1/inboxes/detect", &[("Authorization", &ground.bearer("auditor")?)], b"")?;
-    let listed: serde_json::Value = serde_json::from_slice(&listed.body).map_err(problem("the list"))?;
-    let pool = listed["inbox"].as_str().unwrap_or_default();
+    let list = |name: &str| {
+        let headers = [("Authorization", &*ground.bearer("auditor")?)];
+        let listed = http::ask(gateway.address(), &format!("GET /v1/inboxes/{name}"), &headers, b"")?;
+        serde_json::from_slice::<serde_json::Value>(&listed.body).map_err(problem("the list"))
+    };
+    let (detect, gallery) = (list("detect")?, list("gallery")?);
+    let pool = detect["inbox"].as_str().unwrap_or_default();
+    let acknowledgement = gallery["images"][0]["ack"].as_str().unwrap_or_default();
     for bearer in [ground.bearer("auditor")?, format!("Bearer {}", derived.reveal())] {
         for (line, status) in [
             ("GET /v1/inboxes/gallery/2", 200),
@@ -40,7 +44,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
             ("GET /v1/pools/detect/workers", 200),
             ("GET /v1/inboxes/secret/1", 403),
             ("GET /v1/audit", 403),
-            ("POST /v1/inboxes/gallery/ack", 403),
+            (&format!("POST {acknowledgement}"), 403),
             ("POST /v1/inboxes/gallery/claim", 403),
             ("PUT /v1/inboxes/gallery/rules?max_images=1", 403),
             ("PUT /v1/pools/detect/leases/0000000000000001", 403),
@@ -48,8 +52,7 @@ pub fn run(_: bool) -> Result<String, Problem> {
             (&format!("DELETE /v1/pools/detect/images/1?inbox={pool}"), 403),
             ("POST /v1/erase?path=a.png", 403),
         ] {
-            let body = if line.ends_with("ack") { r#"{"upto": 2}"# } else { "" };
-            let answer = http::ask(gateway.address(), line, &[("Authorization", &bearer)], body.as_bytes())?;
+            let answer = http::ask(gateway.address(), line, &[("Authorization", &bearer)], b"")?;
             ensure(answer.status == status, || format!("{line}: {}", String::from_utf8_lossy(&answer.body)))?;
         }
     }

@@ -21,6 +21,10 @@ metadata:
   annotations: {{ toJson .Values.service.annotations }}
 spec:
   type: {{ .Values.service.type }}
+  {{- if .Values.s3.enabled }}
+  # An S3 consumer deletes at the node that it has downloaded from.
+  sessionAffinity: ClientIP
+  {{- end }}
   selector: {{- include "heliograph.nodeSelector" . | nindent 4 }}
   ports:
     - {name: client, port: 7400}

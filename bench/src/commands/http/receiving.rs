@@ -38,7 +38,7 @@ pub fn backlog(testbed: &Testbed, load: &Workload) -> Result<Turn, String> {
         let Some(last) = images.last() else {
             return Ok((sent.counts[0] as f64 / start.elapsed().as_secs_f64(), tally.judge(&sent.counts)));
         };
-        acknowledge(&mut line, &last["place"])?;
+        line.ask(&format!("POST {}", text(&last["ack"])), b"")?;
     }
 }
 
@@ -121,10 +121,6 @@ impl<Due: Fn(u64) -> Instant> Times<Due> {
     fn turn(&self, count: u64) -> Turn {
         (at_us(&self.latencies, 99.0) / 1e3, self.tally.judge(&[count]))
     }
-}
-
-fn acknowledge(line: &mut Line, upto: &Value) -> Result<(), String> {
-    line.ask(&format!("POST /v1/inboxes/{RECEIVER}/ack"), format!("{{\"upto\": {upto}}}").as_bytes()).map(drop)
 }
 
 fn text(value: &Value) -> &str {

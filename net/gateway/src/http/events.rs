@@ -29,6 +29,7 @@ use crate::shared::door::{Door, Shared};
 use crate::shared::limits::{EVENTS_GAP, RIGHTS_KEPT, WATCH_AGAIN};
 use crate::shared::openapi::{Filter, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
+use crate::shared::proof::Coverage;
 use crate::shared::viewer::{Meant, Viewer};
 
 /// A quiet stream has a comment this often. By default, proxies end one that is silent for 30 to 60 s.
@@ -52,6 +53,7 @@ struct Start {
 /// What somebody who watches an inbox has seen.
 struct Watch {
     wanted: Details,
+    coverage: Option<Coverage>,
     images: VecDeque<WaitingImage>,
     admitted_at: Instant, // when the cluster last let the key see them
     pages: Pages,         // with the images after those
@@ -74,7 +76,9 @@ impl Watch {
                     }
                 }
                 let event = Event::default().event("image").id(image.seq.to_string());
-                return Some(event.data(json!(self.pages.viewer.describe(&image)).to_string()));
+                let mut shown = self.pages.viewer.describe(&image);
+                self.pages.viewer.offer([&mut shown], self.coverage.as_mut());
+                return Some(event.data(json!(shown).to_string()));
             }
             self.images = self.pages.next().await?.images.clone().into();
             self.admitted_at = Instant::now();
@@ -117,7 +121,8 @@ async fn events(
     let after = page.images.last().map_or(after, |last| last.seq);
     let permit = door.waiting.permit(viewer.caller.owner(&viewer.name), 1)?;
     let pages = Pages::new(viewer, after, EVENTS_GAP, permit);
-    let watch = Watch { wanted, images: page.images.into(), admitted_at: Instant::now(), pages };
+    let coverage = Coverage::new(&page.inbox);
+    let watch = Watch { wanted, coverage, images: page.images.into(), admitted_at: Instant::now(), pages };
     let images = stream::unfold(watch, |mut watch| async move { Some((watch.next().await?, watch)) });
     // Some proxies pass the head of an answer on only with its first bytes.
     let events = stream::once(Event::default().retry(RECONNECT_AFTER)).chain(images).map(Ok::<Event, Infallible>);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::shared::cluster_name::ClusterName;
-use crate::shared::proof::{Seen, check_reached, restored};
+use crate::shared::proof::{Coverage, Seen, check_reached, restored};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
@@ -234,7 +234,7 @@ async fn inboxes(
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct Listing {
-    /// Only images after this place.
+    /// Only images after this place. Give its `proof` too, unless it is acknowledged.
     #[serde(default)]
     after: u64,
     /// At most so many.
@@ -290,14 +290,19 @@ async fn list(
     let wanted = filter_of(&uri)?;
     let names_inbox = meant.inbox.is_some();
     let mut viewer = Viewer { caller, name, meant };
-    let List { inbox, images, next_after } = viewer.list(InboxSeq(query.after), &wanted, limit).await?;
+    let List { inbox, mut images, next_after } = viewer.list(InboxSeq(query.after), &wanted, limit).await?;
     if names_inbox {
         check_reached(&inbox, query.after)?;
     }
+    let mut coverage = Coverage::new(&inbox);
     // Otherwise nothing that waits was passed over.
     if seen.at(query.after)?.is_some() && query.after > inbox.acked.0 {
         viewer.check_seen(&inbox, query.after, &seen).await?;
+        if let Some(coverage) = &mut coverage {
+            coverage.continue_after(InboxSeq(query.after), seen.left_out()?);
+        }
     }
+    viewer.offer(&mut images, coverage.as_mut());
     if !wanted.is_empty() && !inbox.seal.is_empty() {
         notes.add("sealed images are not listed: only their receiver can read their labels");
     }
@@ -341,10 +346,13 @@ struct Left {
 }
 
 /// Say that the images up to a place were received; they are retained for as long as the inbox says
+///
+/// The `ack` of a listed image is this request, ready to use. It needs the image's `proof`, and gets 409 if an image
+/// before it waits that the list did not show. Without a body, the place is that of the proof.
 #[utoipa::path(
     post, path = "/v1/inboxes/{name}/ack", tag = "images",
     params(("name" = Name, Path, description = "The receiver."), Meant, Seen),
-    request_body = Upto,
+    request_body = Option<Upto>,
     responses((status = 200, description = "What is left.", body = Left)),
 )]
 async fn acknowledge(
@@ -356,15 +364,7 @@ async fn acknowledge(
     body: Body,
 ) -> Result<Json<Left>, Problem> {
     let caller = door.callers.of(callers::token(&headers)?)?;
-    let expected = || Problem::bad("expected a body like {\"upto\": 17}");
-    let too_large =
-        |bytes_max| Problem::bad(format!("expected a body of at most {bytes_max} bytes, like {{\"upto\": 17}}"));
-    let mut content = Content::open((&headers, body), (JSON_BYTES_MAX as u64, too_large), &notes)?;
-    let mut text = Vec::new();
-    while let Some(piece) = content.next().await? {
-        text.extend_from_slice(&piece);
-    }
-    let upto = serde_json::from_slice(&text).ok().and_then(Upto::place).ok_or_else(expected)?;
+    let upto = place_of(&headers, body, &seen, &notes).await?;
     check_conditions(&caller, &name, &headers).await?;
     let mut client = caller.client()?;
     let mut inbox = client.inbox(&name).await?;
@@ -375,23 +375,58 @@ async fn acknowledge(
     }
     seen.check_covers(upto)?;
     let witness = seen.at(upto)?;
-    if (witness.is_some() || meant.inbox.is_some()) && check_reached(&inbox, upto).is_err() {
-        // A leader that was deposed may only lack the image.
+    let left_out = seen.left_out()?;
+    let is_from_list = witness.is_some() || meant.inbox.is_some();
+    if is_from_list && check_reached(&inbox, upto).is_err() || left_out > inbox.acked {
+        // A leader that was deposed may only lack the image, or an acknowledgement.
         inbox = client.waiting(&name, InboxSeq(u64::MAX), true).await?.inbox;
         check_reached(&inbox, upto)?;
     }
     // Images that come later are not meant.
-    let upto = InboxSeq(upto.min(inbox.acked.0 + inbox.images));
-    if let Some(witness) = witness.filter(|_| upto > inbox.acked) {
+    if upto.min(inbox.acked.0 + inbox.images) > inbox.acked.0 {
+        let witness = witness.ok_or_else(|| unproven(&name))?;
+        if left_out > inbox.acked {
+            return Err(unseen(&name, left_out));
+        }
         inbox = client.acknowledge(&inbox, witness).await.map_err(|error| match error {
             ClientError::Refused { refusal: Refusal::NotWaiting, .. } => restored(&name),
             error => error.into(),
         })?;
-    } else if upto > inbox.acked {
-        inbox = client.drop_images(&inbox, upto, |_| {}).await?.left;
     } else if inbox.acked.0 + inbox.images == 0 {
         // A route has an empty status, too. So has an inbox that the key of a link may not read.
-        client.waiting(&name, upto, false).await?;
+        client.waiting(&name, InboxSeq(0), false).await?;
     }
     Ok(Json(Left { received_upto: inbox.acked.0, waiting: inbox.images, notes: notes.texts() }))
+}
+
+/// The place in the body of an acknowledgement, or else that of its one proof.
+async fn place_of(headers: &HeaderMap, body: Body, seen: &Seen, notes: &Notes) -> Result<u64, Problem> {
+    let too_large =
+        |bytes_max| Problem::bad(format!("expected a body of at most {bytes_max} bytes, like {{\"upto\": 17}}"));
+    let mut content = Content::open((headers, body), (JSON_BYTES_MAX as u64, too_large), notes)?;
+    let mut text = Vec::new();
+    while let Some(piece) = content.next().await? {
+        text.extend_from_slice(&piece);
+    }
+    // Some clients add `{}` to every request.
+    if let (b"" | b"{}", [only]) = (text.trim_ascii(), &seen.witnesses()?[..]) {
+        return Ok(only.place.0);
+    }
+    let expected = || Problem::bad("expected the `ack` link of a listed image, or a body like {\"upto\": 17}");
+    serde_json::from_slice(&text).ok().and_then(Upto::place).ok_or_else(expected)
+}
+
+fn unproven(name: &str) -> Problem {
+    Problem::bad(format!(
+        "a place alone may have come to mean another image, so nothing was acknowledged: POST to the `ack` link that \
+         GET /v1/inboxes/{name} gives with the image, or add its `proof` to the query"
+    ))
+}
+
+fn unseen(name: &str, left_out: InboxSeq) -> Problem {
+    let text = format!(
+        "this would also remove the image at place {left_out}, which the list left out, so nothing was acknowledged: \
+         list GET /v1/inboxes/{name} without a filter, and give a `proof` with `after`"
+    );
+    Problem::new(StatusCode::CONFLICT, text)
 }

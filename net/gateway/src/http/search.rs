@@ -23,6 +23,7 @@ use crate::shared::door::{Door, Shared};
 use crate::shared::limits::{LIST_MAX, LIST_TEXT_BYTES_MAX, SEARCH_STEPS_MAX};
 use crate::shared::openapi::{Filter, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query, quoted};
+use crate::shared::proof::Coverage;
 use crate::shared::viewer::{Image, Meant, Viewer, text_bytes};
 
 /// Characters of `path`. Any so many fit into the bytes of a path.
@@ -119,6 +120,7 @@ async fn search(
         (search.past, search.limit) = (found.next, search.limit.saturating_sub(found.images.len() as u32));
         steps += 1;
         if found.next.0 == 0 || search.limit == 0 || bytes >= LIST_TEXT_BYTES_MAX || steps == SEARCH_STEPS_MAX {
+            viewer.offer(&mut images, Coverage::new(&found.inbox).as_mut());
             return Ok(Json(Findings {
                 name: viewer.name,
                 inbox,

@@ -1,9 +1,11 @@
 //! Which image a DELETE means. In doubt it means none.
 //!
-//! The evidence, strongest first: an ETag in the request, the client's download, its own upload, and a key with only one image.
+//! The evidence, strongest first: an ETag in the request, the client's download, its own upload, and a list or HEAD that showed
+//! it the key's only image.
 
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
+use proto::timelines::Witness;
 
 use super::history::{History, Outcome};
 use super::shelf::{Images, etag_of};
@@ -16,6 +18,8 @@ pub struct Evidence<'a> {
     pub etags: &'a [&'a str],
     pub images: &'a Images,
     pub history: &'a History,
+    /// What a list or HEAD last showed the client under the key.
+    pub shown: Option<Witness>,
     pub upload: Upload,
 }
 
@@ -53,7 +57,15 @@ impl<'a> Evidence<'a> {
             return self.by_download().or_else(|| only(named, Choice::Unread)).unwrap_or(Choice::Mismatch);
         }
         let choice = self.by_download().or_else(|| self.by_earlier_request()).or_else(|| self.by_upload());
-        choice.or_else(|| only(named, Choice::Unread)).unwrap_or(Choice::Gone)
+        choice.or_else(|| only(named, |image| self.by_look(image))).unwrap_or(Choice::Gone)
+    }
+
+    fn by_look(&self, only: &'a WaitingImage) -> Choice<'a> {
+        match self.shown {
+            Some(shown) if shown == Witness::of(only) => Choice::Unread(only),
+            Some(_) => Choice::Gone,
+            None => Choice::Doubt,
+        }
     }
 
     fn is_named(&self, image: &WaitingImage) -> bool {
@@ -65,7 +77,7 @@ impl<'a> Evidence<'a> {
     }
 
     fn by_download(&self) -> Option<Choice<'a>> {
-        let waiting = self.history.downloaded().filter_map(|place| self.images.at(place));
+        let waiting = self.history.downloaded().filter_map(|image| self.images.witnessed(image));
         only(waiting.filter(|image| self.is_named(image)), |image| {
             // Its own image would have been shown instead, so it has uploaded since, and may mean either.
             let has_uploaded = image.sender != self.client && self.own().next().is_some();
@@ -83,7 +95,7 @@ impl<'a> Evidence<'a> {
         match last.outcome {
             Outcome::Refused => Some(Choice::Doubt),
             _ if self.history.has_looked || has_uploaded => None,
-            Outcome::Chosen(place) => Some(self.images.at(place).map_or(Choice::Gone, Choice::Unread)),
+            Outcome::Chosen(image) => Some(self.images.witnessed(image).map_or(Choice::Gone, Choice::Unread)),
             Outcome::Gone => Some(Choice::Gone),
         }
     }

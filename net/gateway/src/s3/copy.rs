@@ -23,8 +23,8 @@ pub async fn copy(mut call: Call) -> Result<Response, Fault> {
     call.head.headers.remove(SOURCE);
     let details = put::details_of(&call)?;
     let Found { object, viewer, .. } = object::find(&call).await?;
-    let (mut viewer, place) = viewer.zip(object.place).ok_or_else(|| call.no_such_key())?;
-    let image = viewer.find(place.0).await?.ok_or_else(|| call.no_such_key())?;
+    let (mut viewer, witness) = viewer.zip(object.witness).ok_or_else(|| call.no_such_key())?;
+    let image = viewer.find(witness.place.0).await?.ok_or_else(|| call.no_such_key())?;
     let mut accepted_ms = image.accepted_ms;
     // The run that uploaded it may still delete it as failed. It cannot once the cluster has seen a repetition.
     let is_fresh = now_ms().saturating_sub(accepted_ms) < REPEAT_MS / 2;

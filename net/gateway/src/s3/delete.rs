@@ -6,9 +6,11 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use proto::ids::{InboxId, InboxSeq};
+use proto::ids::InboxId;
 use proto::pools::{InboxAction, PLACES_MAX};
 use proto::slips::{WITHDRAWAL, replaced_under};
+use proto::timelines::Witness;
+use proto::workers::WorkerFacts;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::task::JoinSet;
@@ -68,7 +70,7 @@ struct Deletion<'a> {
 /// An image that is to leave.
 struct Target<'a> {
     key: &'a str,
-    place: InboxSeq,
+    image: Witness,
     is_own: bool,
     is_unread: bool,
 }
@@ -167,15 +169,23 @@ impl<'a> Deletion<'a> {
             }
         }
         let (withdrawn, received): (Vec<_>, Vec<_>) = targets.into_iter().partition(Target::is_withdrawn);
+        let mut is_restored = false;
         for batch in withdrawn.chunks(PLACES_MAX).chain(received.chunks(PLACES_MAX)) {
             let count = self.discard(batch).await?;
             for target in batch {
-                if count < batch.len() as u64 && self.viewer.find(target.place.0).await?.is_some() {
-                    faults.insert(target.key, aborted("a worker has this image now; it leaves when that is done"));
-                } else {
-                    self.on_deleted(target);
+                let left =
+                    if count < batch.len() as u64 { self.viewer.find(target.image.place.0).await? } else { None };
+                match left {
+                    Some(image) if Witness::of(&image) == target.image => {
+                        faults.insert(target.key, aborted("a worker has this image now; it leaves when that is done"));
+                    }
+                    Some(_) => is_restored = true,
+                    None => self.on_deleted(target),
                 }
             }
+        }
+        if is_restored {
+            self.shelf.rebuild(self.call.viewer()).await?;
         }
         Ok(faults)
     }
@@ -184,7 +194,7 @@ impl<'a> Deletion<'a> {
     fn is_downloaded(&self, key: &str) -> bool {
         let images = self.shelf.images();
         self.call.s3.histories.with(self.call.history_id(&images.id, key), |history| {
-            history.downloaded().filter_map(|place| images.at(place)).count() == 1
+            history.downloaded().filter_map(|image| images.witnessed(image)).count() == 1
         })
     }
 
@@ -217,17 +227,19 @@ impl<'a> Deletion<'a> {
         let etags = named.e_tag.iter().filter(|tags| *tags != "*").flat_map(|tags| tags.split(','));
         let etags: Vec<&str> = etags.map(|tag| tag.trim().trim_matches('"')).collect();
         let newest = images.under(key).next().map(|image| image.seq).unwrap_or_default();
-        self.call.s3.histories.with(self.call.history_id(&images.id, key), |history| {
-            let choice = Evidence { client, key, etags: &etags, images: &images, history, upload }.choose();
+        let id = self.call.history_id(&images.id, key);
+        let shown = self.call.s3.histories.shown(id);
+        self.call.s3.histories.with(id, |history| {
+            let choice = Evidence { client, key, etags: &etags, images: &images, history, shown, upload }.choose();
             let is_unread = matches!(choice, Choice::Unread(_));
             match choice {
                 Choice::Downloaded(image) | Choice::Unread(image) => {
                     if named.size.as_ref().is_some_and(|size| size.trim().parse() != Ok(image.fingerprint.length)) {
                         return Err(precondition_failed());
                     }
-                    let target = Target { key, place: image.seq, is_own: image.sender == client, is_unread };
+                    let target = Target { key, image: Witness::of(image), is_own: image.sender == client, is_unread };
                     // Noted first: the image may leave although this request fails.
-                    history.on_delete(Outcome::Chosen(target.place), newest);
+                    history.on_delete(Outcome::Chosen(target.image), newest);
                     Ok(Some(target))
                 }
                 Choice::Gone => {
@@ -238,8 +250,8 @@ impl<'a> Deletion<'a> {
                 Choice::Doubt => {
                     history.on_delete(Outcome::Refused, newest);
                     Err(aborted(
-                        "this key was uploaded more than once, so nothing was deleted: download the image from this \
-                         server first, or send its ETag in If-Match",
+                        "this server cannot tell which image under this key is meant, so nothing was deleted: download \
+                         the image from this server first, or send its ETag in If-Match",
                     ))
                 }
             }
@@ -250,14 +262,16 @@ impl<'a> Deletion<'a> {
     async fn discard(&self, batch: &[Target<'_>]) -> Result<u64, Fault> {
         let name = self.call.bucket.clone();
         let inbox = self.inbox;
-        let places = batch.iter().map(|target| target.place).collect();
+        let places = batch.iter().map(|target| target.image.place).collect();
+        let mut worker = WorkerFacts::default();
+        worker.witnesses = batch.iter().map(|target| target.image).collect();
         let is_withdrawn = batch.iter().all(Target::is_withdrawn);
         let mut client = self.call.caller.client()?;
         let lease = if is_withdrawn { WITHDRAWAL } else { 0 };
         let action = InboxAction::Discard { places, is_received: true, lease };
         let mut count = 0;
         loop {
-            let changed = client.change_inbox(&name, inbox, action.clone()).await?;
+            let changed = client.change_inbox_as(&name, inbox, action.clone(), Some(worker.clone())).await?;
             count += changed.images;
             if !changed.is_unfinished {
                 return Ok(count);
@@ -270,9 +284,9 @@ impl<'a> Deletion<'a> {
         if images.id != self.viewer.meant.inbox {
             return;
         }
-        images.remove(target.place);
+        images.remove(target.image.place);
         if target.is_own {
-            images.on_deleted_by_sender(target.place);
+            images.on_deleted_by_sender(target.image.place);
         }
     }
 }

@@ -8,6 +8,7 @@ use futures_lite::StreamExt;
 use headers::{
     AcceptRanges, ContentLength, ContentRange, ETag, HeaderMapExt, IfModifiedSince, IfUnmodifiedSince, LastModified,
 };
+use proto::timelines::Witness;
 
 use super::call::{Call, etag_header};
 use super::fault::Fault;
@@ -36,14 +37,17 @@ pub async fn get(call: Call) -> Result<Response, Fault> {
     let shelf = call.shelf();
     let mut viewer = call.open_inbox(&shelf).await?;
     let (image, chunk) = loop {
-        let place = shelf.images().shown_to(call.sender(), &call.key).ok_or_else(|| call.no_such_key())?.seq;
+        let known =
+            shelf.images().shown_to(call.sender(), &call.key).map(Witness::of).ok_or_else(|| call.no_such_key())?;
+        let place = known.place;
         let found = match open(&mut viewer, place.0, Scope::Waiting).await? {
             Some((image, chunk)) => Some((image, Some(chunk))),
             None => viewer.find(place.0).await?.filter(|image| !is_erased(image)).map(|image| (image, None)),
         };
         match found {
-            Some(found) => break found,
-            None => shelf.images().remove(place),
+            Some(found) if Witness::of(&found.0) == known => break found,
+            Some((image, _)) if !is_erased(&image) => shelf.rebuild(call.viewer()).await?,
+            _ => shelf.images().remove(place),
         }
     };
     let (status, headers, range) = answer(&call, &Object::of(&image))?;
@@ -69,8 +73,10 @@ pub async fn head(call: Call) -> Result<Response, Fault> {
     call.takes_only(&[&WISHES[..], &[PART]].concat())?;
     let Found { object, viewer, may_send } = object::find(&call).await?;
     let (status, mut headers, _) = answer(&call, &object)?;
-    if let Some(viewer) = viewer.filter(|_| object.place.is_some()) {
-        call.s3.histories.on_look(call.history_id(&viewer.meant.inbox, &call.key));
+    if let Some(viewer) = viewer
+        && let Some(image) = object.witness
+    {
+        call.s3.histories.on_look(call.history_id(&viewer.meant.inbox, &call.key), image);
     }
     if may_send && rclone::is_asking(&call) {
         rclone::force_comparison(&object, &mut headers);

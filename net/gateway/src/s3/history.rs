@@ -1,5 +1,5 @@
-//! What each client has downloaded and deleted under each key at this gateway. A DELETE names only a key, so this is the evidence
-//! for which image it means.
+//! What each client was shown, has downloaded and has deleted under each key at this gateway. A DELETE names only a key, so this
+//! is the evidence for which image it means. An image is known by its witness, since a restored cluster uses places again.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use proto::ids::InboxSeq;
 use proto::inboxes::WaitingImage;
+use proto::timelines::Witness;
 
-/// Histories of one generation. There are two.
+/// Entries of one generation. There are two.
 const HISTORIES_MAX: usize = 100_000;
 /// Images of one history.
 const DOWNLOADS_MAX: usize = 4;
@@ -18,9 +19,16 @@ const RANGES_MAX: usize = 32;
 /// For so long, another DELETE may be a retry.
 const RETRY: Duration = Duration::from_secs(600);
 
-/// Those that were used last, by a hash of client, inbox and key.
+/// By a hash of client, inbox and key.
 #[derive(Default)]
-pub struct Histories(Mutex<[HashMap<u128, History>; 2]>);
+pub struct Histories {
+    requests: Recent<History>,
+    shown: Recent<Option<Witness>>, // apart, so that a long list displaces no download
+}
+
+/// Those that were used last.
+#[derive(Default)]
+struct Recent<T>(Mutex<[HashMap<u128, T>; 2]>);
 
 /// Of one client and key.
 #[derive(Default)]
@@ -45,34 +53,47 @@ pub struct Deleted {
 /// What a DELETE was taken to mean.
 #[derive(Clone, Copy)]
 pub enum Outcome {
-    Chosen(InboxSeq),
+    Chosen(Witness),
     Gone,
     Refused,
 }
 
 struct Download {
-    place: InboxSeq,
+    image: Witness,
     is_whole: bool,
     ranges: Vec<Range<u64>>, // ascending and apart; sent since it last became whole
 }
 
 impl Histories {
     pub fn with<T>(&self, id: u128, work: impl FnOnce(&mut History) -> T) -> T {
-        let [young, old] = &mut *self.lock();
-        let history = young.remove(&id).or_else(|| old.remove(&id)).unwrap_or_default();
-        if young.len() >= HISTORIES_MAX {
-            *old = std::mem::take(young);
-        }
-        work(young.entry(id).or_insert(history))
+        self.requests.with(id, work)
     }
 
-    pub fn on_look(&self, id: u128) {
-        if let Some(history) = self.lock().iter_mut().find_map(|generation| generation.get_mut(&id)) {
+    /// A list or HEAD has shown this image.
+    pub fn on_look(&self, id: u128, image: Witness) {
+        self.shown.with(id, |shown| *shown = Some(image));
+        if let Some(history) = self.requests.lock().iter_mut().find_map(|generation| generation.get_mut(&id)) {
             history.has_looked = true;
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, [HashMap<u128, History>; 2]> {
+    /// The image of the last `on_look`.
+    pub fn shown(&self, id: u128) -> Option<Witness> {
+        self.shown.lock().iter().find_map(|generation| *generation.get(&id)?)
+    }
+}
+
+impl<T: Default> Recent<T> {
+    fn with<R>(&self, id: u128, work: impl FnOnce(&mut T) -> R) -> R {
+        let [young, old] = &mut *self.lock();
+        let entry = young.remove(&id).or_else(|| old.remove(&id)).unwrap_or_default();
+        if young.len() >= HISTORIES_MAX {
+            *old = std::mem::take(young);
+        }
+        work(young.entry(id).or_insert(entry))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, [HashMap<u128, T>; 2]> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -80,9 +101,10 @@ impl Histories {
 impl History {
     /// These bytes of the image were handed to the client's connection.
     pub fn on_sent(&mut self, image: &WaitingImage, range: Range<u64>) {
-        let is_latest = self.downloaded().last() == Some(image.seq);
-        let known = self.downloads.extract_if(.., |download| download.place == image.seq).next();
-        let mut download = known.unwrap_or(Download { place: image.seq, is_whole: false, ranges: Vec::new() });
+        let witness = Witness::of(image);
+        let is_latest = self.downloaded().last() == Some(witness);
+        let known = self.downloads.extract_if(.., |download| download.image == witness).next();
+        let mut download = known.unwrap_or(Download { image: witness, is_whole: false, ranges: Vec::new() });
         if download.add(range, image.fingerprint.length) {
             self.deletes_due = if is_latest { self.deletes_due.saturating_add(1) } else { 1 };
             self.has_looked = false;
@@ -94,9 +116,9 @@ impl History {
         self.downloads.push(download);
     }
 
-    /// The places of which the client got every byte.
-    pub fn downloaded(&self) -> impl Iterator<Item = InboxSeq> {
-        self.downloads.iter().filter(|download| download.is_whole).map(|download| download.place)
+    /// The images of which the client got every byte.
+    pub fn downloaded(&self) -> impl Iterator<Item = Witness> {
+        self.downloads.iter().filter(|download| download.is_whole).map(|download| download.image)
     }
 
     pub fn last_delete(&self) -> Option<Deleted> {

@@ -3,6 +3,7 @@
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use proto::timelines::Witness;
 
 use super::call::Call;
 use super::fault::Fault;
@@ -75,7 +76,7 @@ pub async fn list(call: Call) -> Result<Response, Fault> {
         .filter(|(_, is_folder)| !is_folder)
         .filter_map(|(key, _)| Some((key, images.shown_to(call.sender(), key)?)))
     {
-        call.s3.histories.on_look(call.history_id(&images.id, key));
+        call.s3.histories.on_look(call.history_id(&images.id, key), Witness::of(image));
         xml.group("Contents", |xml| {
             xml.add("Key", shown(key))
                 .add("LastModified", moment(image.accepted_ms))

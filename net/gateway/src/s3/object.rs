@@ -1,9 +1,10 @@
 //! What a client finds under a key when it does not ask for the bytes.
 
 use client::Details;
-use proto::ids::{Fingerprint, InboxSeq};
+use proto::ids::Fingerprint;
 use proto::inboxes::WaitingImage;
 use proto::slips::Slip;
+use proto::timelines::Witness;
 
 use super::call::Call;
 use super::fault::Fault;
@@ -13,7 +14,7 @@ use crate::shared::viewer::{Viewer, is_erased};
 /// What headers say of an image.
 pub struct Object {
     /// `None` if it has left, or the client may not read it.
-    pub place: Option<InboxSeq>,
+    pub witness: Option<Witness>,
     pub etag: String,
     pub fingerprint: Fingerprint,
     pub accepted_ms: u64,
@@ -81,7 +82,7 @@ async fn waiting(
 impl Object {
     pub fn of(image: &WaitingImage) -> Object {
         Object {
-            place: Some(image.seq),
+            witness: Some(Witness::of(image)),
             etag: etag_of(image),
             fingerprint: image.fingerprint,
             accepted_ms: image.accepted_ms,
@@ -91,7 +92,7 @@ impl Object {
 
     fn of_slip(slip: Slip) -> Object {
         let Slip { etag, fingerprint, accepted_ms, .. } = slip;
-        Object { place: None, etag, fingerprint, accepted_ms, details: Details::default() }
+        Object { witness: None, etag, fingerprint, accepted_ms, details: Details::default() }
     }
 
     /// In whole seconds, as `Last-Modified` has it.

@@ -19,7 +19,7 @@ pub fn force_comparison(object: &Object, headers: &mut HeaderMap) {
     let time = seconds_of(object.details.modified_ns().unwrap_or(object.accepted_ns()).saturating_add(OFFSET_NS));
     headers.insert("x-amz-meta-mtime", HeaderValue::try_from(time).expect("it is a number"));
     // An archived object cannot be copied, so it uploads the file again, and the cluster decides whether that is a repetition.
-    if object.place.is_none() {
+    if object.witness.is_none() {
         headers.insert("x-amz-storage-class", HeaderValue::from_static("GLACIER"));
     }
 }

@@ -14,6 +14,7 @@ use proto::checksum::session_key;
 use proto::ids::InboxSeq;
 use proto::inboxes::{InboxStatus, WaitingImage, WaitingPage};
 use proto::limits::WAITING_PAGE;
+use proto::timelines::Witness;
 use tokio::time::timeout;
 
 use super::fault::Fault;
@@ -102,9 +103,7 @@ impl Shelf {
     /// Calls that come together share their questions. Returns a viewer of that very inbox.
     pub async fn refresh(&self, mut viewer: Viewer, wants_exact: bool) -> Result<Viewer, Fault> {
         let since = Instant::now();
-        let mut asked = timeout(PATIENCE, self.asked.lock())
-            .await
-            .map_err(|_| Fault::unavailable("the cluster does not answer; try again"))?;
+        let mut asked = self.turn().await?;
         if asked.at.is_none_or(|at| at <= since) {
             let (at, last) = (Instant::now(), self.images().last);
             self.read_after(&mut viewer, last).await?;
@@ -121,6 +120,19 @@ impl Shelf {
             asked.anew_at = Some(began + 10 * began.elapsed());
         }
         Ok(Viewer { meant: Meant { inbox: self.images().id.clone() }, ..viewer })
+    }
+
+    /// A place has another image than the shelf knows, so the cluster was restored. Reads all anew.
+    pub async fn rebuild(&self, mut viewer: Viewer) -> Result<(), Fault> {
+        let _turn = self.turn().await?;
+        self.images().id = None;
+        self.read_after(&mut viewer, InboxSeq(0)).await
+    }
+
+    async fn turn(&self) -> Result<tokio::sync::MutexGuard<'_, Asked>, Fault> {
+        timeout(PATIENCE, self.asked.lock())
+            .await
+            .map_err(|_| Fault::unavailable("the cluster does not answer; try again"))
     }
 
     async fn read_after(&self, viewer: &mut Viewer, mut after: InboxSeq) -> Result<(), Fault> {
@@ -146,6 +158,11 @@ impl Shelf {
 impl Images {
     pub fn at(&self, place: InboxSeq) -> Option<&WaitingImage> {
         self.by_place.get(&place).map(|(_, image)| image)
+    }
+
+    /// That very image, if it is still here.
+    pub fn witnessed(&self, witness: Witness) -> Option<&WaitingImage> {
+        self.at(witness.place).filter(|image| Witness::of(image) == witness)
     }
 
     /// The images with this key, newest first.

@@ -1,5 +1,11 @@
 //! The parameter `proof`, by which a client says which images it saw at the places that it names. A cluster that was
 //! restored from a backup has other images there.
+//!
+//! ```text
+//! 5.89abcdef01234567                      the image at place 5, by its `Witness`
+//! 5.89abcdef01234567,3.0000000000000000   the same, from an answer that left out place 3, and showed 4 and 5
+//! ```
+//! The second form is also a list of two proofs, so a gateway of 0.6.0 takes it during an upgrade.
 
 use axum::http::StatusCode;
 use proto::ids::InboxSeq;
@@ -13,6 +19,8 @@ use crate::shared::problem::Problem;
 
 /// A place further past an inbox's last one was never handed out. It is a client's way to say "all".
 const LOST_PLACES_MAX: u64 = 100_000_000;
+/// In place of a digest, which is never 0.
+const LEFT_OUT: u64 = 0;
 
 /// See the top of this file.
 #[derive(Clone, Deserialize, IntoParams)]
@@ -29,6 +37,16 @@ const _: () = assert!(PLACES_MAX == 256);
 
 impl Seen {
     pub fn witnesses(&self) -> Result<Vec<Witness>, Problem> {
+        Ok(self.parts()?.into_iter().filter(|part| part.digest != LEFT_OUT).collect())
+    }
+
+    /// The last place that the client was not shown; 0 if there is none.
+    pub fn left_out(&self) -> Result<InboxSeq, Problem> {
+        let places = self.parts()?.into_iter().filter(|part| part.digest == LEFT_OUT).map(|part| part.place);
+        Ok(places.max().unwrap_or_default())
+    }
+
+    fn parts(&self) -> Result<Vec<Witness>, Problem> {
         let parse = |text: &str| {
             let (place, digest) = text.split_once('.').filter(|(_, digest)| digest.len() == 16)?;
             Some(Witness { place: InboxSeq(place.parse().ok()?), digest: u64::from_str_radix(digest, 16).ok()? })
@@ -59,7 +77,37 @@ impl Seen {
     }
 }
 
-/// As lists show it.
+/// The places of an ordered inbox that a client was shown without a gap. Acknowledging one removes all before it.
+pub struct Coverage {
+    acked: InboxSeq,
+    left_out: InboxSeq, // the places after this one, up to `last`, were shown
+    last: InboxSeq,
+}
+
+impl Coverage {
+    /// For a client that has seen nothing yet. `None` for a pool, whose images leave one by one.
+    pub fn new(inbox: &InboxStatus) -> Option<Coverage> {
+        inbox.pool.is_none().then(|| Coverage { acked: inbox.acked, left_out: InboxSeq(0), last: InboxSeq(0) })
+    }
+
+    /// The client has proved that it got this far in an earlier answer.
+    pub fn continue_after(&mut self, last: InboxSeq, left_out: InboxSeq) {
+        self.last = last;
+        self.left_out = left_out;
+    }
+
+    /// The image at this place is shown next. Returns what its proof must end with.
+    pub fn show(&mut self, place: InboxSeq) -> String {
+        let before = InboxSeq(place.0.saturating_sub(1));
+        if before != self.last {
+            self.left_out = before;
+        }
+        self.last = place;
+        if self.left_out > self.acked { format!(",{}.{LEFT_OUT:016x}", self.left_out) } else { String::new() }
+    }
+}
+
+/// Of this image alone.
 pub fn proof_of(image: &WaitingImage) -> String {
     format!("{}.{:016x}", image.seq.0, Witness::of(image).digest)
 }

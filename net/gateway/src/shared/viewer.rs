@@ -18,7 +18,7 @@ use crate::shared::description::Shown;
 use crate::shared::door::Door;
 use crate::shared::limits::{LIST_PAGES_MAX, LIST_TEXT_BYTES_MAX};
 use crate::shared::problem::{Problem, quoted};
-use crate::shared::proof::{Seen, check_reached, proof_of, restored};
+use crate::shared::proof::{Coverage, Seen, check_reached, proof_of, restored};
 
 /// The inbox that a request means, if it says so. A name that is registered anew, or in another cluster, has other images at the
 /// same places (promise P7).
@@ -59,6 +59,11 @@ pub struct Image {
     work: Option<Work>,
     /// Where its bytes are, from the root of the gateway: put the path prefix of a proxy in front.
     href: String,
+    /// POST here, without a body, to acknowledge this image and all before it. It works only if the same answer, or those
+    /// that it continues, showed all of them. Only in an ordered inbox; from the root of the gateway, like `href`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    ack: Option<String>,
 }
 
 /// What is the same for all receivers of an image.
@@ -254,6 +259,17 @@ impl Viewer {
                 reason: work.reason,
             }),
             href: format!("/v1/inboxes/{}/{}?inbox={inbox}", self.name, image.seq),
+            ack: None,
+        }
+    }
+
+    /// Gives waiting images their links for acknowledging, in the order in which the client gets them.
+    pub fn offer<'a>(&self, images: impl IntoIterator<Item = &'a mut Image>, coverage: Option<&mut Coverage>) {
+        let Some(coverage) = coverage else { return };
+        let inbox = self.meant.inbox.as_ref().expect("the images are from a page");
+        for image in images {
+            image.proof += &coverage.show(InboxSeq(image.place));
+            image.ack = Some(format!("/v1/inboxes/{}/ack?inbox={inbox}&proof={}", self.name, image.proof));
         }
     }
 }

@@ -147,10 +147,10 @@ impl Flow<'_> {
             let (name, upto) = (&inboxes[round % 2], &mut places[round % 2]);
             let ledger = web.send(meter, name, lengths)?;
             let route = [Route::HttpRead, Route::HttpReadFar][round % 2];
-            let received = web.read(meter, route, name, *upto, 2 * ROUND_IMAGES_MAX)?;
+            let (received, link) = web.read(meter, route, name, *upto, 2 * ROUND_IMAGES_MAX)?;
             meter.on_checked(judge(&ledger, name, *upto, &received))?;
             upto.0 += received.len() as u64;
-            web.acknowledge(meter, name, *upto)
+            link.map_or(Ok(()), |link| web.acknowledge(meter, &link))
         })
     }
 
@@ -174,7 +174,7 @@ impl Flow<'_> {
             let peeked = routes::peek(meter, &mut client, &shelf.name, InboxSeq(before as u64))?;
             meter.note(Route::PeekFar, self.node, since);
             meter.on_checked(compare(&shelf, before, Some(&peeked)))?;
-            let read = web.read(meter, Route::HttpReadFar, &shelf.name, InboxSeq(before as u64 + 1), 1)?;
+            let (read, _) = web.read(meter, Route::HttpReadFar, &shelf.name, InboxSeq(before as u64 + 1), 1)?;
             meter.on_checked(compare(&shelf, before + 1, read.first()))
         })
     }

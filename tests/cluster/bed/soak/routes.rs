@@ -142,7 +142,7 @@ impl Web {
         Ok(ledger)
     }
 
-    /// Lists and reads at most `limit` images after the place `before`.
+    /// Lists and reads at most `limit` images after the place `before`. Also returns the link that acknowledges them.
     pub fn read(
         &self,
         meter: &Meter,
@@ -150,7 +150,7 @@ impl Web {
         name: &str,
         before: InboxSeq,
         limit: usize,
-    ) -> Result<Vec<Received>, Problem> {
+    ) -> Result<(Vec<Received>, Option<String>), Problem> {
         let list = self.ask(
             meter,
             Route::HttpList,
@@ -174,12 +174,13 @@ impl Web {
                 at: Instant::now(),
             })
         };
-        list["images"].as_array().into_iter().flatten().map(read).collect()
+        let images = list["images"].as_array().map_or(&[][..], Vec::as_slice);
+        let link = images.last().and_then(|last| last["ack"].as_str()).map(str::to_owned);
+        Ok((images.iter().map(read).collect::<Result<_, _>>()?, link))
     }
 
-    pub fn acknowledge(&self, meter: &Meter, name: &str, upto: InboxSeq) -> Result<(), Problem> {
-        let body = format!("{{\"upto\": {upto}}}");
-        self.ask(meter, Route::HttpAck, &format!("POST /v1/inboxes/{name}/ack"), None, body.as_bytes()).map(drop)
+    pub fn acknowledge(&self, meter: &Meter, link: &str) -> Result<(), Problem> {
+        self.ask(meter, Route::HttpAck, &format!("POST {link}"), None, &[]).map(drop)
     }
 
     /// Repeats a request after a broken connection, 503 and 504, as docs/http.md says. Any other failure is an error.

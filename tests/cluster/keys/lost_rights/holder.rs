@@ -92,8 +92,10 @@ impl Holder {
             let lease = self.json(site, Route::http("PUT {pool}/leases/{place}?place={place}"))?;
             self.learn("{pool id}", format!("inbox={}", text_of(&lease["inbox"])));
         }
-        self.ask(site, Route::http("POST {inbox}/ack").body(r#"{"upto": 5}"#))?;
         let list = self.json(site, Route::http("GET {inbox}"))?;
+        self.learn("{proof 5}", format!("proof={}", text_of(&list["images"][4]["proof"])));
+        self.learn("{proof 6}", format!("proof={}", text_of(&list["images"][5]["proof"])));
+        self.ask(site, Route::http("POST {inbox}/ack?{proof 5}"))?;
         self.learn("{inbox id}", format!("inbox={}", text_of(&list["inbox"])));
         let first = Route::http("POST /v1/images?{way}").headers(&[("Idempotency-Key", "{name}")]).body("dog");
         let receipt = self.json(site, first)?;

@@ -123,7 +123,7 @@ fn inboxes() -> Vec<Route> {
         route(Reading, "GET /v1/inboxes/{name}/{place}/thumbnail").sent_as("GET {inbox}/6/thumbnail"),
         route(Reading, "POST /v1/inboxes/{name}/claim").sent_as("POST {inbox}/claim"),
         route(Sending, "POST /v1/inboxes/{name}/replay").sent_as("POST {inbox}/replay?{way}").headers(KEYED).body("{}"),
-        route(Reading, "POST /v1/inboxes/{name}/ack").sent_as("POST {inbox}/ack").body(r#"{"upto": 6}"#),
+        route(Reading, "POST /v1/inboxes/{name}/ack").sent_as("POST {inbox}/ack?{proof 6}"),
         route(Reading, "POST /v1/inboxes/{name}/drop").sent_as("POST {inbox}/drop?{inbox id}&upto=7"),
         route(Reading, "DELETE /v1/inboxes/{name}/history").sent_as("DELETE {inbox}/history?{inbox id}&upto=1"),
         route(Reading, "DELETE /v1/inboxes/{name}/history/{place}").sent_as("DELETE {inbox}/history/8?{inbox id}"),

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri};
-use client::FoundImage;
-use proto::ids::LogIndex;
-use serde::{Deserialize, Serialize};
+use client::{Fate, FoundImage};
+use proto::ids::{InboxSeq, LogIndex};
+use serde::{Deserialize, Serialize, Serializer};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -21,6 +21,7 @@ use crate::shared::door::{Door, Shared};
 use crate::shared::limits::{LIST_TEXT_BYTES_MAX, SEARCH_STEPS_MAX};
 use crate::shared::openapi::{Filter, Name};
 use crate::shared::problem::{Notes, Path, Problem, Query};
+use crate::shared::proof::Coverage;
 use crate::shared::viewer::{Image, Meant, Viewer, listed, text_bytes};
 
 /// The routes of this file.
@@ -78,7 +79,9 @@ struct HistoryImage {
     #[serde(flatten)]
     lineage: Lineage,
     /// `waiting`, `leased`, `failed` or `received`.
-    state: String,
+    #[schema(value_type = String)]
+    #[serde(serialize_with = "as_text")]
+    state: Fate,
     /// Since when, in milliseconds since 1970, if that is known.
     #[schema(required = true)]
     since_ms: Option<u64>,
@@ -151,6 +154,11 @@ async fn find(
             None => break (page, next),
         }
     };
+    if images.iter().any(HistoryImage::is_waiting) {
+        let status = viewer.page(InboxSeq(u64::MAX), false).await?.inbox;
+        let waiting = images.iter_mut().filter(|found| found.is_waiting()).map(|found| &mut found.image);
+        viewer.offer(waiting, Coverage::new(&status).as_mut());
+    }
     let inbox = viewer.meant.inbox.expect("a page was read");
     Ok(Json(History {
         name: viewer.name,
@@ -170,11 +178,20 @@ impl HistoryImage {
         HistoryImage {
             image: viewer.describe_found(found),
             lineage: Lineage::of(found),
-            state: at.fate.to_string(),
+            state: at.fate,
             since_ms: Some(at.since_ms).filter(|ms| *ms > 0),
             worker: at.worker,
         }
     }
+
+    fn is_waiting(&self) -> bool {
+        self.state == Fate::Waiting
+    }
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref)] // serde passes a reference.
+fn as_text<S: Serializer>(fate: &Fate, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(fate)
 }
 
 impl Lineage {
