@@ -6,9 +6,9 @@ mod power;
 mod site;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use self::power::{Disk, Survivor, is_witness};
+use self::power::{Disk, Survivor};
 use self::site::{Answer, RECORD, Site, Step, Times};
 use crate::setup::HELIO;
 
@@ -155,25 +155,27 @@ fn rm_of_the_partial_files_loses_nothing() {
 }
 
 #[test]
-fn sweep_that_takes_the_witness_file_last_loses_nothing() {
+fn sweep_that_takes_only_the_drafts_loses_and_repeats_nothing() {
     let site = Site::new("", "");
-    // Either the receiver is killed and the sweep ends, or the sweep is still under way when the next receiver has ended.
-    for is_killed in [true, false] {
-        site.at_each_step(Times::AtLeastOnce, |at| {
-            let mut witnesses: Vec<PathBuf> = Vec::new();
-            let steps = site.receive_in_steps(HELIO, |step| {
-                if step.number != at {
-                    return if is_killed { step.kill_at(at) } else { Answer::Go };
-                }
-                let drafts: Vec<_>;
-                (witnesses, drafts) = site.partials().into_iter().partition(|file| is_witness(file));
-                drafts.iter().for_each(|file| remove(file));
-                Answer::GoOrGiveUp
-            });
-            witnesses.iter().filter(|_| is_killed).for_each(|file| remove(file));
-            steps
-        });
-    }
+    site.at_each_step(Times::Once, |at| {
+        let steps = kill(&site, at);
+        site.partials().iter().filter(|file| file.is_file()).for_each(|file| remove(file));
+        steps
+    });
+}
+
+#[test]
+fn sweep_beside_a_running_receiver_loses_nothing() {
+    let site = Site::new("", "");
+    site.at_each_step(Times::AtLeastOnce, |at| {
+        site.receive_in_steps(HELIO, |step| {
+            if step.number != at {
+                return Answer::Go;
+            }
+            site.partials().iter().for_each(|file| remove(file));
+            Answer::GoOrGiveUp
+        })
+    });
 }
 
 #[test]

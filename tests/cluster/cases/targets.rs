@@ -27,7 +27,7 @@ fn folder_that_is_deleted_or_renamed_stops_its_receiver_and_is_made_again() {
     let home = tempfile::tempdir().unwrap();
     let mut site = Site::new(home.path());
     for name in RECEIVERS {
-        for change in ["rm -r out", "mv out done; mkdir out"] {
+        for change in ["rm -rf out", "mv out done; mkdir out"] {
             site.change_while_receiving(name, "out", change);
             site.receive(name, "out").ok();
             assert_eq!(site.pictures("out"), 1);

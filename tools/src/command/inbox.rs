@@ -50,9 +50,9 @@ twice, warns of places that it skips, and refuses to mix two receivers. \
 Keep it as long as you receive images there. Other files in DIR are ignored and \
 never replaced.
 
-On a local filesystem DIR gets each image once, even if you move files away and the command is killed. On a share or \
-FAT, or after a power cut, files that were just moved away can repeat. The files .heliograph-partial* are images that \
-are arriving, and the proof of their delivery. Leave them, or remove all: deleting a single one can delete its image.
+On a local filesystem DIR gets each image once, even if you move files away and the command is killed. On a share, \
+FAT or overlayfs, or after a power cut, files that were just moved away can repeat. The files .heliograph-partial* are images that \
+are arriving, and the proof of their delivery.
 
 The command remembers where DIR is, in ~/.local/state/heliograph/folders. If its drive is not mounted, or a mount or link \
 puts another folder in its place, it ends with code 10 and the images stay in the inbox. The message says how to accept a \

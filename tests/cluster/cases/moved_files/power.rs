@@ -1,13 +1,15 @@
 //! What a power cut may leave of a flat folder: each name, and the record, as it is or as it was at its last sync.
 
 use std::fs;
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use cluster::files::files;
+use rustix::fs::{CWD, FileType, Mode, mknodat};
 
 use super::site::{RECORD, Step};
 
-/// The two extremes of a disk that reorders its writes. Witness files survive both, which is the dangerous case.
+/// The two extremes of a disk that reorders its writes.
 #[derive(Clone, Copy)]
 pub enum Survivor {
     Record,
@@ -44,24 +46,14 @@ impl Disk {
     }
 
     pub fn cut(self, survivor: Survivor) {
-        let mut back = files(&self.synced);
         match survivor {
             Survivor::Record => {
-                files(&self.out)
-                    .iter()
-                    .filter(|file| !is_witness(file))
-                    .for_each(|file| fs::remove_file(file).unwrap());
+                files(&self.out).iter().for_each(|file| fs::remove_file(file).unwrap());
+                for file in files(&self.synced) {
+                    fs::rename(&file, self.out.join(file.file_name().unwrap())).unwrap();
+                }
             }
-            Survivor::Names => {
-                fs::write(self.out.join(RECORD), &self.record).unwrap();
-                back.retain(|file| is_witness(file));
-            }
-        }
-        for file in back {
-            let name = self.out.join(file.file_name().unwrap());
-            if !name.exists() {
-                fs::hard_link(file, name).unwrap();
-            }
+            Survivor::Names => fs::write(self.out.join(RECORD), &self.record).unwrap(),
         }
     }
 
@@ -69,13 +61,13 @@ impl Disk {
         fs::create_dir_all(&self.synced).unwrap();
         files(&self.synced).iter().for_each(|file| fs::remove_file(file).unwrap());
         for file in files(&self.out) {
-            // Another thread of the receiver may be renaming it.
-            let _ = fs::hard_link(&file, self.synced.join(file.file_name().unwrap()));
+            let name = self.synced.join(file.file_name().unwrap());
+            // Another thread of the receiver may be renaming it. Only root may link a whiteout, but anybody can make one.
+            if fs::hard_link(&file, &name).is_err()
+                && file.metadata().is_ok_and(|found| found.file_type().is_char_device())
+            {
+                mknodat(CWD, name, FileType::CharacterDevice, Mode::empty(), 0).unwrap();
+            }
         }
     }
-}
-
-pub fn is_witness(file: &Path) -> bool {
-    let name = file.file_name().unwrap().to_str().unwrap();
-    name.strip_prefix(".heliograph-partial-").is_some_and(|run| !run.contains('-'))
 }

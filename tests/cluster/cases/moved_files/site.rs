@@ -8,10 +8,14 @@ use std::process::{Command, Stdio};
 use cluster::Cluster;
 use cluster::files::files;
 use cluster::ledger::bytes_of;
+use rustix::fs::{FsWord, statfs};
+use tempfile::TempDir;
 
 use crate::setup::{HELIO, one_node, run};
 
 pub const RECORD: &str = ".heliograph-inbox";
+/// It has no whiteouts, so a moved file may come again there.
+const OVERLAYFS: FsWord = 0x794c_7630;
 const IMAGES: u64 = 3;
 const FILE_ERROR: i32 = 10;
 const KILLED: i32 = 137;
@@ -49,6 +53,7 @@ pub enum Times {
 pub struct Site {
     cluster: Cluster,
     home: PathBuf,
+    _folder: TempDir,
     pub out: PathBuf,
     flags: &'static str,
 }
@@ -58,13 +63,15 @@ impl Site {
     pub fn new(inbox: &str, flags: &'static str) -> Site {
         // Only the receiver fails.
         let cluster = one_node();
-        let home = cluster.folder().canonicalize().unwrap().join("home");
+        let is_overlay = statfs(cluster.folder()).unwrap().f_type == OVERLAYFS;
+        let folder = tempfile::tempdir_in(if is_overlay { Path::new("/dev/shm") } else { cluster.folder() }).unwrap();
+        let home = folder.path().canonicalize().unwrap().join("home");
         for folder in ["card/day", "taken"] {
             fs::create_dir_all(home.join(folder)).unwrap();
         }
-        fs::write(home.join("steps.c"), include_str!("steps.c")).unwrap();
-        run(Command::new("cc").args(["-o", "steps", "steps.c"]).current_dir(&home)).ok();
-        let site = Site { cluster, out: home.join("out"), home, flags };
+        fs::write(cluster.folder().join("steps.c"), include_str!("steps.c")).unwrap();
+        run(Command::new("cc").args(["-o", "steps", "steps.c"]).current_dir(cluster.folder())).ok();
+        let site = Site { cluster, out: home.join("out"), home, _folder: folder, flags };
         run(site.command(HELIO, &format!("register gallery {inbox}"))).ok();
         site.receive();
         site
@@ -110,7 +117,7 @@ impl Site {
 
     /// Runs `helio inbox`, and asks before each of its steps. Returns how many it came to.
     pub fn receive_in_steps(&self, program: &str, mut ask: impl FnMut(&Step) -> Answer) -> usize {
-        let mut command = self.command(self.home.join("steps").to_str().unwrap(), "");
+        let mut command = self.command(self.cluster.folder().join("steps").to_str().unwrap(), "");
         command.arg(program).args(self.inbox_words().split_whitespace());
         let log = self.home.join("steps.log");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(fs::File::create(&log).unwrap());

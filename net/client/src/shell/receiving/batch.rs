@@ -7,7 +7,7 @@
 //! counts as received only if the record names it, and that file has the right bytes or `drafts` proves the rename.
 //!
 //! A large batch in one folder costs four syncs: two for the drafts, one for the record, one for the names. A small one
-//! syncs each draft and the directory side by side, in place of the first two.
+//! syncs its drafts side by side, in place of the first two.
 
 use std::collections::HashSet;
 use std::fs::{File, FileTimes};
@@ -24,7 +24,6 @@ use proto::ids::Fingerprint;
 use crate::error::ClientError;
 use crate::limits::FILE_NAMES_TRIED_MAX;
 use crate::shell::receiving::directory::{Directory, may_be_of_name};
-use crate::shell::receiving::drafts;
 use crate::shell::receiving::layout::Layout;
 use crate::shell::receiving::naming::{self, Naming};
 use crate::shell::receiving::record::{Draft, Entry, FILE_BYTES_MAX, RECORD, Record};
@@ -54,7 +53,7 @@ pub(super) struct Whole {
     pub head: ImageHead,
     pub accepted: Option<DateTime>, // if it is wanted
     pub partial: String,
-    pub draft: Option<Draft>, // none without a witness file
+    pub draft: Option<Draft>, // none where a whiteout proves nothing
     pub content: Fingerprint, // of the file
     pub ending: &'static str, // follows its name
     pub sidecar: Option<SidecarFile>,
@@ -84,14 +83,9 @@ impl Batch {
     /// Adds the images to `stored` in their order, each once it is durable under its name. After an error the others are thrown away.
     pub fn keep(&mut self, stored: &mut Vec<StoredFile>) -> Result<(), ClientError> {
         let files = std::mem::take(&mut self.files);
-        self.sync_drafts(files).inspect_err(|_| self.remove_drafts())?;
         let before = stored.len();
-        self.name_all(stored).inspect_err(|_| {
-            // Otherwise they stay for the next start, and show that their images were not delivered.
-            if self.strike(&self.images[stored.len() - before..]).is_ok() {
-                self.remove_drafts();
-            }
-        })
+        let kept = self.sync_drafts(files).and_then(|()| self.name_all(stored));
+        kept.inspect_err(|_| self.remove_drafts(&self.images[stored.len() - before..]))
     }
 
     /// As `keep`, on another thread, since that mostly waits for the disk.
@@ -115,14 +109,22 @@ impl Batch {
         self.images.iter().flat_map(|image| &image.sidecar)
     }
 
-    fn remove_drafts(&self) {
-        self.partials().for_each(|(partial, _)| drop(self.directory.remove(partial)));
+    /// Also their whiteouts, if they have been renamed.
+    fn remove_drafts(&self, images: &[Whole]) {
+        let sidecars = images.iter().flat_map(|image| &image.sidecar).map(|sidecar| &sidecar.partial);
+        for partial in images.iter().map(|image| &image.partial).chain(sidecars) {
+            let _ = self.directory.remove(partial);
+        }
     }
 
-    /// On return these images' drafts, and files that they have become, may be deleted.
+    /// On return the files of these images may be deleted: their whiteouts prove nothing any more.
     fn strike(&self, images: &[Whole]) -> io::Result<()> {
-        let places: Vec<_> = images.iter().filter(|image| image.draft.is_some()).map(|image| image.head.seq).collect();
-        if places.is_empty() { Ok(()) } else { drafts::strike(&self.directory, &self.record, &places) }
+        let mut proven = images.iter().filter(|image| image.draft.is_some()).peekable();
+        if proven.peek().is_none() {
+            return Ok(());
+        }
+        proven.try_for_each(|image| self.record.strike(image.head.seq))?;
+        self.record.sync()
     }
 
     fn sync_drafts(&self, mut files: Vec<File>) -> Result<(), ClientError> {
@@ -136,10 +138,6 @@ impl Batch {
         }
         for sidecar in self.sidecars() {
             files.push(sidecar.write(&self.directory).map_err(|error| self.directory.at(&sidecar.partial, error))?);
-        }
-        // A recorded draft that lost its name in a power cut would count as delivered.
-        if self.images.iter().any(|image| image.draft.is_some()) {
-            files.push(self.directory.handle().try_clone().map_err(|error| self.directory.at("", error))?);
         }
         sync_all(&files).map_err(|error| self.directory.at("", error))?;
         self.directory.check_path()?;
@@ -278,9 +276,10 @@ impl Batch {
     }
 
     fn rename_new(&self, image: &Whole, name: &str) -> io::Result<bool> {
+        let leaves_whiteout = image.draft.is_some();
         match &image.sidecar {
-            Some(sidecar) => sidecar.rename_with(&self.directory, &image.partial, name),
-            None => self.directory.rename_new(&image.partial, name),
+            Some(sidecar) => sidecar.rename_with(&self.directory, &image.partial, name, leaves_whiteout),
+            None => self.directory.destination_of(name)?.deliver(&image.partial, name, leaves_whiteout),
         }
     }
 

@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 
 use proto::client::ImageHead;
 use rustix::fs::{
-    AtFlags, Dir, Mode, OFlags, RenameFlags, linkat, mkdirat, openat, renameat, renameat_with, statat, syncfs, unlinkat,
+    AtFlags, Dir, FileType, Mode, OFlags, RenameFlags, linkat, mkdirat, openat, renameat, renameat_with, statat,
+    syncfs, unlinkat,
 };
 use rustix::io::Errno;
 
@@ -50,6 +51,19 @@ impl Destination<'_> {
     /// Renames a file of the top, unless the new name is taken: then returns false.
     pub fn rename_in(&self, from: &str, to: &str) -> io::Result<bool> {
         is_renamed(rename_new((self.top, from), (&self.folder, last_part(to))))
+    }
+
+    /// As `rename_in`. With `leaves_whiteout`, the old name becomes a whiteout in the same step, where that is possible.
+    pub fn deliver(&self, from: &str, to: &str, leaves_whiteout: bool) -> io::Result<bool> {
+        if leaves_whiteout {
+            let flags = RenameFlags::NOREPLACE | RenameFlags::WHITEOUT;
+            match renameat_with(self.top, from, &*self.folder, last_part(to), flags) {
+                // Before Linux 5.8 it takes a privilege, and a security module may forbid it.
+                Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP | Errno::PERM | Errno::ACCESS) => {}
+                renamed => return is_renamed(renamed),
+            }
+        }
+        self.rename_in(from, to)
     }
 
     /// The reverse of `rename_in`.
@@ -160,6 +174,13 @@ impl Directory {
     pub fn has(&self, name: &str) -> io::Result<bool> {
         let (folder, name) = self.folder_of(name)?;
         Ok(exists((&folder, name))?)
+    }
+
+    /// Whether this name at the top is a whiteout: a character device with the number 0.
+    pub fn has_whiteout(&self, name: &str) -> bool {
+        statat(self.top.handle(), name, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|found| {
+            FileType::from_raw_mode(found.st_mode) == FileType::CharacterDevice && found.st_rdev == 0
+        })
     }
 
     /// The length of a file at the top; `None` if there is none.

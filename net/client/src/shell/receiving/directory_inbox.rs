@@ -31,8 +31,8 @@ use crate::troubles::Troubles;
 /// fails.
 ///
 /// On a local filesystem the directory gets each image once, also if files are moved away at any time and the process is
-/// killed. A crash can repeat files that were just moved away on a share or FAT, after a power cut, or after the files
-/// `.heliograph-partial*` were removed. Remove all of those or none: deleting a single one can delete its image.
+/// killed. A crash can repeat files that were just moved away on a share, FAT or overlayfs, after a power cut, or
+/// after the files `.heliograph-partial*` were removed.
 ///
 /// Its location is remembered in [`KnownFolders::of_user`](crate::folder::KnownFolders::of_user). If a mount or link has changed
 /// since, `open` fails with a `ClientError::File` that holds a [`Replaced`](crate::folder::Replaced).
@@ -167,8 +167,9 @@ impl DirectoryInbox {
         Ok(())
     }
 
-    /// Leaves no witness file in the directory once the cluster has confirmed every image there.
+    /// Removes the proof of each delivery that the cluster has confirmed.
     fn tidy(&mut self) {
+        self.store.on_confirmed(self.inbox.acked_upto());
         if self.inbox.acked_upto() >= self.delivered_upto {
             self.store.on_all_confirmed();
         }

@@ -1,49 +1,40 @@
 //! Drafts, and the proof that one was renamed although its file has been moved away since.
 //!
 //! ```text
-//! .heliograph-partial-RUN      the witness file: empty, and older than its drafts; RUN is random
-//! .heliograph-partial-RUN-nN   a draft: an image that has no name yet; N counts
+//! .heliograph-partial-RUN-nN   a draft: an image that has no name yet; RUN is random, and N counts
 //! ```
-//! A draft was delivered if the record has it, it is gone, and its witness file is still there. That rests on these rules:
-//!
-//! - A draft and its name are durable before the record has it.
-//! - Drafts are renamed in the order of their numbers, and no name is used twice.
-//! - A recorded draft is deleted only after `strike`.
-//! - Whoever else clears drafts away removes the witness file, too.
-//!
-//! docs/design/receiving.md has the reasons and the limits.
+//! The rename that shows an image atomically leaves a whiteout under the draft's name. So a draft was delivered if the
+//! record has it and a whiteout has its name, which is never used twice. Whoever deletes one of these files only takes
+//! proof away. docs/design/receiving.md has the reasons and the limits.
 
-use std::collections::BTreeSet;
-use std::fs::{File, FileTimes};
+use std::collections::VecDeque;
 use std::io;
-use std::os::unix::fs::MetadataExt;
-use std::time::UNIX_EPOCH;
 
 use proto::checksum::crc64;
 use proto::ids::InboxSeq;
-use rustix::fs::OFlags;
 
+use crate::limits::INBOX_RECORD_PLACES;
 use crate::shell::receiving::directory::Directory;
 use crate::shell::receiving::filesystem::AtomicRenames;
 use crate::shell::receiving::record::{Draft, Record};
 use crate::shell::transport::options::random_u64;
 
-/// How the names of drafts and witness files begin.
+/// How the names of drafts begin.
 pub(super) const PARTIAL: &str = ".heliograph-partial";
 
-/// Names the drafts of one receiver, and keeps their witness files.
+/// Names the drafts of one receiver, and keeps their whiteouts until the cluster has confirmed the images.
 #[derive(Debug)]
-pub(super) struct Witnesses {
+pub(super) struct Proofs {
     renames: AtomicRenames,
-    run: u64,            // random, so that no receiver on another machine takes our draft for its own
-    number: u64,         // of the next draft
-    stamp: Option<u64>,  // of the witness file of `run`, if it was made
-    inherited: Vec<u64>, // earlier runs whose witness files prove a delivery; at most one for each line of the record
+    run: u64,           // random, so that no receiver on another machine takes our draft for its own
+    number: u64,        // of the next draft
+    stamp: Option<u64>, // none without a record, or where a whiteout proves nothing
+    whiteouts: VecDeque<(InboxSeq, Draft)>, // oldest first; at most INBOX_RECORD_PLACES
 }
 
-impl Witnesses {
-    pub fn new(renames: AtomicRenames) -> Witnesses {
-        Witnesses { renames, run: random_u64(), number: 0, stamp: None, inherited: Vec::new() }
+impl Proofs {
+    pub fn new(renames: AtomicRenames) -> Proofs {
+        Proofs { renames, run: random_u64(), number: 0, stamp: None, whiteouts: VecDeque::new() }
     }
 
     /// A name for a file that is no image, and is renamed or removed at once.
@@ -51,139 +42,68 @@ impl Witnesses {
         format!("{PARTIAL}-{:016x}-0", self.run)
     }
 
-    /// Removes what earlier receivers have left, except witness files that prove a delivery. Returns the last place
-    /// that these cover.
+    /// From now on, proofs hold only for this very file of the record. A backup may have a whiteout and miss its image,
+    /// by reading one too late and the other too early.
+    pub fn bind(&mut self, record: &Record) {
+        let period = match &self.renames {
+            AtomicRenames::Always => "",
+            AtomicRenames::While(period) => period,
+            AtomicRenames::Never => return,
+        };
+        self.stamp = record.identity().ok().map(|identity| crc64(format!("{identity} {period}").as_bytes()));
+    }
+
+    /// Removes what earlier receivers have left, except whiteouts that prove a delivery. Returns the last place of these.
     pub fn inherit(&mut self, directory: &Directory, record: Option<&Record>) -> io::Result<Option<InboxSeq>> {
         let mut left = directory.names_matching(is_partial)?;
-        let mut last = None;
-        if let Some(record) = record.filter(|_| !left.is_empty()) {
-            let delivered = self.settle(directory, record, &left)?;
-            last = delivered.iter().map(|(seq, _)| *seq).max();
-            self.inherited = delivered.iter().map(|(_, draft)| draft.run).collect();
-            self.inherited.dedup();
-        }
-        for run in &self.inherited {
-            left.remove(&witness_name(*run));
+        if let Some(record) = record {
+            self.bind(record);
+            let mut lines = if left.is_empty() { Vec::new() } else { record.drafts()? };
+            lines.retain(|(_, draft)| self.is_delivered(directory, draft) && left.remove(&name_of(draft)));
+            lines.sort_by_key(|(seq, _)| *seq);
+            self.whiteouts = lines.into();
         }
         // They may belong to another user.
         left.iter().for_each(|name| drop(directory.remove(name)));
-        Ok(last)
+        Ok(self.whiteouts.back().map(|(seq, _)| *seq))
     }
 
-    /// Makes sure that the next drafts have a witness file, if one proves anything here.
-    pub fn renew(&mut self, directory: &Directory) -> io::Result<()> {
-        let is_intact = self.stamp.is_some() && self.stamp == self.stamp_of(directory, self.run);
-        if is_intact || self.renames == AtomicRenames::Never {
-            return Ok(());
-        }
-        self.end_run(directory);
-        let file = directory.create(&witness_name(self.run))?;
-        // A draft may get its image's old time. A sweep by age must take the witness file with it.
-        let ancient = FileTimes::new().set_modified(UNIX_EPOCH).set_accessed(UNIX_EPOCH);
-        match file.set_times(ancient).and_then(|()| self.stamp_of_file(&file)) {
-            Ok(stamp) => self.stamp = Some(stamp),
-            Err(_) => directory.remove(&witness_name(self.run))?,
-        }
-        Ok(())
-    }
-
-    /// The name of a new draft, and its line for the record if it has a witness file.
+    /// The name of a new draft, and its line for the record if a whiteout proves anything here.
     pub fn next_draft(&mut self) -> (String, Option<Draft>) {
-        let Witnesses { run, number, .. } = *self;
+        let draft = Draft { run: self.run, number: self.number, stamp: self.stamp.unwrap_or_default() };
         self.number += 1;
-        (draft_name(run, number), self.stamp.map(|stamp| Draft { run, number, stamp }))
+        (name_of(&draft), self.stamp.map(|_| draft))
+    }
+
+    /// This draft is about to be renamed.
+    pub fn expect(&mut self, directory: &Directory, seq: InboxSeq, draft: Draft) {
+        // The record has moved past the oldest one.
+        if self.whiteouts.len() as u64 >= INBOX_RECORD_PLACES
+            && let Some((_, oldest)) = self.whiteouts.pop_front()
+        {
+            let _ = directory.remove(&name_of(&oldest));
+        }
+        self.whiteouts.push_back((seq, draft));
     }
 
     /// Whether this draft of the record was renamed.
     pub fn is_delivered(&self, directory: &Directory, draft: &Draft) -> bool {
-        // The witness file comes last, since a sweep may be under way.
-        directory.has(&draft_name(draft.run, draft.number)).is_ok_and(|is_there| !is_there)
-            && self.stamp_of(directory, draft.run) == Some(draft.stamp)
+        self.stamp == Some(draft.stamp) && directory.has_whiteout(&name_of(draft))
     }
 
-    /// Removes the witness files. One that stays is removed after the next start.
-    pub fn release(&mut self, directory: &Directory) {
-        self.inherited.drain(..).for_each(|run| drop(directory.remove(&witness_name(run))));
-        self.end_run(directory);
-    }
-
-    /// Strikes the lines that concern the files in `left` and prove no delivery. Returns those that do, by run.
-    fn settle(
-        &self,
-        directory: &Directory,
-        record: &Record,
-        left: &BTreeSet<String>,
-    ) -> io::Result<Vec<(InboxSeq, Draft)>> {
-        let mut lines = record.drafts()?;
-        lines.retain(|(_, Draft { run, number, .. })| {
-            left.contains(&witness_name(*run)) || left.contains(&draft_name(*run, *number))
-        });
-        lines.sort_by_key(|(_, draft)| (draft.run, draft.number));
-        let mut delivered = Vec::new();
-        let mut struck = Vec::new();
-        for run in lines.chunk_by(|(_, one), (_, other)| one.run == other.run) {
-            let is_gone: Vec<bool> = run.iter().map(|(_, draft)| self.is_delivered(directory, draft)).collect();
-            let renamed = is_gone.iter().take_while(|is_gone| **is_gone).count();
-            // A draft that is gone out of turn was deleted, so the first ones may have been, too.
-            let proven = if is_gone[renamed..].contains(&true) { 0 } else { renamed };
-            delivered.extend_from_slice(&run[..proven]);
-            struck.extend(run[proven..].iter().map(|(seq, _)| *seq));
-        }
-        // Also if there are none: the last receiver may have struck some, and been killed before its sync.
-        strike(directory, record, &struck)?;
-        Ok(delivered)
-    }
-
-    fn end_run(&mut self, directory: &Directory) {
-        if self.stamp.take().is_some() {
-            let _ = directory.remove(&witness_name(self.run));
-            self.run = random_u64();
+    /// Removes the whiteouts up to a place. One that stays is removed after the next start.
+    pub fn release(&mut self, directory: &Directory, upto: InboxSeq) {
+        while let Some((_, draft)) = self.whiteouts.pop_front_if(|(seq, _)| *seq <= upto) {
+            let _ = directory.remove(&name_of(&draft));
         }
     }
-
-    fn stamp_of(&self, directory: &Directory, run: u64) -> Option<u64> {
-        let file = directory.open_file(&witness_name(run), OFlags::RDONLY).ok()??;
-        self.stamp_of_file(&file).ok()
-    }
-
-    /// Tells a witness file from its copies: a backup may have missed a draft and its file, by reading one too late and the
-    /// other too early.
-    fn stamp_of_file(&self, file: &File) -> io::Result<u64> {
-        let period = match &self.renames {
-            AtomicRenames::Always => "",
-            AtomicRenames::While(period) => period,
-            AtomicRenames::Never => return Err(io::ErrorKind::Unsupported.into()),
-        };
-        let facts = file.metadata()?;
-        let birth = facts.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
-        Ok(crc64(format!("{} {} {period}", facts.ino(), birth.as_nanos()).as_bytes()))
-    }
 }
 
-/// On return the drafts of these places may be deleted: no later receiver takes them for delivered.
-pub(super) fn strike(directory: &Directory, record: &Record, places: &[InboxSeq]) -> io::Result<()> {
-    let struck = places.iter().try_for_each(|seq| record.strike(*seq)).and_then(|()| record.sync());
-    // A full disk may refuse that, and stay full because of these very drafts.
-    struck.or_else(|_| {
-        directory.names_matching(is_witness)?.iter().try_for_each(|name| directory.remove(name))?;
-        directory.sync("")
-    })
-}
-
-/// A shell sorts it before its drafts.
-fn witness_name(run: u64) -> String {
-    format!("{PARTIAL}-{run:016x}")
-}
-
-fn draft_name(run: u64, number: u64) -> String {
+fn name_of(Draft { run, number, .. }: &Draft) -> String {
     format!("{PARTIAL}-{run:016x}-n{number}")
 }
 
-fn is_witness(name: &str) -> bool {
-    is_partial(name) && name.len() == witness_name(0).len()
-}
-
-/// Whether a receiver has made this name. Those of earlier versions have no run, and their first has no number.
+/// Whether a receiver has made this name. Earlier versions also made some without a run, or without a number.
 fn is_partial(name: &str) -> bool {
     let Some(rest) = name.strip_prefix(PARTIAL) else { return false };
     let is_ours = |letter: char| matches!(letter, '-' | 'n') || letter.is_ascii_hexdigit();

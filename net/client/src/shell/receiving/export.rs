@@ -122,7 +122,7 @@ impl Export {
     fn rename(&self, name: &str, sidecar: Option<&SidecarFile>) -> io::Result<bool> {
         let renamed = match sidecar {
             _ if self.directory.has(name).unwrap_or(true) => Ok(false),
-            Some(sidecar) => sidecar.rename_with(&self.directory, PARTIAL, name),
+            Some(sidecar) => sidecar.rename_with(&self.directory, PARTIAL, name, false),
             None => self.directory.rename_new(PARTIAL, name),
         };
         renamed.or_else(|error| if may_be_of_name(&error) { Ok(false) } else { Err(error) })

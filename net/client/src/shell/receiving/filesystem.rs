@@ -13,16 +13,15 @@ const BTRFS: u32 = 0x9123_683e;
 const ZFS: u32 = 0x2fc1_2fc1;
 const F2FS: u32 = 0xf2f5_2010;
 const TMPFS: u32 = 0x0102_1994;
-const OVERLAYFS: u32 = 0x794c_7630;
 
-/// How long a file that was renamed is sure to have its old name or its new one.
+/// How long a whiteout under a file's old name is sure to mean that the file has got its new one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum AtomicRenames {
     /// A journal keeps that true through a power cut.
     Always,
-    /// A power cut may leave the file with neither. The text is another one after a power cut.
+    /// A power cut may leave the whiteout alone. The text is another one after a power cut.
     While(String),
-    /// Shares may answer from a cache, and FAT is often unplugged.
+    /// Shares may answer from a cache, and FAT is often unplugged. Neither has whiteouts, and overlayfs keeps them for itself.
     Never,
 }
 
@@ -31,7 +30,7 @@ impl AtomicRenames {
         match kind_of(directory) {
             Some(XFS | BTRFS | ZFS) => AtomicRenames::Always,
             Some(EXT4) => AtomicRenames::of_ext4(ext4_facts(directory).as_deref()),
-            Some(F2FS | TMPFS | OVERLAYFS) => AtomicRenames::until_restart(0),
+            Some(F2FS | TMPFS) => AtomicRenames::until_restart(0),
             _ => AtomicRenames::Never,
         }
     }

@@ -20,7 +20,8 @@ pub(in crate::shell) mod receiver;
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::time::UNIX_EPOCH;
 
 use proto::checksum::{crc32, crc64};
 use proto::ids::{ClusterId, Fingerprint, ImageId, InboxId, InboxSeq};
@@ -78,7 +79,7 @@ impl Entry {
 pub(super) struct Draft {
     pub run: u64,
     pub number: u64,
-    pub stamp: u64, // of the run's witness file
+    pub stamp: u64, // of the record's file, and of the time in which renames are atomic
 }
 
 struct DraftLine {
@@ -120,6 +121,13 @@ impl Record {
         Record::open(directory)?.ok_or_else(|| ErrorKind::NotFound.into())
     }
 
+    /// Tells this file from its copies.
+    pub fn identity(&self) -> io::Result<String> {
+        let facts = self.file.metadata()?;
+        let birth = facts.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
+        Ok(format!("{} {}", facts.ino(), birth.as_nanos()))
+    }
+
     /// What was stored for this place, if it is one of the last `INBOX_RECORD_PLACES`.
     pub fn entry(&self, seq: InboxSeq) -> io::Result<Option<Entry>> {
         let text = read_line::<LINE_BYTES>(&self.file, line_offset(seq))?;
@@ -147,14 +155,14 @@ impl Record {
         self.file.write_all_at(&line(&text, LINE_BYTES), line_offset(*seq))
     }
 
-    /// Notes the entry's draft, which must be durable. The line is durable after `sync`.
+    /// Notes the entry's draft, whose bytes must be durable. The line is durable after `sync`.
     pub fn write_draft(&self, entry: &Entry, draft: &Draft) -> io::Result<()> {
         let Draft { run, number, stamp } = draft;
         let text = format!("{} {:016x} {run:016x} {number} {stamp:016x}", entry.seq.0, entry.digest());
         self.file.write_all_at(&line(&text, DRAFT_LINE_BYTES), draft_line_offset(entry.seq))
     }
 
-    /// The entry's draft, unless it had no witness file or was struck.
+    /// The entry's draft, unless none was noted or it was struck.
     pub fn draft_of(&self, entry: &Entry) -> io::Result<Option<Draft>> {
         let line = self.draft_line_of(entry.seq)?;
         Ok(line.filter(|line| line.seq == entry.seq && line.digest == entry.digest()).map(|line| line.draft))

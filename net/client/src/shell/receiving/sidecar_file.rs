@@ -38,8 +38,14 @@ impl SidecarFile {
         Ok(!directory.has(&name_for(picture))? || self.is_beside(directory, picture))
     }
 
-    /// As `Directory::rename_new`, for a picture and this sidecar. If the picture does not get the name, another may be tried.
-    pub fn rename_with(&self, directory: &Directory, partial: &str, picture: &str) -> io::Result<bool> {
+    /// As `Destination::deliver`, for a picture and this sidecar. If the picture does not get the name, another may be tried.
+    pub fn rename_with(
+        &self,
+        directory: &Directory,
+        partial: &str,
+        picture: &str,
+        leaves_whiteout: bool,
+    ) -> io::Result<bool> {
         let own = name_for(picture);
         // The two stay together, even if their folder is moved away meanwhile.
         let folder = directory.destination_of(picture)?;
@@ -47,7 +53,7 @@ impl SidecarFile {
         if !is_new && !self.is_beside(directory, picture) {
             return Ok(false);
         }
-        let renamed = folder.rename_in(partial, picture);
+        let renamed = folder.deliver(partial, picture, leaves_whiteout);
         if matches!(renamed, Ok(true)) {
             // If it stays, the next start removes it.
             let _ = directory.remove(&self.partial);

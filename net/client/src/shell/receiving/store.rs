@@ -3,7 +3,7 @@
 //! ```text
 //! DIR/000000000042-photo.jpg     image 42 of the inbox: durable, whole, its checksum verified
 //! DIR/000000000043-b.jpg.damaged image 43, of which no node has the bytes any more: a text that says so
-//! DIR/.heliograph-partial-*      images that are being received, and their witness files: `drafts`
+//! DIR/.heliograph-partial-*      images that are being received, or the proof of their delivery: `drafts`
 //! DIR/.heliograph-inbox          whose images these are, and what was received: `record`
 //! DIR/DCIM/photo.jpg             an image under its own path, if the user wants that: `naming`
 //! DIR/DCIM/photo.jpg.json        its details, if the user wants that: `sidecar_file`
@@ -35,7 +35,7 @@ use crate::shell::receiving::acceptance::{self, Acceptances};
 pub use crate::shell::receiving::batch::StoredFile;
 use crate::shell::receiving::batch::{Batch, Whole};
 use crate::shell::receiving::directory::Directory;
-use crate::shell::receiving::drafts::Witnesses;
+use crate::shell::receiving::drafts::Proofs;
 use crate::shell::receiving::filesystem::AtomicRenames;
 use crate::shell::receiving::inbox::{ImageSink, opened_head};
 use crate::shell::receiving::layout::Layout;
@@ -55,8 +55,8 @@ pub(in crate::shell) struct Store {
     record: Option<Arc<Record>>, // none before `bind`
     current: Option<(ImageHead, File)>,
     partial: String,      // the name of the current file, if there is one
-    draft: Option<Draft>, // of the current file, if it has a witness file
-    witnesses: Witnesses,
+    draft: Option<Draft>, // of the current file, if a whiteout proves anything here
+    proofs: Proofs,
     inherited_upto: Option<InboxSeq>,
     whole: Vec<(Whole, File)>, // at most BATCH_IMAGES_MAX, in the order of the inbox
     seals: SealOptions,
@@ -72,10 +72,10 @@ impl Store {
         if let Some(found) = record.as_ref().map(|record| &record.owner.receiver).filter(|found| *found != receiver) {
             return Err(ClientError::DirectoryOfOtherReceiver { path: path.to_owned(), found: found.clone() });
         }
-        let mut witnesses = Witnesses::new(AtomicRenames::of(directory.handle()));
-        let scratch = witnesses.scratch_name();
+        let mut proofs = Proofs::new(AtomicRenames::of(directory.handle()));
+        let scratch = proofs.scratch_name();
         let probed = directory.probe(&scratch).and_then(|()| directory.remove(&scratch));
-        let inherited = probed.and_then(|()| witnesses.inherit(&directory, record.as_ref()));
+        let inherited = probed.and_then(|()| proofs.inherit(&directory, record.as_ref()));
         let inherited_upto = inherited.map_err(|error| match error.kind() {
             ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => directory
                 .at("", io::Error::new(error.kind(), "cannot be written to by this user: name another directory")),
@@ -91,7 +91,7 @@ impl Store {
             current: None,
             partial: String::new(),
             draft: None,
-            witnesses,
+            proofs,
             inherited_upto,
             whole: Vec::new(),
             seals: seals.clone(),
@@ -109,8 +109,10 @@ impl Store {
         match &self.record {
             Some(record) => assert_eq!(record.owner, owner, "the inbox is opened only if it is the one of the record"),
             None => {
-                let made = Record::create(&self.directory, &self.witnesses.scratch_name(), owner);
-                self.record = Some(Arc::new(made.map_err(|error| self.directory.at(RECORD, error))?));
+                let made = Record::create(&self.directory, &self.proofs.scratch_name(), owner);
+                let record = made.map_err(|error| self.directory.at(RECORD, error))?;
+                self.proofs.bind(&record);
+                self.record = Some(Arc::new(record));
             }
         }
         Ok(())
@@ -135,11 +137,14 @@ impl Store {
         self.inherited_upto
     }
 
-    /// No image that was stored here will come again. Removes the witness files, unless drafts need them.
+    /// No image up to this place will come again. No batch may be being kept.
+    pub fn on_confirmed(&mut self, upto: InboxSeq) {
+        self.proofs.release(&self.directory, upto);
+    }
+
+    /// The same for all images that were stored here.
     pub fn on_all_confirmed(&mut self) {
-        if self.current.is_none() && self.whole.is_empty() {
-            self.witnesses.release(&self.directory);
-        }
+        self.on_confirmed(InboxSeq(u64::MAX));
     }
 
     /// Turns the session's "wrong cluster" into an error that names this directory, if it belongs to a cluster.
@@ -170,6 +175,11 @@ impl Store {
 
     /// The whole images. They must be kept before the next batch is taken.
     pub fn take_batch(&mut self) -> Batch {
+        for (image, _) in &self.whole {
+            if let Some(draft) = image.draft {
+                self.proofs.expect(&self.directory, image.head.seq, draft);
+            }
+        }
         let (images, files) = self.whole.drain(..).unzip();
         let record = self.record.clone().expect("`bind` was before any image");
         Batch {
@@ -276,7 +286,7 @@ impl Store {
     /// Whether the draft of `entry` was renamed, whatever became of the file. If so, the rename is durable on return.
     fn has_delivered(&self, record: &Record, entry: &Entry) -> Result<bool, ClientError> {
         let draft = record.draft_of(entry).map_err(|error| self.directory.at(RECORD, error))?;
-        if !draft.is_some_and(|draft| self.witnesses.is_delivered(&self.directory, &draft)) {
+        if !draft.is_some_and(|draft| self.proofs.is_delivered(&self.directory, &draft)) {
             return Ok(false);
         }
         self.sync_entry(record, entry, None).map(|()| true)
@@ -318,11 +328,7 @@ impl ImageSink for Store {
 
     fn begin(&mut self, head: &ImageHead) -> Result<(), ClientError> {
         self.abort();
-        // One look for each batch is enough: a draft whose witness file is gone only lacks its proof.
-        if self.whole.is_empty() {
-            self.witnesses.renew(&self.directory).map_err(|error| self.directory.at("", error))?;
-        }
-        (self.partial, self.draft) = self.witnesses.next_draft();
+        (self.partial, self.draft) = self.proofs.next_draft();
         let file = self.directory.create(&self.partial).map_err(|error| self.directory.at(&self.partial, error))?;
         self.current = Some((head.clone(), file));
         Ok(())

@@ -90,7 +90,7 @@ fn image_has_its_name_only_when_it_is_whole() {
     store.begin(&head(3, "../a.jpg", b"abc")).unwrap();
     store.write(b"ab").unwrap();
     store.write(b"c").unwrap();
-    assert!(matches!(&names(&path)[..], [record, witness, draft] if record == RECORD && draft.starts_with(witness)));
+    assert!(matches!(&names(&path)[..], [record, draft] if record == RECORD && draft.starts_with(PARTIAL)));
     let file = finish(&mut store).unwrap();
     assert_eq!(names(&path), [RECORD, "000000000003-a.jpg"]);
     assert_eq!(fs::read(file.path).unwrap(), b"abc");
@@ -181,7 +181,7 @@ fn images_of_a_batch_have_no_names_until_it_is_kept_and_leave_nothing_after_a_ki
             seq += 1;
             store.begin(&image(seq)).unwrap();
         }
-        assert_eq!(names(&path).len() as u64, 2 + seq, "the record, the witness file, and a file for each image");
+        assert_eq!(names(&path).len() as u64, 1 + seq, "the record, and a file for each image");
         assert!(!names(&path).contains(&format!("{:012}-a", seq - 1)));
         copy(&path, &killed, &names(&path));
         assert!(!open(&killed).has(&image(seq - 1)).unwrap());
