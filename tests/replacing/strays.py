@@ -29,6 +29,7 @@ def start_node(network, machine, data, number=1, flags=""):
 def start_both(network, nodes):
     network.environment["HELIO_KEY"] = "heliograph-keys/admin.pem"
     network.environment["HELIO_NODES"] = nodes
+    network.environment["HELIO_KNOWN_CLUSTERS"] = "/dev/null"  # Each command runs as on a new machine.
     network.run("helio keys init --nodes 2; echo picture >a.jpg")
     return start_node(network, 1, "stray"), start_node(network, 2, "real")
 

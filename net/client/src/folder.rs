@@ -162,7 +162,9 @@ fn absolute(path: &Path) -> io::Result<PathBuf> {
     Ok(std::path::absolute(path)?.components().collect())
 }
 
-fn shell_words(paths: &[PathBuf]) -> String {
+/// The paths as arguments of a shell command.
+#[doc(hidden)]
+pub fn shell_words(paths: &[PathBuf]) -> String {
     let quoted = paths.iter().map(|path| format!("'{}'", printable_path(path).replace('\'', r"'\''")));
     quoted.collect::<Vec<_>>().join(" ")
 }

@@ -1,5 +1,7 @@
 //! The library beside a stray cluster that was made with the same key files. `tests/replacing` has the commands.
 
+mod replaced;
+
 use std::time::Duration;
 
 use client::{Client, ClientError, Image, Inbox, Options, Routing, SendError, Sender, SharedConnection};

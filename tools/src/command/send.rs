@@ -38,10 +38,10 @@ pub fn run(arguments: &SendArguments) -> Result<(), Failure> {
         let invalid = |error| Failure::new(Cause::Usage, format!("--content-type {text}: {error}"));
         given = given.with_content_type(text).map_err(invalid)?;
     }
-    let options = connect::options(&arguments.nodes)?;
     if arguments.watching.watch {
         return watching::run(arguments, given);
     }
+    let options = connect::known_if_administered(&arguments.nodes)?;
     if arguments.frames {
         return frames::run(arguments, given, options);
     }

@@ -40,7 +40,7 @@ pub struct StatusArguments {
 
 /// Asks and prints. Fails unless a majority of the voters runs.
 pub fn run(arguments: &StatusArguments) -> Result<(), Failure> {
-    let options = connect::options(&arguments.nodes)?;
+    let options = connect::known(&arguments.nodes)?;
     let survey = look_briefly(&options);
     let histories = health::histories(&options, &survey);
     let routes = routes(&options, &survey).unwrap_or_default();

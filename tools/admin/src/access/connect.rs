@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use client::{Client, KeySource, Options};
-use proto::ids::ClusterId;
 use terminal::exit::{Cause, Failure};
 
+use super::known_clusters::{self, FirstUse};
 use crate::secret_file::file_failure;
 use crate::status::survey;
 
@@ -34,7 +34,7 @@ pub struct Nodes {
     /// Your key file, if the cluster asks for one [default: ~/.config/heliograph/key.pem, if it exists]
     #[arg(long, env = "HELIO_KEY", value_name = "FILE", value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub key: Option<PathBuf>,
-    /// Connect only to the cluster with this id (32 hex digits, from `helio status`).
+    /// Connect only to the cluster with this id (32 hex digits, from `helio status`), even if earlier commands found another.
     #[arg(long, value_name = "ID")]
     pub cluster: Option<String>,
     /// Give up after this long without progress, or `never`. It is rounded up to whole seconds.
@@ -123,14 +123,13 @@ pub fn options(nodes: &Nodes) -> Result<Options, Failure> {
     options.seals.kept = own_folder("XDG_STATE_HOME", ".local/state").map(|folder| folder.join("sealed"));
     options.check()?;
     if let Some(text) = &nodes.cluster {
-        let id = u128::from_str_radix(text, 16).ok().filter(|&id| id != 0 && text.len() == 32);
-        let Some(id) = id else {
+        let Some(id) = known_clusters::parse_id(text) else {
             return Err(Failure::new(
                 Cause::Usage,
                 format!("--cluster {text}: expected 32 hex digits, as `helio status` prints them"),
             ));
         };
-        options.cluster = ClusterId(id);
+        options.cluster = id;
     }
     Ok(options)
 }
@@ -183,9 +182,28 @@ pub fn seal_keys(path: &std::path::Path) -> Result<seal::Keys, Failure> {
     seal::Keys::parse(&text).map_err(|error| Failure::new(Cause::File, format!("{}: {error}", path.display())))
 }
 
-/// As `options`, after a look at all addresses: an empty, stray cluster would erase nothing, and revoke keys in vain.
+/// As `options`, for the cluster that earlier commands found at these addresses. Fails if another has replaced it.
+pub fn known(nodes: &Nodes) -> Result<Options, Failure> {
+    checked(nodes, FirstUse::Remember)
+}
+
+/// The same, but only on a machine that administers the cluster. A camera goes on with one that was rebuilt.
+pub fn known_if_administered(nodes: &Nodes) -> Result<Options, Failure> {
+    checked(nodes, FirstUse::Ignore)
+}
+
+fn checked(nodes: &Nodes, first_use: FirstUse) -> Result<Options, Failure> {
+    let options = options(nodes)?;
+    let named = std::env::var_os("HELIO_KNOWN_CLUSTERS").filter(|path| !path.is_empty()).map(PathBuf::from);
+    match named.or_else(|| Some(own_folder("XDG_CONFIG_HOME", ".config")?.join("known-clusters"))) {
+        Some(folder) => known_clusters::check(&folder, options, first_use),
+        None => Ok(options),
+    }
+}
+
+/// As `known`, after a look at all addresses: an empty, stray cluster would erase nothing, and revoke keys in vain.
 pub fn settled(nodes: &Nodes) -> Result<Options, Failure> {
-    Ok(client::choose_cluster(options(nodes)?, None))
+    Ok(client::choose_cluster(known(nodes)?, None))
 }
 
 /// A client of the cluster.
@@ -200,6 +218,6 @@ pub fn watched(nodes: &Nodes) -> Result<(Watch, Client), Failure> {
 
 /// The same, for a command about `receiver` whose first question does not name it.
 pub fn watched_for(nodes: &Nodes, receiver: Option<&String>) -> Result<(Watch, Client), Failure> {
-    let client = Client::new(client::choose_cluster(options(nodes)?, receiver.map(String::as_str)))?;
+    let client = Client::new(client::choose_cluster(known(nodes)?, receiver.map(String::as_str)))?;
     Ok((Watch::start(nodes, |text| note!("{text}"))?, client))
 }

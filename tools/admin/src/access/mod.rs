@@ -3,5 +3,6 @@
 #[cfg(feature = "engine")]
 pub mod archives;
 pub mod connect;
+mod known_clusters;
 #[cfg(feature = "engine")]
 pub mod sending;

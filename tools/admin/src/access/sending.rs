@@ -51,7 +51,7 @@ pub fn send(source: &Source<'_>, destination: &Destination) -> Result<Vec<Failur
     check_outside(&folder, "--progress", source.paths)?;
     let watch = Watch::start(&destination.nodes, |text| note!("{text}"))?;
     // Each image has a connection of its own, so looking for the best node would cost more than it saves.
-    let mut options = Options { routing: Routing::Any, ..connect::options(&destination.nodes)? };
+    let mut options = Options { routing: Routing::Any, ..connect::known(&destination.nodes)? };
     let status = Client::new(options.clone()).and_then(|mut client| client.probe(&[]).and_then(|_| client.status()));
     options.cluster = status?.cluster;
     drop(watch);

@@ -25,7 +25,7 @@ pub(super) fn can_stop(nodes: &Nodes, node: NodeId) -> Result<(), Failure> {
 /// Nodes that wait together would get their yes together. So it must last for one turn for each node with a lower id,
 /// and a node that stops meanwhile makes it a no again. When the time is up, the last answer counts.
 pub(super) fn wait_until_it_can_stop(nodes: &Nodes, node: NodeId, seconds: u64) -> Result<(), Failure> {
-    let options = connect::options(nodes)?;
+    let options = connect::known(nodes)?;
     let began = Instant::now();
     let mut answered = began;
     let mut yes_since = None;
@@ -125,6 +125,6 @@ pub(super) fn give_up(nodes: &Nodes, node: NodeId, is_confirmed: bool) -> Result
 
 /// Fails as `helio status` does.
 pub(super) fn survey(nodes: &Nodes) -> Result<Survey, Failure> {
-    let survey = look_briefly(&connect::options(nodes)?);
+    let survey = look_briefly(&connect::known(nodes)?);
     survey.verdict().map(|()| survey)
 }

@@ -70,6 +70,25 @@ pub fn choose_cluster(options: Options, receiver: Option<&str>) -> Options {
     Options { cluster, ..options }
 }
 
+impl Options {
+    /// The clusters that answer at the addresses, each with its own. If `expected` is among them, it warns of the others.
+    #[doc(hidden)]
+    pub fn clusters_found(&self, expected: Option<ClusterId>) -> BTreeMap<ClusterId, Vec<String>> {
+        let look = |wait| block_on(greet(Runtime::Threads, self, wait, 1));
+        let mut clusters = look(Wait::Briefly);
+        let Some(expected) = expected else { return clusters };
+        if !clusters.is_empty() && !clusters.contains_key(&expected) {
+            clusters = look(Wait::ForAll);
+        }
+        if clusters.contains_key(&expected) {
+            for (_, nodes) in clusters.iter().filter(|(cluster, _)| **cluster != expected) {
+                strangers::warn(&nodes.join(", "), &format!("earlier commands have used cluster {expected}"));
+            }
+        }
+        clusters
+    }
+}
+
 async fn fit_of(options: Options, receiver: Option<&str>) -> Fit {
     let deadline = options.deadline;
     let Ok(mut requests) = Requests::<()>::new(Runtime::Threads, options) else { return Fit::Used };
@@ -121,6 +140,10 @@ fn warn_of_several(clusters: &Clusters) {
 
 /// The clusters that admit the key, each with its addresses. Nothing is asked if there is only one address.
 async fn clusters_at(runtime: Runtime, options: &Options, wait: Wait) -> Clusters {
+    greet(runtime, options, wait, 2).await
+}
+
+async fn greet(runtime: Runtime, options: &Options, wait: Wait, addresses_min: usize) -> Clusters {
     let mut addresses: BTreeSet<SocketAddr> = BTreeSet::new();
     for node in &options.nodes {
         addresses.extend(runtime.resolve(node).await.unwrap_or_default());
@@ -129,7 +152,7 @@ async fn clusters_at(runtime: Runtime, options: &Options, wait: Wait) -> Cluster
     let dial = Dial::new(runtime, options.key.clone(), Target::Any, ClusterId::UNKNOWN, timeout);
     let mut clusters = Clusters::new();
     let Ok(credentials) = dial.credentials().await else { return clusters };
-    if addresses.len() < 2 {
+    if addresses.len() < addresses_min {
         return clusters;
     }
     let mut attempts = Attempts::new(runtime);

@@ -1,0 +1,85 @@
+//! Remembers which cluster answered at each address, as ssh does for a host.
+//!
+//! A node that starts without its volume forms an empty cluster with the same keys. Erasing or revoking there would
+//! succeed, and change nothing in the real one.
+//!
+//! A note is a file with the cluster's id. It is named after the address and, with a key, the CRC-64 of its authority:
+//! nobody gets new keys by accident. Each has a file of its own, so that processes need no lock.
+
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use client::Options;
+use client::folder::shell_words;
+use proto::checksum::crc64;
+use proto::ids::ClusterId;
+use tempfile::NamedTempFile;
+use terminal::exit::{Cause, Failure};
+
+/// What a command does at addresses that have no note.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FirstUse {
+    Remember,
+    Ignore,
+}
+
+/// Names the known cluster in the options. Fails if only others answer. A cluster that the user has named is an order,
+/// and changes no note.
+pub(super) fn check(folder: &Path, options: Options, first_use: FirstUse) -> Result<Options, Failure> {
+    let is_unusable = folder.exists() && !folder.is_dir();
+    if options.cluster != ClusterId::UNKNOWN || is_unusable {
+        return Ok(options);
+    }
+    let (noted, new): (Vec<_>, Vec<_>) = notes_of(folder, &options).into_iter().partition(|note| read(note).is_some());
+    let known = noted.first().and_then(|note| read(note));
+    // The user has mixed the addresses of two clusters, so the receivers must decide.
+    if noted.iter().any(|note| read(note) != known) {
+        return Ok(options);
+    }
+    if known.is_none() && (first_use == FirstUse::Ignore || fs::create_dir_all(folder).is_err()) {
+        return Ok(options);
+    }
+    let mut found = options.clusters_found(known);
+    found.remove(&ClusterId::UNKNOWN);
+    let only = found.keys().next().copied().filter(|_| found.len() == 1);
+    let Some(cluster) = known.or(only) else { return Ok(options) };
+    if found.contains_key(&cluster) {
+        // A command must work without a home that it can write to.
+        let _ = new.iter().try_for_each(|note| write(folder, note, cluster));
+    } else if let Some((other, addresses)) = found.first_key_value() {
+        let text = format!(
+            "{} belongs to cluster {other}, but earlier commands found cluster {cluster} there, so nothing was done. \
+             A node may have started without its data: check its volume. To use the new cluster once, add \
+             --cluster {other}. If the change is intended, run this and start again: rm {}",
+            addresses.join(", "),
+            shell_words(&noted)
+        );
+        return Err(Failure::new(Cause::Refused, text));
+    }
+    Ok(Options { cluster, ..options })
+}
+
+/// The cluster's id in a text of 32 hex digits.
+pub(super) fn parse_id(text: &str) -> Option<ClusterId> {
+    u128::from_str_radix(text, 16).ok().filter(|&id| id != 0 && text.len() == 32).map(ClusterId)
+}
+
+/// One for each address, whether it exists or not.
+fn notes_of(folder: &Path, options: &Options) -> Vec<PathBuf> {
+    let credentials = options.key.as_ref().and_then(|key| key.load().ok());
+    let authority = credentials.as_ref().and_then(|credentials| credentials.authorities().first());
+    let ending = authority.map(|authority| format!("-{:016x}", crc64(authority))).unwrap_or_default();
+    options.nodes.iter().map(|address| folder.join(address.replace('/', "_") + &ending)).collect()
+}
+
+fn read(note: &Path) -> Option<ClusterId> {
+    parse_id(client::text_file::read(note).ok()?.trim())
+}
+
+fn write(folder: &Path, note: &Path, cluster: ClusterId) -> io::Result<()> {
+    let mut file = NamedTempFile::new_in(folder)?;
+    writeln!(file, "{cluster}")?;
+    file.as_file().sync_all()?;
+    file.persist(note).map(drop).map_err(io::Error::from)
+}
