@@ -21,6 +21,9 @@ export class Picks {
   #images = new WeakMap();
   /** The place that was clicked last. */
   #anchor = 0;
+  /** Clicks, one after the other. The buttons are disabled until the last is done, so that none acts on half a range. */
+  #queue = Promise.resolve();
+  #queued = 0;
   #all = this.#button("Select all", "plain", () => this.#select(this.selection));
   #failed = this.#button("Select all failed", "plain", () => this.#select(this.selection.withState("failed")));
   #none = this.#button("Select none", "plain", async () => this.#ticked.clear());
@@ -44,7 +47,10 @@ export class Picks {
    * @returns {HTMLInputElement}
    */
   box(image) {
-    const click = (/** @type {MouseEvent} */ event) => this.#toggle(image.place, event.shiftKey);
+    const click = (/** @type {MouseEvent} */ event) => {
+      const current = this.#images.get(/** @type {Element} */ (event.target)) ?? image;
+      this.#run(() => this.#toggle(current, event.shiftKey));
+    };
     return el("input", { type: "checkbox", class: "pick", value: image.place, "aria-label": `Select ${titleOf(image)}`, click });
   }
 
@@ -84,19 +90,35 @@ export class Picks {
   }
 
   /**
-   * @param {number} place
-   * @param {boolean} isRange With all tiles between it and the last click.
+   * @param {Image} image
+   * @param {boolean} isRange With all images between it and the last click.
    */
-  #toggle(place, isRange) {
+  async #toggle(image, isRange) {
+    const { place } = image;
     const start = (isRange && this.#anchor) || place;
-    const isAdded = !this.#ticked.has(place);
-    for (const image of boxes().map((box) => this.#images.get(box))) {
-      if (!image || image.place < Math.min(start, place) || image.place > Math.max(start, place)) continue;
-      if (isAdded) this.#ticked.set(image.place, image);
-      else this.#ticked.delete(image.place);
+    if (this.#ticked.has(place)) {
+      for (const each of this.#ticked.keys()) if (each >= Math.min(start, place) && each <= Math.max(start, place)) this.#ticked.delete(each);
+    } else if (start === place) {
+      this.#ticked.set(place, image);
+    } else {
+      await this.#tickRange(start, place);
     }
     this.#anchor = place;
-    this.update();
+  }
+
+  /**
+   * Asks the cluster, since the grid has only the tiles near those in view.
+   * @param {number} start
+   * @param {number} end
+   */
+  async #tickRange(start, end) {
+    const { images, hasMore } = await this.selection.between(start, end, SELECTED_MAX).catch((error) => {
+      throw new Error(`The range is not selected. ${refusal(error).message}`);
+    });
+    if (hasMore) return warn(`The range is not selected: it has more than ${count(SELECTED_MAX)} images. Choose a shorter one.`);
+    const free = images.filter((image) => this.#fits(image));
+    for (const image of free) this.#ticked.set(image.place, image);
+    if (free.length < images.length) warn(`In work, and not selected: ${counted(images.length - free.length, "image")} of this range.`);
   }
 
   /** @param {import("./selection.js").Selection} selection */
@@ -137,11 +159,14 @@ export class Picks {
   }
 
   /** @param {() => Promise<void>} work */
-  async #run(work) {
+  #run(work) {
+    const { signal } = this.selection;
     this.element.disabled = true;
-    await work().catch((error) => this.selection.signal.aborted || warn(refusal(error).message));
-    this.element.disabled = false;
-    if (!this.selection.signal.aborted) this.update();
+    this.#queued++;
+    this.#queue = this.#queue.then(work).catch((error) => signal.aborted || warn(refusal(error).message)).then(() => {
+      this.element.disabled = --this.#queued > 0;
+      if (!signal.aborted) this.update();
+    });
   }
 }
 

@@ -123,6 +123,26 @@ export class Selection {
   }
 
   /**
+   * The images from one place to another, both included, beginning at the first.
+   * @param {number} start
+   * @param {number} end
+   * @param {number} most
+   */
+  async between(start, end, most) {
+    const sign = start <= end ? 1 : -1;
+    const direction = this.isNewestFirst === sign < 0 ? 1 : -1;
+    /** @type {Image[]} */
+    const images = [];
+    for (let past = start - sign; images.length <= most;) {
+      const page = await this.beside(past, direction, Math.min(LIMIT_MAX, sign * (end - past)));
+      images.push(...page.images.filter(({ place }) => sign * (end - place) >= 0));
+      past = page.images.at(-1)?.place ?? end;
+      if (!page.hasMore || sign * (end - past) <= 0) break;
+    }
+    return { images: images.slice(0, most), hasMore: images.length > most };
+  }
+
+  /**
    * How many images `beside` would find, as far as they are counted.
    * @param {number} place
    * @param {1 | -1} direction

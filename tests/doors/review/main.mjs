@@ -11,13 +11,14 @@ import * as labelling from "./labelling.mjs";
 import * as looking from "./looking.mjs";
 import * as operating from "./operating.mjs";
 import * as recalling from "./recalling.mjs";
+import * as reporting from "./reporting.mjs";
 import { routes } from "./routing.mjs";
 import { faults, finish, helio, start, until } from "./site.mjs";
 import { tutorial } from "./tutorial.mjs";
 import { workers } from "./working.mjs";
 
 const { keys, trouble, demo } = operating;
-const PARTS = { keys, ...deciding, ...labelling, ...recalling, ...correcting, routes, workers, tutorial: () => following, ...looking, trouble, demo };
+const PARTS = { keys, ...deciding, ...labelling, ...recalling, ...correcting, ...reporting, routes, workers, tutorial: () => following, ...looking, trouble, demo };
 const wanted = process.argv.slice(6);
 assert(wanted.every((name) => name in PARTS), `the parts are ${Object.keys(PARTS).join(", ")}`);
 

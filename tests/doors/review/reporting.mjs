@@ -1,0 +1,59 @@
+// The console leaves out nothing that a person has asked for, or says what it has left out.
+
+import assert from "node:assert/strict";
+import { png } from "./files.mjs";
+import { adminKey, helio, inView, send, signedIn, site, told, until } from "./site.mjs";
+
+const DOT = png(4, 3);
+
+const lines = async (...words) => (await helio(...words, "--json")).split("\n").filter(Boolean).map((line) => JSON.parse(line));
+const nameOf = (number) => `${`${number}`.padStart(3, "0")}.png`;
+const numbered = (count) => Object.fromEntries(Array.from({ length: count }, (_, at) => [nameOf(at + 1), DOT]));
+const button = (page, name) => page.getByRole("button", { name, exact: true });
+const box = (page, place) => page.locator(`[data-place="${place}"] .pick`);
+
+/** Later parts look at all inboxes. */
+async function leave(page, ...inboxes) {
+  await page.context().close();
+  await helio("unregister", ...inboxes, "--yes");
+}
+
+/** A range is longer than the grid, and than one answer of the gateway. All of it is decided, or replayed. */
+export async function ranges() {
+  await helio("register", "long", "--pool");
+  await send(numbered(300), "--to=long");
+  const page = await signedIn(adminKey, `${site()}/#/inboxes/long`);
+  const scrollTo = (place) => until(async () => {
+    await page.locator(".bar input").fill(`${page.url().includes("newest") ? -place : place}`);
+    await box(page, place).waitFor({ timeout: 2000 });
+  });
+  const tick = async (start, end) => {
+    await scrollTo(start);
+    await box(page, start).click();
+    await scrollTo(end);
+    await box(page, start).waitFor({ state: "detached" });
+    await box(page, end).click({ modifiers: ["Shift"] });
+  };
+  await inView(page);
+  await tick(2, 288);
+  await button(page, "Decide 287 selected").waitFor();
+  await scrollTo(139);
+  await box(page, 139).click({ modifiers: ["Shift"] });
+  await button(page, "Decide 137 selected").click();
+  await page.keyboard.press("d");
+  await until(() => told(page, "Decided 137 images."), 120_000);
+  const names = Object.keys(numbered(138)).slice(1);
+  assert.deepEqual((await lines("find", "long", "--state=received")).map(({ name }) => name).sort(), names);
+
+  // This gallery has the newest first.
+  await helio("register", "long-again");
+  await page.getByText("137 in history").click();
+  await page.getByText("History: 137 images").waitFor();
+  await tick(137, 3);
+  await button(page, "Replay 135 selected").click();
+  await page.fill("input[name=receiver]", "long-again");
+  await button(page, "Replay").click();
+  await told(page, "Replayed 135 images");
+  assert.deepEqual((await lines("find", "long-again")).map(({ name }) => name).sort(), names.slice(1, -1));
+  await leave(page, "long", "long-again");
+}
