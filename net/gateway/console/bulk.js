@@ -1,5 +1,6 @@
 // Decides the ticked images of a gallery, one after the other, as the viewer would.
 
+import { mayFinish } from "./decisions.js";
 import { Hold, Taken } from "./hold.js";
 import { count, el, say, warn } from "./parts.js";
 import { reviewPanel } from "./review.js";
@@ -58,6 +59,7 @@ export class BulkDialog {
     let problem = "";
     this.#progress.max = images.length;
     this.#setRunning(true);
+    if (decision.needsHistory && !await mayFinish(this.selection, images)) return this.#setRunning(false);
     for (const [at, image] of images.entries()) {
       if (!this.#dialog.open || this.selection.signal.aborted) break;
       this.#progress.value = at;

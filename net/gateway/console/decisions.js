@@ -10,7 +10,7 @@ import { reviewerName } from "./review-settings.js";
 import { hasKey, isSealed, resealFor } from "./seals.js";
 import { reasonOf, stageOf, titleOf } from "./selection.js";
 import { ofFinished, ofRejected } from "./taking-back.js";
-import { agrees } from "./widgets.js";
+import { agrees, counted } from "./widgets.js";
 
 /** @typedef {import("./hold.js").Hold} Hold */
 /** @typedef {import("./selection.js").Image} Image */
@@ -141,4 +141,16 @@ async function haveOneKey(to) {
 /** @param {Image} image */
 export async function mayOverrule(image) {
   return stageOf(image) !== "failed" || agrees(`${titleOf(image)} has failed. Overrule that?`, reasonOf(image) ?? "", "Overrule");
+}
+
+/**
+ * Asks before "done" destroys images.
+ * @param {Selection} selection
+ * @param {Image[]} images
+ */
+export async function mayFinish(selection, images) {
+  const [first, second] = images;
+  if (!first || selection.wouldRetain(images)) return true;
+  const why = selection.retains ? `The history of “${selection.name}” is too small` : `“${selection.name}” keeps no history`;
+  return agrees(`Remove ${second ? counted(images.length, "image") : titleOf(first)} for good?`, `${why}, so “Done” cannot be undone.`, "Remove");
 }

@@ -5,7 +5,7 @@ import { maySend } from "./keys.js";
 import { el } from "./parts.js";
 import { reviewerName, setReviewerName } from "./review-settings.js";
 import { SendingOn } from "./sending-on.js";
-import { button, enters, refuse } from "./widgets.js";
+import { button, enters, refill, refuse } from "./widgets.js";
 
 const REASON_LETTERS_MAX = 120;
 
@@ -14,6 +14,7 @@ const REASON_LETTERS_MAX = 120;
  * @property {(hold: import("./hold.js").Hold) => import("./decisions.js").Outcome} make
  * @property {boolean} [isVerdict] Whoever makes it is reviewing.
  * @property {boolean} [overrules] It would undo the failure or rejection of an image.
+ * @property {boolean} [needsHistory] It destroys an image that the pool does not retain.
  * @property {"labels" | "reason"} [uses] What it keeps of the typed text.
  */
 
@@ -46,11 +47,12 @@ export function reviewPanel(selection, rights, onDecision) {
     if (text.length > REASON_LETTERS_MAX) return void refuse(reason, `Nothing was done: shorten the reason to ${REASON_LETTERS_MAX} characters.`);
     decide({ isVerdict: true, uses: "reason", make: (hold) => reject(hold, text) });
   });
-  const finishing = button("Done", "d", () => decide({ isVerdict: true, overrules: true, make: done }));
+  const finishing = button("Done", "d", () => decide({ isVerdict: true, overrules: true, needsHistory: true, make: done }));
   const retrying = button("Retry", "t", () => decide({ make: retry }));
   const deleting = button("Delete", "Delete", () => decide({ make: discard }), "plain bad");
   enters(reason, rejecting);
   const rejection = el("div", { class: "pair" }, rejecting, reason);
+  const meaning = el("p", { class: "quiet" });
   const offer = (/** @type {string | undefined} */ stage) => {
     const isOpen = stage !== undefined && stage !== "in work";
     sending?.enable(isOpen);
@@ -58,10 +60,9 @@ export function reviewPanel(selection, rights, onDecision) {
     rejection.hidden = stage === "failed";
     retrying.hidden = stage !== "failed";
     deleting.hidden = stage === "several";
+    refill(meaning, `Done ${selection.retains ? "moves the image to the history" : "removes the image for good"}. Set aside keeps it in this pool, as failed. Neither records a verdict.`);
   };
-  const element = panel(sending?.element, rejection, el("div", { class: "row" }, finishing, retrying, deleting),
-    el("p", { class: "quiet" }, `Done ${selection.retains ? "moves the image to the history" : "removes the image for good"}. Set aside keeps it in this pool, as failed. Neither records a verdict.`),
-    name, sending?.setup);
+  const element = panel(sending?.element, rejection, el("div", { class: "row" }, finishing, retrying, deleting), meaning, name, sending?.setup);
   const clear = () => {
     const fields = /** @type {HTMLInputElement[]} */ ([...element.querySelectorAll("[name=labels], [name=reason]")]);
     const texts = fields.map((field) => field.value);

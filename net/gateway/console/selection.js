@@ -26,8 +26,10 @@ export class Selection {
   #address = location.hash;
   /** @type {History | undefined} As `state`, with its history. `open` sets it. */
   history;
-  /** Whether what is received now enters the history. */
-  retains = false;
+  /** @type {number | null | undefined} How long the cluster retains, once an inbox without a retention of its own has asked. */
+  #defaultForMs;
+  /** The most that the history holds; 0 if it retains nothing. */
+  #retainedBytesMax = 0;
   /** Whether the key may do more than look. */
   mayChange = false;
 
@@ -41,9 +43,7 @@ export class Selection {
   static async open(name, query, signal, rights) {
     const selection = new Selection(name, query, signal, await json(`v1/inboxes/${encodeURIComponent(name)}/search?limit=1`, { signal }));
     selection.mayChange = mayReceiveFrom(rights, name);
-    const { retained } = await selection.#refreshHistory();
-    const retention = retained.retention ?? { for_ms: (await json("v1/retention", { signal })).default_for_ms, bytes: null };
-    selection.retains = retention.for_ms !== 0 && retention.bytes !== 0;
+    await selection.#refreshHistory();
     return selection;
   }
 
@@ -67,6 +67,19 @@ export class Selection {
 
   get isReviewable() {
     return this.mayChange && Boolean(this.state.pool) && !this.isHistory;
+  }
+
+  /** Whether what is received now enters the history. */
+  get retains() {
+    return this.#retainedBytesMax > 0;
+  }
+
+  /**
+   * Whether the history has room for all of these.
+   * @param {Image[]} images
+   */
+  wouldRetain(images) {
+    return this.retains && images.reduce((sum, image) => sum + image.bytes, 0) <= this.#retainedBytesMax;
   }
 
   /** The filter, as the routes of history spell it. */
@@ -107,7 +120,10 @@ export class Selection {
 
   async #refreshHistory() {
     this.history = await this.#find([["limit", "1"]]);
-    return this.history;
+    const own = this.history.retained.retention;
+    if (!own && this.#defaultForMs === undefined) this.#defaultForMs = (await json("v1/retention", { signal: this.signal })).default_for_ms;
+    const retention = own ?? { for_ms: this.#defaultForMs, bytes: null };
+    this.#retainedBytesMax = retention.for_ms === 0 ? 0 : retention.bytes ?? Infinity;
   }
 
   /**

@@ -3,7 +3,7 @@
 // Looking takes nothing. A reviewer holds the image that is shown, and gets only images that nobody else holds.
 
 import { counterpartOf, locate } from "./counterpart.js";
-import { mayOverrule } from "./decisions.js";
+import { mayFinish, mayOverrule } from "./decisions.js";
 import { authorsOf, factsOf, labelsOf, termsOf } from "./facts.js";
 import { Hold, Taken, holdNext, isFree, whoWasFirst } from "./hold.js";
 import { Pane } from "./pane.js";
@@ -176,7 +176,7 @@ class View {
       say(`Reviewing has stopped after ${HOLD_MINUTES_MAX} minutes at one image. Press “Review” to go on.`);
       return this.#stopReview();
     }
-    if (shown.hold?.isHeld && image && stageOf(image) === "in work") return;
+    if (shown.hold?.isHeld && image && stageOf(image) === "in work") return this.#describe();
     if (shown.hold) return this.#enqueue(() => this.#holdAgain(shown));
     const isWatched = selection.isReviewable && !this.#isFollowing && !shown.isSettled;
     if (isWatched && isDecided(shown.image, image)) void whoWasFirst(selection, shown.image).then(sayMeanwhile);
@@ -344,7 +344,7 @@ class View {
 
   /** @param {import("./review.js").Decision} decision */
   #decide(decision) {
-    const { isVerdict, overrules } = decision;
+    const { isVerdict, overrules, needsHistory } = decision;
     const { shown } = this;
     const { image } = shown;
     if (!image || this.#queued) return warn(NOT_READY);
@@ -352,6 +352,7 @@ class View {
     const restore = this.panel.clear();
     this.#enqueue(async () => {
       if (overrules && !await mayOverrule(image)) return restore();
+      if (needsHistory && !await mayFinish(this.selection, [image])) return restore();
       const outcome = await new Deed(this.selection).make(decision, shown.hold ?? new Hold(this.selection, this.rights, image)).catch((error) => {
         if (error instanceof Taken) return error;
         restore();

@@ -166,7 +166,7 @@ function trigger(control) {
  */
 export function agrees(question, consequence, verb) {
   /** @type {HTMLDialogElement} */
-  const dialog = el("dialog", { "aria-labelledby": "question" }, el("h2", { id: "question" }, question), el("p", {}, consequence),
+  const dialog = el("dialog", { "aria-label": question }, el("h2", {}, question), el("p", {}, consequence),
     el("div", { class: "row" },
       el("button", { type: "button", class: "plain", autofocus: true, click: () => dialog.close() }, "Cancel"),
       el("button", { type: "button", class: "danger", click: () => dialog.close("yes") }, verb)));

@@ -128,7 +128,10 @@ export async function undo() {
   await page.click(".pictures a");
   await page.getByText("Done removes the image for good").waitFor();
   await viewing(page, names[2]);
-  await press("d", names[1], "1 of 1");
+  await page.keyboard.press("d");
+  await click(page, "Remove");
+  await viewing(page, names[1]);
+  await stands(page, "1 of 1");
   await page.keyboard.press("z");
   await told(page, "keeps no history");
   await page.context().close();

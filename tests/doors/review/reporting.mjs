@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { png } from "./files.mjs";
-import { adminKey, helio, inView, send, signedIn, site, told, until } from "./site.mjs";
+import { adminKey, helio, inView, inspect, send, signedIn, site, told, until, viewing } from "./site.mjs";
 
 const DOT = png(4, 3);
 
@@ -11,6 +11,12 @@ const nameOf = (number) => `${`${number}`.padStart(3, "0")}.png`;
 const numbered = (count) => Object.fromEntries(Array.from({ length: count }, (_, at) => [nameOf(at + 1), DOT]));
 const button = (page, name) => page.getByRole("button", { name, exact: true });
 const box = (page, place) => page.locator(`[data-place="${place}"] .pick`);
+
+/** Waits until the image with that number may be decided. */
+async function ready(page, number) {
+  await viewing(page, nameOf(number));
+  await page.locator(".review[aria-label=Decide] button:enabled").first().waitFor();
+}
 
 /** Later parts look at all inboxes. */
 async function leave(page, ...inboxes) {
@@ -56,4 +62,36 @@ export async function ranges() {
   await told(page, "Replayed 135 images");
   assert.deepEqual((await lines("find", "long-again")).map(({ name }) => name).sort(), names.slice(1, -1));
   await leave(page, "long", "long-again");
+}
+
+/** "Done" asks before it destroys, also if the pool stops retaining during the review. */
+export async function unretained() {
+  await helio("register", "fleeting", "--pool");
+  await send(numbered(4), "--to=fleeting");
+  const page = await signedIn(adminKey, `${site()}/#/inboxes/fleeting/1?review`);
+  const left = async () => (await lines("list", "fleeting"))[0].images;
+  await ready(page, 1);
+  await helio("register", "fleeting", "--pool", "--retain-for=off", "--yes");
+  await page.getByText("Done removes the image for good").waitFor();
+  await page.keyboard.press("d");
+  await page.getByText("Remove 001.png for good?").waitFor();
+  await inspect(page, "done-question", { isBrief: true });
+  for (const key of ["d", "Enter"]) await page.keyboard.press(key);
+  await ready(page, 1);
+  assert.equal(await left(), 4);
+  await page.keyboard.press("d");
+  await button(page, "Remove").click();
+  await ready(page, 2);
+  await page.keyboard.press("Escape");
+  await until(async () => assert.equal((await lines("list", "fleeting"))[0].pool.leased, 0));
+
+  await button(page, "Select all").click();
+  await button(page, "Decide 3 selected").click();
+  for (const [answer, count] of [["Cancel", 3], ["Remove", 0]]) {
+    await page.getByRole("button", { name: "Done" }).click();
+    await page.getByText("Remove 3 images for good?").waitFor();
+    await button(page, answer).click();
+    await until(async () => assert.equal(await left(), count));
+  }
+  await leave(page, "fleeting");
 }
