@@ -17,6 +17,12 @@ export const reviewerName = (rights) => rights.name || (localStorage.getItem("re
 /** @param {string} name */
 export const setReviewerName = (name) => localStorage.setItem("reviewer", name);
 
+/**
+ * A line's number is its key, so only blank lines at the end are dropped.
+ * @param {string} text
+ */
+const linesOf = (text) => (text.trim() ? text.trimEnd().split("\n").map((line) => line.trim()) : []);
+
 export class ReviewSettings {
   /** @param {string} pool */
   constructor(pool) {
@@ -32,13 +38,13 @@ export class ReviewSettings {
     localStorage.setItem(`send-on:${this.pool}`, receivers);
   }
 
-  /** The labels of each key, as typed. Setting fails with the remedy. */
+  /** The labels of each key, as typed; a key without labels has an empty line. Setting fails with the remedy. */
   get keys() {
-    return localStorage.getItem(`label-keys:${this.pool}`)?.split("\n").filter(Boolean) ?? [];
+    return linesOf(localStorage.getItem(`label-keys:${this.pool}`) ?? "");
   }
 
   set keys(given) {
-    const lines = given.flatMap((text) => text.split("\n")).map((line) => line.trim()).filter(Boolean);
+    const lines = linesOf(given.join("\n"));
     if (lines.length > KEYS_MAX) throw new Error(`There are only the keys 1 to ${KEYS_MAX}: give fewer lines.`);
     lines.forEach(labelsOfLine);
     localStorage.setItem(`label-keys:${this.pool}`, lines.join("\n"));

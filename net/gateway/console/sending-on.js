@@ -61,7 +61,7 @@ export class SendingOn {
 
   #drawKeys() {
     this.#savedLines = this.#lines.value;
-    this.#keys.replaceChildren(...this.settings.keys.map((line, at) => button(line, `${at + 1}`, () => this.#send(line))));
+    this.#keys.replaceChildren(...this.settings.keys.flatMap((line, at) => (line ? [button(line, `${at + 1}`, () => this.#send(line))] : [])));
     this.enable(!this.#sending.disabled);
   }
 

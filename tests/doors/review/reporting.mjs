@@ -95,3 +95,26 @@ export async function unretained() {
   }
   await leave(page, "fleeting");
 }
+
+/** A blank line leaves its digit unused, also for whoever follows the link. */
+export async function blankKeys() {
+  await helio("register", "gaps", "--pool");
+  await helio("register", "gaps-out");
+  await send(numbered(3), "--to=gaps");
+  const page = await signedIn(adminKey, `${site()}/#/inboxes/gaps/1?to=gaps-out`);
+  await page.getByText("Labels for the keys").click();
+  await page.fill("textarea[name=keys]", "\nline=2\n \nline=4\nline=5\n\n");
+  await button(page, "Save keys").click();
+  await ready(page, 1);
+  await inspect(page, "blank-keys", { isBrief: true });
+  for (const key of "134") await page.keyboard.press(key);
+  await ready(page, 2);
+  const link = await page.inputValue("input[name=link]");
+  await page.context().close();
+  const other = await signedIn(adminKey, link);
+  await other.locator(".viewer:not([aria-busy=true]) .label-keys button:enabled").first().waitFor();
+  for (const key of "132") await other.keyboard.press(key);
+  await told(other, "is sent on");
+  assert.deepEqual((await lines("find", "gaps-out")).map(({ labels }) => labels.line).sort(), ["2", "4"]);
+  await leave(other, "gaps", "gaps-out");
+}
