@@ -3,7 +3,7 @@
 
 import { BulkDialog } from "./bulk.js";
 import { RETRY_IS_FINAL, retryAll } from "./decisions.js";
-import { count, el, say, warn } from "./parts.js";
+import { count, el, say, token, warn } from "./parts.js";
 import { ReplayDialog } from "./replay.js";
 import { stageOf, titleOf } from "./selection.js";
 import { Deed } from "./undo.js";
@@ -14,13 +14,29 @@ const SELECTED_MAX = 10_000;
 
 /** @typedef {import("./selection.js").Image} Image */
 
+/** The ticks of the last gallery outlive its page. The anchor is the place that was clicked last. */
+let kept = { gallery: "", ticked: /** @type {Map<number, Image>} */ (new Map()), anchor: 0 };
+
+/**
+ * Ticks hold for one inbox and filter: another would hide ticked images.
+ * @param {import("./selection.js").Selection} selection
+ */
+const galleryOf = ({ state, historyFilter }) => [token(), state.inbox, historyFilter].join();
+
+/**
+ * The viewer has decided an image.
+ * @param {import("./selection.js").Selection} selection
+ * @param {number} place
+ */
+export function untick(selection, place) {
+  if (kept.gallery === galleryOf(selection)) kept.ticked.delete(place);
+}
+
 export class Picks {
   /** @type {Map<number, Image>} By place, also those whose tiles have been scrolled away. */
-  #ticked = new Map();
+  #ticked;
   /** @type {WeakMap<Element, Image>} What each checkbox stands for. */
   #images = new WeakMap();
-  /** The place that was clicked last. */
-  #anchor = 0;
   /** Clicks, one after the other. The buttons are disabled until the last is done, so that none acts on half a range. */
   #queue = Promise.resolve();
   #queued = 0;
@@ -39,6 +55,9 @@ export class Picks {
   constructor(selection, rights) {
     this.selection = selection;
     this.rights = rights;
+    const gallery = galleryOf(selection);
+    if (kept.gallery !== gallery) kept = { gallery, ticked: new Map(), anchor: 0 };
+    this.#ticked = kept.ticked;
   }
 
   /**
@@ -55,16 +74,16 @@ export class Picks {
   }
 
   /**
-   * Shows a checkbox if its image can be selected. If not, it is no longer.
+   * Shows a checkbox if its image is selected, or can be.
    * @param {HTMLElement} box
    * @param {Image} image
    */
   admit(box, image) {
     this.#images.set(box, image);
-    box.hidden = !this.#fits(image);
     const ticked = this.#ticked.get(image.place);
-    // In another stage, it is not what the user has ticked. But while the buttons are at work, the lease may be this page's own.
-    if (ticked && stageOf(ticked) !== stageOf(image) && !this.element.disabled) this.#ticked.delete(image.place);
+    // In another stage, it is not what the user has ticked. But a lease may be this tab's own, which the viewer is just giving back.
+    if (ticked && ![stageOf(ticked), "in work"].includes(stageOf(image))) this.#ticked.delete(image.place);
+    box.hidden = !this.#fits(image) && !this.#ticked.has(image.place);
   }
 
   /** Brings the checkboxes and buttons up to date. */
@@ -95,15 +114,15 @@ export class Picks {
    */
   async #toggle(image, isRange) {
     const { place } = image;
-    const start = (isRange && this.#anchor) || place;
+    const start = (isRange && kept.anchor) || place;
     if (this.#ticked.has(place)) {
       for (const each of this.#ticked.keys()) if (each >= Math.min(start, place) && each <= Math.max(start, place)) this.#ticked.delete(each);
     } else if (start === place) {
-      this.#ticked.set(place, image);
+      if (this.#fits(image)) this.#ticked.set(place, image);
     } else {
       await this.#tickRange(start, place);
     }
-    this.#anchor = place;
+    kept.anchor = place;
   }
 
   /**
@@ -124,7 +143,8 @@ export class Picks {
   /** @param {import("./selection.js").Selection} selection */
   async #select(selection) {
     const { images, hasMore } = await selection.beside(0, 1, SELECTED_MAX);
-    this.#ticked = new Map(images.filter((image) => this.#fits(image)).map((image) => [image.place, image]));
+    this.#ticked.clear();
+    for (const image of images.filter((each) => this.#fits(each))) this.#ticked.set(image.place, image);
     if (hasMore) say(`The first ${count(SELECTED_MAX)} are selected.`);
     if (!this.#ticked.size) warn("No such image fits this filter.");
   }

@@ -8,6 +8,7 @@ import { authorsOf, factsOf, labelsOf, termsOf } from "./facts.js";
 import { Hold, Taken, holdNext, isFree, whoWasFirst } from "./hold.js";
 import { Pane } from "./pane.js";
 import { el, say, warn } from "./parts.js";
+import { untick } from "./picks.js";
 import { original, pictureOf, placeholder } from "./pictures.js";
 import { Position } from "./position.js";
 import { ReplayDialog } from "./replay.js";
@@ -364,6 +365,7 @@ class View {
       void shown.hold?.release();
       shown.hold = undefined;
       shown.isSettled = true;
+      untick(this.selection, image.place);
       if (isVerdict && this.selection.isReviewable) this.#isReviewing = true;
       await this.#goOn();
     });

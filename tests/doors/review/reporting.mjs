@@ -118,3 +118,37 @@ export async function blankKeys() {
   assert.deepEqual((await lines("find", "gaps-out")).map(({ labels }) => labels.line).sort(), ["2", "4"]);
   await leave(other, "gaps", "gaps-out");
 }
+
+/** Ticks stay while images are looked at, but for one that is decided there. Another filter has none. */
+export async function ticks() {
+  await helio("register", "ticked", "--pool");
+  await send(numbered(10), "--to=ticked");
+  const page = await signedIn(adminKey, `${site()}/#/inboxes/ticked`);
+  const has = (places) => until(async () => {
+    assert.deepEqual(await page.$$eval(".pick:checked", (all) => all.map(({ value }) => Number(value))), places);
+  });
+  await box(page, 1).click();
+  await box(page, 8).click({ modifiers: ["Shift"] });
+  await has([1, 2, 3, 4, 5, 6, 7, 8]);
+  await page.getByText(nameOf(3)).click();
+  await ready(page, 3);
+  await page.keyboard.press("Escape");
+  await has([1, 2, 3, 4, 5, 6, 7, 8]);
+
+  // The gallery sees the next image before the viewer has given it back.
+  await page.getByText(nameOf(3)).click();
+  await ready(page, 3);
+  await page.keyboard.press("d");
+  await ready(page, 4);
+  const givingBack = new Promise((hold) => void page.route(/\/back\?/, hold, { times: 1 }));
+  await page.keyboard.press("Escape");
+  await page.locator("[data-place='4']").getByText("in work").waitFor();
+  await (await givingBack).continue();
+  await button(page, "Decide 7 selected").waitFor();
+  await has([1, 2, 4, 5, 6, 7, 8]);
+  await inspect(page, "ticks-kept", { isBrief: true });
+  await page.goto(`${site()}/#/inboxes/ticked?path=001`);
+  await page.getByText("1 match").waitFor();
+  await has([]);
+  await leave(page, "ticked");
+}
